@@ -6,37 +6,33 @@ cache := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/roadstead
 # A shell opened before rustup ran does not have cargo in its PATH.
 export PATH := $(PATH):$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
 
-# All builds share compiled dependencies, but test binaries have their own target directory so that
-# they never replace the product. Test harnesses find the binary through CARGO_TARGET_DIR.
+# Each of the three binaries has its own directory, so that one with fault injection never replaces
+# another. Test harnesses and benchmarks find theirs through CARGO_TARGET_DIR.
 export CARGO_BUILD_BUILD_DIR ?= $(cache)/build
-export ROADSTEAD_PRODUCT_DIR := $(or $(ROADSTEAD_PRODUCT_DIR),$(CARGO_TARGET_DIR),$(cache)/target)
-override CARGO_TARGET_DIR := $(ROADSTEAD_PRODUCT_DIR)/test
-bench bench-%: override CARGO_TARGET_DIR := $(ROADSTEAD_PRODUCT_DIR)
-export CARGO_TARGET_DIR
-product_binary := $(ROADSTEAD_PRODUCT_DIR)/release/roadstead
-test_binary := $(CARGO_TARGET_DIR)/release/roadstead
+export CARGO_TARGET_DIR ?= $(cache)/target
+test_binary := $(CARGO_TARGET_DIR)/debug/roadstead
+run_binary := $(CARGO_TARGET_DIR)/run/debug/roadstead
+release_binary := $(CARGO_TARGET_DIR)/release/roadstead
 
 # Always select the whole workspace: `-p` enables different features and recompiles dependencies.
-workspace := --release --locked --workspace
-# Test builds enable fault injection and optimize the workspace crates less, to compile faster.
-OPT_LEVEL ?= 1
-selection := $(workspace) --all-features --config profile.release.package.roadstead-tests.opt-level=0 \
-	$(foreach crate,roadstead roadstead-cluster roadstead-proto roadstead-storage,\
-	--config profile.release.package.$(crate).opt-level=$(OPT_LEVEL))
+workspace := --locked --workspace
+# Test builds enable fault injection.
+selection := $(workspace) --all-features
 # A separate workspace; see tests/volatile/Cargo.toml.
-volatile := --release --locked --manifest-path tests/volatile/Cargo.toml
+volatile := --locked --manifest-path tests/volatile/Cargo.toml
+
+# deploy/cargo reads it. Targets that are limited by the CPU need some optimization.
+models fuzz fuzz-guided: export OPT_LEVEL ?= 1
+# Many tests wait for timers, so more of them run concurrently than there are cores.
+THREADS ?= $(shell cores=$$(nproc); echo $$((cores < 12 ? 2 * cores + 1 : 24)))
 
 cargo := deploy/cargo
-build_product := CARGO_TARGET_DIR="$(ROADSTEAD_PRODUCT_DIR)" $(cargo) build $(workspace) --bin roadstead
-# Selecting a test enables the features of dev-dependencies, so all suites share one binary.
-build_test := $(cargo) build $(selection) --bin roadstead --test tidy
+build_run := $(cargo) build $(workspace) --bin roadstead --target-dir "$(CARGO_TARGET_DIR)/run"
+build_release := $(cargo) build $(workspace) --release --bin roadstead
+build_test := $(cargo) build $(selection) --bin roadstead
 cargo_test := $(cargo) test $(selection)
-# Unit tests compile each library again, and the node is too large to optimize twice.
-unit_test := $(cargo_test) --config profile.release.package.roadstead.opt-level=0 --lib
-
-# Suites marked `test = false`, which `make test` and --all-targets omit.
-slow := $(shell awk -F '"' '/^name/ { name = $$2 } /^test = false/ { print name }' tests/Cargo.toml)
-suites := $(filter-out $(slow),$(basename $(notdir $(wildcard cluster/tests/*.rs tests/tests/*.rs))))
+suite := tests/suite
+with_test_binary := env ROADSTEAD="$(or $(ROADSTEAD),$(test_binary))"
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
@@ -50,21 +46,21 @@ help: ## List the targets
 
 run: ## Build and start the registry (CONFIG=file)
 	@deploy/setup build
-	$(build_product)
-	@echo 'starting $(product_binary) serve $(CONFIG)'
-	@exec "$(product_binary)" serve $(CONFIG)
+	$(build_run)
+	@echo 'starting $(run_binary) serve $(CONFIG)'
+	@exec "$(run_binary)" serve $(CONFIG)
 
 build: export ROCKSDB := source
 build: ## Build a standalone binary for installation, compiling RocksDB from source
 	@deploy/setup build
-	$(build_product)
-	@echo 'built $(product_binary)'
+	$(build_release)
+	@echo 'built $(release_binary)'
 
 cluster: PORT ?= 5000
 cluster: ## Build and start three local nodes behind HAProxy (PORT=5000)
 	@deploy/setup cluster
-	$(build_product)
-	@exec deploy/local-cluster "$(product_binary)" .roadstead/cluster-$(PORT) $(PORT)
+	$(build_run)
+	@exec deploy/local-cluster "$(run_binary)" .roadstead/cluster-$(PORT) $(PORT)
 
 image: IMAGE ?= localhost/roadstead:$(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 image: ## Build the container image (IMAGE=name; BINARY=file skips compilation)
@@ -72,28 +68,32 @@ image: ## Build the container image (IMAGE=name; BINARY=file skips compilation)
 
 dist: $(if $(BINARY),,build) ## Build a tarball and a .deb in dist/ (DIST=directory; BINARY=file skips compilation)
 	@deploy/setup dist
-	deploy/package/build "$(or $(BINARY),$(product_binary))" "$(or $(DIST),dist)"
+	deploy/package/build "$(or $(BINARY),$(release_binary))" "$(or $(DIST),dist)"
 
 ##@ Checks
 
-test: ## Run all tests except the slow suites (SUITE=name, ONLY=filter, OPT_LEVEL=0..3)
+test: ## Run all tests except the slow suites (SUITE=name, ONLY=filter, OPT_LEVEL=0..3, THREADS=n)
 	@deploy/setup test
-	$(build_test) $(addprefix --test ,$(or $(SUITE),$(suites))) $(if $(SUITE),,--examples)
-	$(cargo_test) $(addprefix --test ,$(or $(SUITE),$(suites))) --no-fail-fast -- $(ONLY)
-	$(if $(SUITE),,$(unit_test) --no-fail-fast -- $(ONLY))
-	$(if $(SUITE),,$(cargo_test) --doc -- $(ONLY))
+ifdef SUITE
+	$(build_test)
+	$(suite) "$(SUITE)" $(ONLY) --test-threads $(THREADS)
+else
+	$(build_test) --examples --tests
+	$(cargo_test) --tests --no-fail-fast -- $(ONLY) --test-threads $(THREADS)
+endif
 
+# --all-targets omits slow_suites. The benchmark selection includes the unit tests.
+every_target := --lib --bins --examples --benches --test '*'
 verify: lint ## Check formatting, lints, documentation, layout and dependencies
 	@deploy/setup verify
 	cargo fmt --all --check
 	cargo fmt --all --check --manifest-path tests/volatile/Cargo.toml
 	$(cargo_deny) --all-features check bans licenses sources
 	$(cargo_deny) --manifest-path tests/volatile/Cargo.toml check --config deny.toml bans licenses sources
-	$(cargo) clippy $(selection) --all-targets -- -D warnings
-	$(cargo) clippy $(selection) $(addprefix --test ,$(slow)) -- -D warnings
+	$(cargo) clippy $(selection) $(every_target) -- -D warnings
 	$(cargo) clippy $(volatile) --all-targets -- -D warnings
 	RUSTDOCFLAGS=-Dwarnings $(cargo) doc $(selection) --no-deps --document-private-items
-	$(cargo_test) --test tidy
+	$(suite) tidy
 
 deploy-check: ## Lint the Helm chart and test the Prometheus alerts
 	@deploy/setup deploy-check
@@ -101,8 +101,8 @@ deploy-check: ## Lint the Helm chart and test the Prometheus alerts
 
 docs: ## Regenerate docs/reference from the code
 	@deploy/setup test
-	UPDATE_EXPECT=1 $(unit_test) -- cli::reference
-	UPDATE_EXPECT=1 $(cargo_test) --test tidy -- grpc_reference
+	UPDATE_EXPECT=1 $(cargo_test) --lib -- cli::reference
+	UPDATE_EXPECT=1 $(suite) tidy grpc_reference
 
 lint: ## Lint Python, shell and workflow files with ruff, mypy, shellcheck and actionlint
 	@deploy/setup lint
@@ -112,8 +112,7 @@ fix: ## Format the code and apply clippy's fixes
 	@deploy/setup verify
 	cargo fmt --all
 	cargo fmt --all --manifest-path tests/volatile/Cargo.toml
-	$(cargo) clippy $(selection) --all-targets --fix --allow-dirty --allow-staged
-	$(cargo) clippy $(selection) $(addprefix --test ,$(slow)) --fix --allow-dirty --allow-staged
+	$(cargo) clippy $(selection) $(every_target) --fix --allow-dirty --allow-staged
 
 # KILLS=1 kills and restarts the leader every few seconds.
 conformance_settings = $(if $(NODES),CONFORMANCE_NODES=$(NODES)) $(if $(KILLS),CONFORMANCE_KILLS=$(KILLS)) \
@@ -121,7 +120,7 @@ conformance_settings = $(if $(NODES),CONFORMANCE_NODES=$(NODES)) $(if $(KILLS),C
 conformance: ## Run the OCI conformance suite (STORES=garage, NODES=3, KILLS=1, AUTH=access)
 	@deploy/setup conformance
 	$(build_test)
-	$(if $(STORES),tests/stores/run $(STORES) --) env $(conformance_settings) tests/conformance/run
+	$(if $(STORES),tests/stores/run $(STORES) --) $(with_test_binary) $(conformance_settings) tests/conformance/run
 
 # Not part of verify: it needs the network, and can start failing without any change to the code.
 cargo_deny = "$$(deploy/tool --cached cargo-deny || echo "$(cache)/tools")/bin/cargo-deny" --locked
@@ -136,26 +135,26 @@ crash: ## Kill the registry at random and at every crash point, dropping unsynce
 	$(cargo) test $(volatile)
 	$(cargo) build $(volatile)
 	$(build_test)
-	$(cargo_test) --test crash -- $(ONLY) --test-threads 2
+	$(suite) crash $(ONLY) --test-threads 2
 
 # The stress test runs alone because the other tests depend on timing.
 collect: ## Push, delete and collect garbage concurrently, then account for every object
 	@deploy/setup collect
 	$(build_test)
-	$(cargo_test) --test collection -- $(ONLY) --skip stress --test-threads 8
-	$(cargo_test) --test collection -- stress --nocapture
+	$(if $(filter stress,$(ONLY)),,$(suite) collection $(ONLY) --skip stress --test-threads 8)
+	$(suite) collection stress --nocapture
 
 pressure: ## Test full and stalled disks, overload and clock jumps; requires root
 	@deploy/setup pressure
 	$(build_test)
-	$(cargo_test) --test pressure -- $(ONLY) --test-threads 1
+	$(suite) pressure $(ONLY) --test-threads 1
 
 chaos_settings = $(if $(SECONDS),ROADSTEAD_CHAOS_SECONDS=$(SECONDS)) \
 	$(if $(SEED),ROADSTEAD_CHAOS_SEED=$(SEED)) $(if $(NODES),ROADSTEAD_CHAOS_NODES=$(NODES))
 chaos: ## Check linearizability under node and network faults; requires root (SECONDS, SEED, NODES)
 	@deploy/setup chaos
 	$(build_test)
-	env $(chaos_settings) $(cargo_test) --test chaos -- $(ONLY) --nocapture --test-threads 2
+	env $(chaos_settings) $(suite) chaos $(ONLY) --nocapture --test-threads 2
 
 soak: ## Run random operations from all features and check that no image is lost (SEED, SEEDS, JOBS, STEPS)
 	@deploy/setup soak
@@ -169,32 +168,32 @@ several := ROADSTEAD_SUITE_NODES=3
 stores: ## Test the storage drivers against real object stores (STORES="minio azure")
 	@deploy/setup stores
 	$(cargo) build $(volatile)
-	$(build_test) --test archive --test stores --test collection --test crash --test endpoints
-	tests/stores/run $(STORES) -- $(cargo_test) --test stores -- @applicable $(ONLY) --test-threads 1
-	tests/stores/run $(STORES) -- $(cargo_test) --test archive -- load:: --test-threads 1
-	tests/stores/run $(STORES) -- $(cargo_test) --test endpoints
-	tests/stores/run $(STORES) -- env $(several) $(cargo_test) --test endpoints
-	tests/stores/run $(STORES) -- env ROADSTEAD_COLLECT_OPERATIONS=20000 $(cargo_test) \
-		--test collection -- stress --nocapture
-	tests/stores/run $(STORES) -- $(cargo_test) --test crash -- kills --test-threads 1
+	$(build_test)
+	tests/stores/run $(STORES) -- $(suite) stores @applicable $(ONLY) --test-threads 1
+	tests/stores/run $(STORES) -- $(suite) archive load:: --test-threads 1
+	tests/stores/run $(STORES) -- $(suite) endpoints
+	tests/stores/run $(STORES) -- env $(several) $(suite) endpoints
+	tests/stores/run $(STORES) -- env ROADSTEAD_COLLECT_OPERATIONS=20000 $(suite) \
+		collection stress --nocapture
+	tests/stores/run $(STORES) -- $(suite) crash kills --test-threads 1
 
 moves: ## Move between a directory, MinIO and Garage under load, with killed leaders
 	@deploy/setup moves
-	$(build_test) --test moves
-	tests/stores/run minio -- tests/stores/run garage -- $(cargo_test) --test moves -- $(ONLY) --test-threads 1
+	$(build_test)
+	tests/stores/run minio -- tests/stores/run garage -- $(suite) moves $(ONLY) --test-threads 1
 
 stores-short: ## Run the quick store tests against one object store (STORES)
 	@deploy/setup stores-short
-	$(build_test) --test stores --test endpoints
-	tests/stores/run $(or $(STORES),minio) -- $(cargo_test) --test stores -- \
+	$(build_test)
+	tests/stores/run $(or $(STORES),minio) -- $(suite) stores \
 		@applicable conflicts contract paging requests chunks_of_1_mib damage leftovers serving minio \
 		middleware stateless blob_cache ranged_reads --test-threads 1
-	tests/stores/run $(or $(STORES),minio) -- env $(several) $(cargo_test) --test endpoints
+	tests/stores/run $(or $(STORES),minio) -- env $(several) $(suite) endpoints
 
 drivers-short: ## Run the quick tests of the GCS, Azure and Swift drivers (STORES)
 	@deploy/setup drivers-short
-	$(build_test) --test stores
-	tests/stores/run $(or $(STORES),gcs azure swift) -- $(cargo_test) --test stores -- \
+	$(build_test)
+	tests/stores/run $(or $(STORES),gcs azure swift) -- $(suite) stores \
 		@applicable contract paging redirect ranged_reads ::gcs:: ::azure:: ::swift:: --test-threads 1
 
 browser: ## Test the web UI in headless Chromium, and the JSON API with Schemathesis
@@ -205,12 +204,12 @@ browser: ## Test the web UI in headless Chromium, and the JSON API with Schemath
 clients: ## Push and pull with docker, podman, containerd, crane, oras and other clients
 	@deploy/setup clients
 	$(build_test)
-	tests/clients/run $(ONLY)
+	$(with_test_binary) tests/clients/run $(ONLY)
 
 mirror: ## Test the cache and replication with Docker, containerd, cosign and Distribution; requires root
 	@deploy/setup mirror
 	$(build_test)
-	$(if $(ONLY),,$(cargo_test) --test mirror -- --ignored)
+	$(if $(ONLY),,$(suite) mirror --ignored)
 	tests/clients/mirror $(addprefix -k ,$(ONLY))
 
 supply-chain: ## Test signature policies and scanning with cosign, notation, Trivy and Grype
@@ -235,30 +234,29 @@ deploy-test-install: ## Test `cargo install` of HEAD (ROCKSDB_LIB_DIR=directory 
 upgrade: FROM ?= 2e04c76
 upgrade: ## Upgrade from the previous release and roll back under load (FROM=commit of a release)
 	@deploy/setup test
-	$(build_test) --test upgrade
+	$(build_test)
 	previous=$$(tests/upgrade/build-release $(FROM)) && \
 	ROADSTEAD_PREVIOUS_RELEASE=$$previous ROADSTEAD_PREVIOUS_COMMIT=$(FROM) \
-	$(cargo_test) --test upgrade -- $(ONLY) --ignored \
-		$(if $(filter write_fixture,$(ONLY)),,--skip write_fixture) --test-threads 1
+	$(suite) upgrade $(ONLY) $(if $(filter write_fixture,$(ONLY)),--ignored) --test-threads 1
 
 integrations: export ROTEL ?= $(cache)/tools/rotel/rotel/rotel-agent
 integrations: export OIDC_PROVIDER ?= $(cache)/tools/oidc-provider/node_modules/oidc-provider
 integrations: ## Test against Distribution, a trace collector, OpenLDAP and an OIDC provider
 	@deploy/setup integrations
-	$(build_test) --test integrations
-	$(cargo_test) --test integrations -- $(ONLY)
+	$(build_test)
+	$(suite) integrations $(ONLY)
 
 keycloak: export KEYCLOAK ?= $(cache)/tools/keycloak/keycloak-quarkus-dist.tar.gz
 keycloak: ## Test the documented sign-in with Keycloak, which takes minutes to start
 	@deploy/setup keycloak
-	$(build_test) --test integrations
-	$(cargo_test) --test integrations -- keycloak --ignored
+	$(build_test)
+	$(suite) integrations keycloak --ignored
 
 models: SEED := $(shell date +%s)
 models: ## Run the long model checks, and the random ones on a new seed (CASES=5000, SEED=n)
 	@deploy/setup test
 	PROPTEST_CASES=$(or $(CASES),5000) PROPTEST_RNG_SEED=$(SEED) \
-		$(cargo_test) --test protocol --test model -- $(ONLY) --include-ignored
+		$(suite) "protocol model" $(ONLY) --include-ignored
 
 fuzz: ## Fuzz the parsers with seeded mutations (CASES=50000 per target, SEED=n, ONLY=names)
 	@deploy/setup build
@@ -271,8 +269,8 @@ fuzz_targets = $(or $(ONLY),$(shell sed -n 's|^path = "fuzz_targets/\(.*\)\.rs"|
 fuzz-guided: ## Fuzz the parsers with libFuzzer (SECONDS=300 per target, ONLY=targets)
 	@deploy/setup build
 	RUSTC_WRAPPER="$(CURDIR)/tests/fuzz/instrument" $(cargo) build $(selection) $(addprefix --bin ,$(fuzz_targets)) \
-		$(foreach crate,$(instrumented),--config 'profile.release.package.$(crate).debug="line-tables-only"')
-	tests/fuzz/run $(or $(SECONDS),300) $(foreach target,$(fuzz_targets),"$(CARGO_TARGET_DIR)/release/$(target)")
+		$(foreach crate,$(instrumented),--config 'profile.dev.package.$(crate).debug="line-tables-only"')
+	tests/fuzz/run $(or $(SECONDS),300) $(foreach target,$(fuzz_targets),"$(CARGO_TARGET_DIR)/debug/$(target)")
 
 ##@ Nightly (the slow suites in full, on an optimized build)
 
@@ -350,13 +348,13 @@ bench_arguments = $(if $(WRITE),--write $(WRITE)) $(PARTS)
 
 bench: ## Compare one node and a full deployment with other registries
 	@deploy/setup bench
-	$(build_product)
+	$(build_release)
 	tests/stores/run minio -- tests/bench/run $(bench_arguments)
 
 bench-gc: ## Compare garbage collection with Distribution
 	@deploy/setup bench-gc
-	$(build_product)
-	among=$$($(cargo) build $(workspace) --all-features --target-dir "$(ROADSTEAD_PRODUCT_DIR)/test" \
+	$(build_release)
+	among=$$($(cargo) build $(selection) --release --target-dir "$(CARGO_TARGET_DIR)/bench" \
 		--bench among --message-format=json-render-diagnostics | \
 		sed -n 's/.*"executable":"\([^"]*\/among-[^"]*\)".*/\1/p') && \
 	AMONG=$$among tests/bench/run-gc $(bench_arguments)
@@ -364,20 +362,20 @@ bench-gc: ## Compare garbage collection with Distribution
 # Garage is the default because versitygw copies the whole object to complete a multipart upload.
 bench-store: ## Compare with Distribution on an object store (STORES)
 	@deploy/setup bench-store
-	$(build_product)
+	$(build_release)
 	tests/stores/run $(or $(STORES),garage) -- tests/bench/run-store $(bench_arguments)
 
 bench-events: ## Measure the cost of webhooks and their backlog
 	@deploy/setup bench-events
-	$(build_product)
+	$(build_release)
 	tests/bench/run-events $(bench_arguments)
 
 bench-cluster: ## Compare a three-node cluster with Distribution and etcd
 	@deploy/setup bench-cluster
-	$(build_product)
+	$(build_release)
 	tests/bench/run-cluster $(bench_arguments)
 
 bench-features: ## Measure recovery, import, the cache, policies and the web UI
 	@deploy/setup bench-features
-	$(build_product)
+	$(build_release)
 	tests/bench/run-features $(bench_arguments)

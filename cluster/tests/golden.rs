@@ -9,27 +9,16 @@
 //! Each sample sets every field. A new variant does not compile until it has a sample, because the
 //! samples are listed by matches without a wildcard.
 
-#[path = "golden/commands.rs"]
 mod commands;
-#[path = "golden/descriptions.rs"]
 mod descriptions;
-#[path = "golden/fields.rs"]
 mod fields;
-#[path = "golden/gate.rs"]
 mod gate;
-#[path = "golden/resources.rs"]
 mod resources;
-#[path = "golden/responses.rs"]
 mod responses;
-#[path = "golden/rows.rs"]
 mod rows;
-#[path = "golden/scans.rs"]
 mod scans;
-#[path = "golden/store_move.rs"]
 mod store_move;
-#[path = "golden/trash.rs"]
 mod trash;
-#[path = "golden/webhooks.rs"]
 mod webhooks;
 
 use std::fmt::Debug;

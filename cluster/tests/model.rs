@@ -9,29 +9,17 @@
 //! A failure prints the shrunk steps. `PROPTEST_CASES` sets the number of histories, and
 //! `PROPTEST_RNG_SEED` replaces the fixed seed.
 
-#[path = "model/actions.rs"]
 mod actions;
-#[path = "model/architecture.rs"]
 mod architecture;
-#[path = "model/consequences.rs"]
 mod consequences;
-#[path = "model/events.rs"]
 mod events;
-#[path = "model/facts.rs"]
 mod facts;
-#[path = "model/members.rs"]
 mod members;
-#[path = "model/naive.rs"]
 mod naive;
-#[path = "model/policies.rs"]
 mod policies;
-#[path = "model/scenario.rs"]
 mod scenario;
-#[path = "model/steps.rs"]
 mod steps;
-#[path = "model/trash.rs"]
 mod trash;
-#[path = "model/universe.rs"]
 mod universe;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,22 +10,20 @@
 //! `model.rs` and `apply.rs` test that `apply` meets its specification. Only tests with real
 //! processes can show that nodes behave like the model's actors.
 //!
-//! `cargo test ... --test protocol -- --nocapture` prints the number of states, and a
+//! `make test SUITE=protocol ONLY=--nocapture` prints the number of states, and a
 //! counterexample for each seeded bug.
 
-mod protocol {
-    mod cases;
-    mod checks;
-    mod client;
-    mod collector;
-    mod command;
-    mod facts;
-    mod machine;
-    mod mistake;
-    mod properties;
-    mod relative;
-    mod scenario;
-    mod session;
-    mod universe;
-    mod world;
-}
+mod cases;
+mod checks;
+mod client;
+mod collector;
+mod command;
+mod facts;
+mod machine;
+mod mistake;
+mod properties;
+mod relative;
+mod scenario;
+mod session;
+mod universe;
+mod world;

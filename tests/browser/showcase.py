@@ -67,7 +67,7 @@ class Showcase:
     def __init__(self, stack, prefix="/"):
         self.directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         target = os.environ.get("CARGO_TARGET_DIR") or gotools.cache() / "target"
-        self.binary = os.environ.get("ROADSTEAD") or Path(target, "release", "roadstead")
+        self.binary = os.environ.get("ROADSTEAD") or Path(target, "debug", "roadstead")
         entry = subprocess.check_output([self.binary, "htpasswd", USER], input=PASSWORD.encode())
         (self.directory / "htpasswd").write_bytes(entry)
         (self.directory / "secrets.key").write_bytes(base64.b64encode(os.urandom(32)))

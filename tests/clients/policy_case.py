@@ -25,7 +25,7 @@ class PolicyCase(unittest.TestCase):
         self.addCleanup(stack.close)
         self.directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         target = os.environ.get("CARGO_TARGET_DIR") or gotools.cache() / "target"
-        self.binary = os.environ.get("ROADSTEAD") or Path(target, "release", "roadstead")
+        self.binary = os.environ.get("ROADSTEAD") or Path(target, "debug", "roadstead")
         self.admin = f"127.0.0.1:{free_port()}"
         self.registry = SecureRegistry(self.binary, self.directory, "access")
         self.registry.settings += f"cluster:\n  admin:\n    addr: {self.admin}\n{settings}"

@@ -17,7 +17,7 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 DEPLOY = REPOSITORY / "deploy"
 CHART = DEPLOY / "helm/roadstead"
 HA_VALUES = CHART / "examples/ha-s3.yaml"
-BINARY = Path(os.environ["CARGO_TARGET_DIR"], "release/roadstead")
+BINARY = Path(os.environ["CARGO_TARGET_DIR"], "debug/roadstead")
 
 tool = functools.cache(condatools.installed)
 # Resources that suites share. They are released in reverse order when the run ends.

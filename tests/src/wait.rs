@@ -9,7 +9,8 @@ use crate::rng::Rng;
 /// A timeout far longer than any operation takes. Reaching it indicates a hang.
 pub const LONG: Duration = Duration::from_secs(60);
 
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Polls until `probe` returns a value, and panics on timeout.
 #[track_caller]
@@ -24,13 +25,15 @@ pub fn until<T>(what: &str, limit: Duration, mut probe: impl FnMut() -> Option<T
 pub fn poll<T>(limit: Duration, mut probe: impl FnMut() -> Option<T>) -> Option<T> {
     let deadline = Instant::now() + limit;
     loop {
+        let began = Instant::now();
         if let Some(found) = probe() {
             return Some(found);
         }
         if Instant::now() >= deadline {
             return None;
         }
-        thread::sleep(POLL_INTERVAL);
+        // A probe that starts a process would otherwise take the CPU from concurrent tests.
+        thread::sleep((began.elapsed() * 4).clamp(PAUSE_MIN, PAUSE_MAX));
     }
 }
 

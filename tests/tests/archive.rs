@@ -1,11 +1,9 @@
 //! The metadata archive and `cluster restore --from-store`. `make stores` also runs `load` on
 //! object stores, and tests nodes without a data directory.
 
-mod archive {
-    mod damage;
-    mod fixture;
-    mod load;
-    mod ownership;
-    mod restore;
-    mod writing;
-}
+mod damage;
+mod fixture;
+mod load;
+mod ownership;
+mod restore;
+mod writing;

@@ -1,21 +1,19 @@
 //! Authentication, access rules, robot accounts and rate limits.
 
-mod auth {
-    mod audit;
-    mod caching;
-    mod external;
-    mod fixture;
-    mod lifecycle;
-    mod limits;
-    mod members;
-    mod passwords;
-    mod personal_tokens;
-    mod provider;
-    mod reloads;
-    mod robots;
-    mod routes;
-    mod rules;
-    mod sessions;
-    mod token_server;
-    mod workloads;
-}
+mod audit;
+mod caching;
+mod external;
+pub(crate) mod fixture;
+mod lifecycle;
+mod limits;
+mod members;
+mod passwords;
+mod personal_tokens;
+mod provider;
+mod reloads;
+mod robots;
+mod routes;
+mod rules;
+mod sessions;
+mod token_server;
+mod workloads;

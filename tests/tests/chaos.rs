@@ -12,24 +12,22 @@
 //!   checks.
 //! - `chaos/mistake.rs` verifies that both detect deliberate bugs.
 
-mod chaos {
-    mod behind;
-    mod caller;
-    mod elections;
-    mod fault;
-    mod finish;
-    mod journal;
-    mod late_owner;
-    mod membership;
-    mod mistake;
-    mod mover;
-    mod named;
-    mod owner;
-    mod random;
-    mod register;
-    mod replacement;
-    mod run;
-    mod stage;
-    mod transfer;
-    mod wiped;
-}
+mod behind;
+mod caller;
+mod elections;
+mod fault;
+mod finish;
+mod journal;
+mod late_owner;
+mod membership;
+mod mistake;
+mod mover;
+mod named;
+mod owner;
+mod random;
+mod register;
+mod replacement;
+mod run;
+mod stage;
+mod transfer;
+mod wiped;

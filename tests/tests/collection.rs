@@ -5,20 +5,18 @@
 //! `ROADSTEAD_COLLECT_SEED` reproduces a run's random choices. `ROADSTEAD_COLLECT_OPERATIONS` and
 //! `ROADSTEAD_COLLECT_KILLS` set its length.
 
-mod collection {
-    mod clock;
-    mod content;
-    mod copied;
-    mod deleter;
-    mod end;
-    mod head;
-    mod history;
-    mod marker;
-    mod measured;
-    mod read_only;
-    mod record;
-    mod seed;
-    mod stress;
-    mod verifier;
-    mod worker;
-}
+mod clock;
+mod content;
+mod copied;
+mod deleter;
+mod end;
+mod head;
+mod history;
+mod marker;
+mod measured;
+mod read_only;
+mod record;
+mod seed;
+mod stress;
+mod verifier;
+mod worker;

@@ -1,13 +1,11 @@
 //! Distribution's configurations, requests and cron jobs, and freeing space on demand.
 
-mod compatibility {
-    mod certificates;
-    mod configuration;
-    mod example;
-    mod exchanges;
-    mod files;
-    mod free_space;
-    mod garbage_collect;
-    mod providers;
-    mod requests;
-}
+mod certificates;
+mod configuration;
+mod example;
+mod exchanges;
+mod files;
+mod free_space;
+mod garbage_collect;
+mod providers;
+mod requests;

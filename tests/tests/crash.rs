@@ -6,16 +6,14 @@
 //! `ROADSTEAD_CRASH_SEED` reproduces a run's random choices, and `ROADSTEAD_CRASH_KILLS` sets the
 //! number of random kills per file system.
 
-mod crash {
-    mod checks;
-    mod clients;
-    mod damage;
-    mod deletions;
-    mod first_start;
-    mod kills;
-    mod mistakes;
-    mod points;
-    mod record;
-    mod seed;
-    mod stage;
-}
+mod checks;
+mod clients;
+mod damage;
+mod deletions;
+mod first_start;
+mod kills;
+mod mistakes;
+mod points;
+mod record;
+mod seed;
+mod stage;

@@ -4,21 +4,19 @@
 //! Most tests share one registry and use separate repositories. Tests that need a special setup
 //! start their own.
 
-mod endpoints {
-    mod base;
-    mod catalog;
-    mod chunked;
-    mod delete;
-    mod headers;
-    mod large;
-    mod locations;
-    mod manifests;
-    mod modes;
-    mod mount;
-    mod pull;
-    mod push;
-    mod ranges;
-    mod referrers;
-    mod tags;
-    mod validation;
-}
+mod base;
+mod catalog;
+mod chunked;
+mod delete;
+mod headers;
+mod large;
+mod locations;
+mod manifests;
+mod modes;
+mod mount;
+mod pull;
+mod push;
+mod ranges;
+mod referrers;
+mod tags;
+mod validation;

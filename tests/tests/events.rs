@@ -1,9 +1,7 @@
 //! Webhooks, the audit log and tag history.
 
-mod events {
-    mod audit;
-    mod failover;
-    mod outbound;
-    mod scenario;
-    mod webhooks;
-}
+mod audit;
+mod failover;
+mod outbound;
+mod scenario;
+mod webhooks;

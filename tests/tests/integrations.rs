@@ -1,16 +1,14 @@
 //! Tests against Distribution, an OpenTelemetry collector, OpenLDAP and an OpenID Connect provider.
 
-mod integrations {
-    mod differential;
-    mod distribution;
-    #[path = "../compatibility/example.rs"]
-    mod example;
-    #[path = "../compatibility/exchanges.rs"]
-    mod exchanges;
-    mod keycloak;
-    mod ldap;
-    mod migration;
-    mod oidc;
-    mod service;
-    mod tracing;
-}
+mod differential;
+mod distribution;
+#[path = "compatibility/example.rs"]
+mod example;
+#[path = "compatibility/exchanges.rs"]
+mod exchanges;
+mod keycloak;
+mod ldap;
+mod migration;
+mod oidc;
+mod service;
+mod tracing;

@@ -1,14 +1,12 @@
 //! A node's lifecycle: first start, restart, crash and shutdown, and its logs, metrics and health
 //! checks.
 
-mod lifecycle {
-    mod command_line;
-    mod crash;
-    mod first_start;
-    mod health;
-    mod logs;
-    mod metrics;
-    mod restart;
-    mod sealing;
-    mod shutdown;
-}
+mod command_line;
+mod crash;
+mod first_start;
+mod health;
+mod logs;
+mod metrics;
+mod restart;
+mod sealing;
+mod shutdown;

@@ -1,23 +1,21 @@
 //! The pull-through cache and replication, between real nodes and with scripted upstreams.
 
-mod mirror {
-    mod cache;
-    mod config;
-    mod credentials;
-    mod deletions;
-    mod diagnosis;
-    mod distribution;
-    mod eviction;
-    mod faults;
-    mod interoperability;
-    mod offline;
-    mod profiles;
-    mod pull;
-    mod push;
-    mod reconciliation;
-    mod retention;
-    mod scenario;
-    mod scripted;
-    mod transfers;
-    mod trash;
-}
+mod cache;
+mod config;
+mod credentials;
+mod deletions;
+mod diagnosis;
+mod distribution;
+mod eviction;
+mod faults;
+mod interoperability;
+mod offline;
+mod profiles;
+mod pull;
+mod push;
+mod reconciliation;
+mod retention;
+pub(crate) mod scenario;
+mod scripted;
+mod transfers;
+mod trash;

@@ -3,15 +3,13 @@
 //!
 //! Run them with `make pressure`. They need root to mount small file systems.
 
-mod pressure {
-    mod clock;
-    mod connections;
-    mod disk;
-    mod exposure;
-    mod limits;
-    mod memory;
-    mod repositories;
-    mod stall;
-    mod streams;
-    mod times;
-}
+mod clock;
+mod connections;
+mod disk;
+mod exposure;
+mod limits;
+mod memory;
+mod repositories;
+mod stall;
+mod streams;
+mod times;

@@ -1,9 +1,7 @@
 //! Explicit restores: what they report, keep and hold back, and the documented procedures.
 
-mod restore {
-    mod effects;
-    mod marker;
-    mod newer_state;
-    mod procedures;
-    mod scenario;
-}
+mod effects;
+mod marker;
+mod newer_state;
+mod procedures;
+mod scenario;

@@ -1,12 +1,10 @@
 //! Webhooks, upstreams and replication rules as resources.
 
-mod settings {
-    mod documents;
-    mod notices;
-    mod projects;
-    mod replication;
-    mod scenario;
-    mod secrets;
-    mod upstreams;
-    mod webhooks;
-}
+mod documents;
+mod notices;
+mod projects;
+mod replication;
+mod scenario;
+mod secrets;
+mod upstreams;
+mod webhooks;

@@ -1,12 +1,10 @@
 //! Signature policies. `tests/clients/supply-chain` repeats the main cases with the real tools.
 
-mod signatures {
-    mod attachments;
-    mod document;
-    mod enforcement;
-    mod fixture;
-    mod junk;
-    mod keyless;
-    mod notation;
-    mod read_back;
-}
+mod attachments;
+mod document;
+mod enforcement;
+pub(crate) mod fixture;
+mod junk;
+mod keyless;
+mod notation;
+mod read_back;

@@ -1,10 +1,8 @@
 //! Moving a running registry between two directories. The `moves` suite uses object stores.
 
-mod store_move {
-    mod cluster;
-    mod content;
-    mod phases;
-    mod recovery;
-    mod refusals;
-    mod scenario;
-}
+mod cluster;
+mod content;
+mod phases;
+mod recovery;
+mod refusals;
+mod scenario;

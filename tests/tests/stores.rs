@@ -3,33 +3,31 @@
 //! `make stores` runs this suite once for each server. Modules named after a driver or server apply
 //! only there; `tests/stores/run` selects them. `ROADSTEAD_STORES_SEED` repeats a run's choices.
 
-mod stores {
-    mod azure;
-    mod blob_cache;
-    mod chunks;
-    mod contract;
-    mod damage;
-    mod faults;
-    mod front;
-    mod gcs;
-    mod migration;
-    mod minio;
-    mod mock;
-    mod object_lock;
-    mod paging;
-    mod ranged_reads;
-    mod seed;
-    mod serving;
-    mod stage;
-    mod stateless;
-    mod swift;
+mod azure;
+mod blob_cache;
+mod chunks;
+mod contract;
+mod damage;
+mod faults;
+mod front;
+mod gcs;
+mod migration;
+mod minio;
+mod mock;
+mod object_lock;
+mod paging;
+mod ranged_reads;
+mod seed;
+mod serving;
+mod stage;
+mod stateless;
+mod swift;
 
-    mod s3 {
-        mod down;
-        mod inspector;
-        mod leftovers;
-        mod middleware;
-        mod requests;
-        mod start;
-    }
+mod s3 {
+    mod down;
+    mod inspector;
+    mod leftovers;
+    mod middleware;
+    mod requests;
+    mod start;
 }

@@ -1,10 +1,8 @@
 //! Setting a registry up and keeping it healthy: `init`, the scrub, repairs and `doctor`.
 
-mod upkeep {
-    mod certificates;
-    mod doctor;
-    mod init;
-    mod repair;
-    mod scenario;
-    mod scrub;
-}
+mod certificates;
+mod doctor;
+mod init;
+mod repair;
+mod scenario;
+mod scrub;

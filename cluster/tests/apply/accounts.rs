@@ -8,8 +8,8 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ChangeAccount, Command};
 use roadstead_proto::rpc::state::{Counter, Credential};
 
-use crate::machine::Machine;
-use crate::render;
+use crate::apply::machine::Machine;
+use crate::apply::render;
 
 const LEVEL_2: &str = "start 1 instance1 2\nstart 2 instance2 2\nlevel 2";
 

@@ -6,8 +6,8 @@ use roadstead_proto::rpc::metadata::CreateRobot;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::state::Counter;
 
-use crate::machine::{Machine, check};
-use crate::{notation, render};
+use crate::apply::machine::{Machine, check};
+use crate::apply::{notation, render};
 
 const LEVEL_2: &str = "
     start 1 instance1 2

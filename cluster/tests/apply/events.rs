@@ -3,8 +3,8 @@
 use roadstead_cluster::metadata::{events, limits};
 use roadstead_proto::rpc::state::{Caller, Event};
 
-use crate::machine::Machine;
-use crate::{notation, render};
+use crate::apply::machine::Machine;
+use crate::apply::{notation, render};
 
 fn at_level_2(commands: &str) -> Machine {
     let mut machine = Machine::after("start 1 instance1 2\nstart 2 instance2 2\nlevel 2");

@@ -10,7 +10,7 @@ use roadstead_proto::rpc::metadata::{
 use roadstead_proto::rpc::state::Import;
 use roadstead_proto::rpc::state::import::Phase;
 
-use crate::machine::Machine;
+use crate::apply::machine::Machine;
 
 /// Returns whether the command was accepted.
 fn execute(machine: &mut Machine, action: Action) -> bool {

@@ -5,8 +5,8 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{Command, DeleteManifest, PutManifest};
 use roadstead_proto::rpc::state::trash_record::Cause;
 
-use crate::machine::Machine;
-use crate::{notation, render};
+use crate::apply::machine::Machine;
+use crate::apply::{notation, render};
 
 const LEVEL_2: &str = "start 1 instance1 2\nstart 2 instance2 2\nlevel 2";
 const NOW: u64 = 100;

@@ -8,7 +8,7 @@ use roadstead_proto::rpc::metadata::{
 use roadstead_proto::rpc::policy::{ImmutabilityRule, Policy, Quota, RetentionRule};
 use roadstead_proto::rpc::state::{AdminCall, Grant, Owner};
 
-use crate::encoded;
+use crate::golden::encoded;
 
 /// Returns the index of an action in the list of samples, which has `ACTIONS` entries. A new
 /// variant needs the next index and a sample.
@@ -450,7 +450,7 @@ fn samples() -> Vec<Action> {
         vec![Action::EvictEvents(rpc::EvictEvents {
             sequences: vec![1, 2],
         })],
-        crate::trash::actions(),
+        crate::golden::trash::actions(),
         vec![Action::RecordScrub(roadstead_proto::rpc::state::Scrub {
             started_unix_ms: 7,
             position: text("d"),
@@ -460,16 +460,16 @@ fn samples() -> Vec<Action> {
             repository: text("a"),
             digest: text("d"),
         })],
-        crate::webhooks::actions(),
-        crate::scans::actions(),
+        crate::golden::webhooks::actions(),
+        crate::golden::scans::actions(),
         vec![Action::RecordUse(rpc::RecordUse {
             owner: Some(rpc::record_use::Owner::User(text("u"))),
             credential_id: text("c"),
         })],
-        vec![crate::gate::sighting("a", 5)],
-        vec![crate::store_move::start()],
-        vec![crate::resources::action()],
-        vec![crate::descriptions::action()],
+        vec![crate::golden::gate::sighting("a", 5)],
+        vec![crate::golden::store_move::start()],
+        vec![crate::golden::resources::action()],
+        vec![crate::golden::descriptions::action()],
     ]
     .concat()
 }

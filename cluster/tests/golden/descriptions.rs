@@ -6,7 +6,7 @@ use roadstead_cluster::metadata::{Table, Transaction, View, apply, invariant};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{self as rpc, Command};
 
-use crate::{encoded, hex};
+use crate::golden::{encoded, hex};
 
 pub(crate) fn action() -> Action {
     Action::SetDescription(rpc::SetDescription {

@@ -5,8 +5,8 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{self as rpc, Command, Origin};
 use roadstead_proto::rpc::state::Untagged;
 
-use crate::commands::text;
-use crate::encoded;
+use crate::golden::commands::text;
+use crate::golden::encoded;
 
 #[test]
 fn the_caller_keeps_its_field_number() {

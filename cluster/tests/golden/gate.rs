@@ -13,7 +13,7 @@ use roadstead_proto::rpc::policy::{
 };
 use roadstead_proto::rpc::state::Counter;
 
-use crate::{encoded, hex};
+use crate::golden::{encoded, hex};
 
 pub(crate) fn sighting(repository: &str, kept_until_unix_ms: u64) -> Action {
     Action::RecordSighting(RecordSighting {

@@ -11,7 +11,7 @@ use roadstead_proto::rpc::resources::{
 };
 use roadstead_proto::rpc::state::Grant;
 
-use crate::{encoded, hex, replay};
+use crate::golden::{encoded, hex, replay};
 
 fn put(name: &str, spec: Spec) -> Change {
     let resource = Resource {

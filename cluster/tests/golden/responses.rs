@@ -7,8 +7,8 @@ use roadstead_proto::rpc::metadata::{self as rpc, Response};
 use roadstead_proto::rpc::policy::RetentionTotals;
 use roadstead_proto::rpc::state::Upload;
 
-use crate::commands::{owner, text};
-use crate::encoded;
+use crate::golden::commands::{owner, text};
+use crate::golden::encoded;
 
 fn upload() -> Upload {
     Upload {

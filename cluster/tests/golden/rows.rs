@@ -11,7 +11,7 @@ use roadstead_proto::rpc::metadata::{Deletion, Response};
 use roadstead_proto::rpc::policy::{Policy, StoredPolicy};
 use roadstead_proto::rpc::state::{self, object};
 
-use crate::{encoded, hex};
+use crate::golden::{encoded, hex};
 
 fn text(text: &str) -> String {
     text.to_owned()

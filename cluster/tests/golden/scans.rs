@@ -9,7 +9,7 @@ use roadstead_proto::rpc::metadata::finish_scan::Verdict;
 use roadstead_proto::rpc::metadata::{self as rpc, Command};
 use roadstead_proto::rpc::scans::{Lease, LeaseScan, RenewScan, RequestScans, Severity, Summary};
 
-use crate::{encoded, hex};
+use crate::golden::{encoded, hex};
 
 fn lease(digest: &str, id: u64) -> Option<Lease> {
     Some(Lease {

@@ -14,7 +14,7 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, Command};
 use roadstead_proto::rpc::state::{Object, StoreMove};
 
-use crate::encoded;
+use crate::golden::encoded;
 
 const ID: u64 = 7;
 

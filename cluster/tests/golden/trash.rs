@@ -7,7 +7,7 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{self as rpc};
 use roadstead_proto::rpc::state::InUseImage;
 
-use crate::{hex, replay};
+use crate::golden::{hex, replay};
 
 fn in_use(change: Change) -> Action {
     Action::ChangeInUse(rpc::ChangeInUse {

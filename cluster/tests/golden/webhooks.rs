@@ -9,7 +9,7 @@ use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Change, Resource, Settings};
 use roadstead_proto::rpc::state::{Delivery, Notice};
 
-use crate::{encoded, hex};
+use crate::golden::{encoded, hex};
 
 pub(crate) fn actions() -> Vec<Action> {
     let delivery = Delivery {

@@ -5,8 +5,8 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, Response};
 
-use crate::facts::{BlobFacts, Name, ObjectState};
-use crate::naive::{
+use crate::model::facts::{BlobFacts, Name, ObjectState};
+use crate::model::naive::{
     Manifest, Naive, Object, Upload, done, name, outcome, refuse, refuse_with_details,
 };
 

@@ -7,7 +7,7 @@ use proptest::prelude::{TestCaseError, prop_assert, prop_assert_eq};
 use roadstead_proto::rpc::metadata::Command;
 use roadstead_proto::rpc::metadata::command::Action;
 
-use crate::facts::{Facts, ObjectState};
+use crate::model::facts::{Facts, ObjectState};
 
 /// Checks the successive steps of one history.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! The derived state of the naive model, which is recomputed in full after every command.
 
-use crate::facts::ObjectState;
-use crate::naive::{Naive, Object};
+use crate::model::facts::ObjectState;
+use crate::model::naive::{Naive, Object};
 
 impl Naive {
     /// Applies the consequences of a command. `before` is the state before the command.

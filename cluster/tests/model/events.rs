@@ -7,7 +7,7 @@ use roadstead_cluster::metadata::events;
 use roadstead_proto::rpc::state::Event;
 use roadstead_proto::rpc::state::event::Kind;
 
-use crate::facts::{Facts, Name};
+use crate::model::facts::{Facts, Name};
 
 /// Returns the manifests that a client can pull.
 fn visible(facts: &Facts) -> BTreeSet<Name> {

@@ -5,7 +5,7 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, Response};
 use roadstead_proto::rpc::state;
 
-use crate::naive::{Naive, Node, done, outcome, refuse};
+use crate::model::naive::{Naive, Node, done, outcome, refuse};
 
 impl Naive {
     pub(super) fn bootstrap(&mut self, bootstrap: &rpc::FoundCluster) -> Response {

@@ -12,7 +12,7 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, Command, Content, Origin, Refusal, Response};
 use roadstead_proto::rpc::state;
 
-use crate::facts::{BlobFacts, Facts, ManifestFacts, Name, ObjectState};
+use crate::model::facts::{BlobFacts, Facts, ManifestFacts, Name, ObjectState};
 
 #[derive(Debug, Clone)]
 pub(crate) struct Node {
@@ -316,7 +316,7 @@ impl Naive {
             {
                 facts.unheld.insert((since_ms, at.clone()));
             }
-            let body = crate::universe::body(&at.1);
+            let body = crate::model::universe::body(&at.1);
             facts.bodies.insert(at.clone(), body);
             if !manifest.subject.is_empty() && self.is_live(at) {
                 let subject = name(&at.0, &manifest.subject);

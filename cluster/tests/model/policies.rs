@@ -1,6 +1,5 @@
 //! Random histories under changing policies, compared with a model that recomputes everything.
 
-#[path = "policies/oracle.rs"]
 mod oracle;
 
 use std::collections::BTreeSet;
@@ -16,8 +15,8 @@ use roadstead_proto::rpc::metadata::{self as rpc, Command};
 use roadstead_proto::rpc::policy::{ImmutabilityRule, Policy, Quota, RetentionRule};
 
 use self::oracle::{BLOBS, GRACE_MS, MANIFESTS, Oracle, digest, signature_tag};
-use crate::facts::Facts;
-use crate::universe::pick;
+use crate::model::facts::Facts;
+use crate::model::universe::pick;
 
 const REPOSITORIES: [&str; 5] = ["a/x", "a/x", "a/x", "a", "a-b"];
 const PREFIXES: [&str; 4] = ["", "a", "a/x", "a-b"];
@@ -68,7 +67,7 @@ impl History {
             action: Some(action),
             ..Command::default()
         };
-        let response = crate::apply_one(&mut self.state, &command);
+        let response = crate::model::apply_one(&mut self.state, &command);
         self.commands.push(command);
         response.outcome.expect("an outcome")
     }
@@ -238,7 +237,7 @@ impl History {
 fn policies_hold_in_random_histories() {
     let reached = std::cell::RefCell::new(BTreeSet::new());
     let histories = proptest::collection::vec(any::<[u8; 4]>(), 0..150);
-    let result = TestRunner::new(crate::configuration(256)).run(&histories, |steps| {
+    let result = TestRunner::new(crate::model::configuration(256)).run(&histories, |steps| {
         let mut history = History::default();
         history.apply(Action::FoundCluster(rpc::FoundCluster {
             cluster_id: "c".into(),
@@ -250,7 +249,7 @@ fn policies_hold_in_random_histories() {
             history.compare();
         }
         assert_eq!(
-            crate::apply_all(Memory::default(), &history.commands, &[7]),
+            crate::model::apply_all(Memory::default(), &history.commands, &[7]),
             history.state
         );
         reached.borrow_mut().extend(history.reached);

@@ -9,10 +9,10 @@ use roadstead_proto::rpc::metadata::{
 };
 use roadstead_proto::rpc::state::{Owner, Untagged};
 
-use crate::facts::Name;
-use crate::naive::Naive;
-use crate::steps::{KeyChoice, Kind, Sender, Step, Time};
-use crate::universe::{self, BLOBS, REPOSITORIES, TAGS, UPLOADS, Validation, pick};
+use crate::model::facts::Name;
+use crate::model::naive::Naive;
+use crate::model::steps::{KeyChoice, Kind, Sender, Step, Time};
+use crate::model::universe::{self, BLOBS, REPOSITORIES, TAGS, UPLOADS, Validation, pick};
 
 const NODES: [u64; 3] = [1, 2, 3];
 

@@ -5,7 +5,7 @@
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_oneof};
 
-use crate::universe::Validation;
+use crate::model::universe::Validation;
 
 /// An object key for a command that takes one.
 #[derive(Debug, Clone)]

@@ -16,7 +16,7 @@ use roadstead_proto::rpc::metadata::{self as rpc, Command};
 use roadstead_proto::rpc::policy::{Policy, RetentionRule};
 use roadstead_proto::rpc::state::trash_record::Cause;
 
-use crate::universe::pick;
+use crate::model::universe::pick;
 
 const TRASH_MS: u64 = 400;
 const REPOSITORIES: [&str; 4] = ["a", "a", "a", "b"];
@@ -58,7 +58,7 @@ impl History {
             action: Some(action),
             ..Command::default()
         };
-        let response = crate::apply_one(&mut self.state, &command);
+        let response = crate::model::apply_one(&mut self.state, &command);
         self.commands.push(command);
         response.outcome.expect("an outcome")
     }
@@ -448,7 +448,7 @@ impl History {
 fn the_trash_restores_whole_images_and_then_leaves_nothing() {
     let reached = std::cell::RefCell::new(BTreeSet::new());
     let histories = proptest::collection::vec(any::<[u8; 4]>(), 0..60);
-    let result = TestRunner::new(crate::configuration(96)).run(&histories, |steps| {
+    let result = TestRunner::new(crate::model::configuration(96)).run(&histories, |steps| {
         let mut history = History::default();
         history.apply(Action::FoundCluster(rpc::FoundCluster {
             cluster_id: "c".into(),
@@ -475,7 +475,7 @@ fn the_trash_restores_whole_images_and_then_leaves_nothing() {
             history.check();
         }
         assert_eq!(
-            crate::apply_all(Memory::default(), &history.commands, &[7]),
+            crate::model::apply_all(Memory::default(), &history.commands, &[7]),
             history.state
         );
 
@@ -549,7 +549,7 @@ fn a_repair_links_nothing_and_does_not_undo_a_purge() {
             })),
             ..Command::default()
         };
-        crate::apply_one(&mut history.state, &commit);
+        crate::model::apply_one(&mut history.state, &commit);
         assert_eq!(read::repository(&history.state, "a").unwrap(), None);
         assert_eq!(
             blob(&history).map(|it| it.damaged),

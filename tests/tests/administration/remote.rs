@@ -13,10 +13,10 @@ use roadstead_tests::{Registry, Setup, process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-pub(super) const PASSWORD: &str = "correct:horse";
+pub(crate) const PASSWORD: &str = "correct:horse";
 
 /// `root` is an administrator through a rule, and `ada` through a role.
-pub(super) const ACCESS: &str = "\
+pub(crate) const ACCESS: &str = "\
 groups: {oncall: [otto]}
 rules:
   - {repositories: ['**'], actions: [admin], users: [root]}
@@ -28,7 +28,7 @@ roles:
   admin: {users: [ada]}";
 
 /// Gives a node that has not started its users and a remote admin port.
-pub(super) fn expose(registry: &mut Registry, access: &str) {
+pub(crate) fn expose(registry: &mut Registry, access: &str) {
     let hash = bcrypt::hash(PASSWORD, 4).expect("a valid cost");
     let users = ["root", "ada", "otto", "vera", "dev"].map(|user| format!("{user}:{hash}\n"));
     let file = registry.directory().join("htpasswd");
@@ -43,7 +43,7 @@ pub(super) fn expose(registry: &mut Registry, access: &str) {
 }
 
 /// Starts a node that serves plain HTTP, and has its own certificate for the remote admin port.
-pub(super) fn start(ca: &Authority, admin: &str) -> Registry {
+pub(crate) fn start(ca: &Authority, admin: &str) -> Registry {
     let [certificate, key] = ["tls.crt", "tls.key"].map(|it| ca.file(it).display().to_string());
     let lines = format!("admin:\n  tls: {{certificate: '{certificate}', key: '{key}'}}\n  {admin}");
     let mut registry = Registry::prepare(Setup::default().with("cluster", &lines));
@@ -53,7 +53,7 @@ pub(super) fn start(ca: &Authority, admin: &str) -> Registry {
 }
 
 /// Returns the URL of a running node's remote admin port.
-pub(super) fn url(registry: &Registry) -> String {
+pub(crate) fn url(registry: &Registry) -> String {
     let line = registry.wait_for_log(&["remote admin API listening on"]);
     let url = &line[line.find("https://").expect("a URL")..];
     url.split([' ', '"'])
@@ -63,13 +63,13 @@ pub(super) fn url(registry: &Registry) -> String {
         .to_owned()
 }
 
-pub(super) fn basic(user: &str, password: &str) -> String {
+pub(crate) fn basic(user: &str, password: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
 }
 
 /// Calls a method with a malformed message, and returns the gRPC status code if the call failed
 /// at once. No handler acts on such a message.
-pub(super) fn probe(
+pub(crate) fn probe(
     client: &reqwest::blocking::Client,
     url: &str,
     authorization: Option<&str>,
@@ -88,15 +88,15 @@ pub(super) fn probe(
 }
 
 /// Someone who runs commands without connection flags.
-pub(super) struct Operator(TempDir);
+pub(crate) struct Operator(TempDir);
 
 impl Operator {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(tempfile::tempdir().expect("a temporary directory"))
     }
 
     #[track_caller]
-    pub(super) fn logged_in(registry: &Registry, ca: &Authority, user: &str) -> Self {
+    pub(crate) fn logged_in(registry: &Registry, ca: &Authority, user: &str) -> Self {
         let operator = Self::new();
         operator
             .login(registry, ca, &format!("-u {user}"), PASSWORD)
@@ -104,11 +104,11 @@ impl Operator {
         operator
     }
 
-    pub(super) fn file(&self) -> PathBuf {
+    pub(crate) fn file(&self) -> PathBuf {
         self.0.path().join("roadstead/contexts.json")
     }
 
-    pub(super) fn command(&self, line: &str) -> Command {
+    pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = process::command();
         command
             .env_remove("ROADSTEAD_CONTEXTS")
@@ -117,7 +117,7 @@ impl Operator {
         command
     }
 
-    pub(super) fn run(&self, line: &str) -> CliOutput {
+    pub(crate) fn run(&self, line: &str) -> CliOutput {
         self.command(line)
             .output()
             .expect("the binary can be started")
@@ -125,12 +125,12 @@ impl Operator {
     }
 
     #[track_caller]
-    pub(super) fn json(&self, line: &str) -> Value {
+    pub(crate) fn json(&self, line: &str) -> Value {
         let output = self.run(&format!("{line} --output json")).expect_exit(0);
         serde_json::from_str(&output.stdout).expect("one document")
     }
 
-    pub(super) fn login(
+    pub(crate) fn login(
         &self,
         node: &Registry,
         ca: &Authority,
@@ -141,7 +141,7 @@ impl Operator {
         self.login_with(&format!("{url} --ca {} {flags}", ca.display()), secret)
     }
 
-    pub(super) fn login_with(&self, arguments: &str, secret: &str) -> CliOutput {
+    pub(crate) fn login_with(&self, arguments: &str, secret: &str) -> CliOutput {
         let mut command = self.command(&format!("login {arguments} --password-stdin"));
         command
             .stdin(Stdio::piped())

@@ -10,9 +10,9 @@ use roadstead_tests::tls::Authority;
 use roadstead_tests::visitor::Visitor;
 use roadstead_tests::{Client, Registry, Setup};
 
-pub(super) const PASSWORD: &str = "correct:horse";
-pub(super) const HTPASSWD: &str = "htpasswd: {realm: test, path: '{folder}/htpasswd'}";
-pub(super) const RULES: &str = "\
+pub(crate) const PASSWORD: &str = "correct:horse";
+pub(crate) const HTPASSWD: &str = "htpasswd: {realm: test, path: '{folder}/htpasswd'}";
+pub(crate) const RULES: &str = "\
 groups:
   developers: [writer]
 rules:
@@ -23,18 +23,18 @@ rules:
   - {repositories: [shared/*], actions: [push], users: ['*']}
   - {repositories: ['**'], actions: [admin], users: [root]}";
 
-pub(super) fn entry(user: &str, password: &str) -> String {
+pub(crate) fn entry(user: &str, password: &str) -> String {
     format!(
         "{user}:{}\n",
         bcrypt::hash(password, 4).expect("a valid cost")
     )
 }
 
-pub(super) fn write(registry: &Registry, file: &str, contents: &str) {
+pub(crate) fn write(registry: &Registry, file: &str, contents: &str) {
     fs::write(registry.directory().join(file), contents).expect("a writable directory");
 }
 
-pub(super) fn write_users(registry: &Registry) {
+pub(crate) fn write_users(registry: &Registry) {
     let users = ["root", "reader", "writer", "cleaner", "outsider"];
     write(
         registry,
@@ -44,7 +44,7 @@ pub(super) fn write_users(registry: &Registry) {
 }
 
 /// Starts a registry with `auth.htpasswd`.
-pub(super) fn start(setup: Setup) -> Registry {
+pub(crate) fn start(setup: Setup) -> Registry {
     let mut registry = Registry::prepare(
         setup
             .with("auth", HTPASSWD)
@@ -55,12 +55,12 @@ pub(super) fn start(setup: Setup) -> Registry {
     registry
 }
 
-pub(super) fn with_rules() -> Registry {
+pub(crate) fn with_rules() -> Registry {
     start(Setup::default().with("access", RULES))
 }
 
 /// Accepts client certificates without requiring them.
-pub(super) fn mutual_tls(ca: &Authority) -> Setup {
+pub(crate) fn mutual_tls(ca: &Authority) -> Setup {
     let tls = format!(
         "clientcas: ['{}']\nclientauth: verify-client-cert-if-given",
         ca.path().display()
@@ -68,11 +68,11 @@ pub(super) fn mutual_tls(ca: &Authority) -> Setup {
     Setup::default().with_tls(ca, &tls).with("access", RULES)
 }
 
-pub(super) fn basic(user: &str, password: &str) -> String {
+pub(crate) fn basic(user: &str, password: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
 }
 
-pub(super) fn headers(authorization: &str) -> HeaderMap {
+pub(crate) fn headers(authorization: &str) -> HeaderMap {
     HeaderMap::from_iter([(
         AUTHORIZATION,
         authorization.parse().expect("a header value"),
@@ -80,7 +80,7 @@ pub(super) fn headers(authorization: &str) -> HeaderMap {
 }
 
 /// A plain HTTP client that sends this `Authorization` header.
-pub(super) fn client(registry: &Registry, authorization: &str) -> Client {
+pub(crate) fn client(registry: &Registry, authorization: &str) -> Client {
     let builder = reqwest::blocking::Client::builder()
         .no_proxy()
         .tls_certs_only([])
@@ -94,18 +94,18 @@ pub(super) fn client(registry: &Registry, authorization: &str) -> Client {
     )
 }
 
-pub(super) fn user(registry: &Registry, name: &str) -> Client {
+pub(crate) fn user(registry: &Registry, name: &str) -> Client {
     client(registry, &basic(name, PASSWORD))
 }
 
-pub(super) fn signed_in(registry: &Registry, user: &str) -> Visitor {
+pub(crate) fn signed_in(registry: &Registry, user: &str) -> Visitor {
     let mut visitor = Visitor::of(registry);
     visitor.sign_in(user, PASSWORD).expect(303);
     visitor
 }
 
 /// The form that creates a robot with full access for a week.
-pub(super) fn robot_form(name: &str) -> [(&str, &str); 4] {
+pub(crate) fn robot_form(name: &str) -> [(&str, &str); 4] {
     [
         ("name", name),
         ("repositories", "**"),
@@ -115,7 +115,7 @@ pub(super) fn robot_form(name: &str) -> [(&str, &str); 4] {
 }
 
 /// Obtains a token and returns its `Authorization` header.
-pub(super) fn bearer(client: &Client, scopes: &str) -> String {
+pub(crate) fn bearer(client: &Client, scopes: &str) -> String {
     let response = client
         .get(&format!("/v2/token?service=roadstead&scope={scopes}"))
         .expect(200)
@@ -124,12 +124,12 @@ pub(super) fn bearer(client: &Client, scopes: &str) -> String {
 }
 
 /// Runs `roadstead robot` and returns the `Authorization` header for the printed secret.
-pub(super) fn robot(registry: &Registry, command: &str) -> String {
+pub(crate) fn robot(registry: &Registry, command: &str) -> String {
     let printed = run_cli_json(registry, &words(&format!("robot {command}")));
     let field = |name| printed[name].as_str().expect("a string");
     basic(field("username"), field("secret"))
 }
 
-pub(super) fn words(command: &str) -> Vec<&str> {
+pub(crate) fn words(command: &str) -> Vec<&str> {
     command.split(' ').collect()
 }

@@ -5,8 +5,10 @@ use roadstead_tests::{Registry, Setup};
 use serde_json::json;
 
 use super::fixture::*;
-use super::mirror::{eventually, has, metric, pull, push_index, put, signature_tag, site, url};
-use super::signatures::{key, sign_by_tag};
+use crate::mirror::scenario::{
+    eventually, has, metric, pull, push_index, put, signature_tag, site, url,
+};
+use crate::signatures::fixture::{key, sign_by_tag};
 
 const EVICTED: &str = "roadstead_proxy_evicted_manifests_total";
 

@@ -5,8 +5,8 @@ use roadstead_tests::{Group, Registry, Setup};
 use serde_json::json;
 
 use super::fixture::*;
-use super::mirror::{cache_of, has, metric, pull, push_index, put, site, url};
-use super::signatures::sign_by_tag;
+use crate::mirror::scenario::{cache_of, has, metric, pull, push_index, put, site, url};
+use crate::signatures::fixture::sign_by_tag;
 
 const BLOCKED: &str = "is blocked: compromised release";
 
@@ -90,7 +90,7 @@ fn nothing_is_exempt() {
     let registry = site();
     let app = registry.repository("app");
     let image = app.push_image("v1", 1).manifest;
-    let signature = sign_by_tag(&app, &image, &super::signatures::key());
+    let signature = sign_by_tag(&app, &image, &crate::signatures::fixture::key());
     report_in_use(&registry, &image);
     for blocked in [image, signature].map(|it| it.digest()) {
         apply(&registry, &blocking(&blocked));

@@ -11,7 +11,7 @@ use roadstead_tests::{Registry, Setup};
 use serde_json::json;
 
 use super::fixture::*;
-use super::mirror::{
+use crate::mirror::scenario::{
     cache_of, caught_up, eventually, has, note, put, replicating, site, tags, url,
 };
 

@@ -6,8 +6,8 @@ use roadstead_tests::{Registry, Setup};
 use serde_json::json;
 
 use super::fixture::*;
-use super::mirror::{has, push_index, site};
-use super::signatures::{key, rule};
+use crate::mirror::scenario::{has, push_index, site};
+use crate::signatures::fixture::{key, rule};
 
 #[test]
 fn the_sections_survive_show_and_apply() {
@@ -176,7 +176,7 @@ fn a_dry_run_reads_every_page() {
     let client = registry.client().with_keep_alive();
     let app = client.repository("app");
     for number in 0..300 {
-        let manifest = super::mirror::note(&number.to_string());
+        let manifest = crate::mirror::scenario::note(&number.to_string());
         app.put_manifest(format!("v{number}"), &manifest)
             .expect(201);
         let repository = client.repository(&format!("many/{number}"));

@@ -8,7 +8,7 @@ use roadstead_tests::{Registry, Setup};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-pub(super) use super::signatures::denied;
+pub(super) use crate::signatures::fixture::denied;
 
 pub(super) const TOO_NEW: &str = "is too new";
 
@@ -64,7 +64,7 @@ pub(super) fn restrict(registry: &mut Registry, users: &[&str], rules: &Value) {
 #[track_caller]
 pub(super) fn checks(registry: &Registry, check: &str, result: &str) -> u64 {
     let series = format!("roadstead_gate_checks_total{{check=\"{check}\",result=\"{result}\"}}");
-    super::mirror::metric(registry, &series)
+    crate::mirror::scenario::metric(registry, &series)
 }
 
 /// The wall clock of a registry.

@@ -6,8 +6,8 @@ use roadstead_tests::{Registry, Setup};
 use serde_json::{Value, json};
 
 use super::fixture::*;
-use super::mirror::pull;
-use super::signatures::{UNSIGNED, key, sign_by_tag};
+use crate::mirror::scenario::pull;
+use crate::signatures::fixture::{UNSIGNED, key, sign_by_tag};
 
 /// Projects require access rules. These let a client with an anonymous token do everything.
 fn start() -> Registry {

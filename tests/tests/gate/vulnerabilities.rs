@@ -5,9 +5,9 @@ use roadstead_tests::{Registry, Repository};
 use serde_json::{Value, json};
 
 use super::fixture::*;
-use super::mirror::{eventually, has, replicating, site, url};
-use super::scanning::{CVE, Lab, image, push, put, scan_when, settled};
-use super::signatures::{attach, blob, key, sign_by_tag};
+use crate::mirror::scenario::{eventually, has, replicating, site, url};
+use crate::scanning::scenario::{CVE, Lab, image, push, put, scan_when, settled};
+use crate::signatures::fixture::{attach, blob, key, sign_by_tag};
 
 /// A document with one rule for all repositories, which denies critical findings by default.
 fn denying(mut rule: Value) -> Value {
@@ -246,7 +246,7 @@ fn a_waiting_image_delays_no_other_at_a_replica_or_a_cache() {
     restrict(&mut source, &["ci"], &rules);
     source.restart();
     source.repository("a").get_manifest("clean").expect(401);
-    let cache = super::mirror::cache_of(&url(&source), "");
+    let cache = crate::mirror::scenario::cache_of(&url(&source), "");
     let response = cache.repository("a").get_manifest("clean");
     response
         .expect_any_error(503)

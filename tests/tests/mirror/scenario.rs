@@ -9,17 +9,17 @@ use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Repository, Setup};
 use serde_json::{Value, json};
 
-pub(super) const RULES: &str = "REGISTRY_REPLICATION_RULES";
+pub(crate) const RULES: &str = "REGISTRY_REPLICATION_RULES";
 
-pub(super) fn site() -> Registry {
+pub(crate) fn site() -> Registry {
     Registry::start(Setup::default().with_debug())
 }
 
-pub(super) fn url(registry: &Registry) -> String {
+pub(crate) fn url(registry: &Registry) -> String {
     format!("http://{}", registry.address())
 }
 
-pub(super) fn cache_of(url: &str, lines: &str) -> Registry {
+pub(crate) fn cache_of(url: &str, lines: &str) -> Registry {
     Registry::start(
         Setup::default()
             .with_debug()
@@ -29,7 +29,7 @@ pub(super) fn cache_of(url: &str, lines: &str) -> Registry {
 }
 
 /// A list of one rule, for every repository unless `rule` names some.
-pub(super) fn rules(direction: &str, url: &str, mut rule: Value) -> String {
+pub(crate) fn rules(direction: &str, url: &str, mut rule: Value) -> String {
     (rule["name"], rule["direction"], rule["url"]) = (json!("rule"), json!(direction), json!(url));
     if rule["repositories"].is_null() {
         rule["repositories"] = json!(["**"]);
@@ -37,7 +37,7 @@ pub(super) fn rules(direction: &str, url: &str, mut rule: Value) -> String {
     json!([rule]).to_string()
 }
 
-pub(super) fn replicating(direction: &str, url: &str, rule: Value) -> Registry {
+pub(crate) fn replicating(direction: &str, url: &str, rule: Value) -> Registry {
     Registry::start(
         Setup::default()
             .with_debug()
@@ -46,17 +46,17 @@ pub(super) fn replicating(direction: &str, url: &str, rule: Value) -> Registry {
 }
 
 /// A manifest without blobs.
-pub(super) fn note(text: &str) -> Document {
+pub(crate) fn note(text: &str) -> Document {
     fixture::index(&[]).with("annotations", json!({ "note": text }))
 }
 
-pub(super) fn put(repository: &Repository, tag: &str, manifest: Document) -> Document {
+pub(crate) fn put(repository: &Repository, tag: &str, manifest: Document) -> Document {
     repository.put_manifest(tag, &manifest).expect(201);
     manifest
 }
 
 /// Pushes an index of two untagged images.
-pub(super) fn push_index(repository: &Repository, tag: &str) -> (Document, [Image; 2]) {
+pub(crate) fn push_index(repository: &Repository, tag: &str) -> (Document, [Image; 2]) {
     let images = [101, 102].map(|seed| repository.push_content(seed));
     for Image { manifest, .. } in &images {
         repository
@@ -67,7 +67,7 @@ pub(super) fn push_index(repository: &Repository, tag: &str) -> (Document, [Imag
     (put(repository, tag, index), images)
 }
 
-pub(super) fn attach(repository: &Repository, subject: &Document, seed: u64) -> Image {
+pub(crate) fn attach(repository: &Repository, subject: &Document, seed: u64) -> Image {
     let mut image = repository.push_content(seed);
     image.manifest = image.manifest.with("subject", subject.descriptor());
     repository
@@ -76,12 +76,12 @@ pub(super) fn attach(repository: &Repository, subject: &Document, seed: u64) -> 
     image
 }
 
-pub(super) fn signature_tag(subject: &Document) -> String {
+pub(crate) fn signature_tag(subject: &Document) -> String {
     format!("sha256-{}.sig", subject.digest().hex())
 }
 
 #[track_caller]
-pub(super) fn has(repository: &Repository, reference: impl Display, manifest: &Document) {
+pub(crate) fn has(repository: &Repository, reference: impl Display, manifest: &Document) {
     assert_eq!(
         repository.get_manifest(reference).expect(200).body,
         manifest.bytes()
@@ -90,7 +90,7 @@ pub(super) fn has(repository: &Repository, reference: impl Display, manifest: &D
 
 /// Pulls an image by digest and compares every byte.
 #[track_caller]
-pub(super) fn pull(repository: &Repository, image: &Image) {
+pub(crate) fn pull(repository: &Repository, image: &Image) {
     has(repository, image.manifest.digest(), &image.manifest);
     for blob in image.layers.iter().chain([&image.config]) {
         assert_eq!(repository.get_blob(&digest(blob)).expect(200).body, *blob);
@@ -98,12 +98,12 @@ pub(super) fn pull(repository: &Repository, image: &Image) {
 }
 
 #[track_caller]
-pub(super) fn tags(repository: &Repository) -> Value {
+pub(crate) fn tags(repository: &Repository) -> Value {
     repository.tags("").expect(200).json()["tags"].take()
 }
 
 #[track_caller]
-pub(super) fn metric(registry: &Registry, series: &str) -> u64 {
+pub(crate) fn metric(registry: &Registry, series: &str) -> u64 {
     let text =
         String::from_utf8(registry.debug_client().get("/metrics").body.to_vec()).expect("text");
     text.lines()
@@ -112,27 +112,27 @@ pub(super) fn metric(registry: &Registry, series: &str) -> u64 {
 }
 
 #[track_caller]
-pub(super) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     until(what, LONG, || holds().then_some(()));
 }
 
 /// Waits until the status of the only rule meets a condition.
 #[track_caller]
-pub(super) fn status(registry: &Registry, holds: impl Fn(&Value) -> bool) -> Value {
+pub(crate) fn status(registry: &Registry, holds: impl Fn(&Value) -> bool) -> Value {
     until("the rule has the expected status", LONG, || {
         Some(run_cli_json(registry, &["replication", "status"])["rules"][0].take()).filter(&holds)
     })
 }
 
 #[track_caller]
-pub(super) fn caught_up(registry: &Registry) {
+pub(crate) fn caught_up(registry: &Registry) {
     status(registry, |it| {
         it["backlog"] == 0 && it["last_success_unix_ms"] != 0 && it["last_error"] == ""
     });
 }
 
 #[track_caller]
-pub(super) fn apply_policy(registry: &Registry, policy: &str) {
+pub(crate) fn apply_policy(registry: &Registry, policy: &str) {
     let file = registry.directory().join("policy.yml");
     std::fs::write(&file, policy).expect("a writable directory");
     run_cli(registry, &["policy", "apply", &file.to_string_lossy()]).expect_exit(0);
@@ -140,7 +140,7 @@ pub(super) fn apply_policy(registry: &Registry, policy: &str) {
 
 /// Reconciles now, and returns each change as `action target`.
 #[track_caller]
-pub(super) fn changes(registry: &Registry) -> Vec<String> {
+pub(crate) fn changes(registry: &Registry) -> Vec<String> {
     run_cli_events(registry, &["replication", "run"])
         .iter()
         .map(|it| format!("{} {}", it["action"], it["target"]).replace('"', ""))
@@ -148,7 +148,7 @@ pub(super) fn changes(registry: &Registry) -> Vec<String> {
 }
 
 /// Gives each site a rule for the other.
-pub(super) fn connect(sites: &mut [Registry; 2], direction: &str, rule: &Value) {
+pub(crate) fn connect(sites: &mut [Registry; 2], direction: &str, rule: &Value) {
     for own in [0, 1] {
         let rules = rules(direction, &url(&sites[1 - own]), rule.clone());
         sites[own].variable(RULES, &rules);
@@ -157,7 +157,7 @@ pub(super) fn connect(sites: &mut [Registry; 2], direction: &str, rule: &Value) 
 }
 
 #[track_caller]
-pub(super) fn settle(sites: &[Registry; 2]) {
+pub(crate) fn settle(sites: &[Registry; 2]) {
     for site in [0, 1, 0] {
         caught_up(&sites[site]);
     }

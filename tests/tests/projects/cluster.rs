@@ -6,7 +6,7 @@ use roadstead_tests::Group;
 use roadstead_tests::wait::LONG;
 
 use super::fixture::{admin_json, apply, names, project, user};
-use crate::auth::{self, PASSWORD};
+use crate::auth::fixture::{self as auth, PASSWORD};
 
 fn start() -> Group {
     let mut group = Group::prepare(3);

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::fixture::{
     admin, admin_json, apply, documents, empty, names, project, robot_header, shop, start, user,
 };
-use crate::auth::{self, PASSWORD};
+use crate::auth::fixture::{self as auth, PASSWORD};
 
 const RICH: &str = r#"kind: Project
 name: shop/web

@@ -7,8 +7,8 @@ use roadstead_tests::{Registry, Setup};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
-use crate::auth::{self, PASSWORD};
-use crate::remote::Operator;
+use crate::administration::remote::Operator;
+use crate::auth::fixture::{self as auth, PASSWORD};
 
 pub(super) const ACCESS: &str = "\
 groups: {staff: [reader]}

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::fixture::{
     admin, admin_json, apply, apply_as, login, names, project, robot_header, shop, start,
 };
-use crate::auth;
+use crate::auth::fixture as auth;
 
 #[test]
 fn content_names_and_counts_of_another_project_stay_hidden() {

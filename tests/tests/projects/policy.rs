@@ -7,7 +7,7 @@ use roadstead_tests::wait::{LONG, until};
 use serde_json::json;
 
 use super::fixture::{ACCESS, admin, apply, apply_as, apply_policy, documents, login, shop, start};
-use crate::auth;
+use crate::auth::fixture as auth;
 
 fn upload(repository: &Repository, seed: u64, size: usize) -> u16 {
     let content = random(seed, size);

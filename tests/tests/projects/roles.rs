@@ -6,8 +6,8 @@ use roadstead_tests::visitor::text;
 use super::fixture::{
     admin, admin_json, apply, apply_as, login, project, robot_header, shop, start, user,
 };
-use crate::auth::{self, PASSWORD};
-use crate::remote::Operator;
+use crate::administration::remote::Operator;
+use crate::auth::fixture::{self as auth, PASSWORD};
 
 type Attempt = fn(&Operator) -> CliOutput;
 

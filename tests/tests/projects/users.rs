@@ -5,7 +5,7 @@ use roadstead_tests::visitor::Visitor;
 use roadstead_tests::{Registry, Setup, process};
 
 use super::fixture::{admin, admin_json, apply, project, start, user};
-use crate::auth::{self, PASSWORD, basic, bearer, client};
+use crate::auth::fixture::{self as auth, PASSWORD, basic, bearer, client};
 
 #[test]
 fn a_registry_needs_no_htpasswd_file() {

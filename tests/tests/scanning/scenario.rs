@@ -12,16 +12,16 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-pub(super) const SECRET: &str = "0123456789abcdef0123456789abcdef";
-pub(super) const SECRET_FILE: &str = "REGISTRY_SCANNING_SECRETFILE";
-pub(super) const CVE: &str = "CVE-2099-0001";
-pub(super) const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scanning/trivy");
+pub(crate) const SECRET: &str = "0123456789abcdef0123456789abcdef";
+pub(crate) const SECRET_FILE: &str = "REGISTRY_SCANNING_SECRETFILE";
+pub(crate) const CVE: &str = "CVE-2099-0001";
+pub(crate) const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scanning/trivy");
 
 /// The secret, and the files of the fake Trivy. The package `vulnerable` has one critical finding.
-pub(super) struct Lab(TempDir);
+pub(crate) struct Lab(TempDir);
 
 impl Lab {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let lab = Self(TempDir::new().expect("a directory"));
         lab.write("secret", &format!("\u{feff}{SECRET}\r\n"));
         lab.write("scans", "");
@@ -29,23 +29,23 @@ impl Lab {
         lab
     }
 
-    pub(super) fn path(&self, name: &str) -> String {
+    pub(crate) fn path(&self, name: &str) -> String {
         self.0.path().join(name).display().to_string()
     }
 
     /// Replaces a file atomically, and returns its path.
-    pub(super) fn write(&self, name: &str, content: &str) -> String {
+    pub(crate) fn write(&self, name: &str, content: &str) -> String {
         fs::write(self.path("new"), content).expect("a writable file");
         fs::rename(self.path("new"), self.path(name)).expect("a writable directory");
         self.path(name)
     }
 
-    pub(super) fn read(&self, name: &str) -> String {
+    pub(crate) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
     /// Publishes the database of a day, in which `package` has become vulnerable.
-    pub(super) fn publish(&self, day: u8, package: &str) {
+    pub(crate) fn publish(&self, day: u8, package: &str) {
         let finding = json!([{
             "VulnerabilityID": CVE, "Severity": "CRITICAL", "PkgName": package, "FixedVersion": "2",
         }]);
@@ -54,23 +54,23 @@ impl Lab {
     }
 
     /// Waits until the fake has begun `count` scans, and returns their packages.
-    pub(super) fn wait_for_scans(&self, count: usize) -> Vec<String> {
+    pub(crate) fn wait_for_scans(&self, count: usize) -> Vec<String> {
         until("the scans have begun", LONG, || {
             let scans = Vec::from_iter(self.read("scans").lines().map(str::to_owned));
             Some(scans).filter(|it| it.len() >= count)
         })
     }
 
-    pub(super) fn setup(&self) -> Setup {
+    pub(crate) fn setup(&self) -> Setup {
         let setup = Setup::default().with_debug();
         setup.variable(SECRET_FILE, &self.path("secret"))
     }
 
-    pub(super) fn registry(&self) -> Registry {
+    pub(crate) fn registry(&self) -> Registry {
         Registry::start(self.setup())
     }
 
-    pub(super) fn worker(&self, registry: &Registry, options: &[&str]) -> Worker {
+    pub(crate) fn worker(&self, registry: &Registry, options: &[&str]) -> Worker {
         let log = PathBuf::from(self.path("worker.log"));
         let output = fs::File::options().create(true).append(true).open(log);
         let mut command = process::command();
@@ -95,10 +95,10 @@ impl Lab {
 }
 
 /// A running `roadstead scanner`, which stops gracefully when it is dropped.
-pub(super) struct Worker(Child);
+pub(crate) struct Worker(Child);
 
 impl Worker {
-    pub(super) fn kill(mut self) {
+    pub(crate) fn kill(mut self) {
         self.0.kill().expect("a running worker");
         self.0.wait().expect("a child");
     }
@@ -114,7 +114,7 @@ impl Drop for Worker {
 }
 
 /// Uploads the blobs of an image whose layer names `package`, and returns its manifest.
-pub(super) fn image(repository: &Repository, package: &str) -> Document {
+pub(crate) fn image(repository: &Repository, package: &str) -> Document {
     let (config, layer) = (br#"{"os":"linux"}"#, format!("{package}\n"));
     repository.push_blob(config);
     repository.push_blob(layer.as_bytes());
@@ -124,33 +124,33 @@ pub(super) fn image(repository: &Repository, package: &str) -> Document {
     )
 }
 
-pub(super) fn put(repository: &Repository, tag: &str, manifest: Document) -> Document {
+pub(crate) fn put(repository: &Repository, tag: &str, manifest: Document) -> Document {
     repository.put_manifest(tag, &manifest).expect(201);
     manifest
 }
 
 /// Pushes an image of `package`, with that name as its tag.
-pub(super) fn push(repository: &Repository, package: &str) -> Document {
+pub(crate) fn push(repository: &Repository, package: &str) -> Document {
     put(repository, package, image(repository, package))
 }
 
 /// Runs a command whose arguments have no spaces.
-pub(super) fn cli(registry: &Registry, line: &str) -> CliOutput {
+pub(crate) fn cli(registry: &Registry, line: &str) -> CliOutput {
     run_cli(registry, &Vec::from_iter(line.split(' ')))
 }
 
 #[track_caller]
-pub(super) fn json(registry: &Registry, line: &str) -> Value {
+pub(crate) fn json(registry: &Registry, line: &str) -> Value {
     run_cli_json(registry, &Vec::from_iter(line.split(' ')))
 }
 
-pub(super) fn scan(registry: &Registry, image: &str) -> Value {
+pub(crate) fn scan(registry: &Registry, image: &str) -> Value {
     json(registry, &format!("vulnerabilities status {image}"))["scans"][0].take()
 }
 
 /// Waits until the scan of an image satisfies a condition, and returns it.
 #[track_caller]
-pub(super) fn scan_when(registry: &Registry, image: &str, holds: impl Fn(&Value) -> bool) -> Value {
+pub(crate) fn scan_when(registry: &Registry, image: &str, holds: impl Fn(&Value) -> bool) -> Value {
     until(&format!("{image} is scanned as expected"), LONG, || {
         Some(scan(registry, image)).filter(&holds)
     })
@@ -158,12 +158,12 @@ pub(super) fn scan_when(registry: &Registry, image: &str, holds: impl Fn(&Value)
 
 /// Waits until no scan of an image is pending, and returns the last one.
 #[track_caller]
-pub(super) fn settled(registry: &Registry, image: &str) -> Value {
+pub(crate) fn settled(registry: &Registry, image: &str) -> Value {
     scan_when(registry, image, |it| it["is_pending"] == false)
 }
 
 /// The digests of a manifest's referrers, in order.
-pub(super) fn referrers(repository: &Repository, subject: &Document) -> Vec<String> {
+pub(crate) fn referrers(repository: &Repository, subject: &Document) -> Vec<String> {
     let list = repository
         .referrers(&subject.digest(), "")
         .expect(200)
@@ -173,7 +173,7 @@ pub(super) fn referrers(repository: &Repository, subject: &Document) -> Vec<Stri
 }
 
 /// The digests of a scan's report and SBOM, in order.
-pub(super) fn files(scan: &Value) -> Vec<String> {
+pub(crate) fn files(scan: &Value) -> Vec<String> {
     let mut files = ["report", "sbom"].map(|it| scan[it].as_str().expect("a digest").to_owned());
     files.sort();
     files.into()

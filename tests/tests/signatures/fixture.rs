@@ -11,31 +11,31 @@ use roadstead_tests::fixture::{CONFIG, Document, descriptor, image};
 use roadstead_tests::{Registry, Repository, Setup};
 use serde_json::{Value, json};
 
-pub(super) const UNSIGNED: &str = "no signature was found";
-pub(super) const SIMPLE_SIGNING: &str = "application/vnd.dev.cosign.simplesigning.v1+json";
-pub(super) const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
-pub(super) const SIGN: &str = "https://sigstore.dev/cosign/sign/v1";
+pub(crate) const UNSIGNED: &str = "no signature was found";
+pub(crate) const SIMPLE_SIGNING: &str = "application/vnd.dev.cosign.simplesigning.v1+json";
+pub(crate) const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
+pub(crate) const SIGN: &str = "https://sigstore.dev/cosign/sign/v1";
 
-pub(super) fn key() -> KeyPair {
+pub(crate) fn key() -> KeyPair {
     KeyPair::generate().expect("a key")
 }
 
-pub(super) fn rule(key: &KeyPair) -> Value {
+pub(crate) fn rule(key: &KeyPair) -> Value {
     json!({"repositories": ["prod/**"], "cosign": {"keys": [key.public_key_pem()]}})
 }
 
-pub(super) fn apply_text(registry: &Registry, text: &str) -> CliOutput {
+pub(crate) fn apply_text(registry: &Registry, text: &str) -> CliOutput {
     let path = registry.directory().join("policy.yml");
     fs::write(&path, text).expect("a writable directory");
     run_cli(registry, &["policy", "apply", &path.to_string_lossy()])
 }
 
-pub(super) fn apply(registry: &Registry, rules: &[Value]) {
+pub(crate) fn apply(registry: &Registry, rules: &[Value]) {
     apply_text(registry, &json!({"signatures": rules}).to_string()).expect_exit(0);
 }
 
 /// A registry that requires the returned key in the returned repository.
-pub(super) fn protected() -> (Registry, Repository, KeyPair) {
+pub(crate) fn protected() -> (Registry, Repository, KeyPair) {
     let (registry, key) = (Registry::start(Setup::default().with_debug()), key());
     apply(&registry, &[rule(&key)]);
     let repository = registry.repository("prod/app");
@@ -43,26 +43,26 @@ pub(super) fn protected() -> (Registry, Repository, KeyPair) {
 }
 
 #[track_caller]
-pub(super) fn denied(repository: &Repository, reference: impl Display, reason: &str) {
+pub(crate) fn denied(repository: &Repository, reference: impl Display, reason: &str) {
     repository
         .get_manifest(reference)
         .expect_error(403, "DENIED")
         .mentions(reason);
 }
 
-pub(super) fn blob(repository: &Repository, media_type: &str, content: impl AsRef<[u8]>) -> Value {
+pub(crate) fn blob(repository: &Repository, media_type: &str, content: impl AsRef<[u8]>) -> Value {
     repository.push_blob(content.as_ref());
     descriptor(media_type, content.as_ref())
 }
 
-pub(super) fn put(repository: &Repository, manifest: Document) -> Document {
+pub(crate) fn put(repository: &Repository, manifest: Document) -> Document {
     repository
         .put_manifest(manifest.digest(), &manifest)
         .expect(201);
     manifest
 }
 
-pub(super) fn attach(
+pub(crate) fn attach(
     repository: &Repository,
     subject: &Document,
     artifact_type: &str,
@@ -73,7 +73,7 @@ pub(super) fn attach(
     put(repository, manifest.with("subject", subject.descriptor()))
 }
 
-pub(super) fn signature_tag(subject: &Document) -> String {
+pub(crate) fn signature_tag(subject: &Document) -> String {
     format!("sha256-{}.sig", subject.digest().hex())
 }
 
@@ -82,12 +82,12 @@ fn signature(key: &KeyPair, message: &str) -> String {
 }
 
 /// The image configuration of a `.sig` tag.
-pub(super) fn placeholder(layer: &Value) -> Value {
+pub(crate) fn placeholder(layer: &Value) -> Value {
     let rootfs = json!({"type": "layers", "diff_ids": [layer["digest"]]});
     json!({"architecture": "", "os": "", "config": {}, "rootfs": rootfs})
 }
 
-pub(super) fn sign_by_tag(repository: &Repository, subject: &Document, key: &KeyPair) -> Document {
+pub(crate) fn sign_by_tag(repository: &Repository, subject: &Document, key: &KeyPair) -> Document {
     let payload = json!({"critical": {
         "type": "cosign container image signature",
         "image": {"docker-manifest-digest": subject.digest()},
@@ -105,7 +105,7 @@ pub(super) fn sign_by_tag(repository: &Repository, subject: &Document, key: &Key
     manifest
 }
 
-pub(super) fn attest(
+pub(crate) fn attest(
     repository: &Repository,
     subject: &Document,
     key: &KeyPair,

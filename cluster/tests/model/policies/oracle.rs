@@ -8,8 +8,8 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Content, PutManifest};
 use roadstead_proto::rpc::policy::Policy;
 
-use crate::facts::Facts;
-use crate::universe::pick;
+use crate::model::facts::Facts;
+use crate::model::universe::pick;
 
 pub(super) const GRACE_MS: u64 = 30;
 
