@@ -1,5 +1,7 @@
 //! The content of the release fixture: how it is written, and how it is checked.
 
+mod level_3;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,6 +11,7 @@ use serde_json::json;
 use crate::cli::{CliOutput, run_cli, run_cli_json};
 use crate::fixture::{self, CONFIG, Document, LAYER};
 use crate::{Registry, Setup, process};
+pub use level_3::PASSWORD;
 
 /// The bytes of the interrupted upload that were sent before the fixture was saved.
 const UPLOADED: usize = 600;
@@ -33,7 +36,7 @@ pub struct Release {
 }
 
 /// Every release, oldest first.
-pub const RELEASES: [Release; 2] = [
+pub const RELEASES: [Release; 3] = [
     Release {
         commit: "ffbcb9b",
         level: 1,
@@ -41,6 +44,10 @@ pub const RELEASES: [Release; 2] = [
     Release {
         commit: "2e04c76",
         level: 2,
+    },
+    Release {
+        commit: "f9f67f7",
+        level: 3,
     },
 ];
 
@@ -53,9 +60,18 @@ impl Release {
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("upgrade/{}.tar.gz", self.commit))
     }
 
+    /// Returns an empty, stopped registry with the settings of its fixture.
+    pub fn prepare(self) -> Registry {
+        let mut registry = Registry::prepare(Setup::default());
+        if self.level >= 3 {
+            level_3::configure(&mut registry);
+        }
+        registry
+    }
+
     /// Returns a stopped registry whose directory contains the fixture.
     pub fn unpack(self) -> Registry {
-        let registry = Registry::prepare(Setup::default());
+        let registry = self.prepare();
         let mut tar = Command::new("tar");
         tar.arg("-xzf")
             .arg(self.fixture())
@@ -69,8 +85,14 @@ impl Release {
         self.level >= 2
     }
 
-    /// Fills an empty registry with every kind of state that the release can store.
-    pub fn populate(self, registry: &Registry) {
+    /// Starts a prepared registry, and fills it with the kinds of state that the release can store.
+    pub fn populate(self, registry: &mut Registry) {
+        if self.level >= 3 {
+            level_3::start_after_a_move(registry);
+            level_3::populate(registry);
+        } else {
+            registry.run();
+        }
         populate_images(registry);
         if self.level >= 2 {
             populate_level_2(registry);
@@ -79,7 +101,16 @@ impl Release {
 
     /// Asserts that the registry has everything that [`Self::populate`] left, and nothing else.
     pub fn check(self, registry: &Registry) {
-        check(registry);
+        let mut repositories = vec!["other", "team/app"];
+        let mut catalog = registry.client().request("GET", "/v2/_catalog");
+        if self.level >= 3 {
+            catalog = level_3::as_alice(catalog);
+            repositories.insert(1, "shop/web");
+            level_3::check(registry);
+        }
+        let catalog = catalog.send().expect(200).json();
+        assert_eq!(catalog["repositories"], json!(repositories));
+        check_images(registry);
         if self.level >= 2 {
             check_level_2(registry);
         }
@@ -172,9 +203,7 @@ fn populate_images(registry: &Registry) {
 }
 
 /// Asserts that the registry serves the images of a fixture, and none that it deleted.
-pub fn check(registry: &Registry) {
-    let catalog = registry.client().get("/v2/_catalog").expect(200).json();
-    assert_eq!(catalog["repositories"], json!(["other", "team/app"]));
+fn check_images(registry: &Registry) {
     let (app, other) = (
         registry.repository("team/app"),
         registry.repository("other"),

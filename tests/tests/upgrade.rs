@@ -6,13 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::{env, fs, thread};
 
 use roadstead_tests::balancer::Balancer;
-use roadstead_tests::cli::{run_cli, run_cli_json};
+use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
 use roadstead_tests::client::Image;
 use roadstead_tests::release::{CURRENT_LEVEL, RELEASES, Release};
 use roadstead_tests::wait::{LONG, SetOnDrop, until};
 use roadstead_tests::{Client, Group, Registry, Setup, archive, fixture, release};
-
-const RAISE: [&str; 3] = ["cluster", "raise-feature-level", "3"];
 
 /// Selects this build in [`Registry::use_release`].
 const CURRENT: Option<PathBuf> = None;
@@ -22,6 +20,16 @@ fn origin() -> Release {
     let commit = env::var("ROADSTEAD_PREVIOUS_COMMIT").expect("`make upgrade` selects a release");
     let release = RELEASES.into_iter().find(|it| it.commit == commit);
     release.expect("the commit is a release")
+}
+
+fn raise(registry: &Registry) -> CliOutput {
+    let level = CURRENT_LEVEL.to_string();
+    run_cli(registry, &["cluster", "raise-feature-level", &level])
+}
+
+/// Whether this build has a feature level that the previous release refuses.
+fn has_new_level() -> bool {
+    origin().level < CURRENT_LEVEL
 }
 
 /// Chooses between the log messages of the first release and of later ones.
@@ -148,7 +156,6 @@ fn send_snapshot_to_old_node(group: &mut Group) {
 }
 
 #[test]
-#[ignore = "needs the previous release; run `make upgrade`"]
 fn rolling_upgrade_and_rollback_fail_no_request() {
     let level = origin().level;
     let mut group = Group::prepare_with(3, |_| "drain:\n  notice: 2s".to_owned());
@@ -169,7 +176,9 @@ fn rolling_upgrade_and_rollback_fail_no_request() {
 
     load.replace(&mut group, 0, CURRENT);
     load.replace(&mut group, 1, CURRENT);
-    run_cli(&group.nodes[0], &RAISE).expect_failure(7, &[&format!("node {}", group.id(2))]);
+    if has_new_level() {
+        raise(&group.nodes[0]).expect_failure(7, &[&format!("node {}", group.id(2))]);
+    }
     load.during(&mut group, send_snapshot_to_old_node);
     load.replace(&mut group, 2, CURRENT);
     assert_eq!(release::levels(&group.nodes[0]), [level, CURRENT_LEVEL]);
@@ -182,14 +191,19 @@ fn rolling_upgrade_and_rollback_fail_no_request() {
     }
 
     load.during(&mut group, |group| {
-        run_cli(&group.nodes[0], &RAISE).expect_exit(0);
+        raise(&group.nodes[0]).expect_exit(0);
     });
     assert_eq!(release::levels(&group.nodes[1]), [CURRENT_LEVEL; 2]);
     load.during(&mut group, |group| {
         let node = &mut group.nodes[1];
         node.stop();
         node.use_release(previous());
-        node.run_until_exit().expect_failure(&[too_old()]);
+        if has_new_level() {
+            node.run_until_exit().expect_failure(&[too_old()]);
+        } else {
+            node.run();
+            node.stop();
+        }
         node.use_release(CURRENT);
         node.run();
     });
@@ -199,7 +213,6 @@ fn rolling_upgrade_and_rollback_fail_no_request() {
 }
 
 #[test]
-#[ignore = "needs the previous release; run `make upgrade`"]
 fn a_new_cluster_with_an_old_member_starts_at_its_level() {
     let mut group = Group::prepare(2);
     // The member with the lower address bootstraps the cluster.
@@ -215,7 +228,6 @@ fn a_new_cluster_with_an_old_member_starts_at_its_level() {
 }
 
 #[test]
-#[ignore = "needs the previous release; run `make upgrade`"]
 fn the_previous_release_restores_backups_up_to_its_level() {
     let mut registry = origin().unpack();
     registry.run();
@@ -228,12 +240,16 @@ fn the_previous_release_restores_backups_up_to_its_level() {
 
     registry.use_release(CURRENT);
     registry.restart();
-    run_cli(&registry, &RAISE).expect_exit(0);
+    raise(&registry).expect_exit(0);
     release::back_up(&registry);
     registry.stop();
     registry.use_release(previous());
-    let refused = release::restore(&registry).expect_exit(1);
-    assert!(refused.stderr.contains(too_old()), "{refused:?}");
+    if has_new_level() {
+        let refused = release::restore(&registry).expect_exit(1);
+        assert!(refused.stderr.contains(too_old()), "{refused:?}");
+    } else {
+        release::restore(&registry).expect_exit(0);
+    }
     registry.use_release(CURRENT);
     release::restore(&registry).expect_exit(0);
     registry.run();
@@ -243,11 +259,10 @@ fn the_previous_release_restores_backups_up_to_its_level() {
 #[test]
 #[ignore = "rewrites the checked-in fixture"]
 fn write_fixture() {
-    let mut registry = Registry::prepare(Setup::default());
+    let mut registry = origin().prepare();
     registry.use_release(previous());
-    registry.run();
-    origin().populate(&registry);
-    release::check(&registry);
+    origin().populate(&mut registry);
+    origin().check(&registry);
     release::back_up(&registry);
     if origin().has_archive() {
         archive::wait_until_archived(&registry);
@@ -275,7 +290,6 @@ fn write_fixture() {
 }
 
 #[test]
-#[ignore = "needs the previous release; run `make upgrade`"]
 fn archive_catches_up_after_a_rollback() {
     let mut registry = Registry::prepare(Setup::default());
     registry.variable("REGISTRY_CLUSTER_DATADIR", "{folder}/lost");

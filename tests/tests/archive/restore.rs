@@ -57,7 +57,7 @@ fn data_of_the_last_release_is_archived_at_its_feature_level() {
     wipe(&mut registry);
     restore(&registry, &["--take-over"]).expect_exit(0);
     registry.run();
-    release::check(&registry);
+    release::RELEASES[0].check(&registry);
     assert_eq!(release::levels(&registry)[0], 1);
 }
 

@@ -7,6 +7,8 @@ use roadstead_tests::archive;
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::release::{self, CURRENT_LEVEL, RELEASES};
 
+use crate::auth::fixture::{basic, client};
+
 #[test]
 fn the_data_directory_opens_and_its_raised_level_survives_a_restore() {
     for release in RELEASES {
@@ -15,7 +17,8 @@ fn the_data_directory_opens_and_its_raised_level_survives_a_restore() {
         release.check(&registry);
         assert_eq!(release::levels(&registry), [release.level, CURRENT_LEVEL]);
         let status = run_cli(&registry, &["cluster", "status"]).expect_exit(0);
-        assert!(status.stdout.contains("raise-feature-level"), "{status:?}");
+        let is_advised = status.stdout.contains("raise-feature-level");
+        assert_eq!(is_advised, release.level < CURRENT_LEVEL, "{status:?}");
 
         let level = CURRENT_LEVEL.to_string();
         run_cli(&registry, &["cluster", "raise-feature-level", &level]).expect_exit(0);
@@ -61,6 +64,9 @@ fn a_robot_keeps_its_secret_and_its_grants() {
         fs::write(registry.directory().join("htpasswd"), "").unwrap();
         let auth = "htpasswd: {realm: test, path: '{folder}/htpasswd'}";
         registry.variable("REGISTRY_AUTH", &registry.expand_placeholders(auth));
+        if release.level >= 3 {
+            registry.variable("REGISTRY_ACCESS_RULES", "[]");
+        }
         registry.run();
         let secret = fs::read_to_string(registry.directory().join("secret")).unwrap();
         let credentials = BASE64_STANDARD.encode(format!("robot+ci:{secret}"));
@@ -72,5 +78,39 @@ fn a_robot_keeps_its_secret_and_its_grants() {
         };
         list_tags("team/app").expect(200);
         list_tags("other").expect_error(403, "DENIED");
+    }
+}
+
+#[test]
+fn a_user_keeps_the_password_and_the_role_of_a_group() {
+    for release in RELEASES.into_iter().filter(|it| it.level >= 3) {
+        let mut registry = release.unpack();
+        registry.variable("REGISTRY_ACCESS_RULES", "[]");
+        registry.run();
+        let alice = client(&registry, &basic("alice", release::PASSWORD));
+        let list_tags = |repository| alice.repository(repository).tags("");
+        list_tags("shop/web").expect(200);
+        list_tags("other").expect_error(403, "DENIED");
+    }
+}
+
+#[test]
+fn the_trash_restores_and_secrets_decrypt() {
+    for release in RELEASES.into_iter().filter(|it| it.level >= 3) {
+        let mut registry = release.unpack();
+        registry.run();
+        run_cli(&registry, &["trash", "restore", "shop/web:removed"]).expect_exit(0);
+        let web = registry.repository("shop/web");
+        web.get_manifest("removed").expect(200);
+
+        // Applying a resource again decrypts its stored secrets.
+        let file = registry.directory().join("hub.yml").display().to_string();
+        let exported = run_cli(&registry, &["get", "upstreams", "-o", "yaml"]).expect_exit(0);
+        fs::write(
+            &file,
+            exported.stdout.replace("name: hub", "name: hub\nttl: 1h"),
+        )
+        .unwrap();
+        run_cli(&registry, &["apply", "-f", &file]).expect_exit(0);
     }
 }

@@ -1,9 +1,9 @@
-//! A program written against the public Rust API of release 0.2.0. It must keep compiling.
+//! A program written against the public Rust API of the releases. It must keep compiling.
 //!
-//! `embedding` uses the API as an outside program does. The other modules list what the release
-//! exported, so never edit them to make a change compile: keep the old name in `compat.rs`, or add
-//! a new type instead of a field or variant. Generated protobuf types are not listed, because they
-//! may gain fields and variants.
+//! `embedding` uses the API as an outside program does. The other modules list what 0.2.0
+//! exported, and `v0_3` what 0.3.0 added. Never edit them to make a change compile: keep the old
+//! name in `compat`, or add a new type instead of a field or variant. Generated protobuf types are
+//! not listed, because they may gain fields and variants.
 
 #![allow(
     dead_code,
@@ -46,6 +46,18 @@ macro_rules! enums {
     )*};
 }
 
+/// Fails to compile if a non-exhaustive enum lost a variant, or a variant changed its fields.
+macro_rules! variants {
+    ($($name:ty { $($variant:ident $(($($items:tt)*))? $({ $($fields:tt)* })?),* };)*) => {$(
+        const _: () = {
+            type Enum = $name;
+            fn check(value: &Enum) -> bool {
+                false $(|| matches!(value, Enum::$variant $(($($items)*))? $({ $($fields)* })?))*
+            }
+        };
+    )*};
+}
+
 /// Fails to compile if a type lost a method or an associated constant.
 macro_rules! members {
     ($($name:ty { $($member:ident),* };)*) => {$(
@@ -60,3 +72,4 @@ mod embedding;
 mod node;
 mod proto;
 mod storage;
+mod v0_3;
