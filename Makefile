@@ -72,14 +72,15 @@ dist: $(if $(BINARY),,build) ## Build a tarball and a .deb in dist/ (DIST=direct
 
 ##@ Checks
 
+test: export RUST_TEST_THREADS = $(THREADS)
 test: ## Run all tests except the slow suites (SUITE=name, ONLY=filter, OPT_LEVEL=0..3, THREADS=n)
 	@deploy/setup test
 ifdef SUITE
 	$(build_test)
-	$(suite) "$(SUITE)" $(ONLY) --test-threads $(THREADS)
+	$(suite) "$(SUITE)" $(ONLY)
 else
 	$(build_test) --examples --tests
-	$(cargo_test) --tests --no-fail-fast -- $(ONLY) --test-threads $(THREADS)
+	$(cargo_test) --tests --no-fail-fast -- $(ONLY)
 endif
 
 # --all-targets omits slow_suites. The benchmark selection includes the unit tests.
@@ -141,7 +142,7 @@ crash: ## Kill the registry at random and at every crash point, dropping unsynce
 collect: ## Push, delete and collect garbage concurrently, then account for every object
 	@deploy/setup collect
 	$(build_test)
-	$(if $(filter stress,$(ONLY)),,$(suite) collection $(ONLY) --skip stress --test-threads 8)
+	$(suite) collection $(ONLY) --skip=stress --test-threads 8
 	$(suite) collection stress --nocapture
 
 pressure: ## Test full and stalled disks, overload and clock jumps; requires root
