@@ -1,5 +1,8 @@
 //! How clients connect: TLS, ACME, draining, Unix sockets and socket activation.
 
+// Lets the helper functions unwrap, as tests may.
+#![cfg(test)]
+
 mod acme;
 mod certificates;
 mod drain;

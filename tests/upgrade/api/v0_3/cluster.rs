@@ -64,12 +64,9 @@ names! {
 }
 
 structs! {
-    Seen { found, is_local };
-    garbage::Page { items, next };
     image::Deletion { digest, tags, parts, manifests, size, .. };
     image::Holds { by_tag, by_index, by_subject, by_platform, by_use, .. };
     image::Image { holds, used, needed, members, attached_tags, .. };
-    read::Page { items, has_more };
     retention::Facts { created_unix_ms, used_elsewhere, .. };
     retention::Plan { expired, undated, .. };
     scans::Finding { id, severity, is_fixable };
