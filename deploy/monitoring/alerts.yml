@@ -238,3 +238,30 @@ groups:
         annotations:
           summary: A source has stopped reporting its images in use.
           runbook_url: docs/runbook.md#roadsteadinusesourcesilent
+
+      # These two cover every condition, including those of later releases, except settings that can be deliberate.
+      - alert: RoadsteadConditionError
+        expr: |
+          max by (job, name, node) (
+            roadstead_condition{severity="error", project="", name!~"peer_port_open|registry_open"}
+          ) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The cluster reports the error {{ $labels.name }}{{ with $labels.node }} for node {{ . }}{{ end }}.'
+          runbook_url: docs/runbook.md#roadsteadconditionerror
+
+      - alert: RoadsteadConditionWarning
+        expr: |
+          max by (job, name, node) (
+            roadstead_condition{
+              severity="warning", project="",
+              name!~"archive_disabled|even_voters|feature_level_low|node_learner|scrub_disabled",
+              name!~"anonymous_writes|peer_port_open|plaintext_credentials|registry_open"
+            }
+          ) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The cluster reports the warning {{ $labels.name }}{{ with $labels.node }} for node {{ . }}{{ end }}.'
+          runbook_url: docs/runbook.md#roadsteadconditionwarning

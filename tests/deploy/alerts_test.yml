@@ -426,3 +426,55 @@ tests:
             exp_annotations:
               summary: A source has stopped reporting its images in use.
               runbook_url: docs/runbook.md#roadsteadinusesourcesilent
+
+  # An error alerts once, however many nodes report it. Brief, deliberate and project errors do not alert.
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="disk_slow",severity="error",node="2"}', values: '_x59 1 1 stale'}
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="job_stuck",severity="error",project="team"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="job_stuck",severity="warning"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="registry_open",severity="error"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="peer_port_open",severity="error",node="2"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-bad",instance="a",name="store_unavailable",severity="error",node="2"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-bad",instance="a",name="job_stuck",severity="error"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-bad",instance="b",name="store_unavailable",severity="error",node="2"}', values: '1x90'}
+    alert_rule_test:
+      - alertname: RoadsteadConditionError
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, name: store_unavailable, node: '2', severity: critical}
+            exp_annotations:
+              summary: The cluster reports the error store_unavailable for node 2.
+              runbook_url: docs/runbook.md#roadsteadconditionerror
+          - exp_labels: {job: roadstead-bad, name: job_stuck, severity: critical}
+            exp_annotations:
+              summary: The cluster reports the error job_stuck.
+              runbook_url: docs/runbook.md#roadsteadconditionerror
+
+  # Brief, deliberate and project warnings do not alert.
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="mixed_versions",severity="warning"}', values: '_x50 1x15 stale'}
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="webhook_failing",severity="warning",project="team"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="archive_disabled",severity="warning"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="even_voters",severity="warning"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="feature_level_low",severity="warning"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="node_learner",severity="warning"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="scrub_disabled",severity="warning"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="anonymous_writes",severity="warning"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="plaintext_credentials",severity="warning"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="registry_open",severity="warning"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-bad",instance="a",name="clock_skew",severity="warning",node="2"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-bad",instance="a",name="settings_differ",severity="warning"}', values: '1x90'}
+    alert_rule_test:
+      - alertname: RoadsteadConditionWarning
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, name: clock_skew, node: '2', severity: warning}
+            exp_annotations:
+              summary: The cluster reports the warning clock_skew for node 2.
+              runbook_url: docs/runbook.md#roadsteadconditionwarning
+          - exp_labels: {job: roadstead-bad, name: settings_differ, severity: warning}
+            exp_annotations:
+              summary: The cluster reports the warning settings_differ.
+              runbook_url: docs/runbook.md#roadsteadconditionwarning
