@@ -18,7 +18,7 @@ TOKEN = "test-token"
 
 
 class ControlPlane:
-    """Runs etcd, the API server and the controllers that create pods. Calling it sends a request."""
+    """Runs etcd, the API server and the controllers of pods and endpoints. Calling it sends a request."""
 
     host = HOST
     address = f"{HOST}:6443"
@@ -48,8 +48,11 @@ class ControlPlane:
         kubedns.serve(self)
         Server(
             shared.callback, tool("kubernetes-server", "kube-controller-manager"), f"--kubeconfig={self.kubeconfig}",
-            "--secure-port=0", "--leader-elect=false", "--controllers=statefulset,job,serviceaccount,pvc-protection",
+            "--secure-port=0", "--leader-elect=false",
+            "--controllers=statefulset,job,serviceaccount,pvc-protection,endpointslice",
         )
+        # The EndpointSlice controller ignores pods on unknown nodes.
+        self("POST", "/api/v1/nodes", {"metadata": {"name": "node"}})
 
     def __call__(self, method, path, body=None):
         """Returns the response's object, or None if the resource is gone or was replaced."""
@@ -115,6 +118,15 @@ class Release:
     def statefulset(self):
         return self.api("GET", f"/apis/apps/v1/namespaces/{self.namespace}/statefulsets/roadstead")
 
+    def endpoints(self, service="roadstead"):
+        """Returns the ordinals of the pods to which a Service routes."""
+        path = f"/apis/discovery.k8s.io/v1/namespaces/{self.namespace}/endpointslices"
+        slices = self.api("GET", f"{path}?labelSelector=kubernetes.io/service-name={service}")["items"]
+        return {
+            int(endpoint["targetRef"]["name"].removeprefix("roadstead-"))
+            for item in slices for endpoint in item["endpoints"] or [] if endpoint["conditions"]["ready"]
+        }
+
     def pod(self, ordinal):
         return self.kubelet.pods[f"roadstead-{ordinal}"]
 
@@ -134,6 +146,14 @@ class Release:
 
     def recover_pod(self, ordinal):
         self.kubelet.held.remove(f"roadstead-{ordinal}")
+
+    def lose_volume(self, ordinal):
+        """Kills the pod, and waits until its replacement runs with an empty volume."""
+        self.fail_pod(ordinal)
+        self.kubectl("delete", "pvc", f"data-roadstead-{ordinal}", "--wait=false")
+        self.kubectl("delete", "pod", f"roadstead-{ordinal}")
+        self.recover_pod(ordinal)
+        wait_for("a new pod", lambda: not self.pod(ordinal).is_deleted and self.pod(ordinal).ip)
 
     def wait_for_rollout(self):
         """Waits until the controller has no more work and all pods are ready."""

@@ -1,15 +1,16 @@
 """A substitute for the scheduler and the kubelet that runs a namespace's pods with Docker."""
 
 import base64
+import contextlib
+import http.client
 import os
 import re
 import threading
 import time
 import traceback
 
-from client import Client
 from engine import docker, inspect, logs
-from harness import directory
+from harness import directory, run, shared
 
 POLL_SECONDS = 0.5
 RESTART_SECONDS = 2
@@ -30,6 +31,9 @@ class Kubelet:
         self.job_logs = []
         # The user that OpenShift would assign to a pod that specifies none.
         self.assigned_user = None
+        # If set, each claim is a separate file system of this size.
+        self.claim_size = None
+        self.mounting = threading.Lock()
         self.errors = []
         self.closed = threading.Event()
         self.threads = []
@@ -60,6 +64,17 @@ class Kubelet:
         found = self.request("GET", f"secrets/{name}")
         return found and {key: base64.b64decode(value).decode() for key, value in found["data"].items()}
 
+    def claim_directory(self, uid):
+        path = self.claims / uid
+        with self.mounting:
+            if not path.exists():
+                path.mkdir()
+                if self.claim_size:
+                    run("mount", "--types=tmpfs", f"--options=size={self.claim_size}", "tmpfs", path)
+                    shared.callback(run, "umount", "--lazy", path)
+                (path / "lost+found").mkdir(mode=0o700)
+        return path
+
     def _watch(self):
         while not self.closed.wait(POLL_SECONDS):
             for manifest in self.request("GET", "pods")["items"]:
@@ -78,6 +93,7 @@ class Pod:
         self.definition = self.spec["containers"][0]
         self.container = self.ip = self.reported = None
         self.is_started = False
+        self.next_probe = 0
         self.paths = {}
 
     @property
@@ -111,8 +127,8 @@ class Pod:
             self._report("Running" if self.container else "Pending", False)
         elif not self.is_started:
             self._start()
-        elif self.ip and "readinessProbe" in self.definition and (status := self._probe()):
-            self._report("Running", status == "ready")
+        elif self.ip and "readinessProbe" in self.definition and self._probe():
+            self._report("Running", True)
         elif not (state := inspect(self.container)["State"])["Running"]:
             self.is_started = False
             if self.spec["restartPolicy"] == "Never":
@@ -123,17 +139,24 @@ class Pod:
                 time.sleep(RESTART_SECONDS)
 
     def _probe(self):
-        """Returns "ready" or "live", or None if the container does not respond."""
+        """Returns whether the pod is ready, with the readiness probe's timing. No probe restarts a container."""
+        probe, was_ready = self.definition["readinessProbe"], self.reported[1]
+        others = [] if was_ready else [self.definition.get(name) for name in ("startupProbe", "livenessProbe")]
+        for _ in range(probe["failureThreshold"] if was_ready else 1):
+            self.kubelet.closed.wait(self.next_probe - time.monotonic())
+            self.next_probe = time.monotonic() + probe["periodSeconds"]
+            if all(self._passes(each) for each in [*others, probe] if each):
+                return True
+        self._report("Running", False)
+        return False
+
+    def _passes(self, probe):
         ports = {port["name"]: port["containerPort"] for port in self.definition["ports"]}
-        status = None
-        for probe, passed in [("startupProbe", "live"), ("livenessProbe", "live"), ("readinessProbe", "ready")]:
-            if target := self.definition.get(probe, {}).get("httpGet"):
-                try:
-                    Client(f"{self.ip}:{ports[target['port']]}").request("GET", target["path"])
-                except (AssertionError, OSError):
-                    break
-                status = passed
-        return status
+        connection = http.client.HTTPConnection(self.ip, ports[probe["httpGet"]["port"]], probe["timeoutSeconds"])
+        with contextlib.closing(connection), contextlib.suppress(OSError):
+            connection.request("GET", probe["httpGet"]["path"])
+            return connection.getresponse().status == 200
+        return False
 
     def _report(self, phase, is_ready):
         if self.reported != (phase, is_ready):
@@ -213,8 +236,7 @@ class Pod:
                 if claim := volume.get("persistentVolumeClaim"):
                     if not (claim := self.kubelet.request("GET", f"persistentvolumeclaims/{claim['claimName']}")):
                         return False
-                    path = self.kubelet.claims / claim["metadata"]["uid"]
-                    (path / "lost+found").mkdir(mode=0o700, parents=True, exist_ok=True)
+                    path = self.kubelet.claim_directory(claim["metadata"]["uid"])
                 else:
                     path = directory()
                 os.chown(path, 0, self._security()["fsGroup"])

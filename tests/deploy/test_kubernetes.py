@@ -5,7 +5,7 @@ import json
 import re
 import unittest
 
-from client import Client
+from client import Client, digest
 from engine import Bucket, cluster_status, docker, logs
 from harness import BINARY, CHART, HA_VALUES, certificates, helm, released_chart, run, wait_for
 from kube import Release
@@ -25,9 +25,10 @@ class Case(unittest.TestCase):
         release.wait_for_rollout()
         wait_for(f"{count} voters", settled)
 
-    def cluster(self, namespace, *arguments, **options):
+    def cluster(self, namespace, *arguments, claim_size=None, **options):
         """Installs three replicas on a shared volume."""
         release = Release(self, namespace)
+        release.kubelet.claim_size = claim_size
         release.upgrade(release.create_shared_claim(), FAST, "--set=replicas=3", *arguments, **options)
         self.assert_voters(release, 3)
         return release
@@ -162,11 +163,7 @@ class Installation(Case):
         self.assert_voters(release, 3)
 
         # Pod 0 bootstrapped the cluster. With an empty volume it must join, not bootstrap again.
-        release.fail_pod(0)
-        release.kubectl("delete", "pvc", "data-roadstead-0", "--wait=false")
-        release.kubectl("delete", "pod", "roadstead-0")
-        release.recover_pod(0)
-        wait_for("a new pod", lambda: not release.pod(0).is_deleted)
+        release.lose_volume(0)
         self.assert_voters(release, 3)
         self.assertEqual(client(0).pull(), layer)
 
@@ -247,6 +244,115 @@ class Upgrades(Case):
         release.recover_pod(2)
         self.assert_voters(release, 3)
         self.assertEqual(Client(release.address(2)).pull(), layer)
+
+
+class Faults(Case):
+    def assert_endpoints(self, release, ordinals, service="roadstead"):
+        wait_for(f"the endpoints of {service}", lambda: not self.assertEqual(release.endpoints(service), ordinals))
+
+    def assert_condition(self, release, name, count):
+        """Waits until every pod's metrics report the condition for `count` nodes."""
+        def reported(ordinal):
+            metrics = Client(release.address(ordinal, 5001)).request("GET", "/metrics").body.decode()
+            return len(re.findall(rf'^roadstead_condition{{.*name="{name}"', metrics, re.M))
+
+        wait_for(name, lambda: not self.assertEqual([reported(ordinal) for ordinal in range(3)], [count] * 3))
+
+    def test_rollout_completes_with_a_sick_pod(self):
+        release = self.cluster("sick", "--set=config.storage.reserve=1GiB", claim_size="4G")
+        # A restart does not repair a volume that is below the reserve.
+        run("mount", "--options=remount,size=1G", release.pod(1).paths["data"])
+        self.assert_condition(release, "disk_full", 1)
+        layer = wait_for("a push through the sick pod", Client(release.address(1)).push)
+        self.assert_endpoints(release, {0, 1, 2})
+
+        release.upgrade("--set=podAnnotations.revision=second")
+        self.assertIn("3 of 3 voters are up", release.kubelet.job_logs[-1])
+        self.assert_voters(release, 3)
+        self.assertEqual(release.kubelet.terminated, ROLLING_ORDER)
+        self.assert_condition(release, "disk_full", 1)
+        self.assertEqual(Client(release.address(1)).pull(), layer)
+        wait_for("a push through the restarted pod", Client(release.address(1)).push)
+
+        run("mount", "--options=remount,size=4G", release.pod(1).paths["data"])
+        self.assert_condition(release, "disk_full", 0)
+
+    def test_rollout_repairs_a_fault_of_all_pods(self):
+        bucket = Bucket(self)
+        release = Release(self, "all-sick", bucket.network)
+        s3 = {**bucket.settings, "accesskey": bucket.key, "secretkey": bucket.secret}
+        values = {"replicas": 3, "config": {"storage": {"s3": s3, "redirect": {"disable": True}}}}
+        release.upgrade(FAST, "--values=-", stdin=json.dumps(values))
+        self.assert_voters(release, 3)
+        layer = Client(release.address(0)).push()
+
+        release.upgrade("--set=config.storage.s3.regionendpoint=http://garage:1")
+        self.assert_voters(release, 3)
+        self.assert_condition(release, "store_unavailable", 3)
+        for ordinal in range(3):
+            Client(release.address(ordinal)).request("GET", "/v2/app/manifests/latest")
+
+        release.helm("rollback", "roadstead")
+        self.assertIn("3 of 3 voters are up", release.kubelet.job_logs[-1])
+        self.assert_voters(release, 3)
+        self.assertEqual(release.kubelet.terminated, ROLLING_ORDER * 2)
+        self.assert_condition(release, "store_unavailable", 0)
+        for ordinal in range(3):
+            client = Client(release.address(ordinal))
+            self.assertEqual(client.pull(), layer)
+            client.push("repaired")
+
+    def test_hooks_count_an_unready_pod_as_a_voter(self):
+        release = self.cluster("unready", '--set-json=config.health.file=[{"file": "/tmp/unready", "interval": "1s"}]')
+        (release.pod(1).paths["tmp"] / "unready").touch()
+        self.assert_endpoints(release, {0, 2})
+        release.upgrade()
+        self.assertIn("3 of 3 voters are up", release.kubelet.job_logs[-1])
+
+        release.fail_pod(0)
+        release.kubectl("rollout", "restart", "statefulset/roadstead")
+        self.assert_endpoints(release, set(), "roadstead-ready")
+        wait_for("the preStop hook", lambda: "delaying shutdown" in logs(release.pod(2).container))
+        Client(release.address(2)).push()
+        self.assertEqual(release.kubelet.terminated, [])
+
+        # Unready pods do not wait for each other when the whole cluster stops.
+        (release.pod(2).paths["tmp"] / "unready").touch()
+        release.upgrade("--set=replicas=0")
+        release.wait_for_rollout()
+
+    def test_frozen_pod_leaves_the_service_and_returns(self):
+        release = self.cluster("frozen")
+        self.assert_endpoints(release, {0, 1, 2})
+        docker("kill", "--signal=STOP", release.pod(0).container)
+        self.assert_endpoints(release, {1, 2})
+        self.assert_endpoints(release, {0, 1, 2}, "roadstead-headless")
+        layer = Client(release.address(1)).push()
+        docker("kill", "--signal=CONT", release.pod(0).container)
+        self.assert_endpoints(release, {0, 1, 2})
+        self.assertEqual(Client(release.address(0)).pull(), layer)
+
+    def test_pinned_survivor_serves_pulls_by_digest_while_an_empty_pod_waits(self):
+        release = self.cluster("survivor", "--set=autoReplace=5s")
+        survivor = Client(release.address(1))
+        layer = survivor.push()
+        manifest = digest(survivor.request("GET", "/v2/app/manifests/latest").body)
+        release.fail_pod(2)
+        release.lose_volume(0)
+        wait_for("the empty pod", lambda: Client(release.address(0)).request("GET", "/livez"))
+        self.assert_endpoints(release, set())
+
+        self.assertIn("all traffic goes to roadstead-1", release.upgrade("--no-hooks", "--set=pinnedPod=roadstead-1"))
+        self.assert_endpoints(release, {1})
+        self.assertEqual(survivor.pull(manifest), layer)
+
+        release.recover_pod(2)
+        self.assert_voters(release, 3)
+        release.upgrade("--no-hooks", "--set=pinnedPod=")
+        self.assert_endpoints(release, {0, 1, 2})
+        self.assertEqual(release.kubelet.terminated, [])
+        release.fail_pod(1)
+        self.assert_endpoints(release, {0, 2})
 
 
 class RenderedManifests(Case):

@@ -39,6 +39,7 @@ class Chart(unittest.TestCase):
             "config.storage.s3.bucket=b,sharedVolume.existingClaim=c": "not both",
             "peerTLS.existingSecret=s,peerTLS.certManager.enabled=true": "not both",
             r"commonLabels.app\.kubernetes\.io/name=x": "it selects the pods",
+            "pinnedPod=registry-roadstead-1": "one of registry-roadstead-0",
             "autoReplace=5 minutes": "autoReplace",
             "blobCache.size=50Gi": "size",
             "blobCache.directory=/var/lib/registry-cache": "not on a volume",
@@ -82,11 +83,12 @@ class Chart(unittest.TestCase):
         for setting in ("upgradeCheck.enabled=false", "maintenance=true", "replicas=0"):
             self.assertNotIn("pre-rollback", render(CLUSTER, setting))
 
-    def test_network_policies_admit_the_check_to_a_restricted_metrics_port(self):
+    def test_network_policies_admit_the_hooks_to_a_restricted_metrics_port(self):
         policies = objects(render(CLUSTER, "networkPolicy.metricsFrom[0].podSelector.matchLabels.a=b"), "NetworkPolicy")
         self.assertEqual(["helm.sh/hook" in policy for policy in policies], [False, True])
         self.assertEqual(len({policy.partition("spec:")[2].strip() for policy in policies}), 1)
         self.assertRegex(policies[0], r"5001}\]\s+from:\s+- podSelector:\s+matchLabels:\s+\S+ roadstead-job")
+        self.assertIn("name: roadstead\n", policies[0].partition("5001")[2].partition("- ports")[0])
 
     def test_new_settings_are_variables_that_yield_to_the_users_own(self):
         self.assertEqual(variables(render(CLUSTER))["REGISTRY_CLUSTER_AUTOREPLACE"], "5m")
@@ -95,6 +97,34 @@ class Chart(unittest.TestCase):
         self.assertEqual(own.count("AUTOREPLACE"), 1)
         self.assertNotRegex(render(), "AUTOREPLACE|BLOBCACHE|CLUSTER_ADMIN")
         self.assertEqual(variables(render("blobCache.enabled=false"))["REGISTRY_STORAGE_BLOBCACHE_ENABLED"], "false")
+
+    def test_sick_members_forward_unless_configured_otherwise(self):
+        rendered = render(CLUSTER)
+        self.assertEqual(variables(rendered)["REGISTRY_CLUSTER_FORWARD"], "true")
+        # Release 0.3.0 ignores an unknown variable, but rejects an unknown key.
+        self.assertNotIn(b"forward", base64.b64decode(re.search(r"config.yml: (\S+)", rendered)[1]))
+        self.assertNotIn("FORWARD", render() + render(CLUSTER, "config.cluster.forward=false"))
+
+    def test_probes_remove_and_then_kill_a_frozen_pod(self):
+        rendered = render(CLUSTER)
+
+        def field(probe, name):
+            return int(re.search(rf"{probe}:\n(?: {{12}}.*\n)*? {{12}}{name}: (\d+)", rendered)[1])
+
+        def seconds_to_fail(probe):
+            period, timeout = field(probe, "periodSeconds"), field(probe, "timeoutSeconds")
+            return period + (field(probe, "failureThreshold") - 1) * max(period, timeout) + timeout
+
+        self.assertLessEqual(seconds_to_fail("readinessProbe"), 8)
+        self.assertLessEqual(seconds_to_fail("livenessProbe") + field("livenessProbe", "terminationGracePeriodSeconds"), 30)
+
+    def test_pinned_pod_changes_only_the_services_for_clients(self):
+        settings = (CLUSTER, "adminAPI.enabled=true,adminAPI.tlsSecret=s,config.access.tokenlifetime=5m")
+        pinned = render(*settings, "pinnedPod=registry-roadstead-1")
+        changed = set(objects(pinned, r"\w+")) - set(objects(render(*settings), r"\w+"))
+        self.assertEqual({re.search(r"targetPort: (\w+)", service)[1] for service in changed}, {"registry", "admin"})
+        for service in changed:
+            self.assertIn('pod-name: "registry-roadstead-1"\n  publishNotReadyAddresses: true', service)
 
     def test_admin_api_has_its_own_service_and_policy_rule(self):
         self.assertNotIn("5056", render())

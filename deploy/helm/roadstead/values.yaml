@@ -106,6 +106,10 @@ service:
   # nodePort: 30500
   annotations: {}
 
+# The name of a pod that receives all registry and admin traffic, even if it is not ready.
+# Set it only while the cluster has no quorum, so that a survivor serves pulls by digest.
+pinnedPod: ""
+
 # The admin API for `roadstead login`, on its own Service. Requires config.access.
 adminAPI:
   enabled: false

@@ -9,21 +9,40 @@ peer=/etc/roadstead/peer
 failures=0
 reported=false
 
+get() { timeout 5 wget -q -Y off -O - "http://$1:5001/$2"; } # host, path
 metric() { echo "$metrics" | awk -v name="$1" '$1 == name { value = $2 } END { print value + 0 }'; }
 
+# The peer port works even if the loopback port requires a login.
+cluster() {
+    roadstead cluster "$@" --address "$REGISTRY_CLUSTER_ADVERTISE" \
+        --ca $peer/ca.crt --certificate $peer/tls.crt --key $peer/tls.key
+}
+
+# Fails if all running members are being deleted, or if no pod can serve clients.
+is_cluster_in_use() {
+    nslookup "$ready_pods" 2>&1 | grep -q '^Name:' && return 0
+    # Without this check, unready pods that are deleted together would wait for each other.
+    get 127.0.0.1 readyz >/dev/null || return 1
+    # DNS omits both deleted and unready pods. A member that fails /readyz may be staying, and still votes.
+    for address in $(cluster status --output json | grep -o '"[a-z0-9.-]*:7400"' | tr -d '"' | sort -u); do
+        metrics=$(get "${address%:*}" metrics)
+        if [ "$(metric roadstead_raft_has_leader)" -eq 1 ] && ! get "${address%:*}" readyz >/dev/null; then
+            return 0
+        fi
+    done
+    return 1
+}
+
 while [ "$(date +%s)" -lt $deadline ]; do
-    metrics=$(timeout 5 wget -q -Y off -O - http://127.0.0.1:5001/metrics)
+    metrics=$(get 127.0.0.1 metrics)
     status=unavailable
     if [ "$(metric roadstead_raft_has_leader)" -eq 1 ]; then
         # One or two voters can never spare a member.
         [ "$(metric roadstead_raft_voters)" -gt 2 ] || break
-        # The peer port works even if the loopback port requires a login.
-        roadstead cluster ok-to-stop --address "$REGISTRY_CLUSTER_ADVERTISE" \
-            --ca $peer/ca.crt --certificate $peer/tls.crt --key $peer/tls.key
+        cluster ok-to-stop
         status=$?
     fi
-    # If no ready pod is staying, the whole cluster is being stopped.
-    if [ $status = 1 ] && ! nslookup "$ready_pods" 2>&1 | grep -q '^Name:'; then
+    if [ $status = 1 ] && ! is_cluster_in_use; then
         status=unavailable
     fi
     case $status in

@@ -44,6 +44,13 @@
     {{- fail (printf "commonLabels cannot set %s, because it selects the pods" $label) -}}
   {{- end -}}
 {{- end -}}
+{{- with .Values.pinnedPod -}}
+  {{- $pods := list -}}
+  {{- range until (int $.Values.replicas) }}{{ $pods = append $pods (printf "%s-%d" (include "roadstead.name" $) .) }}{{ end -}}
+  {{- if and $pods (not (has . $pods)) -}}
+    {{- fail (printf "pinnedPod must be empty or one of %s" (join ", " $pods)) -}}
+  {{- end -}}
+{{- end -}}
 {{- with .Values.adminAPI -}}
   {{- if and (or .enabled .requireAuth) (not $.Values.config.access) -}}
     {{- fail "adminAPI requires config.access, which decides who is an administrator; see examples/ha-s3.yaml" -}}

@@ -64,6 +64,8 @@ restarts during an upgrade would reject them there. A setting in `config` or `en
 {{- $settings := dict "storage.blobcache.size" $cache.size "storage.blobcache.directory" (include "roadstead.cacheDirectory" .) -}}
 {{- if kindIs "bool" $cache.enabled }}{{ $_ := set $settings "storage.blobcache.enabled" (toString $cache.enabled) }}{{ end -}}
 {{- if include "roadstead.clustered" . }}{{ $_ := set $settings "cluster.autoreplace" (.Values.autoReplace | default "5m") }}{{ end -}}
+{{- /* A rollout waits for unready pods, so a sick pod must stay ready. */ -}}
+{{- if include "roadstead.clustered" . }}{{ $_ := set $settings "cluster.forward" "true" }}{{ end -}}
 {{- if (.Values.scanner).enabled -}}
   {{- $_ := set $settings "scanning.secretfile" "/etc/roadstead/scanner/secret" -}}
   {{- with .Values.scanner.databases }}{{ $_ := set $settings "scanning.databases" (toJson .) }}{{ end -}}

@@ -20,6 +20,9 @@ ingress:
       - podSelector:
           matchLabels:
             {{- include "roadstead.jobSelector" $ | nindent 12 }}
+      - podSelector:
+          matchLabels:
+            {{- include "roadstead.selector" $ | nindent 12 }}
       {{- toYaml . | nindent 6 }}
     {{- end }}
   {{- if (.Values.adminAPI).enabled }}

@@ -1,3 +1,13 @@
+{{/* Selects the ready pods, or the pinned pod even if it is not ready. */}}
+{{- define "roadstead.clientRouting" -}}
+selector:
+  {{- include "roadstead.selector" . | nindent 2 }}
+{{- with .Values.pinnedPod }}
+  statefulset.kubernetes.io/pod-name: {{ quote . }}
+publishNotReadyAddresses: true
+{{- end }}
+{{- end -}}
+
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,8 +19,7 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
-  selector:
-    {{- include "roadstead.selector" . | nindent 4 }}
+  {{- include "roadstead.clientRouting" . | nindent 2 }}
   ports:
     - name: registry
       port: {{ .Values.service.port }}
@@ -27,7 +36,7 @@ metadata:
   {{- include "roadstead.metadataWith" (list . (dict "app.kubernetes.io/component" "headless")) | nindent 2 }}
 spec:
   clusterIP: None
-  # Pods must resolve each other to form the quorum that makes them ready.
+  # Pods must resolve each other to form the quorum that makes them ready. Unready pods are scraped too.
   publishNotReadyAddresses: true
   selector:
     {{- include "roadstead.selector" . | nindent 4 }}
@@ -63,8 +72,7 @@ metadata:
   {{- end }}
 spec:
   type: {{ $service.type | default "ClusterIP" }}
-  selector:
-    {{- include "roadstead.selector" . | nindent 4 }}
+  {{- include "roadstead.clientRouting" . | nindent 2 }}
   ports:
     - name: admin
       port: {{ $service.port | default 5056 }}

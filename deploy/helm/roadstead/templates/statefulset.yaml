@@ -88,8 +88,11 @@ spec:
             failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
+            periodSeconds: 5
             timeoutSeconds: 5
-            failureThreshold: 6
+            failureThreshold: 4
+            # A frozen process cannot drain, and its clients' connections stay open until it is killed.
+            terminationGracePeriodSeconds: 5
           {{- if $quorumWait }}
           lifecycle:
             preStop:
@@ -106,9 +109,9 @@ spec:
           {{- end }}
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
-            periodSeconds: 3
-            timeoutSeconds: 3
-            # Long enough that a leader election does not remove every pod from the Service.
+            # Removes a frozen pod within 8 seconds, but outlasts a leader election, which delays every pod.
+            periodSeconds: 2
+            timeoutSeconds: 2
             failureThreshold: 3
           {{- with .Values.resources }}
           resources:
