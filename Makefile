@@ -157,6 +157,11 @@ chaos: ## Check linearizability under node and network faults; requires root (SE
 	$(build_test)
 	env $(chaos_settings) $(suite) chaos $(ONLY) --nocapture --test-threads 2
 
+sick: ## Check that clients do not notice a sick node, and that it is reported; requires root
+	@deploy/setup sick $(if $(ROADSTEAD),,build)
+	$(if $(ROADSTEAD),,$(build_test))
+	tests/sick/run $(ONLY)
+
 soak: ## Run random operations from all features and check that no image is lost (SEED, SEEDS, JOBS, STEPS)
 	@deploy/setup soak
 	$(if $(ROADSTEAD),,$(build_test))
@@ -309,6 +314,9 @@ nightly-chaos: ## Run the chaos and conformance suites
 	$(MAKE) conformance
 	$(MAKE) conformance NODES=3 KILLS=1
 	$(MAKE) conformance AUTH=htpasswd
+
+nightly-sick: ## Run every fault of a sick node on the leader, a follower and all nodes
+	$(MAKE) sick
 
 nightly-stores: ## Test every object store
 	$(MAKE) stores

@@ -13,6 +13,12 @@ need_faketime() { need has_faketime "libfaketime, to simulate clock jumps" libfa
 need_distribution() {
     need has_distribution "Distribution, the reference registry" docker-registry docker-distribution distribution
 }
+need_network() {
+    need "has unshare nsenter" "unshare and nsenter, for network namespaces" util-linux
+    need "has ip" "ip, to create test networks" iproute2 iproute iproute2
+    need "has iptables" "iptables, to partition test networks" iptables
+    afterwards probe_network
+}
 # A Docker daemon in its own namespaces, and the servers that tests/deploy runs beside it.
 need_private_docker() {
     probe_mount
@@ -68,10 +74,19 @@ needs_pressure() {
 }
 needs_chaos() {
     needs_pressure
-    need "has unshare nsenter" "unshare and nsenter, for network namespaces" util-linux
-    need "has ip" "ip, to create test networks" iproute2 iproute iproute2
-    need "has iptables" "iptables, to partition test networks" iptables
-    afterwards probe_network
+    need_network
+}
+needs_sick() {
+    probe_mount
+    need_network
+    need_python
+    need_faketime
+    need has_c "a C compiler and linker" g++ gcc
+    need "has mount" "mount, to create small disks" mount util-linux
+    need "has haproxy" "HAProxy, the load balancer for cluster tests" haproxy
+    need "has skopeo" "skopeo, a test client" skopeo
+    need "has promtool" "promtool, to test the alerts" prometheus
+    need_tool crane
 }
 needs_collect() {
     needs_test

@@ -1,0 +1,181 @@
+"""The setup that `roadstead init` writes: three nodes in network namespaces, HAProxy, and MinIO as their store."""
+
+import contextlib
+import glob
+import json
+import os
+import re
+import shutil
+import subprocess
+import urllib.request
+from pathlib import Path
+
+import s3_servers
+import server
+from client import Client
+from harness import Server, run, wait_for
+from unit import Unit
+
+BINARY = os.environ["ROADSTEAD"]
+FAKETIME, *_ = glob.glob("/usr/lib*/faketime/libfaketime.so.1") + glob.glob("/usr/lib/*/faketime/libfaketime.so.1")
+# crane would also try plain HTTP on a private address, so these are from a range for documentation.
+PROXY, STORE = "192.0.2.1", "192.0.2.2"
+HOSTS = [f"192.0.2.1{number}" for number in (1, 2, 3)]
+PEER_PORT, STORE_PORT = 7400, 9000
+PROBLEMS_FOUND = 8
+
+
+class Node:
+    """A machine with its own network, disk and clock."""
+
+    def __init__(self, cleanup, cluster, name, host):
+        self.name, self.host, self.peer = name, host, f"{host}:{PEER_PORT}"
+        self.files = cluster.setup / "nodes" / host
+        self.disk, self.log = cluster.home / name, cluster.home / f"{name}.log"
+        self.clock_file, self.slow_fsync_file = self.files / "clock", self.files / "slow-fsync"
+        self.client = Client(f"{host}:5000", cluster.ca.read_text(), cluster.user)
+        self.id = self.unit = None
+        self._cleanup, self._home = cleanup, cluster.home
+        # All nodes have the same paths in their files. `ip netns exec` keeps these mounts private.
+        mounts = f"mount --bind {self.files} {cluster.home}/etc; mount --bind {self.disk} {cluster.home}/data"
+        self._inside = ["ip", "netns", "exec", name, "sh", "-ec", f'{mounts}; exec "$@"', "sh"]
+
+        run("ip", "netns", "add", name)
+        cleanup(run, "ip", "netns", "delete", name)
+        run("ip", "link", "add", name, "up", "master", "lan", "type", "veth", "peer", "name", "eth0", "netns", name)
+        cleanup(run, "ip", "link", "delete", name)
+        run("ip", "-n", name, "-batch", "-", stdin=f"address add {host}/24 dev eth0\nlink set eth0 up\nlink set lo up\n")
+        # A disk in memory is slow or full only when a case makes it so.
+        self.disk.mkdir()
+        run("mount", "-t", "tmpfs", "-o", "size=512m", "tmpfs", self.disk)
+        cleanup(run, "umount", "--lazy", self.disk)
+
+        self.clock_file.write_text("+0")
+        with open(self.files / "environment", "a") as environment:
+            environment.write(f"""
+PATH={cluster.home}
+REGISTRY_STORAGE_S3_ACCESSKEY={cluster.store.access_key}
+REGISTRY_STORAGE_S3_SECRETKEY={cluster.store.secret_key}
+AWS_EC2_METADATA_DISABLED=true
+LD_PRELOAD={cluster.home}/slow_fsync.so:{FAKETIME}
+SLOW_FSYNC_FILE={self.slow_fsync_file}
+FAKETIME_TIMESTAMP_FILE={self.clock_file}
+FAKETIME_NO_CACHE=1
+FAKETIME_DONT_FAKE_MONOTONIC=1
+NO_FAKE_STAT=1
+""")
+
+    def start(self):
+        self.unit = Unit(self.files / "roadstead.service", self._inside, self.log)
+        self._cleanup(self.unit.kill)
+
+    def run(self, *command):
+        return run(*self._inside, *command)
+
+    def roadstead(self, *arguments, allow=()):
+        """Runs the CLI on this machine. It must exit with 0 or a status in `allow`."""
+        command = [*self._inside, BINARY, *arguments]
+        environment = {**os.environ, "ROADSTEAD_CONTEXTS": str(self.files / "contexts.json")}
+        result = subprocess.run(command, env=environment, input="", capture_output=True, text=True, timeout=120)
+        result.output = (result.stdout + result.stderr).strip()
+        assert result.returncode in (0, *allow), f"{self.name}: {arguments} exited with {result.returncode}: {result.output}"
+        return result
+
+    def admin(self, *arguments, allow=()):
+        return self.roadstead(*arguments, "--address=127.0.0.1:5055", allow=allow)
+
+    def passes_config_check(self):
+        return self.roadstead("config", "check", self._home / "etc/config.yml", allow=(3, 4)).returncode == 0
+
+    def status(self):
+        return json.loads(self.admin("cluster", "status", "--output=json").stdout)
+
+    def conditions(self):
+        return json.loads(self.admin("doctor", "--output=json", allow=(PROBLEMS_FOUND,)).stdout)["conditions"]
+
+    def metrics(self):
+        """Scrapes the node from another machine, and returns the value of each series."""
+        with urllib.request.urlopen(f"http://{self.host}:5002/metrics", timeout=3) as response:
+            text = response.read().decode()
+        return {series: float(value) for series, value in re.findall(r"^(\w.*) (\S+)$", text, re.M)}
+
+    def erase(self):
+        shutil.rmtree(self.disk / "metadata")
+
+
+class Cluster:
+    def __init__(self, stack: contextlib.ExitStack, home: Path):
+        self.home, self.setup = home, home / "setup"
+        self.ca = self.setup / "ca/https-ca.pem"
+        cleanup = stack.callback
+        for name in ("etc", "data"):
+            (home / name).mkdir()
+        (home / "roadstead").symlink_to(BINARY)
+        run("cc", "-shared", "-fPIC", "-o", home / "slow_fsync.so", Path(__file__).with_name("slow_fsync.c"))
+        # Without its own MAC address, a bridge changes it as ports are added.
+        run("ip", "link", "add", "lan", "address", "02:00:00:00:00:01", "up", "type", "bridge")
+        cleanup(run, "ip", "link", "delete", "lan")
+        for address in (PROXY, STORE):
+            run("ip", "address", "add", f"{address}/24", "dev", "lan")
+        self.store = self._start_store(stack)
+
+        run(
+            BINARY, "init", self.setup, f"--host={PROXY}", f"--proxy={PROXY}", f"--node={','.join(HOSTS)}",
+            f"--s3-bucket={self.store.bucket}", f"--s3-region={self.store.region}",
+            f"--s3-endpoint=http://{STORE}:{STORE_PORT}", f"--config-dir={home}/etc", f"--data-dir={home}/data",
+        )
+        password = (self.setup / "admin-password").read_text().strip()
+        self.user = f"admin:{password}"
+        self.nodes = [Node(cleanup, self, f"node{number}", host) for number, host in enumerate(HOSTS, 1)]
+        for node in self.nodes:
+            node.start()
+        wait_for("three voters", lambda: sum(it["is_voter"] for it in self.nodes[0].status()["members"]) == 3)
+        ids = {it["address"]: it["node"] for it in self.nodes[0].status()["members"]}
+        for node in self.nodes:
+            node.id = ids[node.peer]
+            wait_for(f"{node.name} to be ready", node.client.ready)
+
+        # The second file only lets the test read the state of the servers.
+        (home / "stats.cfg").write_text("listen test-stats\n bind 127.0.0.1:8404\n mode http\n stats uri /\n")
+        proxy = Server(cleanup, "haproxy", "-db", "-f", self.setup / "haproxy/haproxy.cfg", "-f", home / "stats.cfg")
+        cleanup(lambda: (home / "haproxy.log").write_text(proxy.log()))
+        proxy.wait_for("HAProxy", lambda: not self.servers_down())
+        self.remote("login", f"https://{PROXY}", f"--ca={self.ca}", "--username=admin", "--password-stdin", stdin=password)
+
+    def _start_store(self, stack):
+        """Starts MinIO, which listens on loopback, and a relay through which the nodes reach it."""
+        # /run is in memory, so a busy disk of the host does not make the store slow.
+        directory = Path("/run", self.home.name)
+        stack.callback(shutil.rmtree, directory)
+        store = stack.enter_context(server.running("minio", directory, s3_servers.minio))
+        relay = f"global\n maxconn 500\nlisten s3\n bind {STORE}:{STORE_PORT}\n server minio 127.0.0.1:{store.port}\n"
+        (directory / "relay.cfg").write_text(relay)
+        process = Server(stack.callback, "haproxy", "-db", "-f", directory / "relay.cfg")
+        process.wait_for("the store", lambda: Client(f"{STORE}:{STORE_PORT}").request("GET", "/minio/health/live"))
+        return store
+
+    def remote(self, *arguments, **options):
+        """Runs the CLI on a workstation, which reaches the admin port through HAProxy."""
+        return run(BINARY, *arguments, env={"ROADSTEAD_CONTEXTS": str(self.home / "contexts.json")}, **options)
+
+    def servers_down(self):
+        rows = Client("127.0.0.1:8404").request("GET", "/;csv").body.decode().splitlines()
+        return ["/".join(row.split(",")[:2]) for row in rows if ",DOWN" in row]
+
+    def by_role(self):
+        """Returns the leader, and then the followers."""
+        leader = wait_for("a leader", lambda: self.nodes[0].status()["leader"])
+        return sorted(self.nodes, key=lambda node: node.id != leader)
+
+    def wait_until_healthy(self):
+        def is_healthy():
+            assert not (down := self.servers_down()), f"HAProxy does not use {down}"
+            for node in self.nodes:
+                node.client.ready()
+                exported = [series for series in node.metrics() if series.startswith("roadstead_condition{")]
+                assert not exported, f"{node.name} exports {exported}"
+            for node in self.nodes:
+                assert not (conditions := node.conditions()), f"doctor on {node.name} reports {conditions}"
+            return True
+
+        wait_for("a healthy cluster", is_healthy, 90)
