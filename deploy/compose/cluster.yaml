@@ -20,6 +20,7 @@ x-restricted: &restricted
 
 x-node: &node
   <<: [*image, *restricted]
+  command: [sh, /node.sh]
   stop_grace_period: 90s
   # The scanner reaches any node under this name.
   networks: {default: {aliases: [registry]}}
@@ -77,6 +78,7 @@ services:
       <<: *environment
       REGISTRY_CLUSTER_ADVERTISE: node1:7400
     volumes:
+      - ./node.sh:/node.sh:ro
       - ./node.yml:/etc/distribution/config.yml:ro
       - node-secrets:/secrets:ro
       - scanner-secret:/scanner:ro
@@ -88,6 +90,7 @@ services:
       <<: *environment
       REGISTRY_CLUSTER_ADVERTISE: node2:7400
     volumes:
+      - ./node.sh:/node.sh:ro
       - ./node.yml:/etc/distribution/config.yml:ro
       - node-secrets:/secrets:ro
       - scanner-secret:/scanner:ro
@@ -99,6 +102,7 @@ services:
       <<: *environment
       REGISTRY_CLUSTER_ADVERTISE: node3:7400
     volumes:
+      - ./node.sh:/node.sh:ro
       - ./node.yml:/etc/distribution/config.yml:ro
       - node-secrets:/secrets:ro
       - scanner-secret:/scanner:ro
@@ -117,6 +121,9 @@ services:
       NODE1: node1:5000
       NODE2: node2:5000
       NODE3: node3:5000
+      CHECK1: port 5001
+      CHECK2: port 5001
+      CHECK3: port 5001
     ports: ["${ROADSTEAD_PUBLISH:-127.0.0.1:5000}:5000"]
     volumes:
       - ./haproxy.cfg:/etc/haproxy.cfg:ro

@@ -12,3 +12,6 @@ http:
     addr: 127.0.0.1:5001
     prometheus:
       enabled: true
+# For a Prometheus on another host. This port has no authentication.
+#metrics:
+#  addr: :5002

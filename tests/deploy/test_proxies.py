@@ -1,16 +1,19 @@
-"""The configurations of docs/guides/proxies.md, with only their directory replaced."""
+"""The HAProxy file of `roadstead init`, and those of docs/guides/proxies.md."""
 
 import contextlib
 import http.server
 import os
 import re
 import shutil
+import signal
 import ssl
 import threading
 import time
 import unittest
+from collections import Counter
 from urllib.parse import urlencode
 
+import failover
 from client import Client, digest
 from crane import Crane
 from harness import BINARY, Server, add_hosts, code_blocks, directory, run, tool, wait_for
@@ -19,6 +22,18 @@ HOST = "registry.example.com"
 # Clients connect from the address that they connect to.
 CLIENT = "192.0.2.1"
 NODES = {f"node{number}.example": f"127.0.0.1{number}" for number in (1, 2, 3)}
+NODE_ADMIN_PORT = 5057
+
+
+def localize(text, files):
+    text = re.sub(r"(?<=\.example:)5056|(?<=5000,)5056", str(NODE_ADMIN_PORT), text)
+    return re.sub("/etc/(nginx|traefik)", str(files), text)
+
+
+def haproxy(files):
+    config = files / "haproxy.cfg"
+    config.write_text(localize(config.read_text(), files))
+    return "haproxy", "-db", "-f", config
 
 
 def nginx(files):
@@ -28,14 +43,14 @@ def nginx(files):
     (files / "spool").mkdir(0o700)
     (files / "nginx.conf").write_text(
         f"daemon off; pid {files}/pid; worker_processes 2; error_log stderr; events {{}}\n"
-        f"http {{ access_log off; {temporary}\n{site.replace('/etc/nginx', str(files))} }}"
+        f"http {{ access_log off; {temporary}\n{localize(site, files)} }}"
     )
     return "nginx", "-e", "stderr", "-c", files / "nginx.conf"
 
 
 def traefik(files):
     for name, text in zip(("traefik.yml", "roadstead.yml"), code_blocks("proxies.md", "## Traefik")):
-        (files / name).write_text(text.replace("/etc/traefik", str(files)))
+        (files / name).write_text(localize(text, files))
     return tool("traefik"), f"--configFile={files}/traefik.yml"
 
 
@@ -71,13 +86,26 @@ class Cluster(Proxied):
             config = re.sub(r"/(etc|var/lib)/roadstead", str(home), (home / "config.yml").read_text())
             # The nodes share a machine, so each listens on its own address.
             config = re.sub(r'(?<=[" ])(127\.0\.0\.1)?(:\d+)', rf"{ip}\2", config)
-            (home / "config.yml").write_text(config)
+            # The proxy has the admin port on all addresses.
+            (home / "config.yml").write_text(config.replace(":5056", f":{NODE_ADMIN_PORT}"))
+        cls.contexts = directory() / "contexts.json"
+
+    def start_node(self, cleanup, name, **variables):
+        variables["REGISTRY_CLUSTER_ADMIN_ADDR"] = f"{NODES[name]}:5055"
+        if type(self).proxy is nginx:
+            variables["REGISTRY_CLUSTER_FORWARD"] = "true"
+        return Server(cleanup, BINARY, "serve", self.setup / "nodes" / name / "config.yml", env=variables)
+
+    def cli(self, *arguments, **options):
+        return run(BINARY, *arguments, env={"ROADSTEAD_CONTEXTS": str(self.contexts)}, **options)
+
+    def log_in(self):
+        self.cli("login", f"https://{HOST}", f"--ca={self.ca}", "--username=admin", "--password-stdin", stdin=self.password)
 
     def setUp(self):
-        for name, ip in NODES.items():
+        for name in NODES:
             if name not in self.nodes or self.nodes[name].process.poll() is not None:
-                self.nodes[name] = Server(self.addClassCleanup, BINARY, "serve", self.setup / "nodes" / name / "config.yml",
-                                          env={"REGISTRY_CLUSTER_ADMIN_ADDR": f"{ip}:5055"})
+                self.nodes[name] = self.start_node(self.addClassCleanup, name)
         for name, node in self.nodes.items():
             node.wait_for(name, self.connect(f"{name}:5000").ready)
         self.start_proxy()
@@ -131,6 +159,34 @@ class Cluster(Proxied):
         self.assertEqual(node.returncode, 0)
         self.assertEqual(self.client.push(), self.client.pull())
 
+    def test_draining_node_finishes_its_transfers(self):
+        failover.check_drain(self.client, self.nodes["node1.example"].process.terminate, self.connect("node1.example:5000"))
+        self.assertEqual(self.nodes["node1.example"].process.wait(60), 0)
+
+    def check_silent_node(self, silence):
+        self.log_in()
+        failover.check_silence(self.client, silence, ends_transfers=type(self).proxy is haproxy)
+        for _ in range(6):
+            self.assertIn("app", self.cli("audit", "list", "--repository=app", timeout=10))
+
+    def test_clients_leave_a_frozen_node(self):
+        node = self.nodes["node2.example"].process
+        self.addCleanup(node.send_signal, signal.SIGCONT)
+        self.check_silent_node(lambda: node.send_signal(signal.SIGSTOP))
+
+    def test_clients_leave_a_node_whose_packets_are_dropped(self):
+        self.check_silent_node(lambda: self.drop(f"5000:{NODE_ADMIN_PORT}", NODES["node3.example"]))
+
+    def drop(self, ports, destination="127.0.0.0/8"):
+        run("iptables", "--append", "INPUT", "-p", "tcp", "-d", destination, "--dport", ports, "-j", "DROP")
+        self.addCleanup(run, "iptables", "--flush", "INPUT")
+
+    def test_admin_port_streams_a_backup(self):
+        self.log_in()
+        backup = directory() / "backup"
+        self.cli("cluster", "backup", backup)
+        self.assertGreater(backup.stat().st_size, 0)
+
     def kill(self, name):
         self.nodes[name].process.kill()
         self.nodes[name].process.wait()
@@ -146,12 +202,18 @@ class Cluster(Proxied):
         for _ in NODES:
             self.assertEqual(digest(self.client.request("GET", f"/v2/app/blobs/{layer}").body), layer)
 
+        empty = self.start_node(self.addCleanup, "node2.example", REGISTRY_CLUSTER_DATADIR=str(directory()))
+        empty.wait_for("the replacement", lambda: self.connect("node2.example:5000").request("GET", "/livez"))
+        for _ in failover.during_checks():
+            self.assertEqual(digest(self.client.request("GET", f"/v2/app/blobs/{layer}").body), layer)
+
 
 class Retries(Proxied):
     """Stand-ins for the nodes, which fail at the moment that a test needs."""
 
     def setUp(self):
         received = self.received = []
+        not_ready = self.not_ready = set()
 
         class Node(http.server.BaseHTTPRequestHandler):
             def respond(self):
@@ -159,7 +221,10 @@ class Retries(Proxied):
                 if self.path.startswith("/v2/"):
                     received.append((self.command, body))
                 if not self.path.endswith("/crash"):
-                    self.send_response(503 if self.path.endswith("/busy") and len(received) == 1 else 200)
+                    ip = self.server.server_address[0]
+                    is_busy = self.path.endswith("/busy") and len(received) == 1
+                    self.send_response(503 if is_busy or (self.path == "/readyz" and ip in not_ready) else 200)
+                    self.send_header("Node", ip)
                     self.send_header("Content-Length", "0")
                     self.end_headers()
 
@@ -201,6 +266,40 @@ class Retries(Proxied):
         self.assertEqual(len(self.received), 2)
 
 
+class ActiveChecks(Retries):
+    def test_other_nodes_share_the_requests_of_one_that_is_not_ready(self):
+        sick, *others = NODES.values()
+        self.not_ready.add(sick)
+        # A node can take 6 of the 10 seconds to notice its fault.
+        for _ in failover.during_checks(4):
+            self.client.request("GET", "/v2/")
+        served = Counter(self.client.request("GET", "/v2/").headers["Node"] for _ in range(100))
+        self.assertEqual(sorted(served), others)
+        self.assertGreater(min(served.values()), 25)
+
+
+class HAProxy(Cluster, unittest.TestCase):
+    proxy = haproxy
+
+    def test_registry_does_not_need_the_admin_port(self):
+        with failover.uploads_survive(self.client):
+            self.drop(NODE_ADMIN_PORT)
+
+    def test_transfers_outlast_the_quorum(self):
+        with failover.uploads_survive(self.client):
+            self.drop(7400)
+            wait_for("the loss of quorum", lambda: self.client.request("GET", "/readyz", 503))
+            for _ in failover.during_checks():
+                self.client.request("GET", "/livez")
+            run("iptables", "--flush", "INPUT")
+            for name in NODES:
+                wait_for(name, self.connect(f"{name}:5000").ready)
+
+
+class HAProxyRetries(ActiveChecks, unittest.TestCase):
+    proxy = haproxy
+
+
 class Nginx(Cluster, unittest.TestCase):
     proxy = nginx
 
@@ -225,5 +324,5 @@ class Traefik(Cluster, unittest.TestCase):
         self.assertEqual(digest(self.client.request("GET", f"/v2/app/blobs/{digest(content)}").body), digest(content))
 
 
-class TraefikRetries(Retries, unittest.TestCase):
+class TraefikRetries(ActiveChecks, unittest.TestCase):
     proxy = traefik

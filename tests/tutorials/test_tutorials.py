@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pods
 from client import Client
 from engine import docker, logs
-from harness import REPOSITORY, shared, wait_for
+from harness import REPOSITORY, code_blocks, shared, wait_for
 from kube import control_plane
 from machines import NODES, Workstation, boot_servers, start_s3
 from page import Page
@@ -113,6 +113,10 @@ class Tutorials(unittest.TestCase):
             self.assertEqual(on_node("systemctl is-enabled roadstead"), "enabled")
             self.assertEqual(on_node("stat -c %U /proc/$(systemctl show --value -p MainPID roadstead)/"), "roadstead")
             self.assertEqual(on_node("find /etc/roadstead -type f -perm /o=r; ls ~reader"), "")
+        targets = re.findall(r'"(node\d)[\w.]*:(\d+)"', "".join(code_blocks("monitoring.md", "## Scrape the nodes")))
+        self.assertEqual(len(targets), len(NODES))
+        for node, port in targets:
+            self.assertIn(b"roadstead_", Client(f"{node}.example.com:{port}").request("GET", "/metrics").body)
         workers = 'for pid in $(pidof haproxy); do stat -c %U "/proc/$pid/"; done'
         self.assertEqual(sorted(docker("exec", cluster.servers[REGISTRY], "sh", "-c", workers).split()), ["haproxy", "root"])
 

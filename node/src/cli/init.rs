@@ -1,5 +1,6 @@
 //! `roadstead init`: writes everything that a secure single node or cluster needs.
 
+mod haproxy;
 mod templates;
 
 use std::collections::BTreeSet;
@@ -23,6 +24,7 @@ use crate::auth::secret;
 
 const PUBLIC: u32 = 0o644;
 const PRIVATE: u32 = 0o600;
+const METRICS_PORT: u16 = 5002;
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -62,6 +64,9 @@ pub(super) struct Arguments {
     /// Port of each node for administration from other machines.
     #[arg(long, value_name = "PORT", default_value_t = crate::config::REMOTE_ADMIN_PORT, value_parser = clap::value_parser!(u16).range(1024..))]
     admin_port: u16,
+    /// Port of each node for Prometheus. Defaults to 5002, or the next port that no option uses.
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1024..))]
+    metrics_port: Option<u16>,
     /// HTTPS port of HAProxy.
     #[arg(long, value_name = "PORT", default_value_t = 443, value_parser = clap::value_parser!(u16).range(1..))]
     proxy_port: u16,
@@ -111,6 +116,15 @@ impl Arguments {
         }
     }
 
+    fn metrics_port(&self) -> u16 {
+        let taken = [self.port, self.peer_port, self.admin_port, self.proxy_port];
+        let mut default = METRICS_PORT;
+        while taken.contains(&default) {
+            default += 1;
+        }
+        self.metrics_port.unwrap_or(default)
+    }
+
     fn check(&self) -> Result<(), &'static str> {
         let distinct = BTreeSet::from_iter(&self.nodes).len();
         let ports = [self.port, self.peer_port, self.admin_port];
@@ -123,6 +137,8 @@ impl Arguments {
             Err("the user name `*` would make every user an administrator")
         } else if ports.len() < 5 {
             Err("--port, --peer-port and --admin-port must differ, and 5001 and 5055 are in use")
+        } else if ports.contains(&self.metrics_port()) {
+            Err("--metrics-port must differ from the other ports, and 5001 and 5055 are in use")
         } else {
             Ok(())
         }
@@ -227,7 +243,7 @@ fn generate(arguments: &Arguments, users: &str, files: &mut Files) -> Result<(),
     let Issued { certificate, key } = https.issue(names, SERVER, CERTIFICATE_DAYS)?;
     files.add("haproxy/registry.pem", certificate + &key, PRIVATE);
     files.add("haproxy/https-ca.pem", https_ca.certificate, PUBLIC);
-    files.add("haproxy/haproxy.cfg", templates::haproxy(arguments), PUBLIC);
+    files.add("haproxy/haproxy.cfg", haproxy::config(arguments), PUBLIC);
     files.add("README.txt", templates::steps(arguments), PUBLIC);
     Ok(())
 }

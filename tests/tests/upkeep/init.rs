@@ -35,11 +35,12 @@ fn spawn(command: &mut Command, log: &Path) -> Running {
 fn check(nodes: &[&str]) {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let (root, setup) = (temporary.path(), temporary.path().join("roadstead-setup"));
-    let [port, peer, admin, proxy] = [(); 4].map(|()| free_port());
+    let [port, peer, admin, proxy, metrics] = [(); 5].map(|()| free_port());
     // Each node finds its files in its working directory, as if it had its own machine.
     let mut arguments = format!(
         "init --host 127.0.0.1 --admin o'neil --port {port} --peer-port {peer} --admin-port {admin} \
-         --proxy-port {proxy} --config-dir /proc/self/cwd --data-dir /proc/self/cwd/data"
+         --proxy-port {proxy} --metrics-port {metrics} \
+         --config-dir /proc/self/cwd --data-dir /proc/self/cwd/data"
     );
     if nodes.len() > 1 {
         let (nodes, root) = (nodes.join(","), root.display());
@@ -106,6 +107,12 @@ fn check(nodes: &[&str]) {
         client.get(&blob).expect(401);
         assert_eq!(as_admin("GET", &blob).send().expect(200).body, b"layer"[..]);
     }
+    for node in nodes {
+        let scraper = Client::new(&format!("{node}:{metrics}"));
+        let scraped = scraper.get("/metrics").expect(200);
+        assert!(String::from_utf8_lossy(&scraped.body).contains("roadstead_"));
+        scraper.get("/debug/health").expect(404);
+    }
     let pid = running.last().expect("HAProxy").0.id();
     let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("HAProxy runs");
     assert!(!status.contains("\nUid:\t0\t"), "HAProxy runs as root");
@@ -168,6 +175,16 @@ fn a_setup_for_s3_is_valid_and_is_never_overwritten() {
 }
 
 #[test]
+fn metrics_listen_on_all_interfaces_at_an_unused_port() {
+    for (options, port) in [("", 5002), (" --port 5002 --admin-port 5003", 5004)] {
+        let root = tempfile::tempdir().unwrap();
+        run_in(root.path(), &format!("init out --host a{options}")).expect_exit(0);
+        let config = fs::read_to_string(root.path().join("out/nodes/a/config.yml")).unwrap();
+        assert!(config.contains(&format!("addr: \":{port}\"")), "{config}");
+    }
+}
+
+#[test]
 fn bad_arguments_write_nothing() {
     let root = tempfile::tempdir().unwrap();
     for (arguments, words) in [
@@ -182,6 +199,7 @@ fn bad_arguments_write_nothing() {
         ("--host a --admin a:b", "user name"),
         ("--host a --admin *", "user name"),
         ("--host a --port 5055", "in use"),
+        ("--host a --metrics-port 5000", "--metrics-port must differ"),
         ("--host a --data-dir data", "absolute path"),
     ] {
         run_in(root.path(), &format!("init {arguments}")).expect_failure(2, &[words]);

@@ -19,7 +19,7 @@ pub(super) const ENVIRONMENT: &str = "\
 #REGISTRY_STORAGE_S3_SECRETKEY=
 ";
 
-fn address(host: &str, port: u16) -> String {
+pub(super) fn address(host: &str, port: u16) -> String {
     if host.contains(':') {
         format!("[{host}]:{port}")
     } else {
@@ -29,7 +29,7 @@ fn address(host: &str, port: u16) -> String {
 
 /// A loopback host listens only on its own address. Other names may resolve to the address of a
 /// NAT gateway, so they listen on all interfaces.
-fn listener(host: &str, port: u16) -> String {
+pub(super) fn listener(host: &str, port: u16) -> String {
     match host.parse::<IpAddr>() {
         Ok(ip) if ip.is_loopback() => address(host, port),
         _ if host == "localhost" => address("127.0.0.1", port),
@@ -79,6 +79,9 @@ http:
     addr: 127.0.0.1:{DEBUG_PORT}
     prometheus:
       enabled: true
+metrics:
+  # Plain HTTP without authentication. Open this port only to Prometheus.
+  addr: {metrics_addr}
 cluster:
   datadir: {datadir}
   admin:
@@ -92,6 +95,7 @@ cluster:
         admin = json!(arguments.admin),
         addr = json!(listener(host, arguments.port)),
         admin_addr = json!(listener(host, arguments.admin_port)),
+        metrics_addr = json!(listener(host, arguments.metrics_port())),
         certificate = file("https.pem"),
         key = file("https.key"),
         proxies = json!(proxies),
@@ -166,7 +170,7 @@ User=roadstead
 ExecStart=/usr/bin/env roadstead serve {config_dir}/config.yml
 ExecReload=/usr/bin/env kill -HUP $MAINPID
 EnvironmentFile=-{config_dir}/environment
-# A drained node stays stopped, as does a node with an invalid configuration.
+# A drained or removed node stays stopped, as does a node with an invalid configuration.
 Restart=on-failure
 RestartSec=2
 RestartPreventExitStatus=2 3
@@ -185,90 +189,6 @@ WantedBy=multi-user.target
     )
 }
 
-/// Returns one line of an HAProxy backend for each node.
-fn servers(arguments: &Arguments, port: u16, options: &str) -> String {
-    let server = |(index, host): (usize, &String)| {
-        let address = address(host, port);
-        format!("    server node{} {address} {options}", index + 1)
-    };
-    Vec::from_iter(arguments.hosts().iter().enumerate().map(server)).join("\n")
-}
-
-pub(super) fn haproxy(arguments: &Arguments) -> String {
-    format!(
-        "\
-global
-    maxconn 2000
-    # HAProxy's packages create this account. It replaces root once the ports are open.
-    user haproxy
-    group haproxy
-    # The certificates are in the same directory as this file.
-    default-path config
-
-defaults
-    mode http
-    balance roundrobin
-    timeout connect 2s
-    timeout check 3s
-    timeout http-request 30s
-    timeout client 5m
-    timeout server 5m
-    retries 3
-    option redispatch 1
-    # `inter` also limits the TLS handshake of a check, which a busy node can miss once.
-    default-server check inter 2s fall 2 rise 1 init-addr libc,none verify required ca-file https-ca.pem
-
-frontend registry
-    bind {bind} ssl crt registry.pem
-    http-request del-header Forwarded
-    http-request del-header X-Forwarded-Host
-    http-request del-header X-Real-IP
-    http-request set-header X-Forwarded-For %[src]
-    http-request set-header X-Forwarded-Proto https
-    use_backend live if {{ nbsrv(ready) eq 0 }}
-    default_backend ready
-
-backend ready
-    option httpchk GET /readyz
-    retry-on conn-failure empty-response response-timeout 502 503 504
-    # Replaying a write that already took effect could undo a later push.
-    http-request disable-l7-retry unless {{ method GET HEAD }}
-{servers}
-
-# Without a quorum no node is ready, but live nodes still serve pulls by digest.
-backend live
-    option httpchk GET /livez
-{servers}
-{administration}",
-        administration = administration(arguments),
-        bind = listener(&arguments.host, arguments.proxy_port),
-        servers = servers(arguments, arguments.port, "ssl"),
-    )
-}
-
-/// Passes the admin API through, so that nodes see the client's own TLS connection. A single node
-/// already has the registry's name and this port.
-fn administration(arguments: &Arguments) -> String {
-    if !arguments.is_cluster() || arguments.nodes.contains(&arguments.host) {
-        return String::new();
-    }
-    format!(
-        "
-listen administration
-    bind {}
-    mode tcp
-    option httpchk GET /livez
-{}
-",
-        listener(&arguments.host, arguments.admin_port),
-        servers(
-            arguments,
-            arguments.admin_port,
-            &format!("port {} check-ssl", arguments.port)
-        ),
-    )
-}
-
 pub(super) fn steps(arguments: &Arguments) -> String {
     let Arguments {
         host,
@@ -282,6 +202,7 @@ pub(super) fn steps(arguments: &Arguments) -> String {
     } else {
         (arguments.port, "Optionally, to serve another port of")
     };
+    let metrics_port = arguments.metrics_port();
     let admin_api = address(host, arguments.admin_port);
     let registry = address(host, port);
     let registry = registry.strip_suffix(":443").unwrap_or(&registry);
@@ -315,6 +236,7 @@ pub(super) fn steps(arguments: &Arguments) -> String {
 4. Check the registry from any machine:
      roadstead login https://{admin_api} --ca ca/https-ca.pem --username {admin} --password-stdin < admin-password
      roadstead doctor
+5. Scrape /metrics on port {metrics_port} of each node. It has no authentication, so open it only to Prometheus.
 
 Keep ca/ and admin-password with your backups, not on the nodes. Back up one secrets.key too.
 The certificates expire in {CERTIFICATE_DAYS} days; renew them with `roadstead cluster certs --ca`.

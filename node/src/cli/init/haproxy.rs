@@ -1,0 +1,140 @@
+//! The HAProxy configuration that `roadstead init` writes.
+//!
+//! An HAProxy server has one health state, but a node needs two: whether it gets new requests, and
+//! whether its connections are closed. The servers that carry traffic have the second, and
+//! `use-server` rules apply the first.
+
+use super::Arguments;
+use super::templates::{address, listener};
+
+pub(super) fn config(arguments: &Arguments) -> String {
+    let Arguments {
+        port, admin_port, ..
+    } = *arguments;
+    format!(
+        "\
+# To add a node, repeat every line and section that names node1.
+global
+    maxconn 2000
+    # HAProxy's packages create this account. It replaces root once the ports are open.
+    user haproxy
+    group haproxy
+    # The certificates are in the same directory as this file.
+    default-path config
+
+defaults
+    mode http
+    balance roundrobin
+    timeout connect 2s
+    timeout check 3s
+    timeout http-request 30s
+    timeout client 5m
+    timeout server 5m
+    retries 3
+    option redispatch 1
+    # `inter` also limits the TLS handshake of a check, which a busy node can miss once.
+    default-server inter 2s fall 2 rise 1 init-addr libc,none verify required ca-file https-ca.pem
+
+frontend registry
+    bind {bind} ssl crt registry.pem
+    http-request del-header Forwarded
+    http-request del-header X-Forwarded-Host
+    http-request del-header X-Forwarded-Port
+    http-request del-header X-Real-IP
+    http-request set-header X-Forwarded-For %[src]
+    http-request set-header X-Forwarded-Proto https
+    default_backend nodes
+
+backend nodes
+    retry-on conn-failure empty-response response-timeout 502 503 504
+    # Replaying a write that already took effect could undo a later push.
+    http-request disable-l7-retry unless {{ method GET HEAD }}
+{selection}
+{nodes}
+{administration}
+# The remaining backends only run checks.
+backend ready
+    option httpchk GET /readyz
+{ready}
+
+# Unlike /livez, this path also fails on a node that is still waiting for its cluster.
+backend live
+    option httpchk GET /
+{live}
+
+# A node's connections are closed when its check below fails. A draining node closes port {port}
+# before its transfers end, so the check then moves to the admin port. It sends no data.
+{processes}",
+        bind = listener(&arguments.host, arguments.proxy_port),
+        selection = prefer_ready(arguments, "http-request"),
+        nodes = for_each_node(arguments, port, &|name, address| format!(
+            "    server {name} {address} ssl track {name}/process on-marked-down shutdown-sessions"
+        )),
+        administration = administration(arguments),
+        ready = servers(arguments, port, "ssl check fastinter 500ms"),
+        // This check must notice a closed port before the process check has failed twice.
+        live = servers(arguments, port, "ssl check inter 1s fall 1"),
+        processes = for_each_node(arguments, port, &|name, address| format!(
+            "\
+backend {name}
+    option tcp-check
+    tcp-check connect port srv_is_up(live/{name}),iif({port},{admin_port}) ssl linger
+    server process {address} ssl verify none check downinter 500ms
+"
+        )),
+    )
+}
+
+/// Joins the lines that `text` returns for each node's server name and address.
+fn for_each_node(arguments: &Arguments, port: u16, text: &dyn Fn(&str, &str) -> String) -> String {
+    let nodes = arguments.hosts().iter().zip(1_usize..);
+    let lines = nodes.map(|(host, number)| text(&format!("node{number}"), &address(host, port)));
+    Vec::from_iter(lines).join("\n")
+}
+
+fn servers(arguments: &Arguments, port: u16, options: &str) -> String {
+    for_each_node(arguments, port, &|name, address| {
+        format!("    server {name} {address} {options}")
+    })
+}
+
+/// Returns the rules that spread traffic evenly over the ready nodes.
+fn prefer_ready(arguments: &Arguments, directive: &str) -> String {
+    let [ready, live] = ["ready", "live"].map(|backend| {
+        for_each_node(arguments, arguments.port, &|name, _| {
+            format!("    use-server {name} if {{ srv_is_up({backend}/{name}) }} chosen")
+        })
+    });
+    format!(
+        "    # Choose a ready node at random. If none is ready, as without a quorum, choose a live one.
+    {directive} set-var(txn.count) nbsrv(ready)
+    {directive} set-var(txn.count) nbsrv(live) if {{ nbsrv(ready) eq 0 }}
+    {directive} set-var(txn.skip) rand,mod(txn.count)
+    acl chosen var(txn.skip),sub(1),set-var(txn.skip) -m int lt 0
+{ready}
+{live}"
+    )
+}
+
+/// Passes the admin API through, so that nodes see the client's own TLS connection. A single node
+/// already has the registry's name and this port.
+fn administration(arguments: &Arguments) -> String {
+    if !arguments.is_cluster() || arguments.nodes.contains(&arguments.host) {
+        return String::new();
+    }
+    format!(
+        "
+# TLS passes through, so the client verifies the node's certificate.
+listen administration
+    bind {}
+    mode tcp
+{}
+{}
+",
+        listener(&arguments.host, arguments.admin_port),
+        prefer_ready(arguments, "tcp-request content"),
+        for_each_node(arguments, arguments.admin_port, &|name, address| format!(
+            "    server {name} {address} track {name}/process on-marked-down shutdown-sessions"
+        )),
+    )
+}
