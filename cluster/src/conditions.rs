@@ -1,4 +1,4 @@
-//! Facts about this process's configuration that peers see or depend on.
+//! Facts about this process that peers see or depend on.
 //!
 //! They are process-wide because files are loaded before the metadata is opened, and peers may
 //! request them as soon as it is.
@@ -7,12 +7,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use roadstead_proto::rpc::peer::{Authentication, NodeHealth, NodeSettings, ReloadStatus};
+use roadstead_proto::rpc::peer::{
+    Authentication, CertificateExpiry, NodeHealth, NodeReport, NodeSettings, ReloadStatus,
+};
+use rustls::pki_types::CertificateDer;
+use x509_parser::parse_x509_certificate;
 
 use crate::limits::{RELOAD_ERROR_BYTES_MAX, SETTINGS_REPORTED_MAX};
 
 static AUTHENTICATION: Mutex<Authentication> = Mutex::new(Authentication::Unspecified);
 static HEALTH: Mutex<Option<NodeHealth>> = Mutex::new(None);
+static REPORT: Mutex<Option<NodeReport>> = Mutex::new(None);
 static RELOADS: Mutex<Vec<Weak<Mutex<ReloadStatus>>>> = Mutex::new(Vec::new());
 static SETTINGS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
 static PENDING_RESTART: Mutex<Vec<String>> = Mutex::new(Vec::new());
@@ -76,6 +81,35 @@ pub fn update_health(update: impl FnOnce(&mut NodeHealth)) {
 
 pub(crate) fn health() -> NodeHealth {
     lock(&HEALTH).clone().unwrap_or_default()
+}
+
+/// Changes what this node reports to its peers. The texts must not contain secrets.
+pub fn update_report(update: impl FnOnce(&mut NodeReport)) {
+    update(lock(&REPORT).get_or_insert_default());
+}
+
+pub(crate) fn report() -> NodeReport {
+    lock(&REPORT).clone().unwrap_or_default()
+}
+
+/// Reports the next expiry among certificates that this node presents or trusts. Bundles often keep
+/// expired certificates, so those count only if no other is left.
+pub fn set_certificates(name: &str, is_presented: bool, certificates: &[CertificateDer<'_>]) {
+    let parsed = certificates
+        .iter()
+        .flat_map(|it| parse_x509_certificate(it));
+    let ends = Vec::from_iter(parsed.map(|(_, it)| it.validity().not_after.timestamp()));
+    let now = (crate::unix_ms() / 1_000).cast_signed();
+    let next = ends.iter().filter(|end| **end > now).min();
+    let expiry = next.or(ends.iter().max()).map(|expires| CertificateExpiry {
+        name: name.to_owned(),
+        expires: *expires,
+        is_presented,
+    });
+    update_report(|report| {
+        report.certificates.retain(|it| it.name != name);
+        report.certificates.extend(expiry);
+    });
 }
 
 /// Reports the result of reloading a setting's files, until it is dropped.

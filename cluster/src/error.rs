@@ -146,6 +146,17 @@ pub enum OpenError {
     Metadata(#[from] Error),
 }
 
+impl OpenError {
+    /// Returns whether the node was removed or rolled back, and can never rejoin with its data.
+    pub fn is_exclusion(&self) -> bool {
+        match self {
+            Self::Metadata(Error::Removed(_)) => true,
+            Self::Refused(reason) => crate::rollback::is_message(reason),
+            _ => false,
+        }
+    }
+}
+
 /// Formats an error with its direct cause, for operators.
 pub(crate) fn with_source(error: &Error) -> String {
     match error.source() {

@@ -5,6 +5,7 @@
 mod archive;
 mod backup;
 mod copy;
+mod describe;
 mod failover;
 mod fence;
 mod forward;
@@ -13,6 +14,7 @@ mod leader;
 mod level;
 mod members;
 mod ownership;
+mod peers;
 mod proposals;
 mod reads;
 mod replacement;
@@ -45,8 +47,8 @@ use tonic::service::Routes;
 
 pub use self::archive::ArchiveProgress;
 pub use self::backup::{BACKUP_FORMAT, Restore, restore, salvage};
+pub use self::describe::{MemberStatus, Members};
 use self::group::until;
-pub use self::members::{MemberStatus, Members};
 pub use self::ownership::StoreCheck;
 use self::reads::Rounds;
 pub use self::reads::Seen;
@@ -199,6 +201,7 @@ struct Shared {
     // Held while a member is replaced automatically.
     replacing: tokio::sync::Mutex<()>,
     leadership: failover::Leadership,
+    peers: peers::Peers,
     // Notified when a drain is requested.
     drains: Notify,
     // The members that the bootstrapping node waits for. Empty on other nodes and after a restart.
@@ -330,6 +333,7 @@ impl Metadata {
             changing: tokio::sync::Mutex::default(),
             replacing: tokio::sync::Mutex::default(),
             leadership: failover::Leadership::default(),
+            peers: peers::Peers::default(),
             drains: Notify::new(),
             initial_members,
         };
@@ -343,6 +347,7 @@ impl Metadata {
         if let Some(peer_server) = &metadata.shared.peer_server {
             peer_server.open(metadata.clone());
             tokio::spawn(metadata.clone().watch_leader());
+            tokio::spawn(metadata.clone().watch_peers());
         }
         let started = metadata.start(is_fresh).await;
         if started.is_err() {

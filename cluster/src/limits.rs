@@ -242,3 +242,12 @@ pub(crate) const UNARCHIVED_SCAN_BYTES: usize = 1 << 20;
 
 /// Manifests that are read for one image, counting its platforms and referrers.
 pub(crate) const IMAGE_PARTS_MAX: usize = 1_024;
+
+/// The interval at which a node requests each member's status, and tries a new connection to it.
+pub(crate) const PEER_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The age from which a polled status is not used. It covers a timeout and a slow response.
+pub(crate) const PEER_STATUS_AGE_MAX: Duration = Duration::from_secs(4);
+
+/// Causes from an unreachable member's last report that its status repeats.
+pub(crate) const LAST_CAUSES_MAX: usize = 3;

@@ -4,6 +4,7 @@
 //! - `calls` sends all other requests, mostly to the leader.
 //! - `local` identifies the sender and the recipient of every call.
 //! - `tls` establishes connections, and `names` resolves their addresses.
+//! - `renewal` decides whether changed certificates take effect.
 //! - `transfer` streams snapshots as files.
 //! - `wire` converts between openraft's types and protobuf messages.
 //!
@@ -14,6 +15,7 @@ pub(crate) mod calls;
 mod client;
 mod local;
 mod names;
+mod renewal;
 mod server;
 mod tls;
 mod transfer;

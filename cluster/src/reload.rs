@@ -44,15 +44,17 @@ impl<T: Send + Sync + 'static> Reloading<T> {
     ) -> Result<Self, String> {
         let contents = read_all(&paths)?;
         let value = parse(&contents)?;
-        Self::follow(setting, paths, Ok(contents), value, parse)
+        Self::follow(setting, paths, Ok(contents), value, false, parse)
     }
 
-    /// Like [`Self::watch`], for a `value` that was loaded after `contents` were read.
+    /// Like [`Self::watch`], for a `value` that was loaded after `contents` were read. With
+    /// `retries`, refused contents are parsed again at each poll.
     pub(crate) fn follow(
         setting: &'static str,
         paths: Vec<PathBuf>,
         contents: Contents,
         value: T,
+        retries: bool,
         parse: impl Fn(&[Vec<u8>]) -> Result<T, String> + Send + 'static,
     ) -> Result<Self, String> {
         let value = Arc::new(ArcSwap::from_pointee(value));
@@ -64,10 +66,13 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         let weak = Arc::downgrade(&value);
         let interval = poll_interval();
         let poll = move || {
+            let mut has_failed = false;
             loop {
                 thread::sleep(interval);
                 let Some(value) = weak.upgrade() else { return };
-                if !changes.observe(read_all(&paths)) {
+                let has_changed = changes.observe(read_all(&paths));
+                let is_retry = retries && has_failed && !changes.is_pending();
+                if !has_changed && !is_retry {
                     continue;
                 }
                 match changes
@@ -78,11 +83,14 @@ impl<T: Send + Sync + 'static> Reloading<T> {
                     Ok(parsed) => {
                         value.store(Arc::new(parsed));
                         status.succeeded();
+                        has_failed = false;
                         tracing::info!(setting, "reloaded");
                     }
                     Err(error) => {
-                        status.failed(&error);
-                        tracing::error!(setting, %error, "reload failed; keeping the previous value");
+                        has_failed = true;
+                        if status.failed(&error) || has_changed {
+                            tracing::error!(setting, %error, "reload failed; keeping the previous value");
+                        }
                     }
                 }
             }

@@ -22,6 +22,12 @@ pub(crate) fn message(node: u64) -> String {
     )
 }
 
+/// Returns whether `text` is the [`message`] of any node.
+pub(crate) fn is_message(text: &str) -> bool {
+    let node = text.split(' ').find_map(|word| word.parse().ok());
+    node.is_some_and(|node| text == message(node))
+}
+
 /// The entries that followers have acknowledged to this node as their leader.
 #[derive(Debug, Default)]
 pub(crate) struct Followers(Mutex<Acknowledged>);

@@ -8,6 +8,7 @@
 //! [`members`] to their projects.
 
 mod audit;
+pub(crate) mod backlogs;
 mod browse;
 mod cache;
 mod cluster;
@@ -59,6 +60,7 @@ use roadstead_proto::rpc::admin::space_server::SpaceServer;
 use roadstead_proto::rpc::admin::store_moves_server::StoreMovesServer;
 use roadstead_proto::rpc::admin::users_server::UsersServer;
 use roadstead_proto::rpc::events::events_server::EventsServer;
+use roadstead_proto::rpc::peer::relay_server::RelayServer;
 use roadstead_proto::rpc::policy::policies_server::PoliciesServer;
 use roadstead_proto::rpc::replication::replication_server::ReplicationServer;
 use roadstead_proto::rpc::resources::resources_server::ResourcesServer;
@@ -74,6 +76,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::{HealthReporter, health_reporter};
 
 use self::audit::Audited;
+pub(crate) use self::cluster::cluster_status;
 use self::gateway::Entrance;
 pub(crate) use self::gateway::{Gateway, Identities};
 use self::limits::{
@@ -82,6 +85,7 @@ use self::limits::{
 pub(crate) use self::listener::{RemoteListener, STARTING, Waiting};
 use self::reflection::reflection;
 use crate::base::net::Bound;
+use crate::base::net::traffic::Traffic;
 use crate::base::telemetry::{Metrics, logs};
 use crate::content::registry::WriteAccess;
 use crate::content::registry::upload::Uploads;
@@ -153,6 +157,8 @@ pub(crate) struct Exposure {
     /// `cluster.admin.requireauth`
     pub(crate) requires_auth: bool,
     pub(crate) remote: Option<RemoteListener>,
+    /// Receives the client connections that sick members forward to the peer port.
+    pub(crate) traffic: Traffic,
 }
 
 /// Returns the page length for a requested limit. A limit of 0 selects the maximum.
@@ -216,6 +222,7 @@ impl Administration {
             identities,
             requires_auth,
             remote,
+            traffic,
         } = exposure;
         let Features {
             notifier,
@@ -322,7 +329,11 @@ impl Administration {
             .add_service(v1.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX))
             .add_service(v1alpha.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX));
         let services = Gateway::new(routes, metadata.clone(), identities);
-        metadata.administer(services.routes(Entrance::Cluster));
+        metadata.administer(
+            services
+                .routes(Entrance::Cluster)
+                .add_service(RelayServer::new(traffic)),
+        );
         let mut servers = Vec::new();
         let mut serve = |bound: Bound, tls, entrance| {
             let (socket, routes) = (bound.into_listener(), services.routes(entrance));

@@ -39,6 +39,7 @@ mod import;
 mod leniency;
 pub(crate) mod limits;
 mod log;
+mod metrics;
 mod middleware;
 mod nearest;
 mod notifications;
@@ -146,6 +147,7 @@ const KEYS: &[Key] = &[
     Key::section("middleware", middleware::KEYS),
     Key::section("gc", collection::KEYS),
     Key::section("scanning", scanning::KEYS),
+    Key::section("metrics", metrics::KEYS),
     Key::section("scrub", scrub::KEYS),
     Key::section("notifications", notifications::KEYS),
     Key::section("audit", audit::KEYS),
@@ -224,6 +226,8 @@ pub(crate) struct NodeConfig {
     pub(crate) policies: PolicyConfig,
     /// `scanning`: the scan queue and its workers.
     pub(crate) scanning: Scanning,
+    /// `metrics.addr`: the listener for metrics alone.
+    pub(crate) metrics_address: Option<Address>,
     /// `scrub`: the background check of stored blobs.
     pub(crate) scrub: Scrub,
     /// `secrets`: the encryption of credentials in resources.
@@ -399,6 +403,7 @@ impl NodeConfig {
             policies: PolicyConfig::read(&mut policy),
             storage,
             scanning,
+            metrics_address: metrics::address(&mut root),
             scrub,
             secrets,
             resources: ResourcesConfig {

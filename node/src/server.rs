@@ -11,6 +11,7 @@ mod events;
 pub(crate) mod limits;
 mod listeners;
 mod maintenance;
+mod monitor;
 mod nfs;
 pub(crate) mod offline;
 mod policies;
@@ -118,6 +119,17 @@ fn start_error(error: &dyn std::error::Error) -> Stopped {
     Stopped::Start(with_causes(error))
 }
 
+/// No restart helps a node that its cluster has excluded, so it exits as for an invalid
+/// configuration, after which service managers leave it stopped.
+fn open_error(error: Source) -> Stopped {
+    match error.downcast_ref() {
+        Some(bootstrap::BootstrapError::Open(error)) if error.is_exclusion() => {
+            Stopped::Config(with_causes(error))
+        }
+        _ => start_error(&*error),
+    }
+}
+
 /// Returns a function that converts an OS error into a startup error naming the failed action.
 fn system_error(what: &'static str) -> impl Fn(io::Error) -> Stopped {
     move |error| {
@@ -204,6 +216,9 @@ async fn serve(
         () = serving.fenced() => Err(Stopped::Failed(archive::Error::Fenced.to_string())),
     };
     serving.drain();
+    if let Err(Stopped::Failed(cause)) = &result {
+        monitor::report_failure(&metadata, cause).await;
+    }
     if let (Ok(()), Some(drain)) = (&result, drain) {
         // Give load balancers time to notice the drain before requests are rejected.
         tokio::select! {
@@ -258,7 +273,11 @@ async fn find_cluster(
     let group = config.cluster.group.clone().zip(listeners.group.take());
     // A single node with a data directory has nothing to wait for.
     let startup_listener = if group.is_some() || config.archive.is_only_copy {
-        let debug = listeners.debug.as_ref().map(Listener::plain);
+        let debug = listeners
+            .debug
+            .iter()
+            .chain(&listeners.metrics)
+            .map(Listener::plain);
         let http = [listeners.http.try_clone()].into_iter().chain(debug);
         let http = StartupListener::start_on(http, None, *capacity);
         let admin = crate::admin::Waiting::start(
@@ -286,7 +305,7 @@ async fn find_cluster(
             return Ok(None);
         }
     };
-    let (stores, metadata) = opened.map_err(|error| start_error(&*error))?;
+    let (stores, metadata) = opened.map_err(open_error)?;
     let configured = async {
         apply_ages(&metadata, config)
             .await

@@ -84,7 +84,7 @@ class Proxy(Server):
         # Several threads drop log lines that they write at the same time.
         config = config.replace("\nglobal\n", "\nglobal\n    nbthread 1\n")
         # The clients saturate the machine, which must not count as a node failure.
-        config = config.replace("fall 1", "fall 30")
+        config = config.replace("fall 1", "fall 30").replace("fall 2", "fall 30")
         if nodes.name != "roadstead":
             config = config.replace("/readyz", "/").replace("/livez", "/")
         (directory / "haproxy.cfg").write_text(config)

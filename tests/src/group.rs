@@ -104,6 +104,18 @@ impl Group {
         Self::of(addresses.collect(), count, |_| lines.to_owned(), base)
     }
 
+    /// Like `prepare`, with changes to the setup of each node.
+    pub fn prepare_each(count: usize, change: impl Fn(usize, Setup) -> Setup) -> Self {
+        let addresses = (0..count).map(|_| format!("127.0.0.1:{}", free_port()));
+        let base = |node| change(node, Self::base());
+        Self::of(
+            addresses.collect(),
+            count,
+            |_| NO_DRAIN_NOTICE.to_owned(),
+            base,
+        )
+    }
+
     fn of(
         addresses: Vec<String>,
         bootstrap_nodes: usize,

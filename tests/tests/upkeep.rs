@@ -1,8 +1,11 @@
 //! Setting a registry up and keeping it healthy: `init`, the scrub, repairs and `doctor`.
 
 mod certificates;
+mod conditions;
 mod doctor;
 mod init;
+mod renewal;
 mod repair;
 mod scenario;
 mod scrub;
+mod sickness;

@@ -126,7 +126,11 @@ impl Metadata {
             .filter(|node| ![own, vote.leader_id.voted_for].contains(node));
         let others = others.map(|node| async move {
             let there = (*node, self.peer_of(*node)?);
-            self.shared.calls.describe(&there, limit).await.ok()
+            self.shared
+                .calls
+                .describe(&there, Vec::new(), limit)
+                .await
+                .ok()
         });
         let others = future::join_all(others).await.into_iter().flatten();
         let statuses: Vec<_> = others.chain([self.describe()]).collect();

@@ -1,4 +1,4 @@
-//! Cluster membership: status, changes, leadership transfer and draining.
+//! Cluster membership: changes, leadership transfer and draining.
 //!
 //! Any node accepts a change and forwards it to the leader. A change that would leave the cluster
 //! without a quorum is rejected before anything is modified.
@@ -6,138 +6,26 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-use futures::future;
+use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{ChangeMembers, ServerState};
 use roadstead_proto::Digest;
 use roadstead_proto::rpc::metadata::RemoveNode;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::peer::NodeStatus;
 use roadstead_proto::rpc::peer::change_request::Change;
-use roadstead_proto::rpc::state::{Member, Settings};
-use rustix::fs::statvfs;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
 use super::group::{Leader, until};
 use super::leader::refused;
-use super::{Metadata, stopped};
-use crate::conditions;
+use super::{MemberStatus, Metadata, stopped};
 use crate::consensus::Peer;
 use crate::error::{Error, with_source};
 use crate::limits::{CHANGE_TIME, DESCRIBE_TIME, PROMOTED_LAG_MAX, RETRY_AFTER, TRANSFER_TIME};
 use crate::metadata::{Fault, read};
 use crate::network::calls;
 
-/// The cluster as one node sees it.
-#[derive(Debug)]
-pub struct Members {
-    /// `cluster.name`. Empty for a standalone node.
-    pub name: String,
-    /// The replicated cluster settings.
-    pub settings: Settings,
-    /// Whether a quorum responded. If not, the other fields may be stale.
-    pub has_quorum: bool,
-    /// The leader, as far as this node knows.
-    pub leader: Option<u64>,
-    /// The members that have not been removed, ordered by ID.
-    pub members: Vec<MemberStatus>,
-}
-
-/// The status of one member.
-#[derive(Debug)]
-pub struct MemberStatus {
-    /// The node ID.
-    pub node: u64,
-    /// The peer address. Empty for a standalone node.
-    pub address: String,
-    /// Whether the member is a voter.
-    pub is_voter: bool,
-    /// The highest feature level that the member supports, as reported at its last start.
-    pub feature_level_max: u64,
-    /// The status that the member reported, or the reason why it is unavailable.
-    pub status: Result<NodeStatus, String>,
-}
-
 impl Metadata {
-    /// Queries the status of every member. Works without a quorum.
-    ///
-    /// # Errors
-    /// [`Fault`] if the local state cannot be read.
-    pub async fn members(&self) -> Result<Members, Fault> {
-        let result = timeout(DESCRIBE_TIME, self.barrier());
-        let (passed, members) = future::join(result, self.describe_all()).await;
-        let settings = self.state.view(|view| read::settings(view))?;
-        Ok(Members {
-            name: self.shared.local.name.clone(),
-            settings: settings.unwrap_or_default(),
-            has_quorum: matches!(passed, Ok(Ok(_))),
-            leader: match self.leader() {
-                Leader::Local => Some(self.shared.identity.node),
-                Leader::Remote((node, _)) => Some(node),
-                Leader::Unknown => None,
-            },
-            members: members?,
-        })
-    }
-
-    async fn describe_all(&self) -> Result<Vec<MemberStatus>, Fault> {
-        let known = self.state.view(|view| read::members(view))?;
-        let (voters, peers) = {
-            let metrics = self.raft.server_metrics();
-            let server = metrics.borrow_watched();
-            let membership = server.membership_config.membership();
-            let voters: BTreeSet<u64> = membership.voter_ids().collect();
-            let peers: Vec<(u64, Peer)> = membership
-                .nodes()
-                .map(|(node, peer)| (*node, peer.clone()))
-                .collect();
-            (voters, peers)
-        };
-        let result = peers.iter().map(|there| async {
-            let (node, peer) = there;
-            let status = if *node == self.shared.identity.node {
-                Ok(self.describe())
-            } else if let Err(reason) = self.shared.local.followers.check(*node) {
-                Err(reason)
-            } else {
-                let described = self.shared.calls.describe(there, DESCRIBE_TIME).await;
-                described.map_err(|status| status.message().to_owned())
-            };
-            let row = known.iter().find(|(known, _)| known == node);
-            MemberStatus {
-                node: *node,
-                address: peer.address.clone(),
-                is_voter: voters.contains(node),
-                feature_level_max: row.map_or(0, |(_, row)| row.feature_level_max),
-                status,
-            }
-        });
-        let mut members = future::join_all(result).await;
-        // A node whose join or removal was interrupted between its two steps still occupies its
-        // address, so list it too.
-        let is_interrupted = |(node, row): &&(u64, Member)| {
-            !row.removed && !peers.iter().any(|(known, _)| known == node)
-        };
-        members.extend(
-            known
-                .iter()
-                .filter(is_interrupted)
-                .map(|(node, row)| MemberStatus {
-                    node: *node,
-                    address: row.address.clone(),
-                    is_voter: false,
-                    feature_level_max: row.feature_level_max,
-                    status: Err(
-                        "its join or removal was interrupted; run `roadstead cluster remove`"
-                            .to_owned(),
-                    ),
-                }),
-        );
-        members.sort_by_key(|member| member.node);
-        Ok(members)
-    }
-
     /// Invites the new node at `address` to join this cluster, waits until it is a voter, and
     /// returns its ID.
     ///
@@ -173,52 +61,6 @@ impl Metadata {
                 "{address} was invited but is not a voter yet; check its log and `roadstead \
                  cluster status`"
             ))),
-        }
-    }
-
-    /// This node's role, log positions and disk space.
-    pub fn describe(&self) -> NodeStatus {
-        let status = self.status();
-        let role = self.raft.server_metrics().borrow_watched().state;
-        let disk = statvfs(&self.shared.datadir).ok();
-        let (disk_free_bytes, disk_bytes) = disk.map_or((0, 0), |disk| {
-            let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-            (bytes(disk.f_bavail), bytes(disk.f_blocks))
-        });
-        let uptime = self.shared.began.elapsed().as_millis();
-        // Peer certificates are reloaded when they are used.
-        let health = roadstead_proto::rpc::peer::NodeHealth {
-            unix_ms: crate::unix_ms(),
-            peer_certificate_expires: self.certificate_expires(),
-            ..conditions::health()
-        };
-        NodeStatus {
-            health: Some(health),
-            node: self.shared.identity.node,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            feature_level_max: self.shared.feature_level_max,
-            role: match role {
-                ServerState::Leader => "leader",
-                ServerState::Follower => "follower",
-                ServerState::Candidate => "candidate",
-                ServerState::Learner | ServerState::Shutdown => "learner",
-            }
-            .to_owned(),
-            term: status.term,
-            last_log_index: status.last_log_index,
-            last_applied_index: status.last_applied_index,
-            snapshot_index: status.snapshot_index,
-            purged_index: status.purged_index,
-            disk_free_bytes,
-            disk_bytes,
-            uptime_ms: u64::try_from(uptime).unwrap_or(u64::MAX),
-            is_draining: self.shared.is_draining.load(Ordering::Acquire),
-            archive: self.archive_status(),
-            authentication: conditions::authentication().into(),
-            reloads: conditions::reloads(),
-            settings: Some(conditions::settings()),
-            pending_restart: conditions::pending_restart(),
-            refused_term: self.shared.leadership.refused_term(),
         }
     }
 
@@ -470,8 +312,13 @@ impl Metadata {
             metrics.replication.clone().unwrap_or_default()
         };
         let alive = others.into_iter().filter(|node| self.is_responsive(*node));
-        let last = |node: &u64| matched.get(node).copied().flatten();
-        alive.max_by_key(last).ok_or_else(|| {
+        let rank = |node: &u64| {
+            (
+                !self.shared.peers.is_deferring(*node),
+                matched.get(node).copied().flatten(),
+            )
+        };
+        alive.max_by_key(rank).ok_or_else(|| {
             Status::failed_precondition("cannot transfer leadership: no other voter is reachable")
         })
     }

@@ -228,10 +228,11 @@ impl Calls {
     pub(crate) async fn describe(
         &self,
         (node, peer): &(u64, Peer),
+        unreachable: Vec<u64>,
         limit: Duration,
     ) -> Result<NodeStatus, Status> {
         let (side, mut client) = self.to(*node, peer)?;
-        let request = self.local.addressed(DescribeRequest {}, &side);
+        let request = self.local.addressed(DescribeRequest { unreachable }, &side);
         self.await_response(limit, client.describe(request)).await
     }
 

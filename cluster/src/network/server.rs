@@ -444,7 +444,9 @@ impl Peer for Server {
         request: Request<DescribeRequest>,
     ) -> Result<Response<NodeStatus>, Status> {
         let (metadata, _) = self.validate_member_call(request.metadata())?;
-        Ok(Response::new(metadata.describe()))
+        Ok(Response::new(
+            metadata.describe_with(&request.get_ref().unreachable),
+        ))
     }
 
     async fn drain(

@@ -33,6 +33,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
 use super::names;
+use super::renewal::{Certificates, Renewals};
 use crate::limits::{ACCEPT_PAUSE, HANDSHAKE_TIME, HANDSHAKES_MAX};
 use crate::reload::{self, Reloading};
 
@@ -74,6 +75,7 @@ impl TlsError {
 pub struct Tls {
     files: TlsFiles,
     loaded: Reloading<Loaded>,
+    pub(crate) renewals: Arc<Renewals>,
 }
 
 struct Loaded {
@@ -81,6 +83,7 @@ struct Loaded {
     client: Arc<ClientConfig>,
     // The certificate's expiry, in seconds since the Unix epoch.
     expires: i64,
+    certificates: Certificates,
 }
 
 impl fmt::Debug for Tls {
@@ -105,14 +108,25 @@ impl Tls {
         ];
         let contents = reload::read_all(&paths);
         let (first, watched) = (load(&files)?, files.clone());
-        let loaded = Reloading::follow("cluster.tls", paths, contents, first, move |_| {
-            load(&watched).map_err(|error| error.to_string())
+        let renewals = Arc::<Renewals>::default();
+        let judge = Arc::clone(&renewals);
+        // Refused files become acceptable when peers get theirs, or when their validity begins.
+        let loaded = Reloading::follow("cluster.tls", paths, contents, first, true, move |_| {
+            let next = load(&watched).map_err(|error| error.to_string())?;
+            let admitted = judge.admit(&next.certificates);
+            admitted.map_err(|reason| error(&watched.certificate, reason).to_string())?;
+            Ok(next)
         });
         let loaded = loaded.map_err(|reason| error(&files.certificate, reason))?;
-        Ok(Self { files, loaded })
+        Ok(Self {
+            files,
+            loaded,
+            renewals,
+        })
     }
 
-    /// Checks that peers will accept the certificate when they connect to `host`.
+    /// Checks that peers will accept the certificate when they connect to `host`. From then on,
+    /// changed files must pass [`Self::verify`] and suit the other members to take effect.
     ///
     /// # Errors
     /// [`TlsError`] if the certificate is not valid for `host` or has expired.
@@ -137,7 +151,19 @@ impl Tls {
         if expires < now.as_secs() {
             return Err(error(path, "the certificate has expired"));
         }
+        self.renewals.begin(host, &self.loaded.get().certificates);
         Ok(())
+    }
+
+    /// Verifies the certificate for `host` as a peer with the same CA file would.
+    ///
+    /// # Errors
+    /// [`TlsError`] with the reason why that peer would refuse it.
+    pub fn verify(&self, host: &str) -> Result<(), TlsError> {
+        let verified = self.loaded.get().certificates.verify(host);
+        verified
+            .map(drop)
+            .map_err(|reason| error(&self.files.certificate, reason))
     }
 
     /// Returns the certificate's expiry in seconds since the Unix epoch.
@@ -189,7 +215,8 @@ fn load(files: &TlsFiles) -> Result<Loaded, TlsError> {
     let provider: Arc<CryptoProvider> = Arc::new(aws_lc_rs::default_provider());
     let unusable = |reason: rustls::Error| error(&files.certificate, reason);
     let servers = ServerVerifier::only(&trusted).map_err(|reason| error(&files.ca, reason))?;
-    let clients = ClientVerifier::new(trusted).map_err(|reason| error(&files.ca, reason))?;
+    let clients =
+        ClientVerifier::new(trusted.clone()).map_err(|reason| error(&files.ca, reason))?;
     let mut server = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(unusable)?
@@ -199,7 +226,7 @@ fn load(files: &TlsFiles) -> Result<Loaded, TlsError> {
     let mut client = servers
         .builder()
         .map_err(unusable)?
-        .with_client_auth_cert(chain, key)
+        .with_client_auth_cert(chain.clone(), key)
         .map_err(unusable)?;
     // Disable resumption: a resumed session presents no certificate, and the original one may have
     // expired.
@@ -212,6 +239,7 @@ fn load(files: &TlsFiles) -> Result<Loaded, TlsError> {
         server: Arc::new(server),
         client: Arc::new(client),
         expires,
+        certificates: Certificates { chain, trusted },
     })
 }
 

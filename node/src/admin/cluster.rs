@@ -4,22 +4,30 @@ mod differences;
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use roadstead_cluster::Members;
 use roadstead_proto::rpc::admin::{
     AddNodeResponse, BackupPiece, ClusterStatus, Member, StateHash, TakeSnapshotResponse,
     TransferLeadershipResponse,
 };
 use roadstead_proto::rpc::metadata::RaiseFeatureLevel;
 use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::peer::NodeReport;
 use roadstead_proto::rpc::peer::change_request::Change;
 use tonic::Status;
 
 use super::limits::SNAPSHOT_TIME;
 use super::{Tools, status};
+use crate::base::conditions;
 use crate::base::error::{RegistryError, outcome, with_causes};
 
 pub(super) async fn show(tools: &Tools) -> Result<ClusterStatus, Status> {
     let members = tools.metadata.members().await;
     let members = members.map_err(|fault| status::of_metadata(fault.into()))?;
+    Ok(cluster_status(members, tools.metadata.identity().node))
+}
+
+/// Evaluates what the members told `answered_by`, and removes what only peers may see.
+pub(crate) fn cluster_status(members: Members, answered_by: u64) -> ClusterStatus {
     let levels = members
         .members
         .iter()
@@ -32,12 +40,33 @@ pub(super) async fn show(tools: &Tools) -> Result<ClusterStatus, Status> {
         feature_level_max: levels.min().unwrap_or_default(),
         has_quorum: members.has_quorum,
         leader: members.leader.unwrap_or_default(),
-        answered_by: tools.metadata.identity().node,
+        answered_by,
         members: members.members.into_iter().map(member).collect(),
-        differences: Vec::new(),
+        ..ClusterStatus::default()
     };
+    fill_in_relayed(&mut status.members);
     status.differences = differences::extract(&mut status.members);
-    Ok(status)
+    status.conditions = conditions::evaluate(&status);
+    for report in reports(&mut status.members) {
+        report.conditions.clear();
+        report.secrets_keys.clear();
+    }
+    status
+}
+
+fn reports(members: &mut [Member]) -> impl Iterator<Item = &mut NodeReport> {
+    let statuses = members
+        .iter_mut()
+        .filter_map(|it| it.status.as_mut().or(it.relayed.as_mut()));
+    statuses.filter_map(|it| it.report.as_deref_mut())
+}
+
+/// Gives each unreachable member the status that another member has relayed.
+fn fill_in_relayed(members: &mut [Member]) {
+    let relayed = Vec::from_iter(reports(members).flat_map(|it| std::mem::take(&mut it.relayed)));
+    for member in members.iter_mut().filter(|it| it.status.is_none()) {
+        member.relayed = relayed.iter().find(|it| it.node == member.node).cloned();
+    }
 }
 
 fn member(member: roadstead_cluster::MemberStatus) -> Member {
@@ -51,6 +80,7 @@ fn member(member: roadstead_cluster::MemberStatus) -> Member {
         is_voter: member.is_voter,
         status,
         failure,
+        relayed: None,
     }
 }
 

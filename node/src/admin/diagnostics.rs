@@ -1,7 +1,7 @@
 //! The `Diagnostics` service: the scrub's progress and the damaged blobs.
 
 use roadstead_proto::rpc::admin::diagnostics_server::Diagnostics;
-use roadstead_proto::rpc::admin::{DamagedBlob, GetDiagnosticsRequest, GetDiagnosticsResponse};
+use roadstead_proto::rpc::admin::{GetDiagnosticsRequest, GetDiagnosticsResponse};
 use tonic::{Request, Response};
 
 use super::{RpcResult, Tools, status};
@@ -21,11 +21,6 @@ impl Diagnostics for Service {
         let Self(tools, scrub) = self;
         let survey = survey(&tools.metadata).await;
         let survey = survey.map_err(status::of_metadata)?;
-        let damaged = survey.listed.into_iter().map(|it| DamagedBlob {
-            digest: it.digest,
-            images: it.images,
-            trash: it.trash,
-        });
         let suspension = ownership::check(&tools.metadata).await.err();
         let with_metrics = request.get_ref().with_metrics;
         let metrics = with_metrics.then(|| tools.metrics.encode());
@@ -33,7 +28,7 @@ impl Diagnostics for Service {
             scrub: Some(scrub.status()),
             damaged_in_images: survey.in_images,
             damaged_in_trash: survey.in_trash,
-            damaged: damaged.collect(),
+            damaged: survey.summaries(),
             suspension: suspension.map(|it| it.to_string()).unwrap_or_default(),
             metrics: metrics.unwrap_or_default(),
         }))

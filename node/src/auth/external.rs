@@ -35,6 +35,7 @@ impl External {
                 };
                 added.map_err(|error| format!("{}: {error}", path.display()))?;
             }
+            keys.report_expiry();
             Ok((keys, Verifier::new(&server.issuer, &server.service)))
         });
         Ok(Self {

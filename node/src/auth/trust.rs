@@ -53,6 +53,11 @@ impl TrustedKeys {
         Ok(())
     }
 
+    pub(super) fn report_expiry(&self) {
+        let name = "a certificate in `auth.token.rootcertbundle`";
+        roadstead_cluster::conditions::set_certificates(name, false, &self.roots);
+    }
+
     pub(super) fn add_jwks(&mut self, json: &str) -> Result<(), String> {
         // The parser's message could quote a symmetric key.
         let set: JwkSet = serde_json::from_str(json).map_err(|error| {

@@ -10,6 +10,7 @@ use roadstead_proto::rpc::state::{Account, Caller};
 use super::accounts::{AccountError, Accounts, is_expired};
 use super::limits::{ACCOUNTS_PER_PAGE, UPKEEP_INTERVAL};
 use super::passwords::Passwords;
+use crate::base::conditions::Job;
 use crate::base::error::RegistryError;
 
 /// Runs until the node stops.
@@ -29,7 +30,9 @@ pub(super) async fn run(accounts: Accounts) {
             accounts.users.file.as_ref().map(Passwords::generation),
         );
         if scanned != Some(state) {
-            match context.clone().scope(scan(&accounts, level)).await {
+            let result = context.clone().scope(scan(&accounts, level)).await;
+            Job::Node("account upkeep").record(&result);
+            match result {
                 Ok(()) => scanned = Some(state),
                 Err(error) => tracing::debug!(%error, "account scan failed; retrying"),
             }

@@ -27,14 +27,15 @@ use roadstead_proto::{Digest, RepositoryName};
 
 pub use self::collection::CollectionError;
 pub use self::free_space::FreeSpace;
+use self::free_space::METADATA_DISK;
 use self::limits::{MANIFEST_BYTES_MAX, TAGS_PER_PUT_MAX};
 pub(crate) use self::operation::OperationError;
 
 pub use crate::compat::renamed::error::Room;
 
-/// Advice for an operator whose disk is full.
-pub(crate) const FREE_SPACE_HINT: &str =
-    "to free space, delete unused images and run `roadstead gc run --older-than 0s --yes`";
+/// Advice for an operator who has no space for blobs.
+const FREE_SPACE_HINT: &str = "enlarge it, or delete unused images and run `roadstead gc run \
+    --older-than 0s`, which also destroys the trash and the blobs that older backups need";
 
 /// The underlying cause of an error. It is logged but not shown to clients.
 pub type Source = Box<dyn Error + Send + Sync>;
@@ -141,7 +142,7 @@ pub enum RegistryError {
     Waiting,
     #[error("the registry is importing Distribution's data; try again later")]
     Importing,
-    #[error("{0}; pulls and deletes still work; {FREE_SPACE_HINT}")]
+    #[error("{0}; pulls and deletes still work; {advice}", advice = .0.advice())]
     Short(FreeSpace),
     #[error("cannot confirm that the object store belongs to this registry; see the registry log")]
     StoreChanged,
@@ -182,6 +183,13 @@ impl RegistryError {
         match error {
             roadstead_cluster::Error::TooLarge { .. } => Self::ManifestTooComplex,
             roadstead_cluster::Error::Fault(_) => Self::Internal(error.into()),
+            roadstead_cluster::Error::Unarchived {
+                is_full: true,
+                ref reason,
+            } if reason.contains(METADATA_DISK) => Self::Unavailable {
+                what: "space on the metadata disk",
+                source: error.into(),
+            },
             roadstead_cluster::Error::Unarchived { is_full: true, .. } => {
                 Self::NoSpace(error.into())
             }

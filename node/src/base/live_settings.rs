@@ -11,11 +11,13 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use roadstead_cluster::Metadata;
-use roadstead_cluster::resources::kind_name;
+use roadstead_cluster::resources::{kind_name, project_of};
 use roadstead_proto::rpc::resources::{Entry, Kind};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use crate::base::conditions::catalog::RESOURCE_INACTIVE;
+use crate::base::conditions::{self, Found, THIS_NODE};
 use crate::base::runtime::lock;
 use crate::base::secrets::{self, Keyring, Keys, Owner};
 use crate::config::resources::settings::{self, Declared};
@@ -93,6 +95,8 @@ struct Set<T> {
     items: Items<T>,
     /// The version and the item of each resource.
     built: BTreeMap<String, (u64, Option<Arc<T>>)>,
+    /// Why each resource that is locked or invalid does not work.
+    problems: BTreeMap<String, String>,
 }
 
 struct Shared<T> {
@@ -132,6 +136,7 @@ impl<T: Send + Sync + 'static> Live<T> {
                 basis: None,
                 items: files.clone().into(),
                 built: BTreeMap::new(),
+                problems: BTreeMap::new(),
             }),
             source,
             kind,
@@ -213,15 +218,23 @@ impl<T> Shared<T> {
             .as_ref()
             .is_some_and(|it| Arc::ptr_eq(&it.1, &keys));
         let (mut built, kind) = (BTreeMap::new(), kind_name(self.kind));
+        let (mut problems, mut found) = (BTreeMap::new(), Found::default());
         for entry in resources.all(self.kind) {
             let (name, known) = (entry.name(), former.built.get(entry.name()));
-            let item = match known.filter(|it| has_same_keys && it.0 == entry.version) {
-                Some((_, item)) => item.clone(),
+            let (item, problem) = match known.filter(|it| has_same_keys && it.0 == entry.version) {
+                Some((_, item)) => (item.clone(), former.problems.get(name).cloned()),
                 None => self.item(source, &keys, entry).unwrap_or_else(|error| {
                     tracing::error!(kind, name, error, "resource has no effect");
-                    None
+                    (None, Some(error))
                 }),
             };
+            if let Some(problem) = problem {
+                let cause = format!("{kind} `{name}` has no effect: {problem}");
+                let condition = found.add(&RESOURCE_INACTIVE, THIS_NODE, cause);
+                condition.key = format!("{kind} {name}");
+                condition.project = project_of(self.kind, name).unwrap_or_default().to_owned();
+                problems.insert(name.to_owned(), problem);
+            }
             built.insert(name.to_owned(), (entry.version, item));
         }
         let added = built.values().filter_map(|(_, item)| item.as_ref());
@@ -229,10 +242,18 @@ impl<T> Shared<T> {
             basis: Some((resources.revision(), keys)),
             items: self.files.iter().chain(added).cloned().collect(),
             built,
+            problems,
         }));
+        conditions::raise(kind, found);
     }
 
-    fn item(&self, source: &Source, keys: &Keys, entry: &Entry) -> Result<Option<Arc<T>>, String> {
+    /// Returns the item, unless the resource is disabled, and why it is locked.
+    fn item(
+        &self,
+        source: &Source,
+        keys: &Keys,
+        entry: &Entry,
+    ) -> Result<(Option<Arc<T>>, Option<String>), String> {
         let (kind, name) = (self.kind, entry.name());
         let declared = source.declared.all(kind);
         if let Some((_, key)) = declared.iter().find(|(it, _)| it.name == name) {
@@ -248,6 +269,7 @@ impl<T> Shared<T> {
         if let Err(error) = &opened {
             tracing::error!(kind = kind_name(kind), name, error, "resource is locked");
         }
+        let locked = opened.as_ref().err().cloned();
         let item = (self.build)(Opened {
             name,
             version: Version {
@@ -255,9 +277,9 @@ impl<T> Shared<T> {
                 name: name.to_owned(),
                 number: entry.version,
             },
-            locked: opened.as_ref().err().cloned(),
+            locked: locked.clone(),
             json: opened.unwrap_or_else(|_| stored.json.clone()),
         });
-        Ok(item?.map(Arc::new))
+        Ok(item?.map_or((None, None), |item| (Some(Arc::new(item)), locked)))
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod egress;
 mod listener;
 pub(crate) mod outbound;
 pub(crate) mod tls;
+pub(crate) mod traffic;
 
 pub use listener::Bound;
 pub(crate) use listener::{ListenSocket, Listener};

@@ -5,12 +5,12 @@
 
 pub mod access_log;
 pub(crate) mod cluster;
+pub(crate) mod conditions;
 pub(crate) mod limits;
 pub mod logs;
 pub mod metrics;
 mod spool;
 pub(crate) mod traces;
-pub(crate) mod warnings;
 
 pub use access_log::AccessLog;
 pub use logs::Logs;

@@ -334,7 +334,8 @@ async fn drain(
     no_wait: bool,
     yes: bool,
 ) -> Result<(), CliError> {
-    let status = fetch_status(&mut node).await?;
+    let status = stop::fresh_status(&mut node).await;
+    let status = status.map_err(|error| node.failed(&error))?;
     let id = find(&status, name)?;
     if let Some((member, objection)) = describe(&status, id).zip(stop::objection(&status, id)) {
         let question = format!(

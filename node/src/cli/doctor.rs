@@ -1,28 +1,28 @@
 //! `roadstead doctor`: checks a running registry, and prints a remedy for each finding.
 
 mod bundle;
-mod content;
-mod members;
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use clap::Args;
-use roadstead_cluster::{events, unix_ms};
+use roadstead_cluster::{milliseconds, unix_ms};
 use roadstead_proto::rpc::admin::diagnostics_client::DiagnosticsClient;
 use roadstead_proto::rpc::admin::{
-    ClusterStatus, CollectionStatus, GetClusterStatusRequest, GetCollectionStatusRequest,
-    GetDiagnosticsRequest, GetDiagnosticsResponse,
+    ClusterStatus, GetClusterStatusRequest, GetDiagnosticsRequest, GetDiagnosticsResponse,
 };
-use roadstead_proto::rpc::events::events_client::EventsClient;
-use roadstead_proto::rpc::events::{Endpoint, ListEndpointsRequest};
-use roadstead_proto::rpc::replication::replication_client::ReplicationClient;
-use roadstead_proto::rpc::replication::{ListReplicationRulesRequest, RuleStatus};
+use roadstead_proto::rpc::peer::{Condition, NodeHealth};
 use serde_json::{Value, json};
-use tonic::{Code, Response, Status};
 
-use super::format::count;
+use super::cluster::status::{condition, conditions_of};
+use super::format::{age, count};
 use super::remote::{CliError, Node, Options, print_either};
+use crate::admin::backlogs::{self, part};
+use crate::base::conditions::catalog::{self, KINDS, Kind};
+use crate::base::conditions::content::{self, Backlogs};
+use crate::base::conditions::limits::CLOCK_SKEW_MAX;
+use crate::base::conditions::members::statuses;
+use crate::base::conditions::{CLUSTER, Found, severity};
 
 const EXIT_CODES: &str = "\
 Exit codes: 0 no errors found; 1 failure; 2 invalid usage; 6 node unreachable; 8 errors found.";
@@ -46,97 +46,101 @@ struct Facts {
     /// This machine's clock while the members read theirs.
     asked_unix_ms: RangeInclusive<u64>,
     diagnostics: Result<GetDiagnosticsResponse, String>,
-    collection: Result<CollectionStatus, String>,
-    endpoints: Result<Vec<Endpoint>, String>,
-    rules: Result<Vec<RuleStatus>, String>,
+    backlogs: Backlogs,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Level {
-    Warning,
-    Error,
-}
+/// The key of the condition that the blobs could not be checked.
+const BLOBS: &str = "for damaged blobs";
 
-impl Level {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Warning => "warning",
-            Self::Error => "error",
+impl Facts {
+    /// The health of the members that report it, with their IDs.
+    fn health(&self) -> impl Iterator<Item = (u64, &NodeHealth)> {
+        statuses(&self.cluster).filter_map(|it| Some((it.node, it.health.as_ref()?)))
+    }
+
+    /// Returns the cluster's conditions. Those that nodes evaluate only periodically are evaluated
+    /// again, so that the result includes the operator's last command.
+    fn conditions(&self) -> Vec<Condition> {
+        let reported = conditions_of(&self.cluster);
+        let mut found = Found(reported.clone());
+        let is_store_usable = !reported
+            .iter()
+            .any(|it| it.name == catalog::STORE_UNAVAILABLE.name);
+        for (kind, is_fresh) in [
+            (catalog::VERIFICATION_REQUIRED, self.diagnostics.is_ok()),
+            (catalog::BLOB_DAMAGED, self.diagnostics.is_ok()),
+            (catalog::GC_STALLED, self.backlogs.collection.is_ok()),
+            (catalog::WEBHOOK_FAILING, self.backlogs.endpoints.is_ok()),
+            (catalog::REPLICATION_FAILING, self.backlogs.rules.is_ok()),
+        ] {
+            found.0.retain(|it| !is_fresh || it.name != kind.name);
+        }
+        found
+            .0
+            .retain(|it| it.name != catalog::NOT_CHECKED.name || it.key == content::ARCHIVE);
+        if let Some(diagnostics) = found.require(BLOBS, &self.diagnostics) {
+            if self.cluster.has_quorum && is_store_usable {
+                content::suspension(&diagnostics.suspension, &mut found);
+            }
+            let total = diagnostics.damaged_in_images + diagnostics.damaged_in_trash;
+            content::damage(&diagnostics.damaged, total, &mut found);
+            content::scrub(diagnostics.scrub.unwrap_or_default(), &mut found);
+        }
+        self.backlogs.check(&mut found);
+        self.check_own_clock(&mut found);
+        found.finish(&reported)
+    }
+
+    /// Only a client can notice that all clocks of the cluster are wrong.
+    fn check_own_clock(&self, found: &mut Found) {
+        let (from, to) = self.asked_unix_ms.clone().into_inner();
+        let offset = |clock: u64| clock.saturating_sub(to).max(from.saturating_sub(clock));
+        let nearest = self.health().map(|(_, it)| offset(it.unix_ms)).min();
+        if let Some(offset) = nearest.filter(|it| *it > milliseconds(CLOCK_SKEW_MAX)) {
+            let offset = age(offset);
+            let cause = format!("the registry's clock differs from this machine's by {offset}");
+            found.add(&catalog::CLOCK_SKEW, CLUSTER, cause);
         }
     }
 }
 
-struct Finding {
-    level: Level,
-    message: String,
-    remedy: &'static str,
-}
-
-/// The findings of one check.
-#[derive(Default)]
-struct Findings(Vec<Finding>);
-
-impl Findings {
-    fn add(&mut self, level: Level, message: impl Into<String>, remedy: &'static str) {
-        self.0.push(Finding {
-            level,
-            message: message.into(),
-            remedy,
-        });
-    }
-
-    /// Returns a part of the facts. If it is unavailable, the check must not appear to have passed.
-    fn require<'a, T>(&mut self, what: &str, part: &'a Result<T, String>) -> Option<&'a T> {
-        if let Err(reason) = part {
-            let remedy = "resolve that, and run `roadstead doctor` again";
-            self.add(
-                Level::Warning,
-                format!("cannot check {what}: {reason}"),
-                remedy,
-            );
-        }
-        part.as_ref().ok()
-    }
-
-    fn result(&self) -> &'static str {
-        let worst = self.0.iter().map(|it| it.level).max();
-        worst.map_or("ok", Level::name)
+/// Returns the check that lists a condition, which may be one of a later release.
+fn check_of(condition: &Condition) -> &'static str {
+    let is_named = |kind: &Kind| kind.name == condition.name;
+    match condition.key.as_str() {
+        content::ARCHIVE if is_named(&catalog::NOT_CHECKED) => "archive",
+        BLOBS if is_named(&catalog::NOT_CHECKED) => "blobs",
+        _ => KINDS
+            .iter()
+            .find(|it| is_named(it))
+            .map_or("backlogs", |it| it.check),
     }
 }
-
-type Check = fn(&Facts, &mut Findings);
-
-const CHECKS: [(&str, Check); 11] = [
-    ("quorum", members::quorum),
-    ("versions", members::versions),
-    ("drift", members::drift),
-    ("certificates", members::certificates),
-    ("clocks", members::clocks),
-    ("disks", members::disks),
-    ("store", content::store),
-    ("blobs", content::blobs),
-    ("archive", content::archive),
-    ("backlogs", content::backlogs),
-    ("access", members::access),
-];
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&arguments.options).await?;
     let facts = Box::pin(gather(node, arguments.bundle.is_some())).await?;
-    let checks = CHECKS.map(|(name, check)| {
-        let mut findings = Findings::default();
-        check(&facts, &mut findings);
-        (name, findings)
-    });
-    let findings = checks.iter().flat_map(|(_, findings)| &findings.0);
-    let [errors, warnings] = [Level::Error, Level::Warning]
-        .map(|level| findings.clone().filter(|it| it.level == level).count() as u64);
+    let conditions = facts.conditions();
+    // A project's condition is shown, but fails no check of the cluster.
+    let (findings, notes): (Vec<_>, Vec<_>) =
+        conditions.iter().partition(|it| it.project.is_empty());
+    let names = KINDS
+        .chunk_by(|a, b| a.check == b.check)
+        .map(|it| it[0].check);
+    let checks = Vec::from_iter(names.map(|name| {
+        let own = findings.iter().copied().filter(|it| check_of(it) == name);
+        (name, Vec::from_iter(own))
+    }));
+    let errors = findings.iter().filter(|it| it.is_error).count() as u64;
+    let warnings = findings.len() as u64 - errors;
     let document = json!({
         "checks": Value::from_iter(checks.iter().map(|(name, it)| document(name, it))),
+        "conditions": Value::from_iter(conditions.iter().map(condition)),
         "errors": errors,
         "warnings": warnings,
     });
-    let lines = String::from_iter(checks.iter().map(|(name, it)| text(name, it)));
+    let mut lines = String::from_iter(checks.iter().map(|(name, it)| text(name, it)));
+    lines.extend(notes.iter().map(|it| line("project", &it.project, it)));
     let text = format!(
         "{lines}\n{}, {}",
         count(errors, "error"),
@@ -159,62 +163,39 @@ async fn gather(mut node: Node, with_metrics: bool) -> Result<Facts, CliError> {
     let (cluster, asked_unix_ms) = (cluster.into_inner(), before..=unix_ms());
     let request = GetDiagnosticsRequest { with_metrics };
     let mut client = DiagnosticsClient::new(node.channel.clone());
-    let no_quorum = || "the cluster has no quorum".to_owned();
-    let mut facts = Facts {
+    Ok(Facts {
         diagnostics: part(client.get_diagnostics(request).await),
-        collection: Err(no_quorum()),
-        endpoints: Err(no_quorum()),
-        rules: Err(no_quorum()),
+        backlogs: if cluster.has_quorum {
+            backlogs::fetch(node.channel.clone(), cluster.feature_level).await
+        } else {
+            Backlogs::unavailable("this node has no quorum")
+        },
         cluster,
         asked_unix_ms,
-    };
-    // Each of the other calls would wait for a leader.
-    if !facts.cluster.has_quorum {
-        return Ok(facts);
-    }
-    let request = GetCollectionStatusRequest {};
-    facts.collection = part(node.client.get_collection_status(request).await);
-    if facts.cluster.feature_level < events::LEVEL {
-        (facts.endpoints, facts.rules) = (Ok(Vec::new()), Ok(Vec::new()));
-        return Ok(facts);
-    }
-    let mut client = EventsClient::new(node.channel.clone());
-    let listed = client.list_endpoints(ListEndpointsRequest {}).await;
-    facts.endpoints = part(listed).map(|it| it.endpoints);
-    let mut client = ReplicationClient::new(node.channel.clone());
-    let listed = client.list_replication_rules(ListReplicationRulesRequest {});
-    facts.rules = part(listed.await).map(|it| it.rules);
-    Ok(facts)
-}
-
-fn part<T>(response: Result<Response<T>, Status>) -> Result<T, String> {
-    match response {
-        Ok(response) => Ok(response.into_inner()),
-        Err(status) if status.code() == Code::Unimplemented => {
-            Err("the node runs an older release".to_owned())
-        }
-        Err(status) => Err(status.message().to_owned()),
-    }
-}
-
-fn document(name: &str, findings: &Findings) -> Value {
-    let finding = |it: &Finding| json!({ "level": it.level.name(), "message": it.message, "remedy": it.remedy });
-    json!({
-        "name": name,
-        "result": findings.result(),
-        "findings": Value::from_iter(findings.0.iter().map(finding)),
     })
 }
 
-fn text(name: &str, findings: &Findings) -> String {
-    if findings.0.is_empty() {
+/// `findings` has the errors first.
+fn document(name: &str, findings: &[&Condition]) -> Value {
+    let finding = |it: &&Condition| json!({ "level": severity(it), "message": it.cause, "remedy": it.remedy });
+    json!({
+        "name": name,
+        "result": findings.first().map_or("ok", |it| severity(it)),
+        "findings": Value::from_iter(findings.iter().map(finding)),
+    })
+}
+
+fn text(name: &str, findings: &[&Condition]) -> String {
+    if findings.is_empty() {
         return format!("ok       {name}\n");
     }
-    let lines = findings.0.iter().map(|it| {
-        // Messages quote the responses of other servers.
-        let message = it.message.replace(char::is_control, " ");
-        let (level, remedy) = (it.level.name(), it.remedy);
-        format!("{level:<8} {name}: {message}\n         remedy: {remedy}\n")
-    });
-    lines.collect()
+    findings
+        .iter()
+        .map(|it| line(severity(it), name, it))
+        .collect()
+}
+
+fn line(level: &str, topic: &str, condition: &Condition) -> String {
+    let Condition { cause, remedy, .. } = condition;
+    format!("{level:<8} {topic}: {cause}\n         remedy: {remedy}\n")
 }

@@ -33,6 +33,10 @@ pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(150);
 /// How often `roadstead cluster ok-to-stop --wait` checks the cluster.
 pub(super) const STOP_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How long `roadstead cluster ok-to-stop` waits for the members to try new connections. An attempt
+/// that is under way and the next one can both time out.
+pub(super) const STOP_LINKS_TIMEOUT: Duration = Duration::from_secs(8);
+
 /// Unapplied log entries above which `roadstead cluster ok-to-stop` does not count on a voter. A
 /// healthy follower applies this many within moments.
 pub(super) const STOP_LAG_MAX: u64 = 1_000;
@@ -76,23 +80,6 @@ pub(crate) const VERIFICATION_WAIT: Duration = Duration::from_secs(1800);
 
 /// Maximum size of a password or token that `login` reads from standard input.
 pub(super) const SECRET_BYTES_MAX: u64 = 64 << 10;
-
-/// `doctor` warns of a certificate that expires within this time.
-pub(super) const CERTIFICATE_NOTICE: Duration = Duration::from_hours(14 * 24);
-
-/// Difference between clocks that `doctor` tolerates. It exceeds the time in which a node collects
-/// the members' status, so that a slow response is not mistaken for it.
-pub(super) const CLOCK_SKEW_MAX: Duration = Duration::from_secs(5);
-
-/// Percentages of free disk space below which `doctor` reports a warning and an error.
-pub(super) const DISK_LOW_PERCENT: u64 = 15;
-pub(super) const DISK_FULL_PERCENT: u64 = 5;
-
-/// Backlogs that `doctor` tolerates. They equal the thresholds of the alert rules.
-pub(super) const APPLY_LAG_MAX: u64 = 1_000;
-pub(super) const ARCHIVE_LAG_MAX: Duration = Duration::from_secs(30);
-pub(super) const DELIVERY_LAG_MAX: Duration = Duration::from_secs(900);
-pub(super) const MAINTENANCE_LAG_MAX: Duration = Duration::from_hours(24);
 
 /// How often `vulnerabilities scan --wait` checks the scan.
 pub(super) const SCAN_POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -7,6 +7,14 @@ use std::path::Path;
 
 use expect_test::expect_file;
 
+use crate::base::conditions::catalog::{KINDS, Kind, Severity};
+
+const CONDITIONS: &str = "\
+These are the names in `roadstead doctor --output json` and in the metric `roadstead_condition`.
+`roadstead doctor` prints the cause and the remedy for the case at hand, under the check named here.
+A [sick node](../guides/health.md#sick-nodes) leaves its clients to the healthy ones.
+";
+
 const CONFIGURATION: &str = "\
 `roadstead serve config.yml` reads CNCF Distribution's configuration format.
 `REGISTRY_CONFIGURATION_PATH` names the file if the argument is omitted.
@@ -53,4 +61,26 @@ fn metrics_page_matches_make_docs() {
         metrics::INTRODUCTION,
         &metrics::render(),
     );
+}
+
+#[test]
+fn conditions_page_matches_make_docs() {
+    let mut body =
+        "| Name | Check | Severity | Meaning | Remedy |\n|---|---|---|---|---|\n".to_owned();
+    for kind in KINDS {
+        let severity = match kind.severity {
+            Severity::Warning => "warning",
+            Severity::Error => "error",
+            Severity::Sickness => "error, sick",
+        };
+        let Kind {
+            name,
+            check,
+            meaning,
+            remedy,
+            ..
+        } = kind;
+        body += &format!("| `{name}` | {check} | {severity} | {meaning} | {remedy} |\n");
+    }
+    check("conditions.md", "Conditions", CONDITIONS, &body);
 }

@@ -3,11 +3,16 @@
 use std::io;
 use std::path::PathBuf;
 
-use roadstead_cluster::{Tls, TlsFiles};
+use roadstead_cluster::{Connector, Metadata, Tls, TlsFiles};
+use rustls::CertificateError::{BadSignature, UnknownIssuer};
+use tokio::runtime::Builder;
+use tokio::time::timeout;
+use tonic::codegen::Service;
 
+use super::limits::CONNECT_TIMEOUT;
 use super::write_line;
 use crate::base::net::tls::Acceptor;
-use crate::config::{CertificateSource, NodeConfig};
+use crate::config::{Address, CertificateSource, DataDirectory, NodeConfig};
 
 /// Loads the files as a starting node would.
 pub(super) fn check(config: &NodeConfig) -> Result<(), String> {
@@ -20,9 +25,20 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), String> {
             certificate: tls.certificate.clone(),
             key: tls.key.clone(),
         });
-        opened
-            .and_then(|tls| group.advertise.host().map_or(Ok(()), |it| tls.check(it)))
+        let host = group.advertise.host();
+        let tls = opened
+            .and_then(|tls| host.map_or(Ok(()), |it| tls.verify(it)).map(|()| tls))
             .map_err(|error| format!("`cluster.tls`: {error}; {}", error.remedy()))?;
+        if matches!(&config.cluster.data, DataDirectory::At(it) if Metadata::has_joined(it))
+            && has_another_ca(tls, &group.advertise) == Some(true)
+        {
+            return Err(format!(
+                "`cluster.tls`: the node that runs at {} has a certificate from a CA that is not \
+                 in `cluster.tls.ca`; use the cluster's CA, or replace it on all nodes \
+                 (docs/guides/operations.md#renew-certificates)",
+                group.advertise
+            ));
+        }
     }
     for (setting, tls) in [
         ("http.tls", &config.http.tls),
@@ -36,6 +52,18 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Files that fit each other can still be from the wrong CA, which only the running node reveals.
+/// Returns `None` if the handshake succeeds, or fails for a reason other than TLS.
+fn has_another_ca(tls: Tls, node: &Address) -> Option<bool> {
+    let runtime = Builder::new_current_thread().enable_all().build().ok()?;
+    let connect = Connector::new(Some(tls.into())).call(format!("http://{node}").parse().ok()?);
+    let connected = runtime.block_on(async { timeout(CONNECT_TIMEOUT, connect).await });
+    Some(matches!(
+        connected.ok()?.err()?.get_ref()?.downcast_ref()?,
+        rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature)
+    ))
 }
 
 /// A missing file is only a warning, because configurations are also checked on other machines.

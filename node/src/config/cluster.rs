@@ -71,6 +71,11 @@ pub(super) const KEYS: &[Key] = &[
          `1s`. `0s` disables this. The leader's value applies.",
     )
     .default("0s"),
+    Key::boolean(
+        "forward",
+        "Keep a sick node ready, and forward its client connections to a healthy member.",
+    )
+    .default("false"),
     Key::duration("proposaltimeout", "Time a request waits for a leader.").default("10s"),
     Key::section(
         "reads",
@@ -124,6 +129,8 @@ pub(crate) struct ClusterConfig {
     pub(crate) admin_access: AdminAccess,
     /// `cluster.autoreplace`; `None` if it is off.
     pub(crate) autoreplace: Option<Duration>,
+    /// `cluster.forward`
+    pub(crate) forwards: bool,
 }
 
 /// The settings of the gRPC admin API.
@@ -180,6 +187,7 @@ impl ClusterConfig {
             administration,
             admin_access,
             autoreplace,
+            forwards: section.boolean("forward", false),
         }
     }
 }

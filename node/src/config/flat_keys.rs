@@ -28,7 +28,7 @@ pub(crate) const FINGERPRINT: char = '#';
 const FINGERPRINT_DIGITS: usize = 12;
 
 /// Keys and sections that may differ between members.
-const PER_NODE: [&str; 18] = [
+const PER_NODE: [&str; 19] = [
     "cluster.admin.addr",
     "cluster.admin.listen",
     "cluster.admin.tls",
@@ -44,6 +44,7 @@ const PER_NODE: [&str; 18] = [
     "http.debug.addr",
     "http.net",
     "log.fields",
+    "metrics.addr",
     "storage.filesystem",
     "storage.next.filesystem",
     "version",

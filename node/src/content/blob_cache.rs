@@ -32,6 +32,7 @@ pub(crate) use self::disk::{Volume, remove_copies};
 use self::fill::Progress;
 use self::index::Index;
 use self::metrics::Counters;
+use crate::base::conditions::Job;
 use crate::base::error::with_causes;
 use crate::base::runtime::lock;
 
@@ -282,6 +283,8 @@ impl Cache {
         None
     }
 
+    const JOB: Job = Job::Node("blob cache");
+
     /// Reports an error of a cached file and removes the file, unless the disk is merely slow.
     async fn discard(self: &Arc<Self>, name: &str, error: &io::Error) {
         self.report(error);
@@ -295,6 +298,7 @@ impl Cache {
 
     fn report(&self, error: &io::Error) {
         self.counters.errors.inc();
+        Self::JOB.failed(error);
         if !self.is_failing.swap(true, Ordering::Relaxed) {
             let directory = self.disk.directory().display();
             tracing::warn!(%directory, %error, "blob cache failed; reading from the store");

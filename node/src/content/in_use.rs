@@ -64,7 +64,7 @@ fn describe(name: String, row: InUseSource) -> Source {
 }
 
 /// Returns the time since a source's last report, or since its creation.
-fn silence_ms(row: &InUseSource) -> u64 {
+pub(crate) fn silence_ms(row: &InUseSource) -> u64 {
     unix_ms().saturating_sub(row.reported_at_unix_ms.max(row.created_at_unix_ms))
 }
 

@@ -222,6 +222,8 @@ impl Cache {
                 ..Link::new(upstream, client, &registry, &tasks)
             }))
         });
+        // Upstreams have no tasks, but their conditions must follow changes on an idle node too.
+        runtime.spawn(links.clone().supervise(|_| async {}));
         let state = Arc::new(State {
             links,
             empty_lists: EmptyLists::new(&directory),

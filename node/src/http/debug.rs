@@ -1,4 +1,5 @@
-//! The debug listener (`http.debug`), which serves metrics and the health report to operators.
+//! The debug listener (`http.debug`), which serves metrics and the health report to operators,
+//! and the listener for metrics alone (`metrics.addr`).
 
 use actix_web::http::header::CONTENT_TYPE;
 use actix_web::web::Data;
@@ -12,10 +13,12 @@ use crate::base::telemetry::metrics::CONTENT_TYPE as METRICS_TYPE;
 use crate::content::registry::limits::QUOTED_PATH_MAX;
 
 /// The configurable paths of the debug listener.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Paths {
     /// The metrics path, if metrics are enabled.
     pub(super) metrics: Option<String>,
+    /// Whether the health report and the probes are served.
+    pub(super) has_health: bool,
 }
 
 /// Handles a request to the debug listener.
@@ -32,7 +35,7 @@ pub(super) async fn serve(
             .body(body);
     }
     match path {
-        "/debug/health" => {
+        "/debug/health" if paths.has_health => {
             let status = status_of_health(
                 shared.health.is_healthy() && shared.registry.check_owner().is_ok(),
             );
@@ -42,10 +45,12 @@ pub(super) async fn serve(
                 .insert_header((CONTENT_TYPE, "application/json"))
                 .body(report)
         }
-        "/livez" => base::alive(),
-        "/readyz" => base::ready(&shared)
+        "/livez" if paths.has_health => base::alive(),
+        "/readyz" if paths.has_health => base::ready(&shared)
             .await
             .unwrap_or_else(|error| error.error_response()),
+        // Load balancers poll this path to see that the node has started, so it is not logged.
+        "/" => HttpResponse::NotFound().finish(),
         _ => RegistryError::PathUnknown(path.chars().take(QUOTED_PATH_MAX).collect())
             .error_response(),
     }

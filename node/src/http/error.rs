@@ -213,6 +213,18 @@ pub(super) fn waiting(request: &HttpRequest, message: &str) -> HttpResponse {
     response
 }
 
+/// The response of a sick node to the readiness probe. Anyone can request it, so it omits the cause.
+pub(super) fn sick(condition: &str) -> HttpResponse {
+    let message = format!(
+        "the node is sick ({condition}); send requests to another node, and run `roadstead doctor`"
+    );
+    HttpResponse::ServiceUnavailable().json(document(
+        ErrorCode::Unavailable,
+        &message,
+        &Value::Null,
+    ))
+}
+
 /// Logs an error once, where it is handled, under the request ID. Client errors are logged at info
 /// level and server errors at error level.
 fn log(error: &RegistryError) {

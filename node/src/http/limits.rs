@@ -202,3 +202,10 @@ pub(super) const API_BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum lifetime of a robot's secret in the JSON API, which is also that of the UI's form. It
 /// keeps the expiry time within the integers that JSON parsers read exactly.
 pub(super) const ROBOT_LIFETIME_MS_MAX: u64 = 65_535 * 24 * 60 * 60 * 1_000;
+
+/// Connections to the metrics listener, so that they cannot use up the node's files.
+pub(super) const METRICS_CONNECTIONS_MAX: usize = 128;
+
+/// How long a connection that reached a sick node takes new requests. Its client then reconnects,
+/// and is routed again.
+pub(super) const DETOUR_TIME: Duration = Duration::from_secs(2);

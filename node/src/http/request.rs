@@ -30,6 +30,7 @@ use super::transport::streams::Streams;
 use super::v2::{base, blobs, cache, lists, manifests, negotiation, uploads};
 use super::{Shared, api, events, guard, scanner, token, trace, ui};
 use crate::base::error::RegistryError;
+use crate::base::net::traffic::Forwarded;
 use crate::base::telemetry::metrics::Handler;
 
 /// The query parameters of a request. If a parameter is repeated, `get` returns the first value.
@@ -168,7 +169,8 @@ pub(super) async fn serve(
     let handled = handled.instrument(span).await;
     let mut response = in_pieces(handled, &shared.response_budget)
         .unwrap_or_else(|error| refuse(&shared, None, &error));
-    if shared.is_draining() || request.version() == Version::HTTP_10 {
+    let is_detour = shared.traffic.is_deferring() || request.conn_data::<Forwarded>().is_some();
+    if shared.is_draining() || is_detour || request.version() == Version::HTTP_10 {
         // Behind a TCP load balancer, a client moves to another node only by reconnecting.
         // `transport::http10` needs each HTTP/1.0 request to be the first of its connection.
         response

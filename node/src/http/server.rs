@@ -10,7 +10,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Shared;
-use super::limits::{DEBUG_DRAIN_SECONDS, REQUEST_HEAD_TIME};
+use super::limits::{DEBUG_DRAIN_SECONDS, METRICS_CONNECTIONS_MAX, REQUEST_HEAD_TIME};
 use super::transport::accept::{self, Routes};
 use super::{debug, request};
 use crate::base::net::tls::Acceptor;
@@ -67,7 +67,9 @@ impl Server {
             Some(_) => !http.is_http2_disabled,
             None => http.is_h2c_enabled,
         };
-        let mut server = Self::run(accept::listen(builder, listener, offers_http2, routes)?.run());
+        let traffic = shared.traffic.clone();
+        let builder = accept::listen(builder, listener, offers_http2, routes, traffic)?;
+        let mut server = Self::run(builder.run());
         if let Some(tls) = tls {
             let renewal = actix_rt::spawn(tls.clone().maintain());
             server.renewal = Some(AbortOnDropHandle::new(renewal));
@@ -87,20 +89,48 @@ impl Server {
         config: &crate::config::Debug,
         shared: &Arc<Shared>,
     ) -> io::Result<Self> {
-        let data = Data::from(Arc::clone(shared));
-        let metrics_path = config
+        let metrics = config
             .prometheus
             .is_enabled
             .then(|| config.prometheus.path.clone());
+        Self::start_for_operators(
+            bound,
+            debug::Paths {
+                metrics,
+                has_health: true,
+            },
+            shared,
+        )
+    }
+
+    /// Starts the server of `metrics.addr`.
+    pub(crate) fn start_metrics(bound: Bound, shared: &Arc<Shared>) -> io::Result<Self> {
+        let paths = debug::Paths {
+            metrics: Some("/metrics".to_owned()),
+            has_health: false,
+        };
+        Self::start_for_operators(bound, paths, shared)
+    }
+
+    fn start_for_operators(
+        bound: Bound,
+        paths: debug::Paths,
+        shared: &Arc<Shared>,
+    ) -> io::Result<Self> {
+        let data = Data::from(Arc::clone(shared));
+        let connections = if paths.has_health {
+            shared.capacity.connections
+        } else {
+            METRICS_CONNECTIONS_MAX
+        };
         let server = HttpServer::new(move || {
             App::new()
                 .app_data(data.clone())
-                .app_data(Data::new(debug::Paths {
-                    metrics: metrics_path.clone(),
-                }))
+                .app_data(Data::new(paths.clone()))
                 .default_service(web::to(debug::serve))
         })
         .workers(1)
+        .max_connections(connections)
         .client_request_timeout(REQUEST_HEAD_TIME)
         .shutdown_timeout(DEBUG_DRAIN_SECONDS)
         .disable_signals()

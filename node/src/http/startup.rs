@@ -21,6 +21,7 @@ use super::server::Server;
 use super::transport::accept::{self, Routes};
 use super::v2::base;
 use crate::base::error::RegistryError;
+use crate::base::net::traffic::Traffic;
 use crate::base::net::{Bound, Listener};
 use crate::base::runtime::limits::Capacity;
 
@@ -65,7 +66,13 @@ impl StartupListener {
             .disable_signals();
         for listener in http {
             // HTTP/1 only, so that every response closes its connection.
-            server = accept::listen(server, listener?, false, Arc::clone(&routes))?;
+            server = accept::listen(
+                server,
+                listener?,
+                false,
+                Arc::clone(&routes),
+                Traffic::default(),
+            )?;
         }
         let admin_listener = administration.map(|bound| {
             let listener = bound.clone_listener()?;

@@ -16,6 +16,7 @@ use super::v2::location::Locations;
 use super::web::Web;
 use crate::base::error::RegistryError;
 use crate::base::health::Health;
+use crate::base::net::traffic::Traffic;
 use crate::base::runtime::limits::Capacity;
 use crate::base::telemetry::{AccessLog, Metrics};
 use crate::config::Http;
@@ -61,6 +62,7 @@ pub struct Shared {
     pub(super) web: Option<Web>,
     pub(super) cache: Option<Cache>,
     pub(super) replicator: Option<Replicator>,
+    pub(crate) traffic: Traffic,
     is_draining: AtomicBool,
 }
 
@@ -106,6 +108,7 @@ impl Shared {
             web: None,
             importer: None,
             scan_jobs: None,
+            traffic: Traffic::default(),
             is_draining: AtomicBool::new(false),
         }
     }
@@ -165,6 +168,16 @@ impl Shared {
 
     pub(super) fn is_draining(&self) -> bool {
         self.is_draining.load(Ordering::Acquire)
+    }
+
+    /// Fails for each reason not to be ready that depends on no other member.
+    pub(crate) fn check_serving(&self) -> Result<(), RegistryError> {
+        if self.is_draining() {
+            return Err(RegistryError::Draining);
+        }
+        self.guard.check_open()?;
+        self.check_in_service()?;
+        self.registry.check_owner()
     }
 
     /// Fails while a health check or an import keeps the node out of service.

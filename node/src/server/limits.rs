@@ -40,5 +40,41 @@ pub(crate) const STORE_OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 /// The delay between a restarting member's attempts to open the store.
 pub(crate) const STORE_OPEN_RETRY: Duration = Duration::from_secs(3);
 
-/// How often a node updates its disk and certificate status for `roadstead doctor`.
-pub(super) const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a node evaluates the conditions and decides whether it is ready.
+pub(super) const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How often the leader checks its queues.
+pub(super) const BACKLOG_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long scans may wait without a sign of any worker.
+pub(super) const SCAN_SILENCE_MAX: Duration = Duration::from_mins(15);
+
+/// How often a cluster member tests its disk and the store, and any node after a failure.
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The same for a single node, whose clients have nowhere else to go.
+pub(super) const SINGLE_PROBE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long probes must fail or be slow without a break, and how long the store may take.
+pub(super) const PROBE_GRACE: Duration = Duration::from_secs(2);
+
+/// How long a flush of the metadata disk may take. Each write of the cluster waits for one.
+pub(super) const FSYNC_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// How long a probe waits for a remote store before it tries a new request.
+pub(super) const STORE_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a node is sick before it defers to others, and the oldest report of theirs that it
+/// relies on. A node reports itself unfit immediately, so two never defer to each other.
+pub(super) const SICK_AFTER: Duration = Duration::from_millis(2_500);
+
+/// How long a sick node must be well before it takes clients again.
+pub(super) const WELL_AFTER: Duration = Duration::from_secs(5);
+
+/// The delays before a node gives up leadership again. They grow while the sickness stays the same,
+/// because leading may be what causes it.
+pub(super) const HANDOVER_DELAY_MIN: Duration = Duration::from_secs(5);
+pub(super) const HANDOVER_DELAY_MAX: Duration = Duration::from_mins(10);
+
+/// How long a member that has failed keeps responding, so that its peers learn the cause.
+pub(super) const LAST_REPORT_TIME: Duration = Duration::from_millis(1_200);

@@ -11,6 +11,7 @@ use crate::config::{Address, AdminAccess, Administration, Http, NodeConfig};
 pub(super) struct Listeners {
     pub(super) http: Listener,
     pub(super) debug: Option<Bound>,
+    pub(super) metrics: Option<Bound>,
     pub(super) administration: Option<Bound>,
     pub(super) remote_administration: Option<RemoteListener>,
     /// The peer listener, if the node is clustered.
@@ -30,6 +31,11 @@ impl Listeners {
             http,
             debug: debug
                 .map(|debug| bind("http.debug.addr", &debug.addr))
+                .transpose()?,
+            metrics: config
+                .metrics_address
+                .as_ref()
+                .map(|it| bind("metrics.addr", it))
                 .transpose()?,
             administration: bind_administration(&config.cluster.administration)?,
             group: group

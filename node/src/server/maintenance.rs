@@ -1,31 +1,24 @@
 //! Periodic maintenance that every node runs for itself.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use roadstead_cluster::{Metadata, conditions};
+use roadstead_cluster::Metadata;
 use tokio::time::MissedTickBehavior;
 
 use super::limits::{LOG_CHECK_INTERVAL, SNAPSHOT_BYTES};
 use crate::admin::limits::SNAPSHOT_TIME;
+use crate::base::conditions::Job;
 use crate::base::integrity::disk_space::Space;
 use crate::base::integrity::limits::STORE_CHECK_INTERVAL;
 use crate::base::integrity::marker::{GuardError, StoreGuard};
-use crate::maintenance::store_move::Pair;
 
 /// Checks the marker periodically, because a cluster whose store was taken over by a restore must
 /// stop accepting pushes.
-pub(super) async fn watch_store(guard: StoreGuard, pair: Option<Arc<Pair>>) {
+pub(super) async fn watch_store(guard: StoreGuard) {
     let mut ticks = tokio::time::interval(STORE_CHECK_INTERVAL);
     loop {
         ticks.tick().await;
-        let checked = guard.recheck().await;
-        if !matches!(checked, Err(GuardError::Metadata(_))) {
-            let error = checked.as_ref().err().map(ToString::to_string);
-            let error = error.or_else(|| pair.as_ref()?.upload_error());
-            conditions::update_health(|health| health.store_error = error.unwrap_or_default());
-        }
-        match checked {
+        match guard.recheck().await {
             Err(GuardError::Metadata(
                 roadstead_cluster::Error::Stopped(_) | roadstead_cluster::Error::Removed(_),
             )) => return,
@@ -50,7 +43,9 @@ pub(super) async fn shorten_log(metadata: Metadata, space: Space, directory: Pat
         // while.
         let previous = std::mem::replace(&mut applied, metadata.status().last_applied_index);
         let is_short = previous == applied && space.is_low_with(&directory, SNAPSHOT_BYTES);
-        match metadata.shorten_log(SNAPSHOT_TIME, is_short).await {
+        let result = metadata.shorten_log(SNAPSHOT_TIME, is_short).await;
+        Job::Node("log compaction").record(&result);
+        match result {
             Ok(()) => {}
             Err(roadstead_cluster::Error::Stopped(_)) => return,
             Err(error) => tracing::warn!(%error, "Raft log compaction failed"),

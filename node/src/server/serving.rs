@@ -13,6 +13,8 @@ use super::directories::{Directories, root};
 use super::limits::RELEASE_TIMEOUT;
 use super::listeners::Listeners;
 use super::maintenance::{shorten_log, watch_store};
+use super::monitor::probes::Probe;
+use super::monitor::{Monitor, watch_backlogs};
 use super::stores::Stores;
 use super::{Environment, Stopped, system_error};
 use crate::admin::{self, Administration};
@@ -27,7 +29,7 @@ use crate::base::runtime::leader;
 use crate::base::telemetry::limits::LOG_FLUSH_TIMEOUT;
 use crate::base::telemetry::metrics::RaftState;
 use crate::base::telemetry::{self, AccessLog, Metrics};
-use crate::config::{NodeConfig, Untagged};
+use crate::config::{NodeConfig, Role, Untagged};
 use crate::content::registry::Repositories;
 use crate::content::registry::limits::PULLS_FLUSH_INTERVAL;
 use crate::content::registry::repositories::DeletionResumer;
@@ -56,7 +58,8 @@ pub(super) struct Serving {
     shared: Arc<Shared>,
     access_log: AccessLog,
     server: Server,
-    debug_server: Option<Server>,
+    /// The servers of `http.debug` and `metrics`.
+    operator_servers: Vec<Server>,
 }
 
 impl Serving {
@@ -81,6 +84,7 @@ impl Serving {
         } = environment;
         show_raft(metrics, metadata.clone());
         telemetry::cluster::register(metrics, metadata.clone(), runtime.handle());
+        telemetry::conditions::register(metrics);
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
         let arbiters = Arbiters::new((0..workers).map(|_| Arbiter::new().handle()).collect());
         let guard = StoreGuard::new(metadata.clone(), Arc::clone(&store));
@@ -120,7 +124,17 @@ impl Serving {
             metadata.clone(),
             Resumer::new(importer.clone()),
         ));
-        runtime.spawn(watch_store(guard.clone(), configured.pair.clone()));
+        runtime.spawn(watch_store(guard.clone()));
+        let monitor = Monitor {
+            guard: guard.clone(),
+            pair: configured.pair.clone(),
+            store: Probe::store(environment, guard.clone(), stores.writes),
+            disk: Probe::disk(environment),
+            tls: listeners.http.tls.clone(),
+            keyring: environment.keyring.clone(),
+            is_read_only: config.storage.is_read_only,
+            forwards: config.cluster.forwards,
+        };
         if let Some(pair) = &configured.pair {
             runtime.spawn(Arc::clone(pair).watch());
         }
@@ -198,6 +212,9 @@ impl Serving {
             &config.http,
             *capacity,
         );
+        if let Some(address) = listeners.http.address() {
+            shared.traffic.enable_tunnels(metadata.clone(), address);
+        }
         let browser = Arc::new(shared.browser(metadata.clone()));
         let exposure = admin::Exposure {
             identities: admin::Identities {
@@ -208,6 +225,7 @@ impl Serving {
             },
             requires_auth: config.cluster.admin_access.requires_auth,
             remote: listeners.remote_administration,
+            traffic: shared.traffic.clone(),
         };
         let administration = Administration::start_with(
             listeners.administration,
@@ -222,7 +240,7 @@ impl Serving {
                 browser: Some(Arc::clone(&browser)),
                 warmer: Some(warmer),
                 mover: Some(mover),
-                scrub,
+                scrub: scrub.clone(),
             },
             runtime.handle(),
         )
@@ -242,18 +260,23 @@ impl Serving {
                 .with_remotes(cache, replicator)
                 .with_importer(importer),
         );
-        let tls = listeners.http.tls.clone();
-        runtime.spawn(super::diagnostics::report_health(config, tls, &shared));
+        super::diagnostics::report_exposure(config);
+        runtime.spawn(monitor.start(&shared));
+        let admin = administration.services.for_role(Role::Viewer);
+        runtime.spawn(watch_backlogs(metadata.clone(), scrub, admin));
         let server = Server::start_on(listeners.http, &config.http, &shared);
         let server = server.map_err(system_error("serve clients"))?;
-        let debug_server = match (listeners.debug, &config.http.debug) {
-            (Some(bound), Some(debug)) => {
-                tracing::info!("debug server listening on http://{}", bound.address);
-                let started = Server::start_debug(bound, debug, &shared);
-                Some(started.map_err(system_error("serve metrics and health"))?)
-            }
-            _ => None,
-        };
+        let mut operator_servers = Vec::new();
+        if let Some((bound, debug)) = listeners.debug.zip(config.http.debug.as_ref()) {
+            tracing::info!("debug server listening on http://{}", bound.address);
+            let started = Server::start_debug(bound, debug, &shared);
+            operator_servers.push(started.map_err(system_error("serve metrics and health"))?);
+        }
+        if let Some(bound) = listeners.metrics {
+            tracing::info!("metrics available at http://{}/metrics", bound.address);
+            let started = Server::start_metrics(bound, &shared);
+            operator_servers.push(started.map_err(system_error("serve metrics"))?);
+        }
         Ok(Self {
             metadata,
             uploads,
@@ -264,7 +287,7 @@ impl Serving {
             shared,
             access_log,
             server,
-            debug_server,
+            operator_servers,
         })
     }
 
@@ -314,7 +337,7 @@ impl Serving {
             () = stopped => {}
             () = interrupted => tracing::warn!("interrupted; stopping immediately"),
         }
-        if let Some(server) = self.debug_server {
+        for server in self.operator_servers {
             server.stop(false).await;
         }
         if let Err(error) = self.metadata.shutdown().await {

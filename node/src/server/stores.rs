@@ -7,6 +7,7 @@ use roadstead_cluster::Metadata;
 use roadstead_storage::{BlobStore, Measured};
 
 use super::bootstrap::BootstrapError;
+use super::monitor::probes::Writes;
 use super::store_outage::{self, Outage};
 use super::{nfs, open_store};
 use crate::base::store;
@@ -20,6 +21,7 @@ pub(super) struct Stores {
     pub(super) serving: Arc<dyn BlobStore>,
     /// The main driver alone.
     pub(super) main: Arc<dyn BlobStore>,
+    pub(super) writes: Arc<Writes>,
     pub(super) configured: Configured,
     /// Why the main driver could not be opened. Only the metadata can tell whether the registry has
     /// left that store, or is leaving it.
@@ -58,8 +60,9 @@ impl Stores {
         for middleware in config.storage.middleware.clone() {
             main = middleware.wrap(main)?;
         }
+        let writes = Arc::new(Writes::new(metrics));
         let measured = |store: Arc<dyn BlobStore>| -> Arc<dyn BlobStore> {
-            let observer = Arc::<Metrics>::clone(&metrics);
+            let observer = Arc::<Writes>::clone(&writes);
             Arc::new(Measured::new(traces::instrument(store), observer))
         };
         let main = measured(main);
@@ -71,6 +74,7 @@ impl Stores {
                 None => Arc::clone(&main),
             },
             main,
+            writes,
             failure,
             configured: Configured {
                 location: store::location(driver),

@@ -67,7 +67,7 @@ fn removed_node_stops_and_does_not_come_back() {
     assert!(!node.wait_for_exit().success(), "it was told to go");
     assert!(node.logs().contains("was removed from its cluster"));
     let again = node.run_until_exit();
-    assert!(!again.status.success());
+    assert_eq!(again.status.code(), Some(3), "units restart other codes");
     assert!(again.stderr.contains("was removed"), "{}", again.stderr);
     group.client(0).repository("a/b").push_image("t", 1);
     assert_has_tag(&group, 2, "t");

@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use roadstead_tests::cli::{CliOutput, run_cli};
+use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
 use roadstead_tests::fixture::digest;
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Registry, Repository, process};
+use roadstead_tests::{Group, Registry, Repository, Setup, process};
 use serde_json::Value;
 
 /// Runs a command that contacts no node.
@@ -82,5 +82,40 @@ pub(super) fn wait_for_finding(registry: &Registry, check: &str, words: &[&str])
         let findings = findings(registry, check);
         let mut lines = findings.lines();
         lines.any(|line| words.iter().all(|word| line.contains(word)))
+    });
+}
+
+/// Starts three nodes, with changes to the setup of each.
+#[track_caller]
+pub(super) fn start_three(change: impl Fn(usize, Setup) -> Setup) -> Group {
+    let mut group = Group::prepare_each(3, change);
+    group.nodes.iter_mut().for_each(Registry::spawn);
+    group.wait_until_ready();
+    group
+}
+
+/// Returns the conditions with this name in `cluster status`.
+#[track_caller]
+pub(super) fn conditions(registry: &Registry, name: &str) -> Vec<Value> {
+    let status = run_cli_json(registry, &["cluster", "status"]);
+    let all = status["conditions"].as_array().expect("conditions").iter();
+    all.filter(|it| it["name"] == name).cloned().collect()
+}
+
+/// Waits until both `cluster status` and the metric have a condition.
+#[track_caller]
+pub(super) fn wait_for_condition(registry: &Registry, name: &str, cause: &str) -> Value {
+    until(&format!("{name} reports {cause:?}"), LONG, || {
+        let metrics = registry.debug_client().get("/metrics").body;
+        String::from_utf8_lossy(&metrics).find(&format!("roadstead_condition{{name=\"{name}\""))?;
+        let mut found = conditions(registry, name).into_iter();
+        found.find(|it| it["cause"].as_str().is_some_and(|it| it.contains(cause)))
+    })
+}
+
+#[track_caller]
+pub(super) fn wait_until_cleared(registry: &Registry, name: &str) {
+    eventually(&format!("{name} ends"), || {
+        conditions(registry, name).is_empty()
     });
 }

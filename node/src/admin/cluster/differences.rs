@@ -11,7 +11,17 @@ use crate::config::flat_keys::FINGERPRINT;
 pub(super) fn extract(members: &mut [Member]) -> Vec<SettingDifference> {
     let reported: Vec<_> = members
         .iter_mut()
-        .filter_map(|it| Some((it.node, it.status.as_mut()?.settings.take()?.values)))
+        .filter_map(|it| {
+            Some((
+                it.node,
+                it.status
+                    .as_mut()
+                    .or(it.relayed.as_mut())?
+                    .settings
+                    .take()?
+                    .values,
+            ))
+        })
         .collect();
     let keys: BTreeSet<_> = reported.iter().flat_map(|(_, it)| it.keys()).collect();
     let compare = |key: &String| {

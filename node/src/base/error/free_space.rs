@@ -3,6 +3,11 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use super::FREE_SPACE_HINT;
+
+/// Names a disk on which deleting images frees nothing.
+pub(super) const METADATA_DISK: &str = "the metadata disk (`cluster.datadir`)";
+
 /// The free space on a file system, and the amount that must stay free.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FreeSpace {
@@ -10,14 +15,31 @@ pub struct FreeSpace {
     pub(crate) has_blobs: bool,
     pub(crate) free: u64,
     pub(crate) reserve: u64,
+    pub(crate) total: u64,
+}
+
+impl FreeSpace {
+    /// Returns what would free space on this disk.
+    pub(crate) fn advice(&self) -> &'static str {
+        if self.has_blobs {
+            FREE_SPACE_HINT
+        } else {
+            "enlarge it or remove other files from it; it stores no blobs"
+        }
+    }
 }
 
 impl fmt::Display for FreeSpace {
     // Clients see this message, so it omits the directory.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let disk = if self.has_blobs {
+            "the blob disk (`rootdirectory`)"
+        } else {
+            METADATA_DISK
+        };
         write!(
             formatter,
-            "low disk space: {} MiB free, {} MiB reserved",
+            "low disk space: {} MiB free, {} MiB reserved on {disk}",
             self.free >> 20,
             self.reserve >> 20
         )

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 
 use super::limits::SPACE_CHECK_INTERVAL;
 pub use crate::base::error::FreeSpace;
-use crate::base::error::{FREE_SPACE_HINT, RegistryError};
+use crate::base::error::RegistryError;
 use crate::config::Reserve;
 
 pub use crate::compat::renamed::disk_space::{CopyRoom, Room};
@@ -176,6 +176,16 @@ impl Space {
         })
     }
 
+    /// Returns the disk of the blobs, if it is local and is not also the metadata disk.
+    pub(crate) fn blob_disk(&self) -> Option<FreeSpace> {
+        let filesystems = self.usage.filesystems();
+        let is_separate = filesystems.iter().any(|it| !it.has_blobs);
+        filesystems
+            .iter()
+            .find(|it| it.has_blobs && is_separate)
+            .cloned()
+    }
+
     /// Returns whether the disk of `folder` is below its reserve but still has at least `free_min`
     /// bytes free.
     pub(crate) fn is_low_with(&self, directory: &Path, free_min: u64) -> bool {
@@ -201,8 +211,7 @@ impl Usage {
         match (low, was_low) {
             (Some(filesystem), false) => tracing::error!(
                 folder = %filesystem.directory.display(),
-                "{filesystem}; refusing pushes; {FREE_SPACE_HINT}, grow the filesystem or lower \
-                 `storage.reserve`"
+                "{filesystem}; refusing pushes; lower `storage.reserve`, or {}", filesystem.advice()
             ),
             (None, true) => tracing::info!("disk space recovered; accepting pushes"),
             (Some(_), true) | (None, false) => {}
@@ -240,7 +249,8 @@ fn measure(disk: &Disk, reserve: Reserve, was_low: bool) -> Option<FreeSpace> {
     let found = statvfs(&disk.directory).ok()?;
     // Use the space available to this user, which excludes the blocks reserved for root.
     let free = found.f_bavail.saturating_mul(found.f_frsize);
-    let reserve = reserve.of(found.f_blocks.saturating_mul(found.f_frsize));
+    let total = found.f_blocks.saturating_mul(found.f_frsize);
+    let reserve = reserve.of(total);
     let reserve = reserve.saturating_add((disk.needed)());
     let reserve = if was_low {
         reserve.saturating_add(reserve / 16)
@@ -252,6 +262,7 @@ fn measure(disk: &Disk, reserve: Reserve, was_low: bool) -> Option<FreeSpace> {
         has_blobs: disk.has_blobs,
         free,
         reserve,
+        total,
     })
 }
 
@@ -323,6 +334,7 @@ mod tests {
             has_blobs: true,
             free,
             reserve: 10,
+            total: 100,
         };
         space.usage.set(vec![filesystem(100)]);
         let first = space.set_aside(60).unwrap();

@@ -7,6 +7,7 @@ mod clients;
 use std::io;
 use std::sync::Arc;
 
+use roadstead_cluster::conditions::set_certificates;
 use roadstead_cluster::reload::Reloading;
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -20,6 +21,8 @@ use self::acme::Issuer;
 use self::certificate::Certificate;
 pub(crate) use self::clients::PeerIdentity;
 use crate::config::{CertificateSource, HttpTls};
+
+const REGISTRY_CERTIFICATE: &str = "http.tls.certificate";
 
 /// Connection data that is present on every TLS connection.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +45,7 @@ enum Source {
 impl Acceptor {
     /// Loads the certificates. An error names the file and the cause.
     pub(crate) fn open(settings: &HttpTls) -> Result<Self, String> {
-        Self::open_as(["http.tls.certificate", "http.tls.clientcas"], settings)
+        Self::open_as([REGISTRY_CERTIFICATE, "http.tls.clientcas"], settings)
     }
 
     /// Like [`Self::open`], with the names under which reloads of the certificate and of the client
@@ -52,7 +55,9 @@ impl Acceptor {
             CertificateSource::Files { certificate, key } => {
                 let paths = vec![certificate.clone(), key.clone()];
                 let parse = move |files: &[Vec<u8>]| {
-                    Certificate::parse((&certificate, &files[0]), (&key, &files[1]))
+                    let parsed = Certificate::parse((&certificate, &files[0]), (&key, &files[1]))?;
+                    report_expiry(names[0], &parsed);
+                    Ok(parsed)
                 };
                 Source::Files(Reloading::watch(names[0], paths, parse)?)
             }
@@ -116,6 +121,15 @@ impl ResolvesServerCert for Source {
             Self::Acme(issuer) => issuer.certificate(hello.server_name())?,
         };
         Some(Arc::clone(&certificate.key))
+    }
+}
+
+fn report_expiry(setting: &str, certificate: &Certificate) {
+    let (leaf, rest) = certificate.key.cert.split_at(1);
+    set_certificates(&format!("an intermediate in `{setting}`"), true, rest);
+    // A node's health has a field for the registry's certificate, which also covers ACME.
+    if setting != REGISTRY_CERTIFICATE {
+        set_certificates(&format!("the certificate in `{setting}`"), true, leaf);
     }
 }
 

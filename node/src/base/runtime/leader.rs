@@ -9,6 +9,7 @@ use roadstead_cluster::Metadata;
 use roadstead_storage::Backoff;
 use tokio::time::sleep;
 
+use crate::base::conditions::Job;
 use crate::base::error::{Source, with_causes};
 
 /// Delay before the first retry of a failed step. It doubles with each further failure.
@@ -21,6 +22,12 @@ pub(crate) trait LeaderWorker: Send + 'static {
 
     /// Longest delay before a failed step is retried.
     const RETRY_MAX: Duration = Duration::from_secs(5);
+
+    /// Where failures are reported. `None` for a worker whose status has its own condition.
+    const JOB: Option<Job> = Some(Job::Leader(Self::NAME));
+
+    /// Whether a step can take hours, so that its duration does not show that it hangs.
+    const HAS_LONG_STEPS: bool = false;
 
     /// Called before the first step of each term. Another leader may have made progress since the
     /// previous step, so cached positions must be discarded here.
@@ -53,7 +60,14 @@ where
         if last_term.replace(term) != Some(term) {
             worker.elected();
         }
-        let delay = match worker.step().await {
+        if let Some(job) = W::JOB.filter(|_| !W::HAS_LONG_STEPS) {
+            job.started();
+        }
+        let result = worker.step().await.map_err(|error| with_causes(&*error));
+        if let Some(job) = W::JOB {
+            job.record(&result);
+        }
+        let delay = match result {
             Ok(delay) => {
                 if std::mem::take(&mut failures) > 0 {
                     tracing::info!(worker = W::NAME, "background worker recovered");
@@ -63,7 +77,6 @@ where
             Err(error) => {
                 // Log only once per outage.
                 if failures == 0 {
-                    let error = with_causes(&*error);
                     tracing::warn!(
                         worker = W::NAME,
                         error,

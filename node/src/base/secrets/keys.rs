@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::{hmac, rand};
+use data_encoding::HEXLOWER;
 use roadstead_cluster::reload::Reloading;
 
 use crate::config::{NodeConfig, text};
@@ -26,7 +27,13 @@ const GENERATE: &str = "create a key with `openssl rand -base64 32`";
 
 /// The keys of one version of the file. The first encrypts.
 #[derive(Default)]
-pub(crate) struct Keys(Vec<LessSafeKey>);
+pub(crate) struct Keys(Vec<Key>);
+
+struct Key {
+    cipher: LessSafeKey,
+    /// Lets members compare their keys. Clients never see it.
+    fingerprint: String,
+}
 
 impl fmt::Debug for Keys {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -47,15 +54,22 @@ impl Keys {
                      {GENERATE}"
                 ));
             }
-            let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, line.as_bytes()), PURPOSE);
-            let key = UnboundKey::new(&AES_256_GCM, derived.as_ref());
-            keys.push(LessSafeKey::new(key.map_err(|_| "cannot derive a key")?));
+            let secret = hmac::Key::new(hmac::HMAC_SHA256, line.as_bytes());
+            let key = UnboundKey::new(&AES_256_GCM, hmac::sign(&secret, PURPOSE).as_ref());
+            keys.push(Key {
+                cipher: LessSafeKey::new(key.map_err(|_| "cannot derive a key")?),
+                fingerprint: HEXLOWER.encode(&hmac::sign(&secret, b"fingerprint").as_ref()[..8]),
+            });
         }
         match keys.len() {
             0 => Err(format!("the file has no key; {GENERATE}")),
             1..=KEYS_MAX => Ok(Self(keys)),
             _ => Err(format!("the file has more than {KEYS_MAX} keys")),
         }
+    }
+
+    pub(crate) fn fingerprints(&self) -> Vec<String> {
+        self.0.iter().map(|key| key.fingerprint.clone()).collect()
     }
 
     pub(super) fn encrypt(&self, binding: &str, text: String) -> Result<Vec<u8>, String> {
@@ -67,7 +81,8 @@ impl Keys {
         rand::fill(&mut nonce)
             .and_then(|()| {
                 let nonce = Nonce::assume_unique_for_key(nonce);
-                key.seal_in_place_append_tag(nonce, Aad::from(binding), &mut data)
+                key.cipher
+                    .seal_in_place_append_tag(nonce, Aad::from(binding), &mut data)
             })
             .map_err(|_| "cannot encrypt the secrets")?;
         Ok([&[FORMAT][..], &nonce, &data].concat())
@@ -75,10 +90,12 @@ impl Keys {
 
     /// Returns the padded text, and whether the first key decrypted it.
     pub(super) fn decrypt(&self, binding: &str, sealed: &[u8]) -> Result<(Vec<u8>, bool), String> {
-        let open = |(index, key): (usize, &LessSafeKey)| {
+        let open = |(index, key): (usize, &Key)| {
             let (nonce, data) = sealed.strip_prefix(&[FORMAT])?.split_first_chunk()?;
             let (nonce, mut data) = (Nonce::assume_unique_for_key(*nonce), data.to_vec());
-            let text = key.open_in_place(nonce, Aad::from(binding), &mut data);
+            let text = key
+                .cipher
+                .open_in_place(nonce, Aad::from(binding), &mut data);
             Some((text.ok()?.to_vec(), index == 0))
         };
         self.0.iter().enumerate().find_map(open).ok_or_else(|| {

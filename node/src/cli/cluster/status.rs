@@ -3,10 +3,14 @@
 use std::io::{self, IsTerminal};
 
 use roadstead_proto::rpc::admin::{ClusterStatus, Member, SettingDifference};
-use roadstead_proto::rpc::peer::{ArchiveStatus, Authentication};
+use roadstead_proto::rpc::peer::{ArchiveStatus, Authentication, Condition};
 use serde_json::{Value, json};
 
-use crate::base::telemetry::warnings::{authentication_name, member_warnings};
+use crate::base::conditions::catalog::{
+    FEATURE_LEVEL_LOW, NO_QUORUM, NODE_NOT_READY, NODE_UNREACHABLE, PEER_LINK_DOWN, SETTINGS_DIFFER,
+};
+use crate::base::conditions::settings::{authentication_name, member_warnings};
+use crate::base::conditions::{self, severity};
 use crate::cli::format::{age, size};
 use crate::cli::remote::{CliError, Output, print, print_either, print_event};
 use crate::cli::table::{Table, left, right};
@@ -42,6 +46,7 @@ pub(in crate::cli) fn document(status: &ClusterStatus) -> Value {
         "answered_by": status.answered_by,
         "members": members,
         "warnings": member_warnings(status),
+        "conditions": Value::from_iter(conditions_of(status).iter().map(condition)),
         "differences": status.differences.iter().map(difference).collect::<Value>(),
         "archive": archive(status).map(|archive| json!({
             "is_synchronous": archive.is_synchronous,
@@ -52,20 +57,31 @@ pub(in crate::cli) fn document(status: &ClusterStatus) -> Value {
     })
 }
 
+/// Returns the cluster's conditions. For release 0.3.0 and older, they are derived here.
+pub(in crate::cli) fn conditions_of(status: &ClusterStatus) -> Vec<Condition> {
+    if conditions::members::statuses(status).any(|it| it.report.is_some()) {
+        status.conditions.clone()
+    } else {
+        conditions::evaluate(status)
+    }
+}
+
+pub(in crate::cli) fn condition(condition: &Condition) -> Value {
+    json!({
+        "name": condition.name,
+        "severity": severity(condition),
+        "node": (condition.node > 0).then_some(condition.node),
+        "project": (!condition.project.is_empty()).then_some(&condition.project),
+        "since_unix_ms": condition.since_unix_ms,
+        "cause": condition.cause,
+        "remedy": condition.remedy,
+    })
+}
+
 fn difference(difference: &SettingDifference) -> Value {
     let values = difference.values.iter();
     let values = values.map(|it| json!({ "value": it.value, "nodes": it.nodes }));
     json!({ "setting": difference.setting, "values": values.collect::<Value>() })
-}
-
-pub(in crate::cli) fn difference_summary(difference: &SettingDifference) -> String {
-    let values = difference.values.iter().map(|it| {
-        let nodes: Vec<_> = it.nodes.iter().map(ToString::to_string).collect();
-        let noun = if nodes.len() == 1 { "node" } else { "nodes" };
-        format!("{} on {noun} {}", it.value, nodes.join(", "))
-    });
-    let values = Vec::from_iter(values).join("; ");
-    format!("{}: {values}", difference.setting)
 }
 
 fn archive(status: &ClusterStatus) -> Option<&ArchiveStatus> {
@@ -145,11 +161,18 @@ fn render_text(status: &ClusterStatus) -> String {
     };
     facts.field("feature level", format!("{}{raise}", status.feature_level));
     facts.field("archive", archive_summary(status));
-    for warning in member_warnings(status) {
-        facts.field("warning", warning);
-    }
-    for difference in &status.differences {
-        facts.field("differs", difference_summary(difference));
+    let conditions = conditions_of(status);
+    let shown_elsewhere = [NO_QUORUM, NODE_UNREACHABLE, FEATURE_LEVEL_LOW].map(|it| it.name);
+    for it in conditions
+        .iter()
+        .filter(|it| !shown_elsewhere.contains(&it.name.as_str()))
+    {
+        let label = match it.name == SETTINGS_DIFFER.name && !it.key.is_empty() {
+            true => "differs",
+            false if it.project.is_empty() => severity(it),
+            false => "project",
+        };
+        facts.field(label, it.cause.clone());
     }
     let mut table = Table::new(&[
         right("NODE"),
@@ -167,7 +190,7 @@ fn render_text(status: &ClusterStatus) -> String {
     let last = last.filter_map(|member| Some(member.status.as_ref()?.last_log_index));
     let last = last.max().unwrap_or_default();
     for member in &status.members {
-        table.row(row(member, last));
+        table.row(row(member, last, &conditions));
     }
     format!("{facts}\n{table}")
 }
@@ -195,7 +218,13 @@ pub(super) fn require_quorum(status: &ClusterStatus) -> Result<(), CliError> {
 fn quorum(status: &ClusterStatus) -> String {
     let (reachable_voters, count) = voters(status);
     let needed = count / 2 + 1;
-    if status.has_quorum {
+    let is_link_down = status
+        .conditions
+        .iter()
+        .any(|it| it.name == PEER_LINK_DOWN.name);
+    if status.has_quorum && is_link_down {
+        format!("yes: {reachable_voters} of {count} voters reachable, but a link is down")
+    } else if status.has_quorum {
         let spare = reachable_voters.saturating_sub(needed);
         format!("yes: {reachable_voters} of {count} voters reachable, failure tolerance {spare}")
     } else {
@@ -207,7 +236,7 @@ fn quorum(status: &ClusterStatus) -> String {
     }
 }
 
-fn row(member: &Member, last: u64) -> [String; 10] {
+fn row(member: &Member, last: u64, conditions: &[Condition]) -> [String; 10] {
     let address = if member.address.is_empty() {
         "-".to_owned()
     } else {
@@ -230,9 +259,23 @@ fn row(member: &Member, last: u64) -> [String; 10] {
             format!("unreachable: {}", member.failure),
         ];
     };
+    let own = conditions.iter().filter(|it| it.node == member.node);
+    let worst = own
+        .filter(|it| it.is_error || it.name == NODE_NOT_READY.name)
+        .min_by_key(|it| !it.is_sickness);
+    let problem = match worst {
+        Some(it) if it.is_sickness => Some(format!("sick: {}", it.name)),
+        Some(it) => Some(it.name.clone()),
+        None => status
+            .report
+            .as_ref()
+            .filter(|it| it.is_deferring)
+            .map(|_| "recovering".to_owned()),
+    };
     let state = match (status.is_draining, member.is_voter) {
         (true, _) => "draining",
         _ if status.authentication() == Authentication::Missing => "not serving",
+        (false, true) if problem.is_some() => problem.as_deref().unwrap_or_default(),
         _ if status.reloads.iter().any(|it| !it.error.is_empty()) => "reload failed",
         (false, false) => "catching up",
         (false, true) => "ok",
@@ -274,9 +317,10 @@ mod tests {
                 disk_free_bytes: 5 << 30,
                 disk_bytes: 10 << 30,
                 uptime_ms: 3_600_000,
+                report: Some(Box::default()),
                 ..NodeStatus::default()
             }),
-            failure: String::new(),
+            ..Member::default()
         }
     }
 

@@ -5,12 +5,15 @@
 use std::time::Duration;
 
 use clap::Args;
+use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::{ClusterStatus, GetClusterStatusRequest, Member};
+use roadstead_proto::rpc::peer::NodeStatus;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
-use tonic::Code;
+use tonic::{Code, Status};
 
-use crate::cli::limits::{STOP_LAG_MAX, STOP_POLL_INTERVAL};
+use crate::base::conditions::members::{has_quorum, link, status_of, statuses};
+use crate::cli::limits::{STOP_LAG_MAX, STOP_LINKS_TIMEOUT, STOP_POLL_INTERVAL};
 use crate::cli::progress;
 use crate::cli::remote::{CliError, Node, Options, Output, print_either, print_json};
 
@@ -85,14 +88,11 @@ async fn poll(
         let is_transient = error.is_unreachable();
         (error, is_transient)
     })?;
-    let request = GetClusterStatusRequest {};
-    let response = node.client.get_cluster_status(request).await;
-    let response = response.map_err(|status| {
+    let status = fresh_status(&mut node).await.map_err(|status| {
         let error = node.failed(&status);
         let is_transient = error.is_unreachable() || status.code() == Code::Unavailable;
         (error, is_transient)
     })?;
-    let status = response.into_inner();
     let name = name.map_or_else(|| status.answered_by.to_string(), str::to_owned);
     let mut members = status.members.iter();
     match members.find(|it| it.address == name || it.node.to_string() == name) {
@@ -101,7 +101,37 @@ async fn poll(
     }
 }
 
-/// Returns why `node` cannot stop, or `None` if a majority of healthy voters remains without it.
+/// Returns the status once the running members have tried new connections to each other. They do so
+/// every second. An attempt that started before this call proves nothing, and counts as failed.
+pub(super) async fn fresh_status(node: &mut Node) -> Result<ClusterStatus, Status> {
+    let started = Instant::now();
+    loop {
+        let waited = started.elapsed();
+        let response = node.client.get_cluster_status(GetClusterStatusRequest {});
+        let mut status = response.await?.into_inner();
+        let running = Vec::from_iter(statuses(&status).map(|it| it.node));
+        let members = status.members.iter_mut();
+        let reports =
+            members.filter_map(|it| it.status.as_mut().or(it.relayed.as_mut())?.report.as_mut());
+        let mut is_fresh = true;
+        for link in reports.flat_map(|it| &mut it.links) {
+            let may_run = running.contains(&link.node) || link.is_connected;
+            if may_run && link.age_ms > milliseconds(waited) {
+                is_fresh = false;
+                if link.error.is_empty() {
+                    link.error = "no attempt has completed in time".to_owned();
+                }
+            }
+        }
+        if is_fresh || waited >= STOP_LINKS_TIMEOUT {
+            return Ok(status);
+        }
+        sleep(STOP_POLL_INTERVAL).await;
+    }
+}
+
+/// Returns why `node` cannot stop, or `None` if a majority of healthy voters remains without it and
+/// can connect to each other.
 pub(super) fn objection(status: &ClusterStatus, node: u64) -> Option<Objection> {
     let voters: Vec<_> = status.members.iter().filter(|it| it.is_voter).collect();
     let others: Vec<_> = voters.iter().filter(|it| it.node != node).collect();
@@ -112,13 +142,20 @@ pub(super) fn objection(status: &ClusterStatus, node: u64) -> Option<Objection> 
     let (healthy, needed) = (others.len() - problems.len(), voters.len() / 2 + 1);
     let is_voter = others.len() < voters.len();
     let is_permanent = others.len() < needed && voters.len() == status.members.len();
-    let reason = if !status.has_quorum {
+    let remaining = others.iter().filter(|it| problem(status, it).is_none());
+    let remaining = Vec::from_iter(remaining.filter_map(|it| status_of(it)));
+    let reason = if !has_quorum(status) {
         "the cluster has no quorum".to_owned()
     } else if is_voter && healthy < needed {
         format!(
             "the quorum needs {needed} of {} voters, and {healthy} would remain",
             voters.len()
         )
+    } else if is_voter && !are_connected(&remaining, needed) {
+        for from in &remaining {
+            problems.extend(remaining.iter().filter_map(|to| link_problem(from, to)));
+        }
+        format!("the quorum needs {needed} voters that reach each other")
     } else {
         return None;
     };
@@ -129,12 +166,34 @@ pub(super) fn objection(status: &ClusterStatus, node: u64) -> Option<Objection> 
     })
 }
 
+fn link_problem(from: &NodeStatus, to: &NodeStatus) -> Option<String> {
+    let link = link(from, to.node).filter(|it| !it.error.is_empty())?;
+    Some(format!(
+        "node {} cannot connect to node {}: {}",
+        from.node, to.node, link.error
+    ))
+}
+
+/// Returns whether `needed` of the `nodes` can all connect to each other, in both directions.
+fn are_connected(nodes: &[&NodeStatus], needed: usize) -> bool {
+    let [first, rest @ ..] = nodes else {
+        return needed == 0;
+    };
+    let is_linked = |it: &&NodeStatus| {
+        link_problem(first, it)
+            .or(link_problem(it, first))
+            .is_none()
+    };
+    let linked = Vec::from_iter(rest.iter().copied().filter(is_linked));
+    are_connected(&linked, needed.saturating_sub(1)) || are_connected(rest, needed)
+}
+
 /// Returns why the quorum cannot count on a voter.
 fn problem(cluster: &ClusterStatus, member: &Member) -> Option<&'static str> {
-    let Some(status) = &member.status else {
+    let Some(status) = status_of(member) else {
         return Some("is unreachable");
     };
-    let reachable = cluster.members.iter().filter_map(|it| it.status.as_ref());
+    let reachable = statuses(cluster);
     let applied = reachable.clone().map(|it| it.last_applied_index).max();
     let lag = applied.unwrap_or_default() - status.last_applied_index;
     let is_outdated = reachable.map(|it| it.term).max() > Some(status.term);
@@ -144,5 +203,42 @@ fn problem(cluster: &ClusterStatus, member: &Member) -> Option<&'static str> {
         Some("has not caught up")
     } else {
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::conditions::tests::{cluster, cut};
+
+    #[test]
+    fn the_remaining_majority_must_connect_in_both_directions() {
+        for (size, cuts, stoppable) in [
+            (3, vec![], vec![1, 2, 3]),
+            (3, vec![(2, 1)], vec![1, 2]),
+            (5, vec![(1, 2)], vec![1, 2, 3, 4, 5]),
+            (5, vec![(1, 2), (4, 3)], vec![1, 2, 3, 4]),
+        ] {
+            let mut status = cluster(size);
+            for (from, to) in &cuts {
+                cut(&mut status, *from, *to);
+            }
+            let allowed = (1..=size).filter(|node| objection(&status, *node).is_none());
+            assert_eq!(Vec::from_iter(allowed), stoppable, "{cuts:?}");
+        }
+    }
+
+    #[test]
+    fn a_node_that_is_cut_off_gives_the_same_answer() {
+        let mut status = cluster(3);
+        cut(&mut status, 2, 1);
+        (status.answered_by, status.has_quorum) = (2, false);
+        status.members[0].relayed = status.members[0].status.take();
+        assert!(objection(&status, 2).is_none());
+        let reason = objection(&status, 3).unwrap().reason;
+        assert!(
+            reason.contains("node 2 cannot connect to node 1"),
+            "{reason}"
+        );
     }
 }

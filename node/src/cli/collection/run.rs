@@ -227,7 +227,11 @@ fn pending_text(pending: &PendingGarbage) -> String {
         ));
     }
     if held.objects + delayed.objects + trash.objects > 0 {
-        lines.push("To free space now, run `roadstead gc run --older-than 0s --yes`.".to_owned());
+        lines.push(
+            "To free space in the store now, run `roadstead gc run --older-than 0s`. It destroys \
+             the trash and the blobs that older backups need."
+                .to_owned(),
+        );
     }
     lines.join("\n")
 }

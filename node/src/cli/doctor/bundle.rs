@@ -56,7 +56,7 @@ fn document(facts: &Facts, report: &Value) -> Value {
             "overdue_ms": it.overdue_ms,
             "completed_unix_ms": it.completed_unix_ms,
         })),
-        "gc": facts.collection.as_ref().ok().map(|it| json!({
+        "gc": facts.backlogs.collection.as_ref().ok().map(|it| json!({
             "phase": it.phase,
             "is_paused": it.is_paused,
             "is_read_only": it.is_read_only,
@@ -66,8 +66,8 @@ fn document(facts: &Facts, report: &Value) -> Value {
             "backup_retention_ms": it.backup_retention_ms,
             "untagged_age_ms": it.untagged_age_ms,
         })),
-        "webhooks": Value::from_iter(facts.endpoints.iter().flatten().map(endpoint)),
-        "replication": Value::from_iter(facts.rules.iter().flatten().map(rule)),
+        "webhooks": Value::from_iter(facts.backlogs.endpoints.iter().flatten().map(endpoint)),
+        "replication": Value::from_iter(facts.backlogs.rules.iter().flatten().map(rule)),
         "metrics": diagnostics.map(|it| Vec::from_iter(it.metrics.lines().filter(|it| !it.starts_with('#')))),
     })
 }

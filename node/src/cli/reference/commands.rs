@@ -10,7 +10,7 @@ pub(super) const INTRODUCTION: &str = "\
 | 0 | Success |
 | 1 | Failure |
 | 2 | Invalid usage |
-| 3 | Invalid configuration |
+| 3 | Invalid configuration, or the node is no longer a member of its cluster |
 | 4 | The node could not start |
 | 5 | Not found |
 | 6 | The node is unreachable |

@@ -17,7 +17,7 @@ use crate::maintenance::gc::{BacklogSnapshot, SweepReport};
 use crate::maintenance::verify::Report;
 
 pub(super) const INTRODUCTION: &str = "\
-Set `http.debug.addr` and `http.debug.prometheus.enabled: true` to serve `/metrics`.
+Set `metrics.addr` to serve `/metrics`. With `http.debug.prometheus.enabled: true`, `http.debug.addr` serves them too.
 Names that start with `registry_` match Distribution's.
 A metric may be absent until its feature is configured or its event first occurs.
 ";
@@ -38,6 +38,7 @@ fn sample() -> Arc<Metrics> {
     crate::maintenance::verify::scrub::metrics::sample_metrics(&metrics);
     crate::auth::metrics::sample_metrics(&metrics);
     crate::content::gate_rules::metrics::sample_metrics(&metrics);
+    crate::base::telemetry::conditions::sample_metrics(&metrics);
     metrics.show_certificate_expiry(|| 0);
     metrics
 }

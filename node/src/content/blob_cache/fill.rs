@@ -136,6 +136,7 @@ impl Cache {
             return Err(stop);
         }
         let stamp = self.publish(object, &file, path).await?;
+        Self::JOB.succeeded();
         self.is_failing.store(false, Ordering::Relaxed);
         Ok((file, stamp))
     }

@@ -12,6 +12,7 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ManifestName, RecordPulls, RenewHold};
 
 use super::limits::{PULLS_FLUSH_INTERVAL, PULLS_PENDING_MAX, PULLS_PER_COMMAND};
+use crate::base::conditions::Job;
 
 /// The pulls of this node that are not yet in the metadata.
 #[derive(Debug)]
@@ -68,7 +69,9 @@ impl Pulls {
     pub(crate) async fn run(self: Arc<Self>, metadata: Metadata) {
         loop {
             tokio::time::sleep(PULLS_FLUSH_INTERVAL).await;
-            match self.flush(&metadata).await {
+            let result = self.flush(&metadata).await;
+            Job::Node("pull times").record(&result);
+            match result {
                 Ok(()) => {}
                 Err(Error::Stopped(_) | Error::Removed(_)) => return,
                 Err(error) => tracing::debug!(%error, "failed to record pulls; retrying"),

@@ -125,6 +125,7 @@ impl DeletionResumer {
 
 impl LeaderWorker for DeletionResumer {
     const NAME: &'static str = "deletions";
+    const HAS_LONG_STEPS: bool = true;
 
     fn elected(&mut self) {
         self.seen = None;

@@ -96,6 +96,7 @@ impl Resumer {
 
 impl LeaderWorker for Resumer {
     const NAME: &'static str = "import";
+    const HAS_LONG_STEPS: bool = true;
 
     fn elected(&mut self) {
         self.is_new_term = true;

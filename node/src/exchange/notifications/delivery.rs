@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::endpoint::Endpoint;
 use super::envelope::Encoder;
 use super::{Error, cursor_name};
+use crate::base::conditions::Job;
 use crate::base::error::{Source, outcome};
 use crate::base::integrity::ownership;
 use crate::base::runtime::leader::{self, LeaderWorker};
@@ -161,6 +162,7 @@ fn delay_at(position: u64, last: u64) -> Duration {
 
 impl LeaderWorker for LogDelivery {
     const NAME: &'static str = "notifications";
+    const JOB: Option<Job> = None;
 
     async fn step(&mut self) -> Result<Duration, Source> {
         let name = cursor_name(self.endpoint.name());

@@ -215,6 +215,7 @@ impl Evictor {
 
 impl LeaderWorker for Evictor {
     const NAME: &'static str = "cache eviction";
+    const HAS_LONG_STEPS: bool = true;
 
     async fn step(&mut self) -> Result<Duration, Source> {
         let State {

@@ -22,6 +22,7 @@ use super::follow::keep_deletions_whole;
 use super::limits::{BATCH_EVENTS, EVENT_ATTEMPTS, POLL_INTERVAL, RETRY_MIN, SKIP_INTERVAL};
 use super::rule::{Pass, Rule};
 use super::{AGENT, Error, cursor_name};
+use crate::base::conditions::Job;
 use crate::base::error::{Source, outcome};
 use crate::base::runtime::leader::{self, LeaderWorker};
 use crate::base::runtime::lock;
@@ -240,6 +241,7 @@ impl Follower {
 
 impl LeaderWorker for Follower {
     const NAME: &'static str = "replication events";
+    const JOB: Option<Job> = None;
     const RETRY_MAX: Duration = Duration::from_secs(30);
 
     async fn step(&mut self) -> Result<Duration, Source> {
@@ -319,6 +321,7 @@ impl Reconciler {
 
 impl LeaderWorker for Reconciler {
     const NAME: &'static str = "replication";
+    const JOB: Option<Job> = None;
 
     fn elected(&mut self) {
         self.finished = None;

@@ -19,9 +19,11 @@ use tokio::time::{sleep, timeout};
 use super::connection::Connection;
 use super::socket::Socket;
 use crate::base::net::tls::{Acceptor, PeerIdentity};
+use crate::base::net::traffic::Traffic;
 use crate::base::net::{ListenSocket, Listener};
 use crate::http::limits::{
-    CONNECTION_WINDOW_BYTES, DISCONNECT_TIME, KEEP_ALIVE_MS, REQUEST_HEAD_TIME, STREAM_WINDOW_BYTES,
+    CONNECTION_WINDOW_BYTES, DETOUR_TIME, DISCONNECT_TIME, KEEP_ALIVE_MS, REQUEST_HEAD_TIME,
+    STREAM_WINDOW_BYTES,
 };
 
 /// The start of the HTTP/2 connection preface (RFC 9113, 3.4).
@@ -49,12 +51,14 @@ pub(crate) fn listen(
     listener: Listener,
     offers_http2: bool,
     routes: Routes,
+    traffic: Traffic,
 ) -> io::Result<ServerBuilder> {
     let transport = Transport {
         tls: listener.tls,
         offers_http2,
         draining: builder.graceful_shutdown_signal(),
         routes,
+        traffic,
     };
     match listener.socket {
         ListenSocket::Tcp(bound) => builder.listen("http", bound.into_listener(), move || {
@@ -72,28 +76,37 @@ struct Transport {
     offers_http2: bool,
     draining: GracefulShutdownSignal,
     routes: Routes,
+    traffic: Traffic,
 }
 
 impl Transport {
     fn service<S: 'static>(self, wrap: fn(S) -> Socket) -> impl ServiceFactory<S, Config = ()> {
-        let http = http_service(&self.routes, self.draining.clone());
-        let accept = move |stream| {
-            let accepted = timeout(REQUEST_HEAD_TIME, self.clone().accept(wrap(stream)));
-            async {
-                Ok(accepted
-                    .await
-                    .map_err(|_| DispatchError::SlowRequestTimeout)??)
-            }
-        };
-        fn_service(accept).and_then(http)
+        let http = http_service(self.clone());
+        fn_service(move |stream| self.clone().admit(wrap(stream))).and_then(http)
     }
 
-    async fn accept(self, mut socket: Socket) -> io::Result<Accepted> {
+    /// Prepares a connection for this node to serve, or forwards it until it ends.
+    async fn admit(self, mut socket: Socket) -> Result<Accepted, DispatchError> {
         if let Some(stream) = socket.tcp() {
             // Fails only if the client has already disconnected.
             let _ = stream.set_nodelay(true);
         }
-        let peer = socket.peer();
+        let origin = socket.peer().and_then(|peer| self.traffic.origin_of(peer));
+        // A connection is forwarded only once.
+        if origin.is_none()
+            && self.traffic.is_deferring()
+            && let Some(client) = socket.peer()
+            && Box::pin(self.traffic.forward(&mut socket, client)).await
+        {
+            return Err(io::Error::from(io::ErrorKind::ConnectionAborted).into());
+        }
+        let accepted = timeout(REQUEST_HEAD_TIME, self.accept(socket, origin)).await;
+        Ok(accepted.map_err(|_| DispatchError::SlowRequestTimeout)??)
+    }
+
+    /// `origin` is the client's address if another node has forwarded the connection.
+    async fn accept(self, mut socket: Socket, origin: Option<SocketAddr>) -> io::Result<Accepted> {
+        let peer = origin.or_else(|| socket.peer());
         let mut identity = None;
         if self.tls.is_some() || self.offers_http2 {
             self.first_byte(&socket).await?;
@@ -109,15 +122,31 @@ impl Transport {
                 }
             })?;
         }
-        Ok(if self.offers_http2 && speaks_http2(&socket).await? {
+        let (mut connection, protocol) = if self.offers_http2 && speaks_http2(&socket).await? {
+            let retired = self.retired(origin.is_some());
             (
-                Connection::http2(socket, identity, &self.draining),
+                Connection::http2(socket, identity, &self.draining, retired),
                 Protocol::Http2,
-                peer,
             )
         } else {
-            (Connection::http1(socket, identity), Protocol::Http1, peer)
-        })
+            (Connection::http1(socket, identity), Protocol::Http1)
+        };
+        connection.is_forwarded = origin.is_some();
+        Ok((connection, protocol, peer))
+    }
+
+    /// Completes when a connection that opens now should take no further requests.
+    fn retired(&self, is_forwarded: bool) -> impl Future<Output = ()> + use<> {
+        let (draining, deferred) = (self.draining.clone(), self.traffic.deferred());
+        // A load balancer keeps sending connections until it has noticed that this node defers.
+        let is_detour = is_forwarded || self.traffic.is_deferring();
+        async move {
+            tokio::select! {
+                () = draining.notified() => {}
+                () = deferred => {}
+                () = sleep(DETOUR_TIME), if is_detour => {}
+            }
+        }
     }
 
     /// Waits until the client sends something. A silent client does not delay shutdown.
@@ -125,14 +154,14 @@ impl Transport {
         let mut byte = [0];
         tokio::select! {
             peeked = socket.peek(&mut byte) => peeked.map(drop),
-            () = closing(self.draining.clone()) => Err(io::ErrorKind::TimedOut.into()),
+            () = closing(self.draining.notified()) => Err(io::ErrorKind::TimedOut.into()),
         }
     }
 }
 
-/// Completes when a stopping server closes its idle connections.
-async fn closing(draining: GracefulShutdownSignal) {
-    draining.notified().await;
+/// Completes when an idle connection is closed because of `reason`.
+async fn closing(reason: impl Future<Output = ()>) {
+    reason.await;
     sleep(LAST_REQUEST_TIME).await;
 }
 
@@ -169,18 +198,17 @@ async fn speaks_http2(socket: &Socket) -> io::Result<bool> {
 }
 
 fn http_service(
-    routes: &Routes,
-    draining: GracefulShutdownSignal,
+    transport: Transport,
 ) -> impl ServiceFactory<Accepted, Config = (), Error = DispatchError, InitError = ()> + use<> {
     let keep_alive = roadstead_crash::bound("ROADSTEAD_KEEP_ALIVE_MS", KEEP_ALIVE_MS);
-    let app = App::new().configure(|config| routes(config));
+    let app = App::new().configure(|config| (transport.routes)(config));
     HttpService::build()
         .keep_alive(Duration::from_millis(keep_alive))
         .client_request_timeout(REQUEST_HEAD_TIME)
         .client_disconnect_timeout(DISCONNECT_TIME)
         .h2_initial_window_size(STREAM_WINDOW_BYTES)
         .h2_initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .graceful_shutdown_signal(move || closing(draining.clone()))
+        .graceful_shutdown_signal(move || closing(transport.retired(false)))
         .on_connect_ext(Connection::describe)
         // The default is unused: host names and schemes come from requests and connections.
         .finish(map_config(app, |()| AppConfig::default()))

@@ -19,12 +19,14 @@ use super::socket::Socket;
 use super::stall::Stall;
 use super::streams::Streams;
 use crate::base::net::tls::{Encrypted, PeerIdentity};
+use crate::base::net::traffic::Forwarded;
 use crate::http::limits::DISCONNECT_TIME;
 
 /// A client connection.
 pub(crate) struct Connection {
     socket: Socket,
     identity: Option<PeerIdentity>,
+    pub(super) is_forwarded: bool,
     protocol: Protocol,
     idle: Idle,
     stall: Stall,
@@ -54,22 +56,21 @@ impl Connection {
         Self::new(socket, identity, protocol, Idle::new(None))
     }
 
-    /// Creates an HTTP/2 connection. `draining` fires when the server begins to stop.
+    /// Creates an HTTP/2 connection. `draining` fires when the server begins to stop, and
+    /// `retired` when the client should use a new connection for any reason.
     pub(super) fn http2(
         socket: Socket,
         identity: Option<PeerIdentity>,
         draining: &GracefulShutdownSignal,
+        retired: impl Future<Output = ()> + 'static,
     ) -> Self {
-        let notified = || {
-            let draining = draining.clone();
-            async move { draining.notified().await }
-        };
+        let draining = draining.clone();
         let protocol = Protocol::Http2 {
             streams: Streams::default(),
             frames: Frames::new(),
-            goaway: GoAway::after(notified()),
+            goaway: GoAway::after(retired),
         };
-        let idle = Idle::new(Some(Box::pin(notified())));
+        let idle = Idle::new(Some(Box::pin(async move { draining.notified().await })));
         Self::new(socket, identity, protocol, idle)
     }
 
@@ -77,6 +78,7 @@ impl Connection {
         Self {
             socket,
             identity,
+            is_forwarded: false,
             protocol,
             idle,
             stall: Stall::default(),
@@ -93,6 +95,9 @@ impl Connection {
         }
         if matches!(self.socket, Socket::Tls(_)) {
             data.insert(Encrypted);
+        }
+        if self.is_forwarded {
+            data.insert(Forwarded);
         }
         if let Some(identity) = &self.identity {
             data.insert(identity.clone());

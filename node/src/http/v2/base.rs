@@ -5,8 +5,9 @@ use actix_web::http::header::CACHE_CONTROL;
 use tokio::time::timeout;
 
 use crate::base::error::RegistryError;
-use crate::http::Shared;
+use crate::base::net::traffic::Route;
 use crate::http::limits::READY_TIME;
+use crate::http::{Shared, error};
 
 /// Confirms that this server implements the registry API (end-1).
 pub(crate) fn base() -> HttpResponse {
@@ -21,13 +22,12 @@ pub(crate) fn alive() -> HttpResponse {
 }
 
 /// Responds to the readiness probe. A node is ready if its metadata is available, no health check
-/// fails, and it is not draining, closed or blocked by an import.
+/// fails, and it is not draining, closed, blocked by an import, or sick beside a healthy member.
 pub(crate) async fn ready(shared: &Shared) -> Result<HttpResponse, RegistryError> {
-    if shared.is_draining() {
-        return Err(RegistryError::Draining);
+    shared.check_serving()?;
+    if let Route::Elsewhere(sickness) = shared.traffic.route() {
+        return Ok(error::sick(&sickness));
     }
-    shared.guard.check_open()?;
-    shared.check_in_service()?;
     let checked = timeout(READY_TIME, shared.registry.check_metadata()).await;
     checked.map_err(|_elapsed| RegistryError::Unavailable {
         what: "the metadata",

@@ -16,6 +16,7 @@ use super::limits::{
 use super::maintenance::{self, Outcome};
 use super::readback::{self, Checked};
 use super::{Context, Error, Writer};
+use crate::base::conditions::Job;
 use crate::base::error::with_causes;
 
 /// Archives the metadata whenever this node is the leader.
@@ -176,7 +177,11 @@ impl Worker {
     /// Collects the result of maintenance, and starts it again when due.
     async fn maintain(&mut self) {
         if let Some(task) = self.maintenance.take_if(|task| task.is_finished()) {
-            match task.await {
+            let result = task.await;
+            if let Ok(result) = &result {
+                Job::Leader("archive maintenance").record(result);
+            }
+            match result {
                 Ok(Ok(Checked::Superseded)) => self.writer = None,
                 Ok(Ok(Checked::UpTo(index))) => self.checked = index,
                 Ok(Err(error)) => {

@@ -28,6 +28,7 @@ use super::status::read_backlog;
 use super::sweeper::Sweeper;
 use super::worker::Worker;
 use super::{CollectionError, Counts, Progress, Run, Tools};
+use crate::base::conditions::Job;
 use crate::base::error::with_causes;
 
 /// Decides when the workers run.
@@ -124,7 +125,7 @@ impl GarbageCollector {
             move |scanner: &mut Scanner| Box::pin(async move { node.scan(scanner, run).await }),
             move |actor, result, context| {
                 actor.schedule.is_scanning = false;
-                tick_if_productive(actor.record_result(run, result), context);
+                tick_if_productive(actor.record_result("GC scan", run, result), context);
             },
         );
     }
@@ -137,7 +138,10 @@ impl GarbageCollector {
             move |deleter: &mut Deleter| Box::pin(async move { node.delete(deleter).await }),
             |actor, result, context| {
                 actor.schedule.is_deleting = false;
-                tick_if_productive(actor.record_result(Run::default(), result), context);
+                tick_if_productive(
+                    actor.record_result("GC cycle", Run::default(), result),
+                    context,
+                );
             },
         );
     }
@@ -154,15 +158,21 @@ impl GarbageCollector {
             move |sweeper: &mut Sweeper| Box::pin(async move { node.sweep(sweeper, run).await }),
             move |actor, result, _context| {
                 actor.schedule.is_sweeping = false;
-                actor.record_result(run, result);
+                actor.record_result("orphan sweep", run, result);
             },
         );
     }
 
     /// Records the result of scheduled work. Returns its output if it completed.
-    fn record_result<T>(&mut self, run: Run, result: Result<Outcome<T>, JoinError>) -> Option<T> {
+    fn record_result<T>(
+        &mut self,
+        job: &'static str,
+        run: Run,
+        result: Result<Outcome<T>, JoinError>,
+    ) -> Option<T> {
         match result {
             Ok(Ok(output)) => {
+                Job::Leader(job).succeeded();
                 if output.is_some() {
                     self.schedule.reschedule(run, None);
                 }
@@ -170,6 +180,7 @@ impl GarbageCollector {
             }
             Ok(Err(error)) => {
                 self.schedule.reschedule(run, Some(&error));
+                Job::Leader(job).failed(with_causes(&error));
                 self.warn(&error);
             }
             // The runtime cancels its tasks when the node shuts down.

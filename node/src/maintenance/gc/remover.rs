@@ -9,6 +9,7 @@ use super::CollectionError;
 use super::limits::REPEAT_INTERVAL;
 use super::throttle::Step;
 use super::worker::Tools;
+use crate::base::conditions::Job;
 use crate::base::error::with_causes;
 use crate::base::integrity::divergence;
 
@@ -77,6 +78,10 @@ impl Remover {
                 _ => RemovalResult::Refused,
             });
             refused = refused.or(result.and_then(Result::err));
+        }
+        if !valid.is_empty() {
+            let result = refused.as_ref().map_or(Ok(()), |it| Err(with_causes(it)));
+            Job::Leader("object deletion").record(&result);
         }
         if let Some(error) = refused
             && self.should_warn()

@@ -340,6 +340,7 @@ impl Scheduler {
 
 impl LeaderWorker for Scheduler {
     const NAME: &'static str = "retention";
+    const HAS_LONG_STEPS: bool = true;
 
     /// Gives other nodes time to record the pulls that they served without a leader.
     fn elected(&mut self) {

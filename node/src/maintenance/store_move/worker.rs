@@ -19,6 +19,7 @@ use super::limits::{
 use super::pass::Pass;
 use super::progress::Progress;
 use super::{Error, Mover};
+use crate::base::conditions::Job;
 use crate::base::error::Source;
 use crate::base::integrity::ownership;
 use crate::base::runtime::leader::LeaderWorker;
@@ -76,6 +77,7 @@ impl Worker {
 
 impl LeaderWorker for Worker {
     const NAME: &'static str = "store move";
+    const HAS_LONG_STEPS: bool = true;
     const RETRY_MAX: Duration = limits::RETRY_MAX;
 
     fn elected(&mut self) {
@@ -99,6 +101,16 @@ impl LeaderWorker for Worker {
                     && ownership::check(&metadata).await.is_ok()
             }
         };
+        let is_copying = current
+            .as_ref()
+            .is_some_and(|it| it.phase() == Phase::Copying);
+        let ending = Job::Leader("end of the store move");
+        if is_copying && self.last.as_ref().is_some_and(|it| it.retry_at.is_some()) {
+            ending
+                .failed("open uploads or damaged blobs remain; see `roadstead store move status`");
+        } else {
+            ending.succeeded();
+        }
         if !is_due {
             return Ok(POLL_INTERVAL);
         }

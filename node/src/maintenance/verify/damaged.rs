@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, HashSet};
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::{Error, Metadata, garbage, read, trash};
+use roadstead_proto::rpc::admin::DamagedBlob;
 use roadstead_proto::rpc::state::Blob;
 
 use super::limits::{
@@ -125,6 +126,17 @@ pub(crate) struct Survey {
     pub(crate) in_trash: u64,
     /// The first few of each kind.
     pub(crate) listed: Vec<Damaged>,
+}
+
+impl Survey {
+    pub(crate) fn summaries(&self) -> Vec<DamagedBlob> {
+        let summary = |it: &Damaged| DamagedBlob {
+            digest: it.digest.clone(),
+            images: it.images.clone(),
+            trash: it.trash.clone(),
+        };
+        self.listed.iter().map(summary).collect()
+    }
 }
 
 pub(crate) async fn survey(metadata: &Metadata) -> Result<Survey, Error> {

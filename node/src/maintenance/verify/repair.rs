@@ -17,6 +17,7 @@ use super::limits::{
     DAMAGED_LISTED_MAX, REPAIR_RETRY_MAX, REPAIR_RETRY_MIN, SURVEY_DELAY_MIN, SURVEY_DELAY_PER_BLOB,
 };
 use super::scrub::Scrub;
+use crate::base::conditions::{self, Found, Job, content};
 use crate::base::error::{RegistryError, with_causes};
 use crate::base::integrity::ownership;
 use crate::content::registry::Transfers;
@@ -61,7 +62,9 @@ impl Repairer {
                 continue;
             }
             let step = Box::pin(self.step(&mut schedule));
-            match self.transfers.repair_context().scope(step).await {
+            let result = self.transfers.repair_context().scope(step).await;
+            Job::Node("blob repair").record(&result);
+            match result {
                 Ok(survey) => {
                     blobs = survey.blobs;
                     clean_at = applied.filter(|_| survey.listed.is_empty());
@@ -76,6 +79,9 @@ impl Repairer {
         let survey = survey(self.metadata()).await?;
         self.scrub.counters.in_images.set(survey.in_images);
         self.scrub.counters.in_trash.set(survey.in_trash);
+        let (mut found, total) = (Found::default(), survey.in_images + survey.in_trash);
+        content::damage(&survey.summaries(), total, &mut found);
+        conditions::raise("damaged blobs", found);
         Ok(survey)
     }
 

@@ -109,6 +109,7 @@ pub(crate) struct Worker {
 
 impl LeaderWorker for Worker {
     const NAME: &'static str = "scrub";
+    const HAS_LONG_STEPS: bool = true;
     const RETRY_MAX: Duration = Duration::from_secs(60);
 
     fn elected(&mut self) {

@@ -34,6 +34,7 @@ use url::Url;
 
 use self::client::Client;
 use super::certificate::Certificate;
+use crate::base::conditions::Job;
 use crate::base::error::with_causes;
 use crate::config::Acme;
 
@@ -126,7 +127,7 @@ impl Issuer {
     async fn maintain_host(&self, host: &Host) {
         let interval = Duration::from_millis(bound("ROADSTEAD_ACME_CHECK_MS", CHECK_MS));
         let backoff = Backoff::new(interval * 2, RETRY_DELAY_MAX);
-        let mut failures = 0_u32;
+        let (mut failures, job) = (0_u32, Job::Node("ACME renewal"));
         loop {
             let mut delay = interval;
             if host.certificate.load().as_deref().is_none_or(is_due) {
@@ -135,12 +136,14 @@ impl Issuer {
                 match ordered.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                     Ok(()) => {
                         failures = 0;
+                        job.succeeded();
                         tracing::info!(host = host.name, "ACME certificate obtained");
                     }
                     Err(error) => {
                         delay = backoff.delay(failures);
                         failures = failures.saturating_add(1);
                         let error = with_causes(&*error);
+                        job.failed(format!("{}: {error}", host.name));
                         tracing::error!(host = host.name, error, retry = ?delay, "ACME order failed");
                     }
                 }

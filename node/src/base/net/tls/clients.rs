@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use roadstead_cluster::conditions::set_certificates;
 use roadstead_tls::ClientVerifier;
 use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
@@ -53,9 +54,10 @@ pub(super) fn verifier(
     for (path, contents) in settings.client_cas.iter().zip(files) {
         trusted.extend(certificates((path, contents))?);
     }
-    let verifier = ClientVerifier::new(trusted)
+    let verifier = ClientVerifier::new(trusted.clone())
         .map_err(|error| format!("http.tls.clientcas: {error}"))?
         .required(settings.client_auth.is_required)
         .verified(settings.client_auth.is_verified);
+    set_certificates("a certificate in `http.tls.clientcas`", false, &trusted);
     Ok(Arc::new(verifier))
 }

@@ -6,7 +6,8 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{Console, WebError};
-use crate::base::telemetry::warnings::member_warnings;
+use crate::base::conditions::settings::member_warnings;
+use crate::base::conditions::severity;
 use crate::manage::browse::present;
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -22,6 +23,21 @@ pub(crate) struct Cluster {
     pub(crate) members: Vec<Member>,
     /// Failed reloads and differing authentication settings.
     pub(crate) warnings: Vec<String>,
+    /// Every known problem, errors first.
+    pub(crate) conditions: Vec<Condition>,
+}
+
+/// A problem of a node, of a project or, if both are null, of the cluster.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Condition {
+    pub(crate) name: String,
+    /// `error` or `warning`.
+    pub(crate) severity: &'static str,
+    pub(crate) node: Option<u64>,
+    pub(crate) project: Option<String>,
+    pub(crate) since_unix_ms: u64,
+    pub(crate) cause: String,
+    pub(crate) remedy: String,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -43,6 +59,8 @@ pub(crate) struct MemberStatus {
     pub(crate) disk_free_bytes: u64,
     pub(crate) uptime_ms: u64,
     pub(crate) is_draining: bool,
+    /// Whether a condition keeps the member from serving clients properly.
+    pub(crate) is_sick: bool,
 }
 
 impl Console<'_> {
@@ -56,6 +74,17 @@ impl Console<'_> {
         let reachable = status.members.iter().filter_map(|it| it.status.as_ref());
         let archive = reachable.clone().find_map(|it| it.archive.clone());
         let last_index = reachable.map(|it| it.last_log_index).max().unwrap_or(0);
+        let sick = status.conditions.iter().filter(|it| it.is_sickness);
+        let sick = Vec::from_iter(sick.map(|it| it.node));
+        let conditions = status.conditions.into_iter().map(|it| Condition {
+            severity: severity(&it),
+            name: it.name,
+            node: present(it.node),
+            project: present(it.project),
+            since_unix_ms: it.since_unix_ms,
+            cause: it.cause,
+            remedy: it.remedy,
+        });
         let members = status.members.into_iter().map(|member| Member {
             node: member.node,
             address: member.address,
@@ -67,6 +96,7 @@ impl Console<'_> {
                 disk_free_bytes: status.disk_free_bytes,
                 uptime_ms: status.uptime_ms,
                 is_draining: status.is_draining,
+                is_sick: sick.contains(&member.node),
             }),
         });
         Ok(Cluster {
@@ -78,6 +108,7 @@ impl Console<'_> {
             archive_error: archive.and_then(|it| present(it.error)),
             members: members.collect(),
             warnings,
+            conditions: conditions.collect(),
         })
     }
 }

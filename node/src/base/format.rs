@@ -6,12 +6,12 @@ use chrono::DateTime;
 use indicatif::HumanBytes;
 
 /// Formats a size, such as `999 B` or `1.50 KiB`.
-pub(super) fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     HumanBytes(bytes).to_string()
 }
 
 /// Formats a duration, such as `12ms` or `3m 20s`. Fractions are dropped from one second up.
-pub(super) fn age(milliseconds: u64) -> String {
+pub(crate) fn age(milliseconds: u64) -> String {
     let duration = match milliseconds / 1_000 {
         0 => Duration::from_millis(milliseconds),
         seconds => Duration::from_secs(seconds),
@@ -20,7 +20,7 @@ pub(super) fn age(milliseconds: u64) -> String {
 }
 
 /// Formats a time, such as `2026-11-22 16:30:11 UTC`, or `-` if it is not set.
-pub(super) fn time(unix_ms: u64) -> String {
+pub(crate) fn time(unix_ms: u64) -> String {
     match DateTime::from_timestamp((unix_ms / 1_000).cast_signed(), 0) {
         Some(time) if unix_ms > 0 => time.to_string(),
         _ => "-".to_owned(),
@@ -28,7 +28,7 @@ pub(super) fn time(unix_ms: u64) -> String {
 }
 
 /// Formats a count with its noun, such as `1 tag` or `2 tags`.
-pub(super) fn count(number: u64, singular: &str) -> String {
+pub(crate) fn count(number: u64, singular: &str) -> String {
     let ending = if number == 1 { "" } else { "s" };
     format!("{number} {singular}{ending}")
 }

@@ -1,0 +1,176 @@
+//! Every kind of condition. The names are stable, because alerts and scripts match them.
+
+/// The usual severity of a kind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Severity {
+    Warning,
+    Error,
+    /// An error for which a node leaves clients and leadership to healthy members.
+    Sickness,
+}
+
+#[derive(Debug)]
+pub(crate) struct Kind {
+    pub(crate) name: &'static str,
+    /// The check under which `roadstead doctor` lists it.
+    pub(crate) check: &'static str,
+    pub(crate) severity: Severity,
+    /// For the generated reference.
+    #[cfg(test)]
+    pub(crate) meaning: &'static str,
+    pub(crate) remedy: &'static str,
+}
+
+macro_rules! kinds {
+    ($($kind:ident: $name:literal, $check:literal, $severity:ident, $meaning:literal, $remedy:literal;)*) => {
+        $(
+            #[doc = $meaning]
+            pub(crate) const $kind: Kind = Kind {
+                name: $name,
+                check: $check,
+                severity: Severity::$severity,
+                #[cfg(test)]
+                meaning: $meaning,
+                remedy: $remedy,
+            };
+        )*
+        pub(crate) const KINDS: &[Kind] = &[$($kind),*];
+    };
+}
+
+kinds! {
+    NO_QUORUM: "no_quorum", "quorum", Error,
+        "No majority of the voters responds.",
+        "start the missing nodes; if they are lost, restore the cluster (docs/guides/backup.md)";
+    NODE_UNREACHABLE: "node_unreachable", "quorum", Error,
+        "A member does not respond. The cause repeats the errors that it last reported.",
+        "start it and check the network, or replace it (docs/guides/operations.md)";
+    NODE_FAILED: "node_failed", "quorum", Sickness,
+        "A node's metadata service has failed, and the node is exiting.",
+        "check the metadata disk and the node's log, and start it again";
+    NODE_ISOLATED: "node_isolated", "quorum", Sickness,
+        "The cluster has a leader, but this node has no contact with it.",
+        "check the network between the peer ports, in both directions";
+    PEER_LINK_DOWN: "peer_link_down", "quorum", Error,
+        "A node cannot open a new connection to a running member.",
+        "check the firewall, DNS and `cluster.tls` of both nodes; stop no node until then";
+    NODE_DRAINING: "node_draining", "quorum", Warning,
+        "A node is stopping.",
+        "start it again after it has stopped";
+    NODE_LEARNER: "node_learner", "quorum", Warning,
+        "A member does not vote.",
+        "wait for it to catch up, or run `roadstead cluster promote`";
+    NODE_NOT_READY: "node_not_ready", "quorum", Warning,
+        "A node is starting, fails a health check or waits for an import.",
+        "if this lasts, read the node's log";
+    EVEN_VOTERS: "even_voters", "quorum", Warning,
+        "The number of voters is even.",
+        "add a node, or remove one with `roadstead cluster remove`";
+    MIXED_VERSIONS: "mixed_versions", "versions", Warning,
+        "The members run different releases.",
+        "finish the upgrade, one node at a time (docs/guides/upgrades.md)";
+    NODE_TOO_OLD: "node_too_old", "versions", Warning,
+        "A member's release does not report its health.",
+        "upgrade it (docs/guides/upgrades.md)";
+    FEATURE_LEVEL_LOW: "feature_level_low", "versions", Warning,
+        "All members support a higher feature level.",
+        "once you no longer need to roll back, run `roadstead cluster raise-feature-level`";
+    SETTINGS_DIFFER: "settings_differ", "drift", Warning,
+        "A setting differs between members.",
+        "give every member the same valid settings and files, and restart those that change";
+    RELOAD_FAILED: "reload_failed", "drift", Warning,
+        "A changed file was refused, and its previous contents stay in effect.",
+        "correct the file before you restart the node; `roadstead config check` tests it";
+    RESTART_REQUIRED: "restart_required", "drift", Warning,
+        "A changed setting takes effect only after a restart.",
+        "restart the node when `roadstead cluster ok-to-stop` allows it";
+    SECRETS_KEY_DIFFERS: "secrets_key_differs", "drift", Warning,
+        "The keys in `secrets.keyfile` differ between members. An error if one cannot decrypt \
+         what another encrypts.",
+        "list every key that is in use in the file of every node; remove none before that";
+    RESOURCE_INACTIVE: "resource_inactive", "drift", Warning,
+        "A node cannot decrypt or use a webhook, upstream or replication rule.",
+        "resolve the cause, or delete the resource";
+    CERTIFICATE_EXPIRING: "certificate_expiring", "certificates", Warning,
+        "A certificate expires within 14 days.",
+        "replace or remove it in its file, which the node reloads";
+    CERTIFICATE_EXPIRED: "certificate_expired", "certificates", Error,
+        "A certificate has expired. The HTTPS certificate makes its node sick; a trusted CA is \
+         a warning.",
+        "replace or remove it in its file, which the node reloads";
+    CLOCK_SKEW: "clock_skew", "clocks", Warning,
+        "Two clocks differ by more than 5 seconds.",
+        "synchronize the clocks with NTP; tokens, certificates and S3 depend on them";
+    CLOCK_WRONG: "clock_wrong", "clocks", Sickness,
+        "A node's clock is more than 30 seconds from those of a majority.",
+        "synchronize the clocks with NTP; tokens, certificates and S3 depend on them";
+    DISK_LOW: "disk_low", "disks", Warning,
+        "A disk has less than 15% free. An error below 5% on the metadata disk.",
+        "enlarge that disk, or remove other files from it";
+    DISK_FULL: "disk_full", "disks", Sickness,
+        "A disk is below `storage.reserve`, so the node refuses pushes.",
+        "enlarge that disk, or remove other files from it";
+    DISK_SLOW: "disk_slow", "disks", Sickness,
+        "Flushes of the metadata disk keep taking more than a second.",
+        "check the disk's health and its other users, or replace the node";
+    STORE_UNAVAILABLE: "store_unavailable", "store", Sickness,
+        "The object store fails, is silent for 2 seconds, or belongs to another cluster.",
+        "restore the node's route, mount, bucket or credentials, or the store's free space";
+    VERIFICATION_REQUIRED: "verification_required", "store", Error,
+        "Replication, webhooks, retention and deletes are suspended, usually after a restore.",
+        "follow docs/runbook.md#roadsteadverificationrequired";
+    BLOB_DAMAGED: "blob_damaged", "blobs", Error,
+        "A blob is missing or corrupt. A warning if only the trash needs it.",
+        "push one of the images again, or delete them all (docs/guides/integrity.md)";
+    SCRUB_DISABLED: "scrub_disabled", "blobs", Warning,
+        "`scrub.period` is zero.",
+        "set `scrub.period`, or schedule `roadstead verify --hash`";
+    SCRUB_OVERDUE: "scrub_overdue", "blobs", Warning,
+        "A scrub pass exceeds its period by more than a day.",
+        "raise `scrub.bandwidth` or `scrub.period`";
+    ARCHIVE_DISABLED: "archive_disabled", "archive", Warning,
+        "The leader does not archive the metadata.",
+        "set `archive.enabled: true`, or schedule `roadstead cluster backup`";
+    ARCHIVE_FAILING: "archive_failing", "archive", Error,
+        "The metadata archive cannot be written.",
+        "resolve the cause; the leader retries (docs/guides/archive.md)";
+    ARCHIVE_LAG: "archive_lag", "archive", Warning,
+        "The metadata archive is more than 30 seconds behind.",
+        "check the latency of the store (docs/guides/archive.md)";
+    APPLY_LAG: "apply_lag", "backlogs", Warning,
+        "A node is more than 1,000 log entries behind.",
+        "check its disk latency, CPU and network";
+    GC_STALLED: "gc_stalled", "backlogs", Warning,
+        "Garbage collection is paused, suspended or more than a day behind.",
+        "follow `roadstead gc status` (docs/guides/garbage-collection.md)";
+    WEBHOOK_FAILING: "webhook_failing", "backlogs", Warning,
+        "A webhook fails, or is more than 15 minutes behind.",
+        "fix the receiver and run `roadstead notifications test`, or discard the undelivered \
+         events with `roadstead notifications skip`";
+    REPLICATION_FAILING: "replication_failing", "backlogs", Warning,
+        "A replication rule fails, is suspended or is more than 15 minutes behind.",
+        "check the remote with `roadstead upstream test`, then `roadstead replication run`";
+    JOB_STUCK: "job_stuck", "backlogs", Warning,
+        "A background job has failed for a minute, hangs, or waits for a silent scan worker or \
+         in-use source.",
+        "resolve the cause; the job retries by itself";
+    NOT_CHECKED: "not_checked", "backlogs", Warning,
+        "A check could not run, so its result is unknown.",
+        "resolve that, and run `roadstead doctor` again";
+    AUTH_MISSING: "auth_missing", "access", Error,
+        "A node lacks the cluster's authentication and serves nothing.",
+        "give it the `auth` and `access` sections of the other members";
+    REGISTRY_OPEN: "registry_open", "access", Error,
+        "Other machines can push without credentials. A warning with `auth: none`.",
+        "configure `auth` and `access` (docs/guides/security.md), or bind `http.addr` to \
+         loopback";
+    ANONYMOUS_WRITES: "anonymous_writes", "access", Warning,
+        "An access rule lets anonymous clients push or delete.",
+        "limit the rules that have `anonymous: true` to `actions: [pull]`";
+    PLAINTEXT_CREDENTIALS: "plaintext_credentials", "access", Warning,
+        "Other machines send credentials without TLS.",
+        "set `http.tls`, or list the proxy that terminates TLS in `http.trustedproxies`";
+    PEER_PORT_OPEN: "peer_port_open", "access", Error,
+        "Other machines can reach the peer port without TLS.",
+        "replace `cluster.insecure` with `cluster.tls` (docs/guides/cluster.md)";
+}

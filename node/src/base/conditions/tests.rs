@@ -1,0 +1,151 @@
+//! The rules that compare members, on made-up statuses.
+
+use roadstead_proto::rpc::admin::Member;
+use roadstead_proto::rpc::peer::{Link, NodeReport, NodeStatus};
+
+use super::*;
+
+/// Returns a healthy cluster, as seen by node 1, its leader.
+pub(crate) fn cluster(size: u64) -> ClusterStatus {
+    let link = |node| Link {
+        node,
+        is_connected: true,
+        ..Link::default()
+    };
+    let member = |node| Member {
+        node,
+        is_voter: true,
+        status: Some(NodeStatus {
+            node,
+            role: if node == 1 { "leader" } else { "follower" }.to_owned(),
+            uptime_ms: 60_000,
+            archive: Some(Default::default()),
+            health: Some(Default::default()),
+            report: Some(Box::new(NodeReport {
+                is_fit: true,
+                has_leader: true,
+                links: (1..=size).filter(|it| *it != node).map(link).collect(),
+                ..NodeReport::default()
+            })),
+            ..NodeStatus::default()
+        }),
+        ..Member::default()
+    };
+    ClusterStatus {
+        has_quorum: true,
+        leader: 1,
+        answered_by: 1,
+        members: (1..=size).map(member).collect(),
+        ..ClusterStatus::default()
+    }
+}
+
+pub(crate) fn status(cluster: &mut ClusterStatus, node: u64) -> &mut NodeStatus {
+    cluster.members[node as usize - 1].status.as_mut().unwrap()
+}
+
+pub(crate) fn report(cluster: &mut ClusterStatus, node: u64) -> &mut NodeReport {
+    status(cluster, node).report.as_mut().unwrap()
+}
+
+pub(crate) fn cut(cluster: &mut ClusterStatus, from: u64, to: u64) {
+    let mut links = report(cluster, from).links.iter_mut();
+    *links.find(|it| it.node == to).unwrap() = Link {
+        node: to,
+        error: "refused".to_owned(),
+        failing_ms: 10_000,
+        ..Link::default()
+    };
+}
+
+fn summary(cluster: &ClusterStatus) -> String {
+    let line = |it: &Condition| format!("{} {} {}", severity(it), it.name, it.node);
+    Vec::from_iter(evaluate(cluster).iter().map(line)).join(", ")
+}
+
+#[test]
+fn only_a_clock_far_from_a_majority_is_wrong() {
+    for (seconds, expected) in [
+        (vec![0, 4, 0], ""),
+        (vec![0, 20, 0], "warning clock_skew 0"),
+        (vec![0, 420, 0], "error clock_wrong 2"),
+        (vec![0, 420, 420], "error clock_wrong 1"),
+        (vec![0, 420], "warning even_voters 0, warning clock_skew 0"),
+    ] {
+        let mut cluster = cluster(seconds.len() as u64);
+        for (node, seconds) in (1..).zip(&seconds) {
+            status(&mut cluster, node).health.as_mut().unwrap().unix_ms = seconds * 1_000;
+        }
+        assert_eq!(summary(&cluster), expected, "{seconds:?}");
+    }
+}
+
+#[test]
+fn a_cut_link_looks_the_same_from_the_node_that_it_isolates() {
+    let mut cluster = cluster(3);
+    cut(&mut cluster, 2, 1);
+    let expected = "error peer_link_down 2, error node_isolated 2";
+    assert_eq!(summary(&cluster), expected);
+    (cluster.answered_by, cluster.has_quorum) = (2, false);
+    cluster.members[0].relayed = cluster.members[0].status.take();
+    assert_eq!(summary(&cluster), expected);
+}
+
+#[test]
+fn a_stopped_or_just_started_node_is_not_a_broken_link() {
+    let mut cluster = cluster(3);
+    cut(&mut cluster, 1, 3);
+    status(&mut cluster, 3).uptime_ms = 500;
+    assert_eq!(summary(&cluster), "");
+    cluster.members[2].status = None;
+    assert_eq!(summary(&cluster), "error node_unreachable 3");
+}
+
+#[test]
+fn different_keys_are_an_error_only_if_decryption_would_fail() {
+    for (keys, expected) in [
+        (["a", "a", "a"], ""),
+        (["b", "a", "a"], "error secrets_key_differs 1"),
+        (["a", "ab", "a"], "warning secrets_key_differs 2"),
+        (["a", "ba", "a"], "error secrets_key_differs 2"),
+        (["ab", "ab", "ba"], "warning secrets_key_differs 3"),
+    ] {
+        let mut cluster = cluster(3);
+        for (node, keys) in (1..).zip(keys) {
+            report(&mut cluster, node).secrets_keys = keys.chars().map(String::from).collect();
+        }
+        assert_eq!(summary(&cluster), expected, "{keys:?}");
+    }
+}
+
+#[test]
+fn a_long_list_keeps_its_errors_and_counts_the_rest() {
+    let mut found = Found::default();
+    for number in 0..LISTED_MAX + 10 {
+        found
+            .add(&catalog::WEBHOOK_FAILING, CLUSTER, "failed")
+            .project = number.to_string();
+    }
+    found.add(&catalog::BLOB_DAMAGED, CLUSTER, "line\nbreak");
+    raise("test", found);
+    let raised = lock(&RAISED)["test"].clone();
+    raise("test", Found::default());
+    assert_eq!(raised[0].cause, "line break");
+    assert_eq!(
+        raised.last().unwrap().cause,
+        "failed (and 10 more that are not listed)"
+    );
+}
+
+#[test]
+fn a_condition_keeps_its_start_while_its_cause_changes() {
+    let (mut earlier, mut later) = (Found::default(), Found::default());
+    earlier.add(&catalog::DISK_LOW, 1, "9 GiB").since_unix_ms = 7;
+    later.add(&catalog::DISK_LOW, 1, "8 GiB");
+    later.add(&catalog::DISK_LOW, 2, "8 GiB");
+    let later = later.finish(&earlier.0);
+    assert!(
+        later[0].since_unix_ms == 7 && later[1].since_unix_ms > 7,
+        "{later:?}"
+    );
+}

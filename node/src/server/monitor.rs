@@ -1,0 +1,153 @@
+//! Keeps this node's report current, evaluates the conditions, and acts when the node is sick.
+
+mod backlogs;
+pub(super) mod probes;
+mod sickness;
+
+use std::sync::Arc;
+
+use roadstead_cluster::Metadata;
+use roadstead_cluster::conditions::{update_health, update_report};
+use roadstead_proto::rpc::admin::ClusterStatus;
+use tokio::time::sleep;
+
+pub(super) use self::backlogs::watch_backlogs;
+use self::probes::Probe;
+use self::sickness::{Sickness, fit_peers, successor};
+use super::limits::{FSYNC_TIME_MAX, HEALTH_INTERVAL, LAST_REPORT_TIME};
+use crate::admin::cluster_status;
+use crate::base::conditions::catalog::{DISK_LOW, DISK_SLOW, NODE_FAILED};
+use crate::base::conditions::limits::DISK_LOW_PERCENT;
+use crate::base::conditions::{self, Found, THIS_NODE};
+use crate::base::error::with_causes;
+use crate::base::format::size;
+use crate::base::integrity::marker::StoreGuard;
+use crate::base::net::tls::Acceptor;
+use crate::base::net::traffic::Route;
+use crate::base::secrets::Keyring;
+use crate::http::Shared;
+use crate::maintenance::store_move::Pair;
+
+/// The parts of a node whose health is observed.
+pub(super) struct Monitor {
+    pub(super) guard: StoreGuard,
+    pub(super) pair: Option<Arc<Pair>>,
+    pub(super) store: Probe,
+    pub(super) disk: Probe,
+    pub(super) tls: Option<Acceptor>,
+    pub(super) keyring: Keyring,
+    pub(super) is_read_only: bool,
+    /// `cluster.forward`
+    pub(super) forwards: bool,
+}
+
+impl Monitor {
+    /// Reports this node's health now, and returns a task that updates it.
+    pub(super) fn start(self, shared: &Arc<Shared>) -> impl Future<Output = ()> + Send + use<> {
+        let mut sickness = Sickness::default();
+        self.update(shared, &mut sickness);
+        let shared = Arc::downgrade(shared);
+        async move {
+            loop {
+                sleep(HEALTH_INTERVAL).await;
+                let Some(shared) = shared.upgrade() else {
+                    return;
+                };
+                if let Some(to) = self.update(&shared, &mut sickness) {
+                    tokio::spawn(hand_over(self.guard.metadata().clone(), to));
+                }
+            }
+        }
+    }
+
+    /// Returns the member to which this node should give its leadership now.
+    fn update(&self, shared: &Shared, sickness: &mut Sickness) -> Option<u64> {
+        let metadata = self.guard.metadata();
+        let (node, is_leader) = (metadata.identity().node, metadata.status().is_leader);
+        self.observe(shared);
+        conditions::raise_stuck_jobs(is_leader);
+        // An unreadable state stops the node.
+        let cluster = cluster_status(metadata.polled_members().ok()?, node);
+        let own = cluster
+            .conditions
+            .iter()
+            .find(|it| it.node == node && it.is_sickness);
+        let sick_of = sickness.observe(own);
+        let is_serving = shared.check_serving().is_ok();
+        let route = sick_of
+            .filter(|_| is_serving)
+            .map(|name| self.route(&cluster, shared, name));
+        shared.traffic.set_route(route.unwrap_or_default());
+        update_report(|report| {
+            report.is_fit = is_serving && cluster.has_quorum && own.is_none() && sick_of.is_none();
+            report.is_deferring = shared.traffic.is_deferring();
+            report.is_read_only = self.is_read_only;
+            report.accepts_forwarded = shared.traffic.has_tunnels();
+            report.secrets_keys = self.keyring.get().fingerprints();
+        });
+        let to =
+            successor(&cluster).filter(|_| is_leader && own.is_some() && sickness.start_handover());
+        conditions::set_current(cluster.conditions);
+        to
+    }
+
+    /// Returns where the clients of this node go while it is sick.
+    fn route(&self, cluster: &ClusterStatus, shared: &Shared, sickness: &str) -> Route {
+        let forwards = self.forwards && shared.traffic.has_tunnels();
+        let peers = fit_peers(cluster).filter(|(_, report)| !forwards || report.accepts_forwarded);
+        match Vec::from_iter(peers.map(|(member, _)| member.address.clone())) {
+            peers if peers.is_empty() => Route::Here,
+            peers if forwards => Route::Through(peers),
+            _ => Route::Elsewhere(sickness.to_owned()),
+        }
+    }
+
+    fn observe(&self, shared: &Shared) {
+        let expires = self.tls.as_ref().map(Acceptor::expires);
+        let space = shared.registry.space();
+        let space_error = space.check().err().map(|error| with_causes(&error));
+        let store_error = self.guard.alarm().or_else(|| self.store.failure());
+        let store_error = store_error.or_else(|| self.pair.as_ref()?.upload_error());
+        let allows_anonymous_writes = shared.guard.allows_anonymous_writes();
+        let not_ready = shared.check_in_service().err().map(|it| it.to_string());
+        update_health(|health| {
+            health.not_ready_reason = not_ready.unwrap_or_default();
+            health.http_certificate_expires = expires;
+            health.space_error = space_error.unwrap_or_default();
+            health.store_error = store_error.unwrap_or_default();
+            health.allows_anonymous_writes = allows_anonymous_writes;
+        });
+        let mut found = Found::default();
+        if self.disk.failure().is_some() {
+            let cause = format!("fsync on the metadata disk takes more than {FSYNC_TIME_MAX:?}");
+            found.add(&DISK_SLOW, THIS_NODE, cause);
+        }
+        if let Some(disk) = space
+            .blob_disk()
+            .filter(|it| it.free < it.total / 100 * DISK_LOW_PERCENT)
+        {
+            let (free, total) = (size(disk.free), size(disk.total));
+            let cause = format!("the blob disk has {free} of {total} free");
+            let condition = found.add(&DISK_LOW, THIS_NODE, cause);
+            (condition.key, condition.remedy) = ("blobs".to_owned(), disk.advice().to_owned());
+        }
+        conditions::raise("disks", found);
+    }
+}
+
+async fn hand_over(metadata: Metadata, to: u64) {
+    tracing::warn!(to, "leader is sick; transferring leadership");
+    if let Err(status) = metadata.transfer_leadership(to).await {
+        tracing::warn!(reason = status.message(), "leadership transfer failed");
+    }
+}
+
+/// Gives the other members time to learn why this node exits.
+pub(super) async fn report_failure(metadata: &Metadata, cause: &str) {
+    if metadata.statistics().voters > 1 {
+        let mut found = Found::default();
+        found.add(&NODE_FAILED, THIS_NODE, cause);
+        conditions::raise("failure", found);
+        sleep(LAST_REPORT_TIME).await;
+    }
+}

@@ -1,0 +1,76 @@
+//! Raises the conditions of the cluster's queues while this node is the leader.
+
+use roadstead_cluster::{Metadata, in_use, milliseconds, scans, unix_ms};
+use tokio::time::{sleep, timeout};
+use tonic::service::Routes;
+
+use crate::admin::backlogs::fetch;
+use crate::base::conditions::catalog::JOB_STUCK;
+use crate::base::conditions::content::{self, Backlogs};
+use crate::base::conditions::{self, CLUSTER, Found};
+use crate::base::format::{age, count};
+use crate::base::integrity::ownership::{self, Refusal};
+use crate::content::in_use::silence_ms;
+use crate::maintenance::verify::scrub::Scrub;
+use crate::server::limits::{BACKLOG_INTERVAL, SCAN_SILENCE_MAX};
+
+/// Runs until Raft stops. `admin` is this node's admin API.
+pub(in crate::server) async fn watch_backlogs(metadata: Metadata, scrub: Scrub, admin: Routes) {
+    while metadata.leading().await.is_ok() {
+        let mut found = Found::default();
+        let refusal = ownership::check(&metadata).await.err();
+        // A store that cannot be used has its own condition, and verifying would not help.
+        let is_store_usable = metadata
+            .describe()
+            .health
+            .is_some_and(|it| it.store_error.is_empty());
+        if let Some(refusal) = refusal.filter(|it| is_store_usable || *it != Refusal::Unconfirmed) {
+            content::suspension(&refusal.to_string(), &mut found);
+        }
+        content::scrub(scrub.status(), &mut found);
+        let level = metadata.feature_level().unwrap_or_default();
+        let backlogs = timeout(BACKLOG_INTERVAL, Box::pin(fetch(admin.clone(), level))).await;
+        let backlogs = backlogs.unwrap_or_else(|_| Backlogs::unavailable("the request timed out"));
+        backlogs.check(&mut found);
+        check_scans(&metadata, &mut found);
+        check_sources(&metadata, &mut found);
+        conditions::raise("backlogs", found);
+        sleep(BACKLOG_INTERVAL).await;
+        if !metadata.status().is_leader {
+            conditions::raise("backlogs", Found::default());
+        }
+    }
+}
+
+fn check_scans(metadata: &Metadata, found: &mut Found) {
+    let Ok(Some(queue)) = metadata.read_rows(|view| scans::status(view)) else {
+        return;
+    };
+    let seen = queue.databases.values().map(|it| it.seen_unix_ms).max();
+    let silence = seen.map(|seen| unix_ms().saturating_sub(seen));
+    let jobs = scans::waiting(&queue) + scans::running(&queue);
+    if jobs > 0 && silence.is_none_or(|it| it > milliseconds(SCAN_SILENCE_MAX)) {
+        let time = silence.map_or("yet".to_owned(), |it| format!("for {}", age(it)));
+        let jobs = count(jobs, "job");
+        let cause = format!("the scan queue has {jobs}, and no worker has been seen {time}");
+        let condition = found.add(&JOB_STUCK, CLUSTER, cause);
+        condition.key = "scanning".to_owned();
+        condition.remedy = "start `roadstead scanner`, or read its log".to_owned();
+    }
+}
+
+fn check_sources(metadata: &Metadata, found: &mut Found) {
+    let sources = metadata.read_local(|view| in_use::sources(view));
+    for (name, source) in sources.unwrap_or_default() {
+        let silence = silence_ms(&source);
+        if silence > source.silent_after_ms {
+            let cause = format!(
+                "in-use source `{name}` has not reported for {}",
+                age(silence)
+            );
+            let condition = found.add(&JOB_STUCK, CLUSTER, cause);
+            condition.key = format!("in-use {name}");
+            condition.remedy = "repair its reporter (docs/guides/in-use.md)".to_owned();
+        }
+    }
+}

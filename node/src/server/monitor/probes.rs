@@ -1,0 +1,164 @@
+//! Tests the metadata disk and the object store, so that a node without clients knows their state.
+
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use roadstead_storage::path::PROBE_PREFIX;
+use roadstead_storage::{Action, ObjectKey, Observer, Outcome};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::base::error::{Source, with_causes};
+use crate::base::integrity::marker::StoreGuard;
+use crate::base::runtime::lock;
+use crate::base::telemetry::Metrics;
+use crate::server::Environment;
+use crate::server::limits::{
+    FSYNC_TIME_MAX, PROBE_GRACE, PROBE_INTERVAL, SINGLE_PROBE_INTERVAL, STORE_PROBE_TIMEOUT,
+};
+
+/// A repeated test. It holds the start of the first attempt since the last quick success, and the
+/// error of the latest one, so an attempt that hangs is noticed while it runs.
+#[derive(Debug, Clone, Default)]
+pub(in crate::server) struct Probe(Arc<Mutex<Option<(Instant, String)>>>);
+
+impl Probe {
+    pub(in crate::server) fn disk(environment: &Environment<'_>) -> Self {
+        let directory = environment.directories.metadata.clone();
+        Self::start(environment, FSYNC_TIME_MAX, move || {
+            test_disk(directory.clone())
+        })
+    }
+
+    pub(in crate::server) fn store(
+        environment: &Environment<'_>,
+        guard: StoreGuard,
+        writes: Arc<Writes>,
+    ) -> Self {
+        let writes = Some(writes).filter(|_| !environment.config.storage.is_read_only);
+        Self::start(environment, PROBE_GRACE, move || {
+            // Abandoning a call to a hanging mount would leak a thread each time.
+            let limit = if guard.store().is_local() {
+                Duration::MAX
+            } else {
+                STORE_PROBE_TIMEOUT
+            };
+            let tested = timeout(limit, test_store(guard.clone(), writes.clone()));
+            // An attempt that times out counts as slow.
+            async { tested.await.unwrap_or(Ok(())) }
+        })
+    }
+
+    fn start<F>(
+        environment: &Environment<'_>,
+        limit: Duration,
+        attempt: impl Fn() -> F + Send + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<(), Source>> + Send + 'static,
+    {
+        let interval = match environment.config.cluster.group {
+            Some(_) => PROBE_INTERVAL,
+            None => SINGLE_PROBE_INTERVAL,
+        };
+        let probe = Self::default();
+        environment
+            .runtime
+            .spawn(probe.clone().run(interval, limit, attempt));
+        probe
+    }
+
+    async fn run<F: Future<Output = Result<(), Source>>>(
+        self,
+        interval: Duration,
+        limit: Duration,
+        attempt: impl Fn() -> F,
+    ) {
+        let slow = || format!("no response within {limit:?}");
+        let mut delay = interval;
+        loop {
+            sleep(delay).await;
+            let started = Instant::now();
+            let since = lock(&self.0).get_or_insert_with(|| (started, slow())).0;
+            let error = match attempt().await {
+                Ok(()) => (started.elapsed() > limit).then(slow),
+                Err(error) => Some(with_causes(&*error)),
+            };
+            delay = error.as_ref().map_or(interval, |_| {
+                PROBE_INTERVAL.saturating_sub(started.elapsed())
+            });
+            *lock(&self.0) = error.map(|error| (since, error));
+        }
+    }
+
+    /// Returns the error, once the attempts have failed or been slow for a while.
+    pub(super) fn failure(&self) -> Option<String> {
+        let (since, error) = lock(&self.0).clone()?;
+        (since.elapsed() >= PROBE_GRACE).then_some(error)
+    }
+}
+
+/// Only the duration counts. A full disk has its own condition, and a failed write stops Raft.
+async fn test_disk(directory: PathBuf) -> Result<(), Source> {
+    let flush = move || {
+        let file = tempfile::tempfile_in(directory)?;
+        file.write_all_at(b"probe", 0)?;
+        file.sync_data()
+    };
+    let _ = spawn_blocking(flush).await;
+    Ok(())
+}
+
+/// Reads the marker. After a failed write it also writes, until that succeeds.
+async fn test_store(guard: StoreGuard, writes: Option<Arc<Writes>>) -> Result<(), Source> {
+    let store = guard.store();
+    if store.read_marker().await?.is_none() {
+        return Err("its marker is missing; it was unmounted, emptied or swapped".into());
+    }
+    if let Some(writes) = writes.filter(|it| it.has_failed.load(Ordering::Relaxed))
+        && guard.alarm().is_none()
+    {
+        let instance = guard.metadata().identity().instance;
+        let key = ObjectKey::parse(&format!("{PROBE_PREFIX}{instance}"))?;
+        store.put(&key, Bytes::from_static(b"probe")).await?;
+        writes.has_failed.store(false, Ordering::Relaxed);
+        // Pushes need no deletes, and the next test replaces the object.
+        let _ = store.delete(&[key]).await;
+    }
+    Ok(())
+}
+
+/// Notes failed writes to the store, and passes every measurement on to the metrics.
+#[derive(Debug)]
+pub(in crate::server) struct Writes {
+    metrics: Arc<Metrics>,
+    has_failed: AtomicBool,
+}
+
+impl Writes {
+    pub(in crate::server) fn new(metrics: Arc<Metrics>) -> Self {
+        Self {
+            metrics,
+            has_failed: AtomicBool::new(false),
+        }
+    }
+}
+
+impl Observer for Writes {
+    fn observe(&self, driver: &'static str, action: Action, duration: Duration, outcome: Outcome) {
+        use Action::{Checkpoint, Create, Finish, Put, Write};
+        if matches!(action, Create | Write | Checkpoint | Finish | Put)
+            && matches!(
+                outcome,
+                Outcome::Failed("unavailable" | "no_space" | "permission_denied")
+            )
+        {
+            self.has_failed.store(true, Ordering::Relaxed);
+        }
+        self.metrics.observe(driver, action, duration, outcome);
+    }
+}

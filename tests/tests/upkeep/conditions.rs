@@ -1,0 +1,172 @@
+//! Conditions are raised with their cause and cleared after it, and reach the metrics.
+
+use std::fs;
+
+use roadstead_tests::cli::run_cli;
+use roadstead_tests::tls::Authority;
+use roadstead_tests::{Client, Registry, Setup, process};
+
+use super::scenario::{
+    findings, lose, start_three, wait_for_condition, wait_for_finding, wait_until_cleared,
+};
+
+fn apply(registry: &Registry, documents: &str) {
+    let file = registry.directory().join("resources.yml");
+    fs::write(&file, documents).expect("a writable directory");
+    run_cli(registry, &["apply", "-f", &file.to_string_lossy()]).expect_exit(0);
+}
+
+#[test]
+fn the_metrics_listener_serves_nothing_else() {
+    let address = format!("127.0.0.1:{}", process::free_port());
+    let setup = Setup::default().with_debug();
+    let registry = Registry::start(setup.variable("REGISTRY_METRICS_ADDR", &address));
+    let client = Client::new(&address);
+    let body = client.get("/metrics").expect(200).body;
+    assert!(String::from_utf8_lossy(&body).contains("roadstead_raft_has_leader 1"));
+    for path in ["/debug/health", "/readyz", "/livez"] {
+        client.get(path).expect(404);
+        registry.debug_client().get(path).expect(200);
+    }
+}
+
+#[test]
+fn another_secrets_key_is_reported_and_not_revealed() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = |node: usize| directory.path().join(node.to_string());
+    let (key, other) = ("right-key".repeat(4), "wrong-key".repeat(4));
+    let group = start_three(|node, setup| {
+        fs::write(file(node), if node == 2 { &other } else { &key }).unwrap();
+        setup.with("secrets", &format!("keyfile: {}", file(node).display()))
+    });
+    let first = &group.nodes[0];
+    let condition = wait_for_condition(first, "secrets_key_differs", "cannot decrypt");
+    assert_eq!(condition["node"].to_string(), group.id(2));
+    let report = run_cli(first, &["doctor", "--output", "json"]).expect_exit(8);
+    assert!(!report.stdout.contains("-key"), "{report:?}");
+    let url = format!("http://127.0.0.1:{}/", process::free_port());
+    apply(
+        first,
+        &format!("kind: Webhook\nname: ci\nurl: {url}\nsecret: hunter2\n"),
+    );
+    wait_for_condition(first, "resource_inactive", "`ci`");
+    fs::write(file(2), &key).unwrap();
+    wait_until_cleared(first, "secrets_key_differs");
+    wait_until_cleared(first, "resource_inactive");
+}
+
+#[test]
+fn the_certificate_of_the_admin_port_is_watched() {
+    let authority = Authority::new();
+    let [certificate, key] = ["tls.crt", "tls.key"].map(|name| authority.file(name));
+    let listen = format!("127.0.0.1:{}", process::free_port());
+    let registry = Registry::start(
+        Setup::default()
+            .with_debug()
+            .with(
+                "access",
+                "rules: [{repositories: ['**'], anonymous: true, actions: [pull]}]",
+            )
+            .variable("REGISTRY_CLUSTER_ADMIN_LISTEN", &listen)
+            .variable(
+                "REGISTRY_CLUSTER_ADMIN_TLS_CERTIFICATE",
+                certificate.to_str().unwrap(),
+            )
+            .variable("REGISTRY_CLUSTER_ADMIN_TLS_KEY", key.to_str().unwrap()),
+    );
+    let install = |year| {
+        let issued = authority.issue_until(year);
+        fs::write(&certificate, issued.certificate).unwrap();
+        fs::write(&key, issued.key).unwrap();
+    };
+    install(2020);
+    let condition = wait_for_condition(&registry, "certificate_expired", "cluster.admin.tls");
+    assert_eq!(condition["severity"], "error");
+    install(2200);
+    wait_until_cleared(&registry, "certificate_expired");
+}
+
+#[test]
+fn a_failing_job_is_reported_until_it_succeeds() {
+    let setup = Setup::default()
+        .with_debug()
+        .variable("ROADSTEAD_JOB_FAILURE_MS", "500");
+    let registry = Registry::start(setup.variable("ROADSTEAD_HEARTBEAT_MS", "200"));
+    let store = registry.data().join("roadstead/v1");
+    let (marker, aside) = (store.join("cluster"), registry.directory().join("marker"));
+    fs::rename(&marker, &aside).unwrap();
+    wait_for_condition(&registry, "job_stuck", "`divergence check`");
+    wait_for_finding(
+        &registry,
+        "store",
+        &["error", "node 1 cannot use the store"],
+    );
+    registry.client().get("/readyz").expect(200);
+    fs::rename(&aside, &marker).unwrap();
+    wait_until_cleared(&registry, "job_stuck");
+    wait_until_cleared(&registry, "store_unavailable");
+}
+
+#[test]
+fn damage_and_paused_collection_are_conditions_without_running_doctor() {
+    let registry = Registry::start(Setup::default().with_debug());
+    let image = registry.repository("team/app").push_image("v1", 1);
+    lose(&registry, &image.layers[0]);
+    run_cli(&registry, &["gc", "pause"]).expect_exit(0);
+    wait_for_condition(&registry, "blob_damaged", "team/app:v1");
+    wait_for_condition(&registry, "gc_stalled", "paused");
+    registry.repository("team/app").push_image("v1", 1);
+    wait_until_cleared(&registry, "blob_damaged");
+}
+
+#[test]
+fn a_failing_webhook_of_a_project_fails_no_check() {
+    let registry = Registry::start(
+        Setup::default()
+            .with_debug()
+            .with(
+                "access",
+                "rules: [{repositories: ['**'], anonymous: true, actions: [pull, push]}]",
+            )
+            .with("notifications", "allow: {networks: [127.0.0.1]}"),
+    );
+    let url = format!("http://127.0.0.1:{}/", process::free_port());
+    apply(
+        &registry,
+        &format!("kind: Project\nname: shop\n---\nkind: Webhook\nname: shop+ci\nurl: {url}\n"),
+    );
+    registry.repository("shop/app").push_image("v1", 1);
+    let condition = wait_for_condition(&registry, "webhook_failing", "shop+ci");
+    assert_eq!(condition["project"], "shop");
+    assert_eq!(findings(&registry, "backlogs"), "");
+    assert!(
+        run_cli(&registry, &["doctor"])
+            .stdout
+            .contains("project  shop: webhook")
+    );
+}
+
+#[test]
+fn only_a_full_blob_disk_suggests_garbage_collection() {
+    let full = |setup: Setup| {
+        let registry = Registry::start(setup.with("storage", "reserve: 1000TiB"));
+        let refused = registry
+            .client()
+            .request("POST", "/v2/a/blobs/uploads/")
+            .send();
+        String::from_utf8_lossy(&refused.body).into_owned() + &findings(&registry, "disks")
+    };
+    let text = full(Setup::default());
+    for words in ["blob disk", "gc run", "destroys the trash"] {
+        assert!(text.contains(words), "{text}");
+    }
+    let text = full(
+        Setup::empty()
+            .with("http", "addr: {host}:{port}")
+            .with("storage", "inmemory: {}"),
+    );
+    assert!(
+        text.contains("metadata disk") && !text.contains("gc run"),
+        "{text}"
+    );
+}
