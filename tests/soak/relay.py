@@ -5,6 +5,10 @@ import socket
 import threading
 
 
+def nobody(_connection):
+    return False
+
+
 class Relay:
     def __init__(self, address, targets):
         """`targets` returns the addresses to try, in order."""
@@ -12,19 +16,22 @@ class Relay:
         # Each connection ends after it has carried this many bytes in one direction.
         self.limit = None
         self._targets = targets
-        self._is_down = False
-        self._sockets = set()
+        self._refuses = nobody
+        self._clients = set()
         self._listener = socket.create_server(address)
         threading.Thread(target=self._accept, daemon=True).start()
 
     @contextlib.contextmanager
-    def down(self):
-        self._is_down = True
-        self.disconnect()
+    def down(self, refuses=lambda _connection: True):
+        """Closes and refuses the connections that `refuses` selects."""
+        self._refuses = refuses
+        for connection in filter(refuses, list(self._clients)):
+            with contextlib.suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
         try:
             yield
         finally:
-            self._is_down = False
+            self._refuses = nobody
 
     @contextlib.contextmanager
     def cutting(self, limit):
@@ -34,39 +41,34 @@ class Relay:
         finally:
             self.limit = None
 
-    def disconnect(self):
-        for connection in list(self._sockets):
-            with contextlib.suppress(OSError):
-                connection.shutdown(socket.SHUT_RDWR)
-
     def _accept(self):
         while True:
             client, _ = self._listener.accept()
             threading.Thread(target=self._serve, args=(client,), daemon=True).start()
 
     def _connect(self):
-        for target in [] if self._is_down else self._targets():
+        for target in self._targets():
             with contextlib.suppress(OSError):
                 return socket.create_connection(target)
         return None
 
     def _serve(self, client):
         with client:
-            if not (server := self._connect()):
+            if self._refuses(client) or not (server := self._connect()):
                 return
             with server:
-                self._sockets |= {client, server}
+                self._clients.add(client)
                 responses = threading.Thread(target=self._copy, args=(server, client), daemon=True)
                 responses.start()
                 self._copy(client, server)
                 responses.join()
-                self._sockets -= {client, server}
+                self._clients.remove(client)
 
     def _copy(self, source, sink):
         carried = 0
         with contextlib.suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while (data := source.recv(65536)) and not self._is_down:
+            while (data := source.recv(65536)) and not self._refuses(source):
                 if (limit := self.limit) is not None:
                     if carried + len(data) > limit:
                         sink.sendall(data[: max(limit - carried, 0)])

@@ -9,6 +9,7 @@ from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 
+import conditions
 import operations
 import restores
 import writes
@@ -81,6 +82,9 @@ def play(world, seed, steps):
         restores.verify(world, site)
     for check in FINAL_CHECKS:
         check(world, random.Random(f"{seed}/final"))
+    if conditions.are_supported(world):
+        for site in world.sites:
+            conditions.require_cleared(world, site)
 
 
 def run(binary, seed, steps, features=()):

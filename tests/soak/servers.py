@@ -1,5 +1,6 @@
 """The processes under test: Roadstead sites and Distribution."""
 
+import contextlib
 import json
 import os
 import re
@@ -82,6 +83,7 @@ class Registry:
     def __init__(self, world, name, nodes, authorization=None):
         self.name = name
         self.nodes = nodes
+        self._avoided = None
         self.client = Client(name, self.addresses, authorization)
         # Other registries connect through this.
         self.front = Relay(world.new_address(), self.addresses)
@@ -92,7 +94,16 @@ class Registry:
         return [node for node in self.nodes if node.is_started and not node.is_paused]
 
     def addresses(self):
-        return [node.address for node in self.running()]
+        return [node.address for node in self.running() if node is not self._avoided]
+
+    @contextlib.contextmanager
+    def avoiding(self, node):
+        """Within the block, clients avoid the node, as a load balancer would."""
+        self._avoided = node
+        try:
+            yield
+        finally:
+            self._avoided = None
 
     def stop(self, number=signal.SIGTERM):
         for node in self.nodes:
@@ -121,6 +132,18 @@ class Node(Process):
         super().__init__(world, name)
         self.admin, self.remote, self.peer, self.debug = (world.new_address() for _ in range(4))
         self.datadir = world.directory / name
+        self.slow_fsync_file = world.directory / f"{name}.slow-fsync"
+
+    def has_connection(self, connection):
+        """Whether this node has the other end of a local TCP connection."""
+        with contextlib.suppress(OSError):
+            ports = rf":{connection.getpeername()[1]:04X} \w+:{connection.getsockname()[1]:04X}"
+            inodes = re.findall(ports + r"(?: +\S+){6} +(\d+)", Path("/proc/net/tcp").read_text())
+            for descriptor in Path(f"/proc/{self._process.pid}/fd").iterdir():
+                with contextlib.suppress(FileNotFoundError):
+                    if os.readlink(descriptor) in (f"socket:[{inode}]" for inode in inodes):
+                        return True
+        return False
 
     def cached_files(self) -> list[Path]:
         return sorted(self.datadir.glob("blobcache/sha*"))
@@ -172,8 +195,10 @@ class Site(Registry):
             )
         return config
 
-    def spawn(self, node):
-        node.spawn(self._world.binary, self.settings(node), self.environment)
+    def spawn(self, node, **variables):
+        if "sickness" in self._world.features:
+            variables.update(LD_PRELOAD=self._world.slow_fsync_library(), SLOW_FSYNC_FILE=node.slow_fsync_file)
+        node.spawn(self._world.binary, self.settings(node), {**self.environment, **variables})
 
     def start(self):
         """Starts the nodes that are stopped, and waits until all are ready."""

@@ -12,8 +12,10 @@ import contextlib
 import itertools
 import json
 import os
+import subprocess
 import time
 from collections import Counter
+from pathlib import Path
 
 import checks
 import credentials
@@ -103,6 +105,12 @@ class World:
         if not directory.exists():
             self.cluster.run("cluster", "certs", "--folder", directory, self._host)
         return directory
+
+    def slow_fsync_library(self):
+        library, source = self.directory / "slow_fsync.so", Path(__file__).parents[1] / "sick/slow_fsync.c"
+        if not library.exists():
+            subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source], check=True)
+        return library
 
     def settings(self, site):
         """The configuration that the nodes of a site share."""

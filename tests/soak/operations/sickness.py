@@ -1,0 +1,108 @@
+"""Nodes that run but cannot do their work, and the conditions that report them."""
+
+import contextlib
+import signal
+
+import conditions
+from failure import until
+from operations import SKIPPED, operation, traffic
+from operations.faults import victim
+from servers import text
+
+# Detection and recovery are damped, so each fault takes many seconds.
+FAULTS_PER_SEED = 3
+
+
+def take_turn(world):
+    world.notes["sickness"] = turn = world.notes.get("sickness", 0) + 1
+    return turn <= FAULTS_PER_SEED and conditions.are_supported(world)
+
+
+def node_ids(site):
+    ids = {it["address"]: it["node"] for it in site.status()["members"]}
+    return {node: ids[text(node.peer)] for node in site.nodes}
+
+
+def check_recovery(world, site):
+    site.start()
+    conditions.require_cleared(world, site)
+    world.ledger.changed.update(world.repositories(site))
+
+
+def sicken(world, rng, condition, fault):
+    """One node has a fault. Every node reports it, and the other two accept writes."""
+    if not take_turn(world):
+        return SKIPPED
+    site = world.cluster
+    node = victim(rng, site)
+    node_id = node_ids(site)[node]
+    world.log(f"  {node.name} (node {node_id}): {condition}")
+    with fault(site, node):
+        with world.impatient(site):
+            traffic(world, rng, 1)
+        conditions.require_raised(site, condition, node_id)
+        until(f"{node.name} is not ready", lambda: node.is_paused or not site.is_ready(node))
+        until(f"{node.name} is not the leader", lambda: site.leader() is not node)
+        with site.avoiding(node):
+            traffic(world, rng)
+    world.log(f"  {node.name} is repaired")
+    check_recovery(world, site)
+
+
+@contextlib.contextmanager
+def slow_fsyncs(site, node):
+    node.slow_fsync_file.touch()
+    yield
+    node.slow_fsync_file.unlink()
+
+
+@contextlib.contextmanager
+def frozen(site, node):
+    node.pause(True)
+    yield
+    node.pause(False)
+
+
+@contextlib.contextmanager
+def huge_reserve(site, node):
+    """All nodes share a file system, so only a setting can put one of them below its reserve."""
+    node.end(signal.SIGTERM)
+    site.spawn(node, REGISTRY_STORAGE_RESERVE="1000TiB")
+    yield
+    node.end(signal.SIGTERM)
+
+
+@operation("sickness", weight=2)
+def cut_node_from_store(world, rng):
+    return sicken(world, rng, "store_unavailable", lambda site, node: site.store.down(node.has_connection))
+
+
+@operation("sickness")
+def slow_disk(world, rng):
+    return sicken(world, rng, "disk_slow", slow_fsyncs)
+
+
+@operation("sickness")
+def exhaust_disk(world, rng):
+    return sicken(world, rng, "disk_full", huge_reserve)
+
+
+@operation("sickness")
+def freeze(world, rng):
+    return sicken(world, rng, "node_unreachable", frozen)
+
+
+@operation("sickness")
+def cut_all_nodes_from_store(world, rng):
+    """No node may defer to another that is just as sick."""
+    if not take_turn(world):
+        return SKIPPED
+    site = world.cluster
+    ids = node_ids(site)
+    world.log(f"  the store of {site.name} goes down")
+    with site.store.down(), world.impatient(site):
+        traffic(world, rng, 1)
+        for node_id in ids.values():
+            conditions.require_raised(site, "store_unavailable", node_id)
+        until(f"all nodes of {site.name} are ready", lambda: all(map(site.is_ready, site.nodes)))
+    check_recovery(world, site)
