@@ -13,7 +13,7 @@ from harness import wait_for
 # Seconds between the starts of two commands. The kinds of command take turns.
 INTERVAL = 0.3
 # A command that hangs must not keep new ones from starting, but a slow machine needs a limit for each kind.
-CONCURRENCY = 6
+CONCURRENCY = 4
 
 
 @dataclass
