@@ -163,6 +163,16 @@ class Cluster(Proxied):
         failover.check_drain(self.client, self.nodes["node1.example"].process.terminate, self.connect("node1.example:5000"))
         self.assertEqual(self.nodes["node1.example"].process.wait(60), 0)
 
+    def test_pushes_avoid_a_node_without_free_space(self):
+        self.kill("node3.example")
+        reserve = str(shutil.disk_usage(self.setup).total)
+        full = self.start_node(self.addCleanup, "node3.example", REGISTRY_STORAGE_RESERVE=reserve)
+        full.wait_for("the node", lambda: self.connect("node3.example:5000").request("GET", "/"))
+        for _ in failover.during_checks():
+            self.client.request("GET", "/v2/")
+        for _ in range(6):
+            self.assertEqual(self.client.push(), self.client.pull())
+
     def check_silent_node(self, silence):
         self.log_in()
         failover.check_silence(self.client, silence, ends_transfers=type(self).proxy is haproxy)
@@ -192,6 +202,7 @@ class Cluster(Proxied):
         self.nodes[name].process.wait()
 
     def test_upload_survives_a_killed_node_and_blobs_survive_the_quorum(self):
+        self.log_in()
         layer = self.client.push(midway=lambda: self.kill("node2.example"))
         self.assertEqual(self.client.pull(), layer)
         self.kill("node3.example")
@@ -206,6 +217,10 @@ class Cluster(Proxied):
         empty.wait_for("the replacement", lambda: self.connect("node2.example:5000").request("GET", "/livez"))
         for _ in failover.during_checks():
             self.assertEqual(digest(self.client.request("GET", f"/v2/app/blobs/{layer}").body), layer)
+        # nginx cannot tell that the replacement has not started.
+        if type(self).proxy is not nginx:
+            for _ in range(4):
+                self.assertIn("1 of 3 voters reachable", self.cli("cluster", "status"))
 
 
 class Retries(Proxied):
@@ -285,15 +300,17 @@ class HAProxy(Cluster, unittest.TestCase):
         with failover.uploads_survive(self.client):
             self.drop(NODE_ADMIN_PORT)
 
-    def test_transfers_outlast_the_quorum(self):
-        with failover.uploads_survive(self.client):
+    def test_download_outlasts_the_quorum(self):
+        # The blob exceeds the socket buffers.
+        content = os.urandom(64 << 20)
+        self.client.finish_upload(self.client.start_upload(), content, content)
+        with contextlib.closing(failover.connect(self.client)) as connection:
+            connection.request("GET", f"/v2/app/blobs/{digest(content)}", headers=self.client.headers)
+            response = connection.getresponse()
             self.drop(7400)
-            wait_for("the loss of quorum", lambda: self.client.request("GET", "/readyz", 503))
-            for _ in failover.during_checks():
-                self.client.request("GET", "/livez")
-            run("iptables", "--flush", "INPUT")
-            for name in NODES:
-                wait_for(name, self.connect(f"{name}:5000").ready)
+            wait_for("the loss of quorum", lambda: self.connect("node1.example:5000").request("GET", "/readyz", 503))
+            start = b"".join(response.read(64 << 10) for _ in failover.during_checks())
+            self.assertEqual(digest(start + response.read()), digest(content))
 
 
 class HAProxyRetries(ActiveChecks, unittest.TestCase):

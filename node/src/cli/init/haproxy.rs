@@ -71,7 +71,8 @@ backend live
             "    server {name} {address} ssl track {name}/process on-marked-down shutdown-sessions"
         )),
         administration = administration(arguments),
-        ready = servers(arguments, port, "ssl check fastinter 500ms"),
+        // A resumed TLS session would hide a bad certificate.
+        ready = servers(arguments, port, "ssl check fastinter 500ms no-ssl-reuse"),
         // This check must notice a closed port before the process check has failed twice.
         live = servers(arguments, port, "ssl check inter 1s fall 1"),
         processes = for_each_node(arguments, port, &|name, address| format!(
