@@ -77,7 +77,8 @@ class Release:
         self.namespace, self.api = namespace, control_plane()
         self.options = (f"--kubeconfig={self.api.kubeconfig}", f"--namespace={namespace}")
         self.cache = {"KUBECACHEDIR": str(directory())}
-        image()
+        # The released chart also runs the binary under test.
+        docker("tag", image(), "localhost/roadstead:0.2.0")
         if not network:
             docker("network", "create", namespace)
         self.kubectl("create", "namespace", namespace)

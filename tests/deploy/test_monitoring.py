@@ -9,14 +9,37 @@ import unittest
 from urllib.parse import urlencode
 
 from client import Client
-from harness import BINARY, DEPLOY, Server, certificates, directory, run, wait_for
+from harness import BINARY, DEPLOY, Server, add_hosts, certificates, code_blocks, directory, run, wait_for
 
 ALERTS = DEPLOY / "monitoring/alerts.yml"
+
+
+def start_prometheus(test, files):
+    return Server(test.addCleanup, "prometheus", f"--config.file={files}/prometheus.yml",
+                  "--storage.tsdb.path=data", "--web.listen-address=127.0.0.1:9090")
 
 
 def query(expression):
     response = Client("127.0.0.1:9090").request("GET", "/api/v1/query?" + urlencode({"query": expression}))
     return [sample for sample in json.loads(response.body)["data"]["result"] if sample["value"][1] != "NaN"]
+
+
+class Guide(unittest.TestCase):
+    def test_documented_scrape_reads_the_metrics_listener(self):
+        listener, scrape = code_blocks("monitoring.md", "## Scrape the nodes")
+        # One node responds under all three names.
+        add_hosts(self.addCleanup, {f"node{n}": f"127.0.1.{n}" for n in (1, 2, 3)})
+        files = directory()
+        base = "version: 0.1\nstorage: {filesystem: {rootdirectory: data}}\nhttp: {addr: '127.0.0.1:5000'}\n"
+        (files / "config.yml").write_text(base + listener)
+        node = Server(self.addCleanup, BINARY, "serve", files / "config.yml")
+        node.wait_for("the node", Client("127.0.0.1:5000").ready)
+
+        shutil.copy(ALERTS, files)
+        (files / "prometheus.yml").write_text(scrape + "global: {scrape_interval: 2s}\n")
+        prometheus = start_prometheus(self, files)
+        prometheus.wait_for("three targets", lambda: len(query('roadstead_raft_has_leader{job="roadstead"}')) == 3)
+        Client("node1:5002").request("GET", "/debug/health", 404)
 
 
 class Cluster(unittest.TestCase):
@@ -64,8 +87,7 @@ class Cluster(unittest.TestCase):
                 {"job_name": "roadstead", "static_configs": [{"targets": [f"127.0.0.1:50{n}1" for n in (1, 2, 3)]}]},
             ],
         }))
-        prometheus = Server(self.addCleanup, "prometheus", f"--config.file={files}/prometheus.yml",
-                            "--storage.tsdb.path=data", "--web.listen-address=127.0.0.1:9090")
+        prometheus = start_prometheus(self, files)
         client = Client("127.0.0.1:5010", (files / "ca.pem").read_text())
         client.push()
         run(BINARY, "verify", "--address=127.0.0.1:5013")
@@ -77,13 +99,16 @@ class Cluster(unittest.TestCase):
         shutil.rmtree(self.data / "blobs/roadstead/v1/objects")
         self.assertRaises(AssertionError, client.pull)
         self.assert_alert("RoadsteadDamagedBlobs")
+        wait_for("a condition alert", lambda: query('ALERTS{alertname="RoadsteadConditionError",name="blob_damaged"}'))
 
         dashboard = json.loads((DEPLOY / "monitoring/dashboard.json").read_text())
         expressions = [
             target["expr"].replace("$job", "roadstead").replace("$__rate_interval", "5m")
             for panel in dashboard["panels"] if panel["type"] != "row" for target in panel["targets"]
         ]
-        expressions += re.findall(r"\b(?:roadstead|registry)_\w+", ALERTS.read_text() + json.dumps(dashboard["templating"]))
+        # These nodes have no blob cache, so its hit ratio is 0 / 0.
+        expressions = [f"count({e})" if "blob_cache_hits" in e else e for e in expressions]
+        expressions += re.findall(r"\b(?:roadstead|registry_http)_\w+", ALERTS.read_text() + json.dumps(dashboard["templating"]))
         wait_for("data for every query", lambda: not self.assertEqual([e for e in expressions if not query(e)], []))
 
         # A leader that loses both followers may still consider itself the leader.
