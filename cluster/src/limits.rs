@@ -251,3 +251,6 @@ pub(crate) const PEER_STATUS_AGE_MAX: Duration = Duration::from_secs(4);
 
 /// Causes from an unreachable member's last report that its status repeats.
 pub(crate) const LAST_CAUSES_MAX: usize = 3;
+
+/// How long a former leader may still respond before a request is repeated at the new one.
+pub(crate) const FORMER_LEADER_TIME: Duration = Duration::from_millis(250);

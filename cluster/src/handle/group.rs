@@ -7,11 +7,13 @@ use openraft::Instant as _;
 use openraft::async_runtime::watch::{Watch, WatchReceiver};
 use openraft::metrics::RaftServerMetrics;
 use openraft::{OptionalSend, OptionalSync, ServerState};
+use tokio::time::sleep;
+use tonic::Status;
 
 use super::Metadata;
 use crate::consensus::{Peer, TypeConfig};
 use crate::error::Error;
-use crate::limits::ALIVE_TIME;
+use crate::limits::{ALIVE_TIME, FORMER_LEADER_TIME};
 
 /// The current leader, as far as this node knows.
 #[derive(Debug)]
@@ -50,6 +52,28 @@ impl Metadata {
                 None => Leader::Unknown,
             },
             None => Leader::Unknown,
+        }
+    }
+
+    /// Waits for a request to `leader`, but gives up soon after another node has become the leader.
+    /// A former leader with a slow disk responds to nothing until it has saved its new vote.
+    pub(super) async fn unless_replaced<T>(
+        &self,
+        leader: u64,
+        request: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let replaced = async {
+            let other = |server: &RaftServerMetrics<TypeConfig>| {
+                server.current_leader.filter(|it| *it != leader)
+            };
+            let replaced = until(self.raft.server_metrics(), other).await;
+            sleep(FORMER_LEADER_TIME).await;
+            replaced
+        };
+        tokio::select! {
+            biased;
+            response = request => response,
+            Ok(_) = replaced => Err(Status::unavailable("the leader has changed")),
         }
     }
 

@@ -102,9 +102,11 @@ impl Metadata {
                     let left = deadline.saturating_duration_since(Instant::now());
                     let (calls, command) = (&self.shared.calls, command.clone());
                     let response = if is_batched {
-                        calls.propose_batched(&leader, command, left).await
+                        let request = std::pin::pin!(calls.propose_batched(&leader, command, left));
+                        self.unless_replaced(leader.0, request).await
                     } else {
-                        Box::pin(calls.propose(&leader, command, left)).await
+                        let request = Box::pin(calls.propose(&leader, command, left));
+                        self.unless_replaced(leader.0, request).await
                     };
                     response.map_err(|status| Error::Unavailable(status.into()))
                 }

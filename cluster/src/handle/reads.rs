@@ -314,7 +314,8 @@ impl Metadata {
             let attempt = match self.leader() {
                 Leader::Local => self.read_index_here().await,
                 Leader::Remote(leader) => {
-                    let result = self.shared.calls.read_index(&leader, REQUEST_TIMEOUT).await;
+                    let request = pin!(self.shared.calls.read_index(&leader, REQUEST_TIMEOUT));
+                    let result = self.unless_replaced(leader.0, request).await;
                     let response = result.map(|response| (response.index, response.now_ms));
                     response.map_err(|status| match status.code() {
                         // The leader has a quorum, but has not applied all committed entries yet.

@@ -85,8 +85,9 @@ impl Monitor {
             report.accepts_forwarded = shared.traffic.has_tunnels();
             report.secrets_keys = self.keyring.get().fingerprints();
         });
-        let to =
-            successor(&cluster).filter(|_| is_leader && own.is_some() && sickness.start_handover());
+        let to = successor(&cluster).filter(|_| {
+            is_leader && cluster.has_quorum && own.is_some() && sickness.start_handover()
+        });
         conditions::set_current(cluster.conditions);
         to
     }

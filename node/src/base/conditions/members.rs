@@ -101,6 +101,15 @@ fn isolation(cluster: &ClusterStatus, found: &mut Found) {
     };
     for status in statuses(cluster).filter(|it| it.node != leader.node) {
         let node = status.node;
+        // A slow or failed disk stalls Raft too, and checking the network would not help.
+        if status
+            .report
+            .iter()
+            .flat_map(|it| &it.conditions)
+            .any(|it| it.is_sickness)
+        {
+            continue;
+        }
         let has_started = status.uptime_ms >= milliseconds(LINK_FAILURE_MIN);
         let hears_nothing = has_started && status.report.as_ref().is_some_and(|it| !it.has_leader);
         let cannot_call = broken_link(status, leader).is_some_and(|it| !it.is_connected);
