@@ -6,8 +6,8 @@ import os
 import unittest
 
 from client import Client, digest
-from harness import BINARY, DEPLOY, Server, certificates, directory, run, tool
-from kube import kubeconfig
+from harness import BINARY, DEPLOY, Server, certificates, directory, run, tool, wait_for
+from kube import HOST, control_plane
 
 NAMESPACE = "roadstead-in-use"
 ACCOUNT = f"system:serviceaccount:{NAMESPACE}:reporter"
@@ -18,7 +18,7 @@ TAGS = [kind.lower() for kind in KINDS]
 
 def kubectl(*arguments, **options):
     program = tool("kubernetes-client", "kubectl")
-    return run(program, f"--kubeconfig={kubeconfig()}", *arguments, env={"KUBECACHEDIR": str(directory())}, **options)
+    return run(program, f"--kubeconfig={control_plane().kubeconfig}", *arguments, env={"KUBECACHEDIR": str(directory())}, **options)
 
 
 def admin(*arguments):
@@ -42,7 +42,7 @@ class Reporter(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         kubectl("create", "namespace", "shop")
-        kubectl("create", "serviceaccount", "default", "--namespace=shop")
+        wait_for("the default account", lambda: kubectl("get", "serviceaccount", "default", "--namespace=shop"))
         for kind in KINDS:
             kubectl("create", "--filename=-", stdin=json.dumps(workload(kind)))
 
@@ -92,7 +92,7 @@ class Reporter(unittest.TestCase):
             "unshare", "--mount", "sh", "-ec", "; ".join(["mount -t tmpfs tmpfs /run", *mounts, 'exec "$@"']), "sh",
             "setpriv", f"--reuid={security['runAsUser']}", f"--regid={security['runAsGroup']}", "--clear-groups",
             "env", "--ignore-environment", "PATH=/usr/bin:/bin", *(f"{name}={it}" for name, it in variables.items()),
-            "KUBERNETES_SERVICE_HOST=127.0.0.1", "KUBERNETES_SERVICE_PORT=6443", *container["command"], **options,
+            f"KUBERNETES_SERVICE_HOST={HOST}", "KUBERNETES_SERVICE_PORT=6443", *container["command"], **options,
         )
 
     def volume(self, volume, spec):
@@ -102,7 +102,7 @@ class Reporter(unittest.TestCase):
             files = {name: base64.b64decode(value).decode() for name, value in data.items()}
         elif "projected" in volume:
             token = kubectl("create", "token", spec["serviceAccountName"], f"--namespace={NAMESPACE}")
-            files = {"token": token, "ca.crt": kubeconfig().with_name("ca.pem").read_text()}
+            files = {"token": token, "ca.crt": control_plane().ca}
         os.chown(path, 0, group)
         path.chmod(0o2775)
         for name, content in files.items():
