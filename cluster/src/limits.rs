@@ -254,3 +254,9 @@ pub(crate) const LAST_CAUSES_MAX: usize = 3;
 
 /// How long a former leader may still respond before a request is repeated at the new one.
 pub(crate) const FORMER_LEADER_TIME: Duration = Duration::from_millis(250);
+
+/// The duration from which a flush of the log is slow: about an election timeout.
+pub(crate) const SLOW_FLUSH_TIME: Duration = Duration::from_secs(1);
+
+/// How long a read by digest waits for the quorum once flushes have been slow for `local_after`.
+pub(crate) const SLOW_QUORUM_WAIT: Duration = Duration::from_millis(250);

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::consensus::Vote;
+use crate::limits::SLOW_FLUSH_TIME;
 
 /// Receives latencies. Called on the write path, so it must not block.
 pub trait LatencyObserver: Debug + Send + Sync {
@@ -42,9 +43,28 @@ pub(crate) struct Recorder {
     pub(crate) elections: TermCounter,
     pub(crate) leader_changes: TermCounter,
     leader_contact: Mutex<Option<Instant>>,
+    slow_flushes_ms: AtomicU64,
 }
 
 impl Recorder {
+    /// Records a flush of the log.
+    pub(crate) fn flushed(&self, duration: Duration) {
+        if duration > SLOW_FLUSH_TIME {
+            self.slow_flushes_ms
+                .fetch_add(crate::milliseconds(duration), Ordering::Relaxed);
+        } else {
+            self.slow_flushes_ms.store(0, Ordering::Relaxed);
+        }
+        if let Some(observer) = self.observer.get() {
+            observer.fsync(duration);
+        }
+    }
+
+    /// Returns the time spent in slow flushes since the last quick one.
+    pub(crate) fn slow_flushes(&self) -> Duration {
+        Duration::from_millis(self.slow_flushes_ms.load(Ordering::Relaxed))
+    }
+
     /// Records that this node accepted entries or a heartbeat from the leader.
     pub(crate) fn leader_contact(&self) {
         let contact = self.leader_contact.lock();

@@ -20,7 +20,7 @@ use super::group::{Leader, no_leader, until};
 use super::{Metadata, stopped};
 use crate::context::Span;
 use crate::error::Error;
-use crate::limits::{READ_INDEX_TIMEOUT, REQUEST_TIMEOUT, RETRY_AFTER};
+use crate::limits::{READ_INDEX_TIMEOUT, REQUEST_TIMEOUT, RETRY_AFTER, SLOW_QUORUM_WAIT};
 use crate::metadata::{Fault, View, read};
 
 /// The readers that are waiting for a barrier, and the outage that their attempts have observed.
@@ -175,7 +175,12 @@ impl Metadata {
     }
 
     /// Waits for a barrier, or until there has been no quorum for `local_after`.
-    async fn barrier_or_outage(&self, local_after: Duration) -> Result<Wait, Error> {
+    async fn barrier_or_outage(&self, mut local_after: Duration) -> Result<Wait, Error> {
+        // Followers confirm the leader only between flushes. If all disks are slow, the quorum is
+        // absent nearly all the time, but never for `local_after` without a break.
+        if self.shared.local.recorder.slow_flushes() >= local_after {
+            local_after = local_after.min(SLOW_QUORUM_WAIT);
+        }
         let began = Instant::now();
         let mut barrier = pin!(self.barrier());
         loop {

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::client::connection;
+use super::client::{connection, may_be_misdirected};
 use super::local::{LocalNode, Side};
 use crate::batcher::Batcher;
 use crate::consensus::Peer;
@@ -233,7 +233,15 @@ impl Calls {
     ) -> Result<NodeStatus, Status> {
         let (side, mut client) = self.to(*node, peer)?;
         let request = self.local.addressed(DescribeRequest { unreachable }, &side);
-        self.await_response(limit, client.describe(request)).await
+        let response = self.await_response(limit, client.describe(request)).await;
+        // Every member is polled with this call, so it repairs the connection for the others too.
+        if response.as_ref().is_err_and(may_be_misdirected) {
+            let connections = self.connections.lock();
+            connections
+                .unwrap_or_else(PoisonError::into_inner)
+                .remove(node);
+        }
+        response
     }
 
     pub(crate) async fn drain(
@@ -246,5 +254,53 @@ impl Calls {
         self.await_response(limit, client.drain(request))
             .await
             .map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::copy_bidirectional;
+    use tokio::net::{TcpListener, TcpStream};
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::network::Server;
+
+    #[tokio::test]
+    async fn a_connection_that_reached_another_node_is_replaced() {
+        let [caller, wrong, right] = [1, 2, 3].map(|node| {
+            let local = LocalNode::new(String::new(), Uuid::new_v4(), String::new(), Vec::new());
+            local.set_node(node);
+            Arc::new(local)
+        });
+        let name = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = name.local_addr().unwrap().to_string();
+        let there = (
+            3,
+            Peer {
+                address,
+                ..right.peer()
+            },
+        );
+        // The address leads to the wrong node once, and then to the right one.
+        tokio::spawn(async move {
+            for local in [wrong, right] {
+                let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+                let (mut near, _) = name.accept().await.unwrap();
+                let mut far = TcpStream::connect(listener.local_addr().unwrap())
+                    .await
+                    .unwrap();
+                tokio::spawn(async move {
+                    let _server = Server::start(listener, local, Default::default()).unwrap();
+                    copy_bidirectional(&mut near, &mut far).await
+                });
+            }
+        });
+        let limit = Duration::from_secs(60);
+        let calls = Calls::new(caller, limit);
+        for expected in ["is addressed to", "is starting"] {
+            let refusal = calls.describe(&there, Vec::new(), limit).await.unwrap_err();
+            assert!(refusal.message().contains(expected), "{refusal}");
+        }
     }
 }

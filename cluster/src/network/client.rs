@@ -4,6 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
+use arc_swap::ArcSwapOption;
 use futures::{Stream, StreamExt, stream};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -19,8 +20,8 @@ use roadstead_proto::rpc::peer;
 use roadstead_proto::rpc::peer::raft_client::RaftClient;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
-use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Status};
 
 use super::local::{LocalNode, Side};
 use super::tls::{Connector, Tls};
@@ -60,23 +61,19 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Client;
 
     async fn new_client(&mut self, target: u64, peer: &Peer) -> Client {
-        let connection = match peer.address.as_str() {
-            "" => Err(Unreachable::new(&AnyError::error(
-                "clustering is not enabled on this node",
-            ))),
-            address => connection(address, self.local.tls.clone())
-                .map_err(|error| Unreachable::new(&error)),
-        };
         Client {
             local: Arc::clone(&self.local),
             to: Side::of(target, peer),
-            raft: connection.map(|channel| {
-                RaftClient::new(channel)
-                    .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                    .max_encoding_message_size(MESSAGE_BYTES_MAX)
-            }),
+            address: peer.address.clone(),
+            raft: ArcSwapOption::empty(),
         }
     }
+}
+
+/// Returns whether a call may have reached another node than its recipient, as after the reuse of an
+/// IP address. Such a connection is healthy, so only replacing it resolves the name again.
+pub(super) fn may_be_misdirected(status: &Status) -> bool {
+    matches!(status.code(), Code::FailedPrecondition | Code::Unavailable)
 }
 
 /// Sends Raft's messages to one node.
@@ -84,7 +81,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub(crate) struct Client {
     local: Arc<LocalNode>,
     to: Side,
-    raft: Result<RaftClient<Channel>, Unreachable<TypeConfig>>,
+    address: String,
+    raft: ArcSwapOption<RaftClient<Channel>>,
 }
 
 /// Reports a peer as unreachable, so that Raft retries after a backoff. This covers both missing
@@ -96,13 +94,32 @@ fn unreachable(error: &(impl std::error::Error + 'static)) -> Unreachable<TypeCo
 impl Client {
     fn raft(&self) -> Result<RaftClient<Channel>, Unreachable<TypeConfig>> {
         self.check_excluded()?;
-        self.raft.clone()
+        if let Some(raft) = self.raft.load().as_deref() {
+            return Ok(raft.clone());
+        } else if self.address.is_empty() {
+            return Err(unreachable(&AnyError::error(
+                "clustering is not enabled on this node",
+            )));
+        }
+        let channel = connection(&self.address, self.local.tls.clone());
+        let raft = RaftClient::new(channel.map_err(|error| unreachable(&error))?)
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        self.raft.store(Some(Arc::new(raft.clone())));
+        Ok(raft)
     }
 
     /// A follower that was rolled back counts as unreachable, so it is never part of a quorum.
     fn check_excluded(&self) -> Result<(), Unreachable<TypeConfig>> {
         let checked = self.local.followers.check(self.to.node);
         checked.map_err(|reason| unreachable(&AnyError::error(reason)))
+    }
+
+    fn refused(&self, status: &Status) {
+        self.local.check_exclusion(status);
+        if may_be_misdirected(status) {
+            self.raft.store(None);
+        }
     }
 
     /// Sends one request and waits for its response, within Raft's timeout.
@@ -118,7 +135,7 @@ impl Client {
         let request = self.local.addressed(message, &self.to);
         let called = timeout(option.soft_ttl(), call(self.raft()?, request)).await;
         let response = called.map_err(|elapsed| unreachable(&elapsed))?;
-        let response = response.inspect_err(|status| self.local.check_exclusion(status));
+        let response = response.inspect_err(|status| self.refused(status));
         Ok(response
             .map_err(|status| unreachable(&status))?
             .into_inner())

@@ -362,9 +362,7 @@ fn flush_all(database: &DB, mut waiting: mpsc::Receiver<Flush>, recorder: &Recor
         point(Point::LogFlush);
         let started = Instant::now();
         let result = database.flush_wal(true);
-        if let Some(observer) = recorder.observer.get() {
-            observer.fsync(started.elapsed());
-        }
+        recorder.flushed(started.elapsed());
         point(Point::LogFlushed);
         // Complete the newest first, because its notification covers the older ones.
         for flush in group.drain(..).rev() {
