@@ -39,7 +39,7 @@ pub const MARKER_KEY: &str = "roadstead/v1/cluster";
 pub const MOVE_KEY: &str = "roadstead/v1/move";
 
 /// The prefix of the objects that a driver's startup check writes.
-pub const PROBE_PREFIX: &str = "roadstead/v1/probe-";
+pub(crate) const PROBE_PREFIX: &str = "roadstead/v1/probe-";
 
 /// The prefix of CNCF Distribution's data, under the same root.
 pub const DISTRIBUTION_PREFIX: &str = "docker/registry/v2/";

@@ -155,6 +155,14 @@ pub(crate) fn evaluate(cluster: &ClusterStatus) -> Vec<Condition> {
             found.0.push(raised);
         }
     }
+    // IDs follow the order of joining, and need not match the numbers in host names.
+    for member in &cluster.members {
+        let (node, address) = (member.node, &member.address);
+        let own = found.0.iter_mut().filter(|it| it.node == node);
+        for condition in own.filter(|it| !it.cause.contains(address)) {
+            condition.cause += &format!(" (node {node} is {address})");
+        }
+    }
     found.finish(&lock(&CURRENT))
 }
 

@@ -61,6 +61,9 @@ pub(super) const PROBE_GRACE: Duration = Duration::from_secs(2);
 /// How long a flush of the metadata disk may take. Each write of the cluster waits for one.
 pub(super) const FSYNC_TIME_MAX: Duration = Duration::from_secs(1);
 
+/// Objects that a probe writes to a file system, where only some directories may be unwritable.
+pub(super) const LOCAL_PROBE_OBJECTS: usize = 8;
+
 /// How long a probe waits for a remote store before it tries a new request.
 pub(super) const STORE_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -13,10 +13,10 @@ use tokio::time::sleep;
 
 pub(super) use self::backlogs::watch_backlogs;
 use self::probes::Probe;
-use self::sickness::{Sickness, fit_peers, successor};
+use self::sickness::{Sickness, fit_peers, forwarding_targets, successor};
 use super::limits::{FSYNC_TIME_MAX, HEALTH_INTERVAL, LAST_REPORT_TIME};
 use crate::admin::cluster_status;
-use crate::base::conditions::catalog::{DISK_LOW, DISK_SLOW, NODE_FAILED};
+use crate::base::conditions::catalog::{DISK_LOW, DISK_SLOW, DISK_UNWRITABLE, NODE_FAILED};
 use crate::base::conditions::limits::DISK_LOW_PERCENT;
 use crate::base::conditions::{self, Found, THIS_NODE};
 use crate::base::error::with_causes;
@@ -95,11 +95,13 @@ impl Monitor {
     /// Returns where the clients of this node go while it is sick.
     fn route(&self, cluster: &ClusterStatus, shared: &Shared, sickness: &str) -> Route {
         let forwards = self.forwards && shared.traffic.has_tunnels();
-        let peers = fit_peers(cluster).filter(|(_, report)| !forwards || report.accepts_forwarded);
-        match Vec::from_iter(peers.map(|(member, _)| member.address.clone())) {
-            peers if peers.is_empty() => Route::Here,
-            peers if forwards => Route::Through(peers),
-            _ => Route::Elsewhere(sickness.to_owned()),
+        let targets = forwarding_targets(cluster);
+        if forwards && !targets.is_empty() {
+            Route::Through(targets)
+        } else if fit_peers(cluster).next().is_some() {
+            Route::Elsewhere(sickness.to_owned())
+        } else {
+            Route::Here
         }
     }
 
@@ -119,9 +121,17 @@ impl Monitor {
             health.allows_anonymous_writes = allows_anonymous_writes;
         });
         let mut found = Found::default();
-        if self.disk.failure().is_some() {
-            let cause = format!("fsync on the metadata disk takes more than {FSYNC_TIME_MAX:?}");
-            found.add(&DISK_SLOW, THIS_NODE, cause);
+        match self.disk.failure() {
+            Some(failure) if Probe::is_slow(&failure) => {
+                let cause =
+                    format!("fsync on the metadata disk takes more than {FSYNC_TIME_MAX:?}");
+                found.add(&DISK_SLOW, THIS_NODE, cause);
+            }
+            Some(error) if space.check().is_ok() => {
+                let cause = format!("cannot create a file on the metadata disk: {error}");
+                found.add(&DISK_UNWRITABLE, THIS_NODE, cause);
+            }
+            _ => {}
         }
         if let Some(disk) = space
             .blob_disk()
@@ -132,7 +142,10 @@ impl Monitor {
             let condition = found.add(&DISK_LOW, THIS_NODE, cause);
             (condition.key, condition.remedy) = ("blobs".to_owned(), disk.advice().to_owned());
         }
-        conditions::raise("disks", found);
+        if let Some(tls) = &self.tls {
+            tls.check(&mut found);
+        }
+        conditions::raise("monitor", found);
     }
 }
 

@@ -263,7 +263,8 @@ impl Serving {
         super::diagnostics::report_exposure(config);
         runtime.spawn(monitor.start(&shared));
         let admin = administration.services.for_role(Role::Viewer);
-        runtime.spawn(watch_backlogs(metadata.clone(), scrub, admin));
+        let is_scanning = config.scanning.secret_file.is_some();
+        runtime.spawn(watch_backlogs(metadata.clone(), scrub, admin, is_scanning));
         let server = Server::start_on(listeners.http, &config.http, &shared);
         let server = server.map_err(system_error("serve clients"))?;
         let mut operator_servers = Vec::new();

@@ -3,6 +3,7 @@
 use std::fs;
 
 use roadstead_tests::cli::run_cli;
+use roadstead_tests::fixture::digest;
 use roadstead_tests::tls::Authority;
 use roadstead_tests::{Client, Registry, Setup, process};
 
@@ -169,4 +170,32 @@ fn only_a_full_blob_disk_suggests_garbage_collection() {
         text.contains("metadata disk") && !text.contains("gc run"),
         "{text}"
     );
+}
+
+#[test]
+fn a_store_that_refuses_only_blobs_is_reported() {
+    let registry = Registry::start(Setup::default().with_debug());
+    let objects = registry.data().join("roadstead/v1/objects");
+    // Nothing has been pushed, so the directory is missing or has no objects.
+    let _ = fs::remove_dir_all(&objects);
+    fs::write(&objects, "not a directory").unwrap();
+    let path = format!("/v2/a/blobs/uploads/?digest={}", digest(b""));
+    assert!(registry.client().request("POST", &path).send().status >= 500);
+    wait_for_condition(&registry, "store_unavailable", "objects");
+    fs::remove_file(&objects).unwrap();
+    fs::create_dir(&objects).unwrap();
+    wait_until_cleared(&registry, "store_unavailable");
+    registry.wait_for_objects(0);
+}
+
+#[test]
+fn scanning_without_any_worker_is_reported() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&secret, "secret".repeat(8)).unwrap();
+    let setup = Setup::default()
+        .with_debug()
+        .variable("ROADSTEAD_JOB_FAILURE_MS", "500");
+    let file = format!("secretfile: {}", secret.path().display());
+    let registry = Registry::start(setup.with("scanning", &file));
+    wait_for_condition(&registry, "job_stuck", "no worker has been seen");
 }

@@ -30,6 +30,7 @@ fn a_sick_leader_steps_aside_keeps_voting_and_returns() {
     for node in &group.nodes {
         let condition = wait_for_condition(node, "clock_wrong", "ahead of the majority");
         assert_eq!(condition["node"].to_string(), group.id(sick));
+        assert!(condition["cause"].to_string().contains(group.address(sick)));
     }
     let status = run_cli(other, &["cluster", "status"]).stdout;
     assert!(status.contains("sick: clock_wrong"), "{status}");

@@ -65,12 +65,12 @@ kinds! {
         "if this lasts, read the node's log";
     EVEN_VOTERS: "even_voters", "quorum", Warning,
         "The number of voters is even.",
-        "add a node, or remove one with `roadstead cluster remove`";
+        "add a node; with four or more voters, you can remove one instead";
     MIXED_VERSIONS: "mixed_versions", "versions", Warning,
         "The members run different releases.",
         "finish the upgrade, one node at a time (docs/guides/upgrades.md)";
     NODE_TOO_OLD: "node_too_old", "versions", Warning,
-        "A member's release does not report its health.",
+        "A member's release does not report all conditions.",
         "upgrade it (docs/guides/upgrades.md)";
     FEATURE_LEVEL_LOW: "feature_level_low", "versions", Warning,
         "All members support a higher feature level.",
@@ -79,7 +79,8 @@ kinds! {
         "A setting differs between members.",
         "give every member the same valid settings and files, and restart those that change";
     RELOAD_FAILED: "reload_failed", "drift", Warning,
-        "A changed file was refused, and its previous contents stay in effect.",
+        "A changed file was refused, and its previous contents stay in effect. An error for \
+         `cluster.tls`, with which the node would not rejoin.",
         "correct the file before you restart the node; `roadstead config check` tests it";
     RESTART_REQUIRED: "restart_required", "drift", Warning,
         "A changed setting takes effect only after a restart.",
@@ -98,6 +99,13 @@ kinds! {
         "A certificate has expired. The HTTPS certificate makes its node sick; a trusted CA is \
          a warning.",
         "replace or remove it in its file, which the node reloads";
+    CERTIFICATE_NOT_YET_VALID: "certificate_not_yet_valid", "certificates", Sickness,
+        "The validity of the HTTPS certificate has not begun.",
+        "put the previous files of `http.tls` back, or correct the node's clock";
+    CERTIFICATE_CHANGED: "certificate_changed", "certificates", Warning,
+        "A reloaded HTTPS certificate is from another CA, or lacks a name of the previous one.",
+        "put the previous files back, unless clients and proxies accept the new ones; then this \
+         ends after a day, or with a restart";
     CLOCK_SKEW: "clock_skew", "clocks", Warning,
         "Two clocks differ by more than 5 seconds.",
         "synchronize the clocks with NTP; tokens, certificates and S3 depend on them";
@@ -113,12 +121,16 @@ kinds! {
     DISK_SLOW: "disk_slow", "disks", Sickness,
         "Flushes of the metadata disk keep taking more than a second.",
         "check the disk's health and its other users, or replace the node";
+    DISK_UNWRITABLE: "disk_unwritable", "disks", Sickness,
+        "No file can be created in the data directory.",
+        "check the disk's mount, permissions, free space and inodes (`df -i`)";
     STORE_UNAVAILABLE: "store_unavailable", "store", Sickness,
         "The object store fails, is silent for 2 seconds, or belongs to another cluster.",
         "restore the node's route, mount, bucket or credentials, or the store's free space";
     VERIFICATION_REQUIRED: "verification_required", "store", Error,
         "Replication, webhooks, retention and deletes are suspended, usually after a restore.",
-        "follow docs/runbook.md#roadsteadverificationrequired";
+        "confirm that this is the metadata to keep before you verify it, because blobs that it \
+         lacks are then collected; see docs/runbook.md#roadsteadverificationrequired";
     BLOB_DAMAGED: "blob_damaged", "blobs", Error,
         "A blob is missing or corrupt. A warning if only the trash needs it.",
         "push one of the images again, or delete them all (docs/guides/integrity.md)";
@@ -145,11 +157,12 @@ kinds! {
         "follow `roadstead gc status` (docs/guides/garbage-collection.md)";
     WEBHOOK_FAILING: "webhook_failing", "backlogs", Warning,
         "A webhook fails, or is more than 15 minutes behind.",
-        "fix the receiver and run `roadstead notifications test`, or discard the undelivered \
-         events with `roadstead notifications skip`";
+        "fix the receiver and run `roadstead notifications test NAME`, or discard the undelivered \
+         events with `roadstead notifications skip NAME --all`";
     REPLICATION_FAILING: "replication_failing", "backlogs", Warning,
         "A replication rule fails, is suspended or is more than 15 minutes behind.",
-        "check the remote with `roadstead upstream test`, then `roadstead replication run`";
+        "check the remote with `roadstead upstream test NAME CONFIG`, or with `--file` for a \
+         resource, then run `roadstead replication run`";
     JOB_STUCK: "job_stuck", "backlogs", Warning,
         "A background job has failed for a minute, hangs, or waits for a silent scan worker or \
          in-use source.",

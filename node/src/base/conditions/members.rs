@@ -8,7 +8,7 @@ use roadstead_proto::rpc::peer::{Link, NodeStatus};
 
 use super::catalog::{
     APPLY_LAG, CLOCK_SKEW, CLOCK_WRONG, EVEN_VOTERS, FEATURE_LEVEL_LOW, MIXED_VERSIONS, NO_QUORUM,
-    NODE_DRAINING, NODE_ISOLATED, NODE_LEARNER, NODE_UNREACHABLE, PEER_LINK_DOWN,
+    NODE_DRAINING, NODE_ISOLATED, NODE_LEARNER, NODE_TOO_OLD, NODE_UNREACHABLE, PEER_LINK_DOWN,
 };
 use super::limits::{APPLY_LAG_MAX, CLOCK_ERROR_MAX, CLOCK_SKEW_MAX, LINK_FAILURE_MIN};
 use super::{CLUSTER, Found};
@@ -66,7 +66,12 @@ fn quorum(cluster: &ClusterStatus, found: &mut Found) {
             Some(_) if !member.is_voter => (NODE_LEARNER, "is a learner".to_owned()),
             Some(_) => continue,
         };
-        found.add(&kind, node, format!("node {node} {state}"));
+        let condition = found.add(&kind, node, format!("node {node} {state}"));
+        if condition.is_error && !has_quorum(cluster) {
+            condition.remedy = "start it with its data directory, and check the network; an empty \
+                                node cannot join without a quorum"
+                .to_owned();
+        }
     }
     if voters.is_multiple_of(2) {
         let cause = format!("{voters} voters tolerate no more failures than one voter fewer");
@@ -129,6 +134,15 @@ fn versions(cluster: &ClusterStatus, found: &mut Found) {
         let versions = Vec::from_iter(versions).join(", ");
         let cause = format!("the members run different versions ({versions})");
         found.add(&MIXED_VERSIONS, CLUSTER, cause);
+    }
+    if statuses(cluster).any(|it| it.report.is_some()) {
+        for old in statuses(cluster).filter(|it| it.report.is_none() && it.health.is_some()) {
+            let cause = format!(
+                "node {} is too old to report its links, disk latency and background jobs",
+                old.node
+            );
+            found.add(&NODE_TOO_OLD, old.node, cause);
+        }
     }
     let (level, max) = (cluster.feature_level, cluster.feature_level_max);
     if level < max {

@@ -33,10 +33,9 @@ fn files(cluster: &ClusterStatus, found: &mut Found) {
                 "node {node} failed to reload {} and uses the previous contents: {}",
                 reload.setting, reload.error
             );
-            found
-                .add(&RELOAD_FAILED, node, cause)
-                .key
-                .clone_from(&reload.setting);
+            let condition = found.add(&RELOAD_FAILED, node, cause);
+            condition.key.clone_from(&reload.setting);
+            condition.is_error = reload.setting == "cluster.tls";
         }
         if !status.pending_restart.is_empty() {
             let keys = status.pending_restart.join(", ");

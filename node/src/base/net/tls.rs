@@ -2,10 +2,11 @@
 
 mod acme;
 mod certificate;
+mod changes;
 mod clients;
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use roadstead_cluster::conditions::set_certificates;
 use roadstead_cluster::reload::Reloading;
@@ -20,6 +21,8 @@ use tokio_rustls::server::TlsStream;
 use self::acme::Issuer;
 use self::certificate::Certificate;
 pub(crate) use self::clients::PeerIdentity;
+use crate::base::conditions::Found;
+use crate::base::runtime::lock;
 use crate::config::{CertificateSource, HttpTls};
 
 const REGISTRY_CERTIFICATE: &str = "http.tls.certificate";
@@ -34,6 +37,7 @@ pub(crate) struct Acceptor {
     config: Reloading<ServerConfig>,
     source: Source,
     verifies_clients: bool,
+    changes: Arc<Mutex<changes::Changes>>,
 }
 
 #[derive(Clone, Debug)]
@@ -71,6 +75,7 @@ impl Acceptor {
             config,
             source,
             verifies_clients: settings.client_auth.is_verified,
+            changes: Arc::default(),
         })
     }
 
@@ -87,6 +92,13 @@ impl Acceptor {
         match &self.source {
             Source::Files(certificate) => certificate.get().validity.end,
             Source::Acme(issuer) => issuer.expires(),
+        }
+    }
+
+    /// Adds the conditions of the certificate's files, other than their expiry.
+    pub(crate) fn check(&self, found: &mut Found) {
+        if let Source::Files(certificate) = &self.source {
+            lock(&self.changes).check(certificate.get(), found);
         }
     }
 

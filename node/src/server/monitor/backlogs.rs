@@ -7,7 +7,7 @@ use tonic::service::Routes;
 use crate::admin::backlogs::fetch;
 use crate::base::conditions::catalog::JOB_STUCK;
 use crate::base::conditions::content::{self, Backlogs};
-use crate::base::conditions::{self, CLUSTER, Found};
+use crate::base::conditions::{self, CLUSTER, Found, Job};
 use crate::base::format::{age, count};
 use crate::base::integrity::ownership::{self, Refusal};
 use crate::content::in_use::silence_ms;
@@ -15,7 +15,12 @@ use crate::maintenance::verify::scrub::Scrub;
 use crate::server::limits::{BACKLOG_INTERVAL, SCAN_SILENCE_MAX};
 
 /// Runs until Raft stops. `admin` is this node's admin API.
-pub(in crate::server) async fn watch_backlogs(metadata: Metadata, scrub: Scrub, admin: Routes) {
+pub(in crate::server) async fn watch_backlogs(
+    metadata: Metadata,
+    scrub: Scrub,
+    admin: Routes,
+    is_scanning: bool,
+) {
     while metadata.leading().await.is_ok() {
         let mut found = Found::default();
         let refusal = ownership::check(&metadata).await.err();
@@ -32,7 +37,9 @@ pub(in crate::server) async fn watch_backlogs(metadata: Metadata, scrub: Scrub, 
         let backlogs = timeout(BACKLOG_INTERVAL, Box::pin(fetch(admin.clone(), level))).await;
         let backlogs = backlogs.unwrap_or_else(|_| Backlogs::unavailable("the request timed out"));
         backlogs.check(&mut found);
-        check_scans(&metadata, &mut found);
+        if is_scanning && level >= scans::LEVEL {
+            check_scans(&metadata, &mut found);
+        }
         check_sources(&metadata, &mut found);
         conditions::raise("backlogs", found);
         sleep(BACKLOG_INTERVAL).await;
@@ -43,16 +50,22 @@ pub(in crate::server) async fn watch_backlogs(metadata: Metadata, scrub: Scrub, 
 }
 
 fn check_scans(metadata: &Metadata, found: &mut Found) {
-    let Ok(Some(queue)) = metadata.read_rows(|view| scans::status(view)) else {
-        return;
+    let queue = metadata.read_rows(|view| scans::status(view));
+    let (queue, job) = (
+        queue.ok().flatten().unwrap_or_default(),
+        Job::Leader("scanning"),
+    );
+    // Nothing is queued before the first worker connects.
+    let Some(seen) = queue.databases.values().map(|it| it.seen_unix_ms).max() else {
+        return job.failed("no worker has been seen; start `roadstead scanner`, or read its log");
     };
-    let seen = queue.databases.values().map(|it| it.seen_unix_ms).max();
-    let silence = seen.map(|seen| unix_ms().saturating_sub(seen));
+    job.succeeded();
+    let silence = unix_ms().saturating_sub(seen);
     let jobs = scans::waiting(&queue) + scans::running(&queue);
-    if jobs > 0 && silence.is_none_or(|it| it > milliseconds(SCAN_SILENCE_MAX)) {
-        let time = silence.map_or("yet".to_owned(), |it| format!("for {}", age(it)));
+    if jobs > 0 && silence > milliseconds(SCAN_SILENCE_MAX) {
+        let time = age(silence);
         let jobs = count(jobs, "job");
-        let cause = format!("the scan queue has {jobs}, and no worker has been seen {time}");
+        let cause = format!("the scan queue has {jobs}, and no worker has been seen for {time}");
         let condition = found.add(&JOB_STUCK, CLUSTER, cause);
         condition.key = "scanning".to_owned();
         condition.remedy = "start `roadstead scanner`, or read its log".to_owned();

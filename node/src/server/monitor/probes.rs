@@ -7,10 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use roadstead_storage::path::PROBE_PREFIX;
+use futures::future::join_all;
 use roadstead_storage::{Action, ObjectKey, Observer, Outcome};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
+use uuid::Uuid;
 
 use crate::base::error::{Source, with_causes};
 use crate::base::integrity::marker::StoreGuard;
@@ -18,8 +19,11 @@ use crate::base::runtime::lock;
 use crate::base::telemetry::Metrics;
 use crate::server::Environment;
 use crate::server::limits::{
-    FSYNC_TIME_MAX, PROBE_GRACE, PROBE_INTERVAL, SINGLE_PROBE_INTERVAL, STORE_PROBE_TIMEOUT,
+    FSYNC_TIME_MAX, LOCAL_PROBE_OBJECTS, PROBE_GRACE, PROBE_INTERVAL, SINGLE_PROBE_INTERVAL,
+    STORE_PROBE_TIMEOUT,
 };
+
+const SLOW: &str = "no response within";
 
 /// A repeated test. It holds the start of the first attempt since the last quick success, and the
 /// error of the latest one, so an attempt that hangs is noticed while it runs.
@@ -78,7 +82,7 @@ impl Probe {
         limit: Duration,
         attempt: impl Fn() -> F,
     ) {
-        let slow = || format!("no response within {limit:?}");
+        let slow = || format!("{SLOW} {limit:?}");
         let mut delay = interval;
         loop {
             sleep(delay).await;
@@ -95,6 +99,11 @@ impl Probe {
         }
     }
 
+    /// Returns whether a [`Self::failure`] is about time, not about an error.
+    pub(super) fn is_slow(failure: &str) -> bool {
+        failure.starts_with(SLOW)
+    }
+
     /// Returns the error, once the attempts have failed or been slow for a while.
     pub(super) fn failure(&self) -> Option<String> {
         let (since, error) = lock(&self.0).clone()?;
@@ -102,18 +111,20 @@ impl Probe {
     }
 }
 
-/// Only the duration counts. A full disk has its own condition, and a failed write stops Raft.
+/// Fails if no file can be created, as without inodes or on a read-only mount.
 async fn test_disk(directory: PathBuf) -> Result<(), Source> {
     let flush = move || {
         let file = tempfile::tempfile_in(directory)?;
-        file.write_all_at(b"probe", 0)?;
-        file.sync_data()
+        // Only the duration counts, because a full disk has its own condition.
+        let _ = file
+            .write_all_at(b"probe", 0)
+            .and_then(|()| file.sync_data());
+        Ok(())
     };
-    let _ = spawn_blocking(flush).await;
-    Ok(())
+    spawn_blocking(flush).await?
 }
 
-/// Reads the marker. After a failed write it also writes, until that succeeds.
+/// Reads the marker. After a failed write it also writes as an upload does, until that succeeds.
 async fn test_store(guard: StoreGuard, writes: Option<Arc<Writes>>) -> Result<(), Source> {
     let store = guard.store();
     if store.read_marker().await?.is_none() {
@@ -122,12 +133,22 @@ async fn test_store(guard: StoreGuard, writes: Option<Arc<Writes>>) -> Result<()
     if let Some(writes) = writes.filter(|it| it.has_failed.load(Ordering::Relaxed))
         && guard.alarm().is_none()
     {
-        let instance = guard.metadata().identity().instance;
-        let key = ObjectKey::parse(&format!("{PROBE_PREFIX}{instance}"))?;
-        store.put(&key, Bytes::from_static(b"probe")).await?;
+        let count = if store.is_local() {
+            LOCAL_PROBE_OBJECTS
+        } else {
+            1
+        };
+        let keys = Vec::from_iter((0..count).map(|_| ObjectKey::for_upload(Uuid::new_v4())));
+        let written = join_all(keys.iter().map(|key| async {
+            let mut writer = store.create(key).await?;
+            writer.write(Bytes::from_static(b"probe")).await?;
+            writer.finish().await
+        }));
+        let written: Result<Vec<_>, _> = written.await.into_iter().collect();
+        // Pushes need no deletes, and the orphan sweep removes what is left.
+        let _ = store.delete(&keys).await;
+        written?;
         writes.has_failed.store(false, Ordering::Relaxed);
-        // Pushes need no deletes, and the next test replaces the object.
-        let _ = store.delete(&[key]).await;
     }
     Ok(())
 }
@@ -152,10 +173,7 @@ impl Observer for Writes {
     fn observe(&self, driver: &'static str, action: Action, duration: Duration, outcome: Outcome) {
         use Action::{Checkpoint, Create, Finish, Put, Write};
         if matches!(action, Create | Write | Checkpoint | Finish | Put)
-            && matches!(
-                outcome,
-                Outcome::Failed("unavailable" | "no_space" | "permission_denied")
-            )
+            && matches!(outcome, Outcome::Failed(_))
         {
             self.has_failed.store(true, Ordering::Relaxed);
         }

@@ -70,6 +70,16 @@ pub(super) fn fit_peers(cluster: &ClusterStatus) -> impl Iterator<Item = (&Membe
     })
 }
 
+/// Returns the addresses of the fit members to which the responding node can open a tunnel.
+pub(super) fn forwarding_targets(cluster: &ClusterStatus) -> Vec<String> {
+    let own = statuses(cluster).find(|it| it.node == cluster.answered_by);
+    let targets = fit_peers(cluster).filter_map(|(member, report)| {
+        let can_connect = link(own?, member.node)?.error.is_empty();
+        (can_connect && report.accepts_forwarded).then(|| member.address.clone())
+    });
+    targets.collect()
+}
+
 /// Returns a fit voter that has caught up, preferably one that reaches all others.
 pub(super) fn successor(cluster: &ClusterStatus) -> Option<u64> {
     let candidates = fit_peers(cluster).filter_map(|(member, report)| {
