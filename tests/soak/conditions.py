@@ -58,7 +58,10 @@ def is_unrepaired(world, site, condition):
         return "no worker has been seen" in cause
     if name == "replication_failing":
         flows = [it for it in world.ledger.flows if f"`{it.name}`" in cause]
-        return "quota" in cause and any(world.ledger.books[it.target].has_quota(f"{it.prefix}/app") for it in flows)
+        targets = [(world.ledger.books[it.target], f"{it.prefix}/app") for it in flows]
+        if "is immutable" in cause:
+            return any(book.rules("immutability", repository) for book, repository in targets)
+        return "quota" in cause and any(book.has_quota(repository) for book, repository in targets)
     return name in ("blob_damaged", "verification_required") and restores.is_damaged(world, site)
 
 

@@ -34,6 +34,16 @@ pub(super) fn check(registry: &Registry, workers: &mut [Worker<'_>]) -> Result<S
     });
     settled.unwrap_or_else(|| Err("manifests that nothing holds are still there".to_owned()))?;
     let expected = expected(workers);
+    // A signed index that a tagged platform keeps is untagged, so it stays in the queue.
+    let records = workers.iter().flat_map(|worker| &worker.records);
+    let kept: usize = records.map(|record| record.signed.len()).sum();
+    let allowed = |kind| {
+        if kind == "manifests" {
+            kept as f64
+        } else {
+            0.0
+        }
+    };
     // Poll the cheap object count until it matches, and only then read each object.
     let is_quiet = wait::poll(SETTLE_TIMEOUT, || {
         let objects = registry.objects();
@@ -41,7 +51,7 @@ pub(super) fn check(registry: &Registry, workers: &mut [Worker<'_>]) -> Result<S
         let has_none = || {
             WAITING
                 .iter()
-                .all(|kind| waiting(registry, kind) == Some(0.0))
+                .all(|kind| waiting(registry, kind).is_some_and(|count| count <= allowed(*kind)))
         };
         (is_right && has_none()).then_some(())
     });

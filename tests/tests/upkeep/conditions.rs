@@ -1,6 +1,7 @@
 //! Conditions are raised with their cause and cleared after it, and reach the metrics.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::digest;
@@ -174,16 +175,20 @@ fn only_a_full_blob_disk_suggests_garbage_collection() {
 
 #[test]
 fn a_store_that_refuses_only_blobs_is_reported() {
-    let registry = Registry::start(Setup::default().with_debug());
+    let registry = Registry::start_unprivileged(Setup::default().with_debug());
     let objects = registry.data().join("roadstead/v1/objects");
-    // Nothing has been pushed, so the directory is missing or has no objects.
-    let _ = fs::remove_dir_all(&objects);
-    fs::write(&objects, "not a directory").unwrap();
+    fs::create_dir_all(&objects).unwrap();
+    let set_mode = |mode| {
+        let below = fs::read_dir(&objects).unwrap().map(|it| it.unwrap().path());
+        for directory in below.chain([objects.clone()]) {
+            fs::set_permissions(directory, fs::Permissions::from_mode(mode)).unwrap();
+        }
+    };
+    set_mode(0o555);
     let path = format!("/v2/a/blobs/uploads/?digest={}", digest(b""));
-    assert!(registry.client().request("POST", &path).send().status >= 500);
+    registry.client().request("POST", &path).send().expect(503);
     wait_for_condition(&registry, "store_unavailable", "objects");
-    fs::remove_file(&objects).unwrap();
-    fs::create_dir(&objects).unwrap();
+    set_mode(0o777);
     wait_until_cleared(&registry, "store_unavailable");
     registry.wait_for_objects(0);
 }

@@ -173,7 +173,7 @@ impl Observer for Writes {
     fn observe(&self, driver: &'static str, action: Action, duration: Duration, outcome: Outcome) {
         use Action::{Checkpoint, Create, Finish, Put, Write};
         if matches!(action, Create | Write | Checkpoint | Finish | Put)
-            && matches!(outcome, Outcome::Failed(_))
+            && matches!(outcome, Outcome::Failed(kind) if !["no_memory", "busy"].contains(&kind))
         {
             self.has_failed.store(true, Ordering::Relaxed);
         }
