@@ -1,10 +1,9 @@
 //! Generates the protobuf types and services. `protox` parses the files, so that no `protoc` is
 //! needed.
 
-use std::env;
 use std::error::Error;
-use std::fs;
 use std::path::PathBuf;
+use std::{env, fs};
 
 const FILES: &[&str] = &[
     "proto/admin.proto",
@@ -22,6 +21,7 @@ const FILES: &[&str] = &[
     "proto/state.proto",
     "proto/store_move.proto",
     "proto/raft.proto",
+    "proto/recovery.proto",
     "proto/replication.proto",
     "proto/resources.proto",
     "proto/robots.proto",
@@ -58,6 +58,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.open_file("proto/images.proto")?;
     compiler.open_file("proto/migration.proto")?;
     compiler.open_file("proto/policy.proto")?;
+    compiler.open_file("proto/recovery.proto")?;
     compiler.open_file("proto/replication.proto")?;
     compiler.open_file("proto/resources.proto")?;
     compiler.open_file("proto/robots.proto")?;

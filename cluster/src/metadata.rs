@@ -36,6 +36,7 @@ mod upload;
 
 pub mod accounts;
 pub mod activity;
+pub mod carry;
 pub mod deliveries;
 pub mod description;
 pub mod digests;

@@ -28,6 +28,7 @@ mod members;
 mod methods;
 mod migration;
 mod policies;
+mod recovery;
 mod reflection;
 mod replication;
 mod repositories;
@@ -54,6 +55,7 @@ use roadstead_proto::rpc::admin::cache_server::CacheServer;
 use roadstead_proto::rpc::admin::diagnostics_server::DiagnosticsServer;
 use roadstead_proto::rpc::admin::migration_server::MigrationServer;
 use roadstead_proto::rpc::admin::probe_server::ProbeServer;
+use roadstead_proto::rpc::admin::recovery_server::RecoveryServer;
 use roadstead_proto::rpc::admin::robots_server::RobotsServer;
 use roadstead_proto::rpc::admin::sessions_server::SessionsServer;
 use roadstead_proto::rpc::admin::space_server::SpaceServer;
@@ -303,6 +305,8 @@ impl Administration {
             routes = routes.add_service(Audited::new(MigrationServer::new(service), &metadata));
         }
         if let Some(service) = store_move {
+            let recovery = recovery::Service(metadata.clone(), Arc::clone(&service.mover));
+            routes = routes.add_service(Audited::new(RecoveryServer::new(recovery), &metadata));
             routes = routes.add_service(Audited::new(StoreMovesServer::new(service), &metadata));
         }
         if let Some(browser) = browser {

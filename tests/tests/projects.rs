@@ -2,7 +2,7 @@
 
 mod cluster;
 mod files;
-mod fixture;
+pub(crate) mod fixture;
 mod isolation;
 mod policy;
 mod roles;

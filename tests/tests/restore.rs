@@ -4,4 +4,6 @@ mod effects;
 mod marker;
 mod newer_state;
 mod procedures;
-mod scenario;
+mod repairs;
+pub(crate) mod scenario;
+mod trust;

@@ -6,6 +6,6 @@ mod doctor;
 mod init;
 mod renewal;
 mod repair;
-mod scenario;
+pub(crate) mod scenario;
 mod scrub;
 mod sickness;

@@ -206,6 +206,8 @@ fn needs_origin(action: &Action) -> bool {
         | Action::RecordNotice(_)
         | Action::RecordAdminCall(_)
         | Action::RestoreTrash(_)
+        | Action::RenewTrash(_)
+        | Action::AcceptRestore(_)
         | Action::LeaseScan(_)
         | Action::RenewScan(_)
         | Action::FinishScan(_)

@@ -11,6 +11,7 @@ use roadstead_proto::rpc::state::Settings;
 
 use super::{Metadata, SCRATCH, SENDING, backup};
 use crate::consensus::{SnapshotMeta, entry_of};
+use crate::metadata::carry::Amendment;
 use crate::metadata::{Fault, View, read};
 use crate::network::{TempSnapshot, received};
 use crate::store::machine::StateMachine;
@@ -99,6 +100,23 @@ impl Replay {
     /// If `query` fails.
     pub fn read<T>(&self, query: impl FnOnce(&dyn View) -> Result<T, Fault>) -> io::Result<T> {
         self.machine.state().view(query).map_err(io::Error::other)
+    }
+
+    /// Changes the state outside the log. It must then become the start of a new incarnation.
+    ///
+    /// # Errors
+    /// If `change` fails, or the state cannot be written.
+    pub fn amend<T>(
+        &self,
+        change: impl FnOnce(&mut Amendment<'_>) -> Result<T, Fault>,
+    ) -> io::Result<T> {
+        let (result, changes) = self.read(|view| {
+            let mut amendment = Amendment::new(view, crate::unix_ms())?;
+            Ok((change(&mut amendment)?, amendment.into_changes()))
+        })?;
+        let state = self.machine.state();
+        state.write(changes, &state.applied()?)?;
+        Ok(result)
     }
 
     /// The state as a backup, header included.

@@ -7,6 +7,8 @@ use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Activity, InUseImage};
 
 use crate::limits::IMAGE_PARTS_MAX;
+use crate::metadata::limits::ROWS_PER_SCAN;
+use crate::metadata::retention::attached_to;
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, View, activity, in_use, keys, read, trash};
 
@@ -48,19 +50,7 @@ pub fn users<V: View + ?Sized>(
             );
         }
     }
-    users.sort_by(|a, b| a.0.cmp(&b.0));
-    users.dedup_by(|later, first| {
-        let is_same = later.0 == first.0;
-        if is_same {
-            later
-                .1
-                .workloads
-                .retain(|it| !first.1.workloads.contains(it));
-            first.1.workloads.append(&mut later.1.workloads);
-        }
-        is_same
-    });
-    Ok(users)
+    Ok(in_use::by_source(users))
 }
 
 /// Returns whether an image is in use or was restored recently.
@@ -83,4 +73,48 @@ pub(crate) fn is_protected_from<V: View + ?Sized>(
         cause != Cause::Request && is_restored(view, &activity::of(view, repository, digest)?)?
             || !users(view, repository, digest)?.is_empty(),
     )
+}
+
+/// Returns whether a manifest is a platform or an attachment, at any depth, of an image in use.
+pub fn belongs_to_used(view: &dyn View, repository: &str, digest: &str) -> Result<bool, Fault> {
+    let owners = |digest: &str| {
+        let names = |prefix| {
+            Ok(view
+                .keys(&prefix, &[], ROWS_PER_SCAN)?
+                .into_iter()
+                .map(|key| keys::last_part(&key)))
+        };
+        let mut owners = Vec::from_iter(names(keys::references(repository, digest))?);
+        owners
+            .extend(names(keys::tags_of(repository, digest))?.filter_map(|tag| attached_to(&tag)));
+        owners.extend(
+            read::manifest(view, repository, digest)?
+                .map(|row| row.subject)
+                .filter(|it| !it.is_empty()),
+        );
+        Ok(owners)
+    };
+    for owner in reachable(vec![digest.to_owned()], owners)? {
+        if !users(view, repository, &owner)?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns `pending` and the digests to which `next` leads from them, up to the size of an image.
+pub(crate) fn reachable(
+    mut pending: Vec<String>,
+    next: impl Fn(&str) -> Result<Vec<String>, Fault>,
+) -> Result<Vec<String>, Fault> {
+    let mut visited = BTreeSet::new();
+    while visited.len() < IMAGE_PARTS_MAX
+        && let Some(digest) = pending.pop()
+    {
+        if !visited.contains(&digest) {
+            pending.extend(next(&digest)?);
+            visited.insert(digest);
+        }
+    }
+    Ok(visited.into_iter().collect())
 }

@@ -166,6 +166,8 @@ fn dispatch<V: View + ?Sized>(
         Action::RestoreTrash(items) => trash::restore::apply(transaction, moment, items),
         Action::PurgeTrash(items) => trash::destroy::purge(transaction, moment, items),
         Action::ExpireTrash(expire) => trash::destroy::expire(transaction, moment, expire),
+        Action::RenewTrash(items) => trash::renew::apply(transaction, moment, items),
+        Action::AcceptRestore(_) => Ok(super::carry::accept_review(transaction)),
         Action::DeleteLastBlob(delete) => blob::delete_last(transaction, moment, delete),
         Action::RecordScrub(progress) => Ok(super::scrub::record(transaction, progress)),
         Action::ChangeInUse(change) => in_use::change(transaction, moment, change),

@@ -3,6 +3,8 @@
 //! A report changes only the digests that differ from the previous one. It adds before it removes,
 //! so an interrupted report protects at least the old or the new set.
 
+use std::collections::BTreeMap;
+
 use roadstead_proto::rpc::metadata::change_in_use::{Bind, Change, Step};
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
@@ -19,6 +21,10 @@ use super::view::{Fault, View, ViewExt, for_each};
 
 /// The feature level of in-use reports.
 pub const LEVEL: u64 = 3;
+
+/// The feature level from which reports record more than digests and workloads, and an image in use
+/// can stay in the trash while others expire.
+pub const DETAILS_LEVEL: u64 = 4;
 
 /// Returns a source.
 pub fn source<V: View + ?Sized>(view: &V, name: &str) -> Result<Option<InUseSource>, Fault> {
@@ -69,6 +75,31 @@ pub fn users<V: View + ?Sized>(
         }
     }
     Ok(users)
+}
+
+/// Combines the uses of several parts of an image into one for each source.
+pub(crate) fn by_source(users: Vec<(String, InUseImage)>) -> Vec<(String, InUseImage)> {
+    let merge = |known: &mut Vec<String>, added| {
+        known.extend::<Vec<String>>(added);
+        known.sort_unstable();
+        known.dedup();
+    };
+    let mut sources = BTreeMap::new();
+    for (source, image) in users {
+        let known = sources.entry(source).or_insert(InUseImage {
+            is_pending: true,
+            ..InUseImage::default()
+        });
+        known.is_pending &= image.is_pending;
+        merge(&mut known.workloads, image.workloads);
+        for (repository, workloads) in image.by_repository {
+            merge(
+                &mut known.by_repository.entry(repository).or_default().names,
+                workloads.names,
+            );
+        }
+    }
+    sources.into_iter().collect()
 }
 
 /// Returns whether there is any source.
@@ -154,12 +185,13 @@ fn step<V: View + ?Sized>(
     }
     if step.is_last {
         row.reported_at_unix_ms = moment.unix_ms;
+        row.unread.clone_from(&step.unread);
     }
     transaction.put(&keys::source(name), &row);
     Ok(done())
 }
 
-fn remove<V: View + ?Sized>(
+pub(super) fn remove<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     name: &str,
     row: &mut InUseSource,
@@ -204,4 +236,15 @@ pub(super) fn check<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) ->
         }
     }
     Ok(())
+}
+
+/// Returns the part of a row that a feature level can store.
+pub fn at_level(level: u64, image: InUseImage) -> InUseImage {
+    if level >= DETAILS_LEVEL {
+        return image;
+    }
+    InUseImage {
+        workloads: image.workloads,
+        ..InUseImage::default()
+    }
 }

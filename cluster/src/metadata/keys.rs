@@ -12,6 +12,7 @@ pub mod import;
 pub(crate) mod in_use;
 pub mod policy;
 pub(crate) mod resources;
+pub(crate) mod restore;
 pub(crate) mod scans;
 pub(crate) mod sightings;
 pub(crate) mod trash;

@@ -11,11 +11,13 @@ use roadstead_proto::rpc::metadata::command::Action;
 pub(crate) const BASE_LEVEL: u64 = 1;
 
 /// The highest feature level that this release supports.
-pub const FEATURE_LEVEL: u64 = 3;
+pub const FEATURE_LEVEL: u64 = 4;
 
 /// Returns the feature level that introduced a command.
 pub(crate) fn required_by(action: &Action) -> u64 {
     match action {
+        Action::RenewTrash(_) | Action::AcceptRestore(_) => 4,
+        Action::ExpireTrash(expire) if expire.checked_ms.is_some() => 4,
         Action::EvictEvents(_)
         | Action::RecordNotice(_)
         | Action::RecordDeliveries(_)

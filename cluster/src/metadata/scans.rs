@@ -10,7 +10,7 @@ pub(super) mod invariant;
 pub(super) mod queue;
 mod scannable;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use roadstead_proto::rpc::scans::{Lease, Queue, Scan, Summary};
 use roadstead_proto::rpc::state::InUseImage;
@@ -152,15 +152,9 @@ pub fn workloads<V: View + ?Sized>(
     if !in_use::has_sources(view)? {
         return Ok(Vec::new());
     }
-    let mut sources = BTreeMap::<String, BTreeSet<String>>::new();
+    let mut users = Vec::new();
     for digest in with_indexes(view, repository, digest)? {
-        for (source, image) in in_use::users(view, repository, &digest)? {
-            sources.entry(source).or_default().extend(image.workloads);
-        }
+        users.extend(in_use::users(view, repository, &digest)?);
     }
-    let images = sources.into_iter().map(|(source, workloads)| {
-        let workloads = workloads.into_iter().collect();
-        (source, InUseImage { workloads })
-    });
-    Ok(images.collect())
+    Ok(in_use::by_source(users))
 }

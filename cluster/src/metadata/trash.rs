@@ -9,8 +9,10 @@ pub(super) mod destroy;
 pub(super) mod invariant;
 mod plan;
 mod read;
+pub(super) mod renew;
 pub(super) mod restore;
 pub(super) mod rows;
+mod used;
 
 use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -22,6 +24,7 @@ pub(crate) use self::read::pinned_since_ms;
 pub use self::read::{
     entries, entry, has_deletion, has_expired_entries, holders_of, is_part, size, unlinked_blobs,
 };
+pub use self::used::{Use, removed_tag, tagged_repositories, use_of};
 use super::apply::Moment;
 use super::keys;
 use super::refusal::refuse;

@@ -80,10 +80,12 @@ fn sample_index(action: &Action) -> usize {
         Action::ChangeMove(_) => 63,
         Action::ChangeResources(_) => 64,
         Action::SetDescription(_) => 65,
+        Action::RenewTrash(_) => 66,
+        Action::AcceptRestore(_) => 67,
     }
 }
 
-const ACTIONS: usize = 66;
+const ACTIONS: usize = 68;
 
 pub(super) fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -470,6 +472,13 @@ fn samples() -> Vec<Action> {
         vec![crate::golden::store_move::start()],
         vec![crate::golden::resources::action()],
         vec![crate::golden::descriptions::action()],
+        vec![
+            Action::RenewTrash(rpc::RenewTrash {
+                repository: text("a"),
+                items: vec![rpc::TrashItem::default()],
+            }),
+            Action::AcceptRestore(rpc::AcceptRestore {}),
+        ],
     ]
     .concat()
 }
@@ -581,6 +590,8 @@ fn commands_keep_their_encoding() {
             016412060a017012016122017328013201623a080a016812
             01631809
         SetDescription c21b080a01611201741800
+        RenewTrash c225050a01611200
+        AcceptRestore ca2500
     "#]]
     .assert_eq(&lines);
 }

@@ -36,7 +36,10 @@ fn a_description_keeps_its_encoding_until_the_trash_expires() {
             repository: "a".into(),
             purge: false,
         }),
-        Action::ExpireTrash(rpc::ExpireTrash { forced_ms: Some(5) }),
+        Action::ExpireTrash(rpc::ExpireTrash {
+            forced_ms: Some(5),
+            ..Default::default()
+        }),
     ];
     let (mut state, mut lines) = (Memory::default(), String::new());
     for (now_ms, action) in (1..).zip(actions) {

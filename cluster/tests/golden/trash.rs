@@ -20,9 +20,17 @@ fn report(report: u64) -> Action {
     let workloads = vec!["w".into()];
     in_use(Change::Step(Step {
         report,
-        added: [("m".into(), InUseImage { workloads })].into(),
+        added: [(
+            "m".into(),
+            InUseImage {
+                workloads,
+                ..Default::default()
+            },
+        )]
+        .into(),
         removed: vec!["n".into()],
         is_last: true,
+        ..Default::default()
     }))
 }
 
@@ -41,7 +49,10 @@ pub(crate) fn actions() -> Vec<Action> {
             repository: "a".into(),
             items,
         }),
-        Action::ExpireTrash(rpc::ExpireTrash { forced_ms: Some(0) }),
+        Action::ExpireTrash(rpc::ExpireTrash {
+            forced_ms: Some(0),
+            ..Default::default()
+        }),
         report(1),
     ]
 }
@@ -84,7 +95,10 @@ fn the_rows_and_responses_of_a_deletion_keep_their_encoding() {
             repository: "a".into(),
             purge: false,
         }),
-        Action::ExpireTrash(rpc::ExpireTrash { forced_ms: Some(1) }),
+        Action::ExpireTrash(rpc::ExpireTrash {
+            forced_ms: Some(1),
+            ..Default::default()
+        }),
         in_use(Change::Bind(Bind {
             identity: "i".into(),
             repositories: vec!["**".into()],

@@ -201,6 +201,7 @@ impl History {
             added: [(digest(manifest), Default::default())].into(),
             removed: Vec::from_iter(former.map(digest)),
             is_last: true,
+            ..Default::default()
         }));
     }
 
@@ -304,7 +305,10 @@ impl History {
                 digest: digest(pick(&['a', 'b', 'c', 'd'], item)),
             }))),
             11 => {
-                self.apply(Action::ExpireTrash(rpc::ExpireTrash { forced_ms: None }));
+                self.apply(Action::ExpireTrash(rpc::ExpireTrash {
+                    forced_ms: None,
+                    ..Default::default()
+                }));
                 self.restorable
                     .retain(|_, (at_ms, _)| *at_ms + self.period_ms > self.now_ms);
             }
@@ -486,7 +490,10 @@ fn the_trash_restores_whole_images_and_then_leaves_nothing() {
             }));
         }
         history.now_ms += TRASH_MS;
-        history.apply(Action::ExpireTrash(rpc::ExpireTrash { forced_ms: None }));
+        history.apply(Action::ExpireTrash(rpc::ExpireTrash {
+            forced_ms: None,
+            ..Default::default()
+        }));
         assert_eq!(invariant::check(&history.state).unwrap(), [""; 0]);
         assert_eq!(
             trash::entries(&history.state, &[], u64::MAX).unwrap().items,
@@ -605,7 +612,10 @@ fn a_disabled_trash_keeps_its_images_whole_until_they_expire() {
         assert_eq!(restored.tags(), pushed);
         assert_eq!(invariant::check(&restored.state).unwrap(), [""; 0]);
 
-        history.apply(Action::ExpireTrash(rpc::ExpireTrash { forced_ms: None }));
+        history.apply(Action::ExpireTrash(rpc::ExpireTrash {
+            forced_ms: None,
+            ..Default::default()
+        }));
         history.push("a", MANIFESTS[4], Some("y"));
         history.apply(delete_manifest('4'));
         assert!(history.is_trash_empty());
@@ -635,6 +645,7 @@ fn a_tag_of_a_manifest_that_is_being_deleted_shares_that_deletion() {
 
         history.apply(Action::ExpireTrash(rpc::ExpireTrash {
             forced_ms: Some(deleted_ms),
+            ..Default::default()
         }));
         assert!(history.is_trash_empty());
     }

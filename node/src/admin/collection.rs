@@ -19,9 +19,8 @@ use super::limits::{EXPLANATION_ITEMS_MAX, LEADER_STATUS_TIMEOUT, PROGRESS_INTER
 use super::{Tools, forward, status};
 use crate::base::error::RegistryError;
 use crate::content::image_deletion::ShortDigest;
-use crate::maintenance::gc::Running;
 use crate::maintenance::gc::limits::BACKLOG_COUNTED;
-use crate::maintenance::gc::{Counts, Policy, Run, SweepReport};
+use crate::maintenance::gc::{Counts, Policy, Run, Running, SweepReport};
 
 pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
     let status = tools.collector.status().await;
@@ -145,6 +144,7 @@ fn progress(running: &Running, is_finished: bool) -> CollectionProgress {
     CollectionProgress {
         trashed_tags,
         trashed_manifests,
+        trashed_in_use: progress.trashed_in_use(),
         phase: progress.phase().as_str().to_owned(),
         collected: Some(collected(&progress.counts())),
         is_finished,

@@ -1,4 +1,4 @@
-//! The `InUse` service. It works in read-only mode, because a report changes no content.
+//! The `InUse` service. It works in read-only mode, where a report restores nothing.
 
 use roadstead_proto::rpc::admin::in_use_server::InUse;
 use roadstead_proto::rpc::admin::{
@@ -36,13 +36,13 @@ impl InUse for Service {
         &self,
         request: Request<ReportInUseRequest>,
     ) -> RpcResult<ReportInUseResponse> {
-        let ReportInUseRequest {
-            source,
-            references,
-            allow_empty,
-        } = request.into_inner();
-        audit::arguments(format!("source={source} references={}", references.len()));
-        let (metadata, report) = (&self.0.metadata, Report::new(references, allow_empty)?);
+        let request = request.into_inner();
+        let source = request.source.clone();
+        audit::arguments(format!(
+            "source={source} references={}",
+            request.references.len()
+        ));
+        let (metadata, report) = (&self.0.metadata, Report::new(request)?);
         if in_use::find(metadata, &source).await?.is_none() {
             let everywhere = BindSourceRequest {
                 name: source.clone(),
@@ -51,7 +51,11 @@ impl InUse for Service {
             };
             in_use::bind(metadata, everywhere).await?;
         }
-        Ok(Response::new(report.submit(metadata, &source).await?))
+        Ok(Response::new(
+            report
+                .submit(metadata, &source, self.0.write_access().ok())
+                .await?,
+        ))
     }
 
     async fn list_sources(&self, _: Request<ListSourcesRequest>) -> RpcResult<ListSourcesResponse> {

@@ -123,6 +123,11 @@ const SERVICES: &[(&str, Methods)] = &[
     ("roadstead.admin.v1.Probe", &[
         ("GetQuorum", PUBLIC, Any),
     ]),
+    ("roadstead.admin.v1.Recovery", &[
+        ("ListBackupPrefixes", VIEWER, Any),
+        ("GetRestoreReview", ADMIN, Any),
+        ("AcceptRestoreReview", ADMIN, Any),
+    ]),
     ("roadstead.admin.v1.Robots", &[
         ("CreateRobot", or_member(ADMIN_LOGIN), Any),
         ("ListRobots", or_member(ADMIN), Any),

@@ -3,6 +3,7 @@
 use futures::{StreamExt, TryStreamExt};
 use roadstead_cluster::garbage;
 use roadstead_cluster::metadata::import::{accepts_export_marks, state};
+use roadstead_proto::Digest;
 use roadstead_proto::rpc::admin::import_event::Event;
 use roadstead_proto::rpc::admin::migration_server::Migration;
 use roadstead_proto::rpc::admin::{
@@ -18,9 +19,11 @@ use super::events::{EventSender, Events, events};
 use super::limits::{EVENTS_BUFFERED, PROGRESS_INTERVAL};
 use super::{RpcResult, Tools, audit, status};
 use crate::base::error::with_causes;
-use crate::content::registry::{WriteAccess, object};
+use crate::base::integrity::marker::StoreGuard;
+use crate::content::registry::{WriteAccess, object, recheck};
 use crate::exchange::export;
 use crate::exchange::import::{Error, Importer, Reporter, mark_exported};
+use crate::maintenance::verify::damaged::Damaged;
 
 #[derive(Debug)]
 pub(super) struct Service {
@@ -109,10 +112,21 @@ impl Migration for Service {
         let blob = blob
             .map_err(status::of_metadata)?
             .ok_or_else(|| Status::not_found("blob not found"))?;
-        let opened = object::open(self.importer.store(), &blob, None).await;
-        let reader = opened.map_err(read_status)?;
+        let (guard, parsed) = (
+            self.tools.verifier.guard().clone(),
+            digest.parse::<Digest>(),
+        );
+        let digest = parsed.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let reader = match object::open(self.importer.store(), &blob, None).await {
+            Ok(reader) => recheck::verified(&guard, &digest, reader),
+            Err(error) => return Err(read_status(guard, digest, error).await),
+        };
         let chunks = reader.into_chunks().map_ok(|data| BlobChunk { data });
-        Ok(Response::new(Box::pin(chunks.map_err(read_status))))
+        let failed = move |error| {
+            let status = read_status(guard.clone(), digest.clone(), error);
+            async { Err(status.await) }
+        };
+        Ok(Response::new(Box::pin(chunks.or_else(failed))))
     }
 }
 
@@ -186,11 +200,26 @@ fn import_status(error: Error) -> Status {
     }
 }
 
-fn read_status(error: StoreError) -> Status {
-    match error {
-        StoreError::NotFound { .. } | StoreError::Corrupt { .. } => {
-            Status::data_loss(with_causes(&error))
-        }
-        _ => Status::unavailable(with_causes(&error)),
+/// Marks a lost blob as damaged, and names the images that need it.
+async fn read_status(guard: StoreGuard, digest: Digest, error: StoreError) -> Status {
+    let mut reason = with_causes(&error);
+    if !matches!(
+        error,
+        StoreError::NotFound { .. } | StoreError::Corrupt { .. }
+    ) {
+        return Status::unavailable(reason);
     }
+    recheck::suspect(&guard, &digest).await;
+    if let Ok(Some(damaged)) = guard
+        .metadata()
+        .read(|view| Damaged::read(view, digest.as_str()))
+        .await
+        && !damaged.images.is_empty()
+    {
+        reason += &format!(
+            "; push one of its images again, and repeat the export: {}",
+            damaged.images.join(", ")
+        );
+    }
+    Status::data_loss(reason)
 }

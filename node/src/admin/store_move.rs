@@ -46,7 +46,14 @@ impl StoreMoves for Service {
             audit::arguments(format!("bytes_per_second={limit}"));
         }
         let started = Box::pin(self.mover.start(self.tools.write_access()?, limit));
-        self.status_after(started.await).await
+        let mut response = self.status_after(started.await).await?;
+        let status = response.get_mut();
+        status.stranded_datadir = self
+            .mover
+            .datadir_beside(&status.source)
+            .await
+            .unwrap_or_default();
+        Ok(response)
     }
 
     async fn get_move_status(&self, _: Request<GetMoveStatusRequest>) -> RpcResult<MoveStatus> {

@@ -4,6 +4,7 @@ mod backup;
 pub(super) mod certs;
 mod marker;
 mod restore;
+mod review;
 mod secret;
 pub(super) mod status;
 mod stop;
@@ -140,6 +141,13 @@ enum Online {
         #[arg(long)]
         config: Option<PathBuf>,
     },
+    /// List the members, grants, keys and visibility that a restore has brought back.
+    #[command(after_help = EXIT_CODES)]
+    ReviewRestore {
+        /// End the condition `restore_unreviewed`. This changes no access.
+        #[arg(long)]
+        accept: bool,
+    },
     /// Print a hash of the node's applied metadata, to compare replicas.
     #[command(after_help = EXIT_CODES)]
     Hash,
@@ -186,6 +194,7 @@ async fn run_online(options: Options, command: Online) -> Result<(), CliError> {
     }
     match command {
         Online::Backup { file, .. } => backup::back_up(node, output, &file).await,
+        Online::ReviewRestore { accept } => review::run(&node, output, accept).await,
         Online::Status { watch: None } => status::show(&fetch_status(&mut node).await?, output),
         Online::Status {
             watch: Some(seconds),

@@ -261,7 +261,7 @@ fn progress_json(event: &CollectionProgress) -> Value {
         "phase": event.phase,
         "collected": collected_json(&event.collected.unwrap_or_default()),
         "is_finished": event.is_finished,
-        "trash": { "tags": event.trashed_tags, "manifests": event.trashed_manifests },
+        "trash": { "tags": event.trashed_tags, "manifests": event.trashed_manifests, "in_use": event.trashed_in_use },
         "sweep": event.sweep.as_ref().map(sweep_json),
     })
 }
@@ -281,6 +281,13 @@ fn run_table(last: &CollectionProgress, is_dry: bool) -> String {
             count(last.trashed_manifests, "manifest"),
         );
         table.field("trash", format!("{tags} and {manifests} destroyed"));
+    }
+    if last.trashed_in_use > 0 {
+        let kept = count(last.trashed_in_use, "item");
+        table.field(
+            "skipped",
+            format!("{kept} of the trash, in use; `roadstead doctor` names the images"),
+        );
     }
     if let Some(sweep) = &last.sweep {
         sweep_facts(&mut table, sweep);

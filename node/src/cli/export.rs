@@ -47,6 +47,10 @@ pub(super) struct Arguments {
     /// Write tags even if the destination has changed or deleted them more recently.
     #[arg(long)]
     overwrite: bool,
+    /// Do not hash the files that the destination already has. Use this to repeat an export that has
+    /// just succeeded.
+    #[arg(long)]
+    size_only: bool,
 }
 
 enum Written {
@@ -101,7 +105,8 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         .get_import_status(GetImportStatusRequest {})
         .await
         .map_err(failed)?;
-    let destination = Box::pin(open(driver, &arguments, status.get_ref())).await?;
+    let mut destination = Box::pin(open(driver, &arguments, status.get_ref())).await?;
+    destination.trusts_sizes = arguments.size_only;
     let is_imported_tree = destination.is_imported_tree;
     let items = client
         .export(ExportRequest { is_imported_tree })
@@ -262,7 +267,7 @@ async fn write_blob(
     digest: &Digest,
     size: u64,
 ) -> Result<Written, CliError> {
-    let open = async {
+    let open = async || {
         let mut client = MigrationClient::new(source.channel.clone());
         let chunks = client
             .get_blob(GetBlobRequest {

@@ -306,7 +306,7 @@ fn describe(response: &DeleteImagesResponse, is_dry: bool) -> String {
         _ if is_dry => format!("{table}deleting {images} would free {bytes} in {name}"),
         0 => format!("{table}deleted {images} and freed {bytes} in {name}"),
         run => format!(
-            "{table}deleted {images} and freed {bytes} in {name}\nto undo, run `roadstead trash restore --run {run}`"
+            "{table}moved {images} ({bytes}) from {name} to the trash\nto undo, run `roadstead trash restore --run {run}`"
         ),
     }
 }

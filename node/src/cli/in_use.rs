@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::in_use_client::InUseClient;
 use roadstead_proto::rpc::admin::{
-    BindSourceRequest, ForgetSourceRequest, ImageUse, ListSourcesRequest, ReportInUseRequest,
+    BindSourceRequest, ForgetSourceRequest, ListSourcesRequest, ReportInUseRequest,
     ReportInUseResponse, Source,
 };
 use serde_json::{Value, json};
@@ -107,12 +107,13 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             allow_empty,
         } => {
             // Reading a slow pipe must not block the connection's keepalive.
-            let references = tokio::task::spawn_blocking(move || read(&file)).await;
+            let parsed = tokio::task::spawn_blocking(move || read(&file)).await;
             let request = ReportInUseRequest {
                 source: source.clone(),
-                references: references.map_err(|error| CliError::general(error.to_string()))??,
                 allow_empty,
+                ..parsed.map_err(|error| CliError::general(error.to_string()))??
             };
+            let unread = request.unread.clone();
             let response = client
                 .report_in_use(request)
                 .await
@@ -124,14 +125,21 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 removed,
                 unresolved,
                 trashed,
+                restored,
             } = response;
             let mut text = format!(
                 "{source} protects {} ({added} added, {removed} removed)",
                 count(images, "digest")
             );
+            for image in &restored {
+                text += &format!("\nrestored from the trash: {image}");
+            }
+            for object in &unread {
+                text += &format!("\nwarning: {object}");
+            }
             for image in &trashed {
                 text += &format!(
-                    "\nwarning: {image} is in use but in the trash; restore it before it expires"
+                    "\nwarning: {image} is in use but in the trash; see `roadstead trash restore`"
                 );
             }
             if unresolved > 0 {
@@ -141,7 +149,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 );
             }
             (
-                json!({ "images": images, "added": added, "removed": removed, "unresolved": unresolved, "trashed": trashed }),
+                json!({ "images": images, "added": added, "removed": removed, "unresolved": unresolved, "trashed": trashed, "restored": restored, "unread": unread }),
                 text,
             )
         }
@@ -171,7 +179,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     print_either(options.output, &document, &text)
 }
 
-fn read(file: &Path) -> Result<Vec<ImageUse>, CliError> {
+fn read(file: &Path) -> Result<ReportInUseRequest, CliError> {
     let parsed = if file == Path::new("-") {
         report::parse(io::stdin().lock())
     } else {
@@ -193,6 +201,7 @@ fn source_json(source: &Source) -> Value {
         "reported_at_unix_ms": source.reported_at_unix_ms,
         "images": source.images,
         "is_silent": source.is_silent,
+        "unread": source.unread,
     })
 }
 
@@ -212,7 +221,14 @@ fn table(sources: &[Source]) -> String {
             source.repositories.join(","),
             source.images.to_string(),
             time(source.reported_at_unix_ms),
-            if source.is_silent { "silent" } else { "ok" }.to_owned(),
+            if source.is_silent {
+                "silent"
+            } else if !source.unread.is_empty() {
+                "incomplete"
+            } else {
+                "ok"
+            }
+            .to_owned(),
         ]);
     }
     table.to_string()

@@ -1,21 +1,26 @@
-//! `roadstead store move`: moves a running registry to the store in `storage.next`.
+//! `roadstead store`: names the parts of the store to back up, and moves the registry to another.
 
 mod report;
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::move_status::Phase;
+use roadstead_proto::rpc::admin::recovery_client::RecoveryClient;
 use roadstead_proto::rpc::admin::store_moves_client::StoreMovesClient;
 use roadstead_proto::rpc::admin::{
-    AbortMoveRequest, FinishMoveRequest, GetMoveStatusRequest, MoveStatus, PauseMoveRequest,
-    StartMoveRequest,
+    AbortMoveRequest, FinishMoveRequest, GetMoveStatusRequest, ListBackupPrefixesRequest,
+    MoveStatus, PauseMoveRequest, StartMoveRequest,
 };
+use serde_json::json;
 use tonic::{Code, Response, Status};
 
 use super::limits::{MOVE_FAILURE_WAIT, MOVE_LEADER_WAIT, MOVE_POLL};
 use super::remote::{Channel, CliError, EXIT_CODES, Node, Options, Output};
 use super::{progress, prompt};
+use crate::cli::print_error;
+use crate::cli::remote::print_either;
 use crate::config::parse_size;
 
 #[derive(Debug, Args)]
@@ -32,6 +37,8 @@ enum Command {
     /// Move the registry to the store in `storage.next` while it serves.
     #[command(subcommand)]
     Move(Move),
+    /// Print the prefixes that a backup of the blobs must include, one on each line.
+    Prefixes,
 }
 
 #[derive(Debug, Subcommand)]
@@ -89,8 +96,11 @@ struct Session {
 }
 
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
-    let Command::Move(command) = command;
     let node = Node::connect(&options).await?;
+    let command = match command {
+        Command::Move(command) => command,
+        Command::Prefixes => return prefixes(&node, options.output).await,
+    };
     let mut session = Session {
         client: StoreMovesClient::new(node.channel.clone()),
         node,
@@ -122,11 +132,42 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         Move::Finish(ending) => return session.finish(&ending).await,
     };
     let status = session.unwrap(response)?;
+    if !status.stranded_datadir.is_empty() {
+        print_error(&format!(
+            "warning: the data directory {} is on the same disk as the old store, and does not move. While that disk is full, pushes still fail; see docs/guides/storage/moving.md#relocate-the-data-directory",
+            status.stranded_datadir
+        ));
+    }
     if waits {
         session.wait(status).await
     } else {
         report::print(session.output, &status)
     }
+}
+
+async fn prefixes(node: &Node, output: Output) -> Result<(), CliError> {
+    let response = RecoveryClient::new(node.channel.clone())
+        .list_backup_prefixes(ListBackupPrefixesRequest {})
+        .await;
+    let stores = response
+        .map_err(|status| node.failed(&status))?
+        .into_inner()
+        .stores;
+    if let [old, new] = &stores[..] {
+        print_error(&format!(
+            "warning: a move is in progress; back up both {} and {}",
+            old.location, new.location
+        ));
+    }
+    let lines = Vec::from_iter(BTreeSet::from_iter(
+        stores.iter().flat_map(|it| it.prefixes.clone()),
+    ));
+    let stores = Vec::from_iter(
+        stores
+            .iter()
+            .map(|it| json!({ "location": it.location, "prefixes": it.prefixes })),
+    );
+    print_either(output, &json!({ "stores": stores }), &lines.join("\n"))
 }
 
 impl Session {

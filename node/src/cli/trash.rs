@@ -41,7 +41,7 @@ enum Command {
         limit: Limit,
     },
     /// Restore images with their tags, platforms and attachments. Exits with status 8 if some stay
-    /// in the trash.
+    /// in the trash or are incomplete.
     Restore {
         /// REPOSITORY, REPOSITORY:TAG or REPOSITORY@DIGEST.
         #[arg(required_unless_present = "run", conflicts_with = "run")]

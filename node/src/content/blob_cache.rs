@@ -43,21 +43,31 @@ pub(crate) type Source = Box<
         + Sync,
 >;
 
+/// Runs when the store has returned content that does not match its digest.
+pub(crate) type OnMismatch = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
+
 /// A blob, and the means to read it from the store.
 pub(crate) struct Object {
     name: String,
     digest: Digest,
     size: u64,
     source: Source,
+    on_mismatch: Option<OnMismatch>,
 }
 
 impl Object {
-    pub(crate) fn new(blob: &Blob, digest: &Digest, source: Source) -> Arc<Self> {
+    pub(crate) fn new(
+        blob: &Blob,
+        digest: &Digest,
+        source: Source,
+        on_mismatch: Option<OnMismatch>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             name: disk::name_of(digest, &blob.object_key),
             digest: digest.clone(),
             size: blob.size,
             source,
+            on_mismatch,
         })
     }
 }
@@ -133,7 +143,7 @@ impl BlobCache {
                 source: "the cached file became unreadable".into(),
             })))
         });
-        let object = Object::new(blob, digest, unavailable);
+        let object = Object::new(blob, digest, unavailable, None);
         let (file, _) = cache.verify(&object).await.ok()?;
         Some(cache.reader(&object, file, None, 0..blob.size))
     }

@@ -6,8 +6,9 @@ pub(crate) mod metrics;
 mod reference;
 pub(crate) mod report;
 mod resolve;
+pub(crate) mod trashed;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::metadata::limits::{
@@ -15,15 +16,20 @@ use roadstead_cluster::metadata::limits::{
 };
 use roadstead_cluster::{FromOutcome, Metadata, in_use, milliseconds, unix_ms};
 use roadstead_proto::RepositoryGlob;
-use roadstead_proto::rpc::admin::{BindSourceRequest, ImageUse, ReportInUseResponse, Source};
+use roadstead_proto::rpc::admin::{
+    BindSourceRequest, ImageUse, ReportInUseRequest, ReportInUseResponse, Source,
+};
 use roadstead_proto::rpc::metadata::change_in_use::{Begin, Bind, Change, Forget, Step};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{ChangeInUse, Deletion, ReportBegun};
 use roadstead_proto::rpc::state::InUseSource;
 
-use self::limits::{NAME_BYTES_MAX, PATTERNS_MAX, SILENT_AFTER};
+use self::limits::{
+    NAME_BYTES_MAX, PATTERNS_MAX, SILENT_AFTER, TRASHED_MAX, UNREAD_BYTES_MAX, UNREAD_MAX,
+};
 use crate::base::error::OperationError;
+use crate::content::registry::WriteAccess;
 
 fn unknown(name: &str) -> OperationError {
     OperationError::NotFound(format!(
@@ -60,6 +66,7 @@ fn describe(name: String, row: InUseSource) -> Source {
         silent_after_ms: row.silent_after_ms,
         reported_at_unix_ms: row.reported_at_unix_ms,
         images: row.images,
+        unread: row.unread,
     }
 }
 
@@ -145,7 +152,8 @@ pub(crate) async fn forget(metadata: &Metadata, name: &str) -> Result<(), Operat
 
 /// A report whose references are valid.
 pub(crate) struct Report {
-    references: Vec<(reference::Reference, Vec<String>)>,
+    references: Vec<(reference::Reference, ImageUse)>,
+    unread: Vec<String>,
     allow_empty: bool,
 }
 
@@ -157,51 +165,60 @@ fn empty(problem: &str) -> OperationError {
 }
 
 impl Report {
-    pub(crate) fn new(
-        references: Vec<ImageUse>,
-        allow_empty: bool,
-    ) -> Result<Self, OperationError> {
+    pub(crate) fn new(request: ReportInUseRequest) -> Result<Self, OperationError> {
+        let ReportInUseRequest {
+            references,
+            allow_empty,
+            unread,
+            ..
+        } = request;
+        let unread = unread.iter().take(UNREAD_MAX).map(|it| {
+            it[..it.floor_char_boundary(UNREAD_BYTES_MAX)].replace(char::is_control, " ")
+        });
         if references.is_empty() && !allow_empty {
             return Err(empty("the report names no image"));
         }
         if references.len() > IN_USE_IMAGES_MAX {
             return Err(OperationError::Invalid(report::too_many()));
         }
-        let parse = |it: ImageUse| {
-            Ok((
-                it.image.parse().map_err(OperationError::Invalid)?,
-                it.workloads,
-            ))
-        };
+        let parse = |it: ImageUse| Ok((it.image.parse().map_err(OperationError::Invalid)?, it));
         let references = references.into_iter().map(parse);
         Ok(Self {
             references: references.collect::<Result<_, OperationError>>()?,
+            unread: unread.collect(),
             allow_empty,
         })
     }
 
-    /// Replaces the images that a source protects.
+    /// Replaces the images that a source protects. With `access`, also restores them from the trash.
     pub(crate) async fn submit(
         self,
         metadata: &Metadata,
         name: &str,
+        access: Option<WriteAccess>,
     ) -> Result<ReportInUseResponse, OperationError> {
         let ReportBegun { report } = change(metadata, name, Change::Begin(Begin {})).await?;
         // The barrier makes this node's state include the steps of every earlier report.
         let row = metadata.read(|view| in_use::source(view, name)).await?;
         let row = row.ok_or_else(|| unknown(name))?;
         let may_be_empty = self.allow_empty || row.images == 0;
+        let level = metadata.feature_level()?;
         let (reader, source) = (metadata.clone(), name.to_owned());
         let compare = move |view: &dyn View| {
             let (mut added, unresolved) = resolve::digests(view, &row, self.references)?;
-            let trashed = resolve::trashed(view, &row, &added)?;
+            for image in added.values_mut() {
+                *image = in_use::at_level(level, std::mem::take(image));
+            }
             let (images, mut removed, mut kept) = (added.len() as u64, Vec::new(), 0);
-            in_use::for_each_image(view, &source, |digest, stored| match added.get(&digest) {
-                None => removed.push(digest),
-                Some(image) => {
-                    kept += 1;
-                    if *image == stored {
-                        added.remove(&digest);
+            in_use::for_each_image(view, &source, |digest, stored| {
+                match added.get_mut(&digest) {
+                    None => removed.push(digest),
+                    Some(image) => {
+                        kept += 1;
+                        image.is_pending &= stored.is_pending;
+                        if *image == stored {
+                            added.remove(&digest);
+                        }
                     }
                 }
             })?;
@@ -210,7 +227,7 @@ impl Report {
                 added: images - kept,
                 removed: removed.len() as u64,
                 unresolved,
-                trashed,
+                ..ReportInUseResponse::default()
             };
             Ok((added, removed, response))
         };
@@ -224,9 +241,11 @@ impl Report {
             return Err(OperationError::Invalid(report::too_many()));
         }
 
-        for image in &response.trashed {
-            tracing::warn!(source = name, image, "an image in use is in the trash");
-        }
+        let unread = if level >= in_use::DETAILS_LEVEL {
+            self.unread
+        } else {
+            Vec::new()
+        };
         let (mut added, mut removed) = (added.into_iter(), removed.into_iter());
         loop {
             let batch: BTreeMap<_, _> = added.by_ref().take(IN_USE_IMAGES_PER_STEP).collect();
@@ -237,13 +256,27 @@ impl Report {
                     .take(IN_USE_IMAGES_PER_STEP - batch.len())
                     .collect(),
                 added: batch,
+                unread: unread.clone(),
                 is_last: added.len() + removed.len() == 0,
             };
             let is_last = step.is_last;
             change::<()>(metadata, name, Change::Step(step)).await?;
             if is_last {
-                return Ok(response);
+                break;
             }
         }
+        let (restored, kept) = Box::pin(trashed::rescue(metadata, access)).await?;
+        let names = |all: Vec<trashed::Used>| {
+            let own = all.iter().filter(|it| it.how.sources.contains(name));
+            BTreeSet::from_iter(own.map(trashed::Used::image))
+                .into_iter()
+                .take(TRASHED_MAX)
+                .collect()
+        };
+        Ok(ReportInUseResponse {
+            restored: names(restored),
+            trashed: names(kept),
+            ..response
+        })
     }
 }

@@ -13,6 +13,7 @@ pub(crate) mod object;
 mod policy;
 mod pulls;
 mod push;
+pub(crate) mod recheck;
 pub(crate) mod replicas;
 pub(crate) mod repositories;
 mod repository_actor;

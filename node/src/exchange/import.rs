@@ -199,6 +199,18 @@ impl Importer {
             .await
     }
 
+    /// Finalizes again in a store that a move has copied the blobs to, but not the tree's links.
+    pub(crate) async fn release_moved(&self) -> Result<(), Error> {
+        let import = self.state().await?;
+        // If the store has a tree of its own, its files are not the move's.
+        if import.phase() < Phase::Imported || Tree::locate(self.store()).await?.is_some() {
+            return Ok(());
+        }
+        self.advance(&import, Phase::Finalizing).await?;
+        self.complete_finalization(&import, &Reporter::default())
+            .await
+    }
+
     /// Completes a finalization whose checks have passed.
     async fn complete_finalization(
         &self,

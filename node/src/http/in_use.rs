@@ -6,7 +6,7 @@ use actix_web::dev::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::{Buf, Bytes};
 use futures::StreamExt;
-use roadstead_proto::rpc::admin::ImageUse;
+use roadstead_proto::rpc::admin::ReportInUseRequest;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -52,22 +52,28 @@ async fn submit(
         .report_permits
         .try_acquire()
         .map_err(|_| RegistryError::TooMany("in-use reports"))?;
-    let references = timeout(REPORT_TIMEOUT, receive(payload)).await;
-    let references =
-        references.map_err(|_| WebError::BadRequest("the report timed out".to_owned()))??;
-    let report = Report::new(references, Query::of(request).text("allow_empty") == "true")?;
-    let result = report.submit(metadata, name).await?;
+    let parsed = timeout(REPORT_TIMEOUT, receive(payload)).await;
+    let mut parsed =
+        parsed.map_err(|_| WebError::BadRequest("the report timed out".to_owned()))??;
+    parsed.allow_empty = Query::of(request).text("allow_empty") == "true";
+    let (unread, access) = (
+        parsed.unread.clone(),
+        shared.registry.policy().write_access().ok(),
+    );
+    let result = Report::new(parsed)?.submit(metadata, name, access).await?;
     Ok(HttpResponse::Ok().json(json!({
         "images": result.images,
         "added": result.added,
         "removed": result.removed,
         "unresolved": result.unresolved,
         "trashed": result.trashed,
+        "restored": result.restored,
+        "unread": unread,
     })))
 }
 
 /// Parses the body on a blocking thread as it arrives.
-async fn receive(payload: &mut Payload) -> Result<Vec<ImageUse>, OperationError> {
+async fn receive(payload: &mut Payload) -> Result<ReportInUseRequest, OperationError> {
     let (sender, chunks) = mpsc::channel(1);
     let body = Body {
         chunks,

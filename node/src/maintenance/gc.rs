@@ -30,6 +30,7 @@ mod progress;
 mod remover;
 mod scanner;
 mod settings;
+pub(crate) mod spares;
 mod status;
 mod sweeper;
 #[cfg(test)]
@@ -46,8 +47,7 @@ pub use pass::Pass;
 pub(crate) use pending::pending;
 pub(crate) use policy::Policy;
 pub use progress::{BacklogSnapshot, Counts, Phase, Progress, SweepReport};
-pub(crate) use settings::sync_ages;
-pub(crate) use settings::{sync_trash, sync_trash_later};
+pub(crate) use settings::{sync_ages, sync_trash, sync_trash_later};
 pub use status::Status;
 pub(crate) use sweeper::Orphans;
 pub use throttle::Throttle;

@@ -12,6 +12,7 @@ mod label;
 mod limits;
 mod pair;
 mod pass;
+mod places;
 mod progress;
 mod restorable;
 mod routing;

@@ -424,6 +424,37 @@ impl Verifier {
         Ok(outcome(response).is_ok())
     }
 
+    /// Hashes a blob whose size was right, but of which the store has a better copy.
+    async fn report_wrong_hash(
+        &self,
+        digest: &Digest,
+        report: &mut Report,
+        events: &mpsc::Sender<Event>,
+    ) -> Result<(), VerifyError> {
+        let blob = self
+            .tools
+            .metadata
+            .read(|view| garbage::blob(view, digest.as_str()))
+            .await?;
+        let Some(blob) = blob.filter(|it| !it.damaged) else {
+            return Ok(());
+        };
+        let options = VerifyOptions {
+            hash: true,
+            ..VerifyOptions::default()
+        };
+        let limiter = RateLimiter::new(options.bytes_per_second);
+        let checked = self
+            .check(digest.to_string(), blob, options, &limiter)
+            .await?;
+        report.marked_now += u64::from(checked.is_marked);
+        if let Some(finding) = checked.finding {
+            report.count(finding.kind);
+            emit(events, Event::Finding(finding)).await?;
+        }
+        Ok(())
+    }
+
     /// Scans for orphans. They are only reported; the sweep deletes them.
     async fn objects(
         &self,
@@ -476,6 +507,9 @@ impl Verifier {
                 emit(events, Event::Finding(finding)).await?;
             }
             step.clear();
+            for digest in std::mem::take(&mut orphans.damaged) {
+                Box::pin(self.report_wrong_hash(&digest, report, events)).await?;
+            }
             emit(events, Event::Progress("objects", *report)).await?;
             if is_end {
                 return Ok(());

@@ -14,6 +14,7 @@ mod project;
 mod queries;
 mod removal;
 mod reports;
+pub(crate) mod reversal;
 pub(crate) mod robots;
 mod settings;
 

@@ -9,10 +9,9 @@ use crate::base::runtime::quorum::with_quorum;
 use crate::config::{NodeConfig, policy_document};
 use crate::content::registry::{Registry, WriteAccess};
 use crate::exchange::replication::Replicator;
-use crate::maintenance::repository_policy::Policies;
-use crate::maintenance::repository_policy::file;
 use crate::maintenance::repository_policy::retention::Scheduler;
 use crate::maintenance::repository_policy::usage::Backfill;
+use crate::maintenance::repository_policy::{Policies, file};
 
 /// Applies `policy.file` if the cluster has no policy yet, so that no request is served without it.
 /// Otherwise the stored policy stays in effect, and an invalid file does not prevent a start.
@@ -62,7 +61,12 @@ pub(super) fn start(
     if let Some(path) = &config.policies.file {
         runtime.spawn(file::watch(policies.clone(), path.clone()));
     }
-    if let Ok(access) = WriteAccess::check(config.storage.is_read_only) {
+    let access = WriteAccess::check(config.storage.is_read_only).ok();
+    runtime.spawn(crate::content::in_use::trashed::watch(
+        metadata.clone(),
+        access,
+    ));
+    if let Some(access) = access {
         let scheduler =
             Scheduler::new(access, policies.clone(), config.policies.retention_interval);
         runtime.spawn(leader::run(metadata.clone(), scheduler));

@@ -5,8 +5,10 @@
 //! A restore that is interrupted earlier has changed nothing and can be repeated.
 
 pub(crate) mod explicit;
+mod later;
 mod limits;
 pub(crate) mod marker;
+mod objects;
 pub(crate) mod preview;
 
 use std::fs::{self, TryLockError};
@@ -25,14 +27,12 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
-use super::bootstrap;
 use super::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
 use super::scratch::Scratch;
-use super::stateless;
+use super::{bootstrap, stateless};
 use crate::base::error::{Refused, outcome, with_causes};
-use crate::base::integrity::divergence;
 use crate::base::integrity::marker::StoreGuard;
-use crate::base::integrity::ownership;
+use crate::base::integrity::{divergence, ownership};
 use crate::config::limits::PROPOSAL_TIMEOUT;
 use crate::config::{Config, DataDirectory, NodeConfig};
 use crate::exchange::replication::resume;
@@ -140,6 +140,7 @@ pub async fn restore(
         takes_over,
         is_rehearsal: false,
         is_dry_run: false,
+        rewinds_all: false,
         events,
         progress: &|_, _| {},
     };

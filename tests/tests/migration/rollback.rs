@@ -159,3 +159,24 @@ fn finalizing_after_an_export_revives_nothing() {
         assert_serves(&app, untagged.manifest.digest().as_str(), &untagged);
     }
 }
+
+#[test]
+fn a_corrupt_imported_file_is_named_by_its_tag_and_replaced_after_a_repair() {
+    let (registry, tree) = start(Setup::default());
+    let image = tree.image("app", "v1", 1);
+    import(&registry, &[("tags", 1)]);
+    let (content, file) = (&image.layers[0], tree.data(&layer(&image)));
+    fs::write(&file, vec![0; content.len()]).unwrap();
+    let export = || {
+        run_cli(
+            &registry,
+            &["export", &registry.data().display().to_string()],
+        )
+    };
+    let failed = export().expect_exit(8);
+    assert!(failed.stdout.contains("app:v1"), "{failed:?}");
+    assert!(file.exists());
+    registry.repository("app").push_blob(content);
+    export().expect_exit(0);
+    assert!(fs::read(file).unwrap() == *content);
+}

@@ -6,10 +6,11 @@ use roadstead_tests::wait::{LONG, until};
 use serde_json::{Value, json};
 
 use super::scenario::{cli, expect_signed, file, json, manifest, push, push_signed, start, tags};
+use crate::upkeep::scenario::{wait_for_condition, wait_until_cleared};
 
-const KEEP_NOTHING: &str = "retention: [{repositories: ['**'], keep: {nothing: true}}]";
+pub(super) const KEEP_NOTHING: &str = "retention: [{repositories: ['**'], keep: {nothing: true}}]";
 
-fn report(registry: &Registry, contents: impl AsRef<[u8]>) -> CliOutput {
+pub(super) fn report(registry: &Registry, contents: impl AsRef<[u8]>) -> CliOutput {
     cli(
         registry,
         &format!("in-use report --source prod {}", file(registry, contents)),
@@ -173,4 +174,56 @@ fn a_report_warns_of_trashed_images_and_a_source_keeps_its_settings() {
         output.contains(&format!("app@{digest} is in use but in the trash")),
         "{output}"
     );
+}
+
+#[test]
+fn any_kind_of_workload_counts_and_unreadable_objects_are_reported() {
+    let registry = start(KEEP_NOTHING);
+    let app = registry.repository("app");
+    for (seed, tag) in (1..).zip(["a", "b", "c", "d", "unused"]) {
+        push(&app, tag, seed);
+    }
+    let object = |api: &str, kind: &str, spec: Value| json!({ "apiVersion": api, "kind": kind, "metadata": { "name": "x" }, "spec": spec });
+    let template = json!({ "spec": { "containers": [{ "image": "app:a" }] } });
+    let mut items = vec![
+        object(
+            "serving.knative.dev/v1",
+            "Service",
+            json!({ "template": template }),
+        ),
+        object(
+            "tekton.dev/v1",
+            "Task",
+            json!({ "steps": [{ "image": "app:b" }] }),
+        ),
+        object(
+            "postgresql.cnpg.io/v1",
+            "Cluster",
+            json!({ "imageName": "app:c" }),
+        ),
+        object(
+            "example.com/v1",
+            "Release",
+            json!({ "image": { "repository": "app", "tag": "d" } }),
+        ),
+        object(
+            "v1",
+            "Service",
+            json!({ "selector": { "image": "app:unused" } }),
+        ),
+        object(
+            "example.com/v1",
+            "Function",
+            json!({ "template": "text", "containers": 3 }),
+        ),
+    ];
+    let list = |items: &[Value]| json!({ "kind": "List", "items": items }).to_string();
+    let output = report(&registry, list(&items)).expect_exit(0).stdout;
+    assert_eq!(output.matches("names no image").count(), 1, "{output}");
+    wait_for_condition(&registry, "in_use_incomplete", "function/x names no image");
+    cli(&registry, "retention run").expect_exit(0);
+    assert_eq!(tags(&app), json!(["a", "b", "c", "d"]));
+    items.pop();
+    report(&registry, list(&items)).expect_exit(0);
+    wait_until_cleared(&registry, "in_use_incomplete");
 }

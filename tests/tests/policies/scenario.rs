@@ -6,27 +6,27 @@ use roadstead_tests::{Registry, Repository, Response, Setup};
 use serde_json::Value;
 
 /// Writes `policy.yml` in the registry's directory and returns its path.
-pub(super) fn file(registry: &Registry, contents: impl AsRef<[u8]>) -> String {
+pub(crate) fn file(registry: &Registry, contents: impl AsRef<[u8]>) -> String {
     let path = registry.directory().join("policy.yml");
     std::fs::write(&path, contents).expect("a writable directory");
     path.display().to_string()
 }
 
-pub(super) fn apply(registry: &Registry, contents: impl AsRef<[u8]>) -> CliOutput {
+pub(crate) fn apply(registry: &Registry, contents: impl AsRef<[u8]>) -> CliOutput {
     run_cli(registry, &["policy", "apply", &file(registry, contents)])
 }
 
-pub(super) fn start(policy: &str) -> Registry {
+pub(crate) fn start(policy: &str) -> Registry {
     let registry = Registry::start(Setup::default().with_debug());
     apply(&registry, policy).expect_exit(0);
     registry
 }
 
-pub(super) fn blob(seed: u64) -> Vec<u8> {
+pub(crate) fn blob(seed: u64) -> Vec<u8> {
     fixture::random(seed, 1_000)
 }
 
-pub(super) fn upload(repository: &Repository, seed: u64) -> Response {
+pub(crate) fn upload(repository: &Repository, seed: u64) -> Response {
     let content = blob(seed);
     repository
         .start_upload()
@@ -34,11 +34,11 @@ pub(super) fn upload(repository: &Repository, seed: u64) -> Response {
 }
 
 /// A manifest that references one blob of 1,000 bytes.
-pub(super) fn manifest(seed: u64) -> Document {
+pub(crate) fn manifest(seed: u64) -> Document {
     fixture::image(&fixture::descriptor(CONFIG, &blob(seed)), &[])
 }
 
-pub(super) fn push(repository: &Repository, reference: &str, seed: u64) -> Document {
+pub(crate) fn push(repository: &Repository, reference: &str, seed: u64) -> Document {
     upload(repository, seed).expect(201);
     repository
         .put_manifest(reference, &manifest(seed))
@@ -46,16 +46,16 @@ pub(super) fn push(repository: &Repository, reference: &str, seed: u64) -> Docum
     manifest(seed)
 }
 
-pub(super) fn tags(repository: &Repository) -> Value {
+pub(crate) fn tags(repository: &Repository) -> Value {
     repository.tags("").expect(200).json()["tags"].take()
 }
 
-pub(super) fn used(registry: &Registry, prefix: &str) -> Value {
+pub(crate) fn used(registry: &Registry, prefix: &str) -> Value {
     run_cli_json(registry, &["usage", prefix])["bytes"].take()
 }
 
 /// One field of each object in a list.
-pub(super) fn column(list: &Value, field: &str) -> Value {
+pub(crate) fn column(list: &Value, field: &str) -> Value {
     list.as_array()
         .expect("a list")
         .iter()
@@ -63,13 +63,13 @@ pub(super) fn column(list: &Value, field: &str) -> Value {
         .collect()
 }
 
-pub(super) fn signature_tag(subject: &Document) -> String {
+pub(crate) fn signature_tag(subject: &Document) -> String {
     subject.digest().as_str().replace(':', "-") + ".sig"
 }
 
 /// Pushes a signed index of two platforms, the first of which has a referrer. Returns the index, the
 /// platforms, the referrer and the signature. They have four blobs, from `seed` on.
-pub(super) fn push_signed(app: &Repository, tag: &str, seed: u64) -> [Document; 5] {
+pub(crate) fn push_signed(app: &Repository, tag: &str, seed: u64) -> [Document; 5] {
     let [first, second] =
         [seed, seed + 1].map(|seed| push(app, manifest(seed).digest().as_str(), seed));
     let index = fixture::index(&[first.descriptor(), second.descriptor()]);
@@ -83,7 +83,7 @@ pub(super) fn push_signed(app: &Repository, tag: &str, seed: u64) -> [Document; 
 
 /// Checks that every manifest and blob of [`push_signed`] is there, or that no manifest is.
 #[track_caller]
-pub(super) fn expect_signed(app: &Repository, parts: &[Document; 5], seed: u64, status: u16) {
+pub(crate) fn expect_signed(app: &Repository, parts: &[Document; 5], seed: u64, status: u16) {
     for part in parts {
         app.get_manifest(part.digest()).expect(status);
     }
@@ -97,11 +97,11 @@ pub(super) fn expect_signed(app: &Repository, parts: &[Document; 5], seed: u64, 
 }
 
 /// Runs a command whose arguments have no spaces.
-pub(super) fn cli(registry: &Registry, line: &str) -> CliOutput {
+pub(crate) fn cli(registry: &Registry, line: &str) -> CliOutput {
     run_cli(registry, &Vec::from_iter(line.split(' ')))
 }
 
 #[track_caller]
-pub(super) fn json(registry: &Registry, line: &str) -> Value {
+pub(crate) fn json(registry: &Registry, line: &str) -> Value {
     run_cli_json(registry, &Vec::from_iter(line.split(' ')))
 }

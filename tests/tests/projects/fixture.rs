@@ -10,7 +10,7 @@ use tempfile::NamedTempFile;
 use crate::administration::remote::Operator;
 use crate::auth::fixture::{self as auth, PASSWORD};
 
-pub(super) const ACCESS: &str = "\
+pub(crate) const ACCESS: &str = "\
 groups: {staff: [reader]}
 rules:
   - {repositories: ['**'], actions: [admin], users: [root]}
@@ -20,7 +20,7 @@ projects:
   quota: 1MiB
   limit: 2";
 
-pub(super) const SHOP_MEMBERS: &str = "\
+pub(crate) const SHOP_MEMBERS: &str = "\
 members:
   - {user: gus, role: guest}
   - {group: shop-devs, role: developer}
@@ -29,21 +29,21 @@ members:
   - {user: sid, role: maintainer, repositories: ['shop/sdk/**']}
 ";
 
-pub(super) fn user(name: &str, password: &str) -> String {
+pub(crate) fn user(name: &str, password: &str) -> String {
     let hash = bcrypt::hash(password, 4).expect("a valid cost");
     format!("---\nkind: User\nname: {name}\npasswordhash: '{hash}'\n")
 }
 
-pub(super) fn project(name: &str, rest: &str) -> String {
+pub(crate) fn project(name: &str, rest: &str) -> String {
     format!("---\nkind: Project\nname: {name}\n{rest}\n")
 }
 
 /// The project `shop` with its usual members, and further lines.
-pub(super) fn shop(rest: &str) -> String {
+pub(crate) fn shop(rest: &str) -> String {
     project("shop", &format!("{SHOP_MEMBERS}{rest}"))
 }
 
-pub(super) fn documents() -> String {
+pub(crate) fn documents() -> String {
     let users = ["gus", "dev", "mia", "olga", "sid", "boris"].map(|name| user(name, PASSWORD));
     users.concat()
         + "---\nkind: Group\nname: shop-devs\nmembers: [dev]\n"
@@ -51,11 +51,11 @@ pub(super) fn documents() -> String {
         + &project("bank", "members: [{user: boris, role: owner}]")
 }
 
-pub(super) fn empty() -> Registry {
+pub(crate) fn empty() -> Registry {
     auth::start(Setup::default().with("access", ACCESS))
 }
 
-pub(super) fn start() -> Registry {
+pub(crate) fn start() -> Registry {
     let registry = empty();
     apply(&registry, &documents(), "").expect_exit(0);
     registry
@@ -68,17 +68,17 @@ fn file(text: &str) -> NamedTempFile {
 }
 
 /// Runs a command as the administrator of the local port.
-pub(super) fn admin(registry: &Registry, line: &str) -> CliOutput {
+pub(crate) fn admin(registry: &Registry, line: &str) -> CliOutput {
     run_cli(registry, &Vec::from_iter(line.split_whitespace()))
 }
 
 #[track_caller]
-pub(super) fn admin_json(registry: &Registry, line: &str) -> Value {
+pub(crate) fn admin_json(registry: &Registry, line: &str) -> Value {
     let output = admin(registry, &format!("{line} --output json")).expect_exit(0);
     serde_json::from_str(&output.stdout).expect("one document")
 }
 
-pub(super) fn apply(registry: &Registry, text: &str, flags: &str) -> CliOutput {
+pub(crate) fn apply(registry: &Registry, text: &str, flags: &str) -> CliOutput {
     let file = file(text);
     admin(
         registry,
@@ -86,26 +86,26 @@ pub(super) fn apply(registry: &Registry, text: &str, flags: &str) -> CliOutput {
     )
 }
 
-pub(super) fn apply_policy(registry: &Registry, text: &str) {
+pub(crate) fn apply_policy(registry: &Registry, text: &str) {
     let file = file(text);
     admin(registry, &format!("policy apply {}", file.path().display())).expect_exit(0);
 }
 
 #[track_caller]
-pub(super) fn login(registry: &Registry, name: &str) -> Operator {
+pub(crate) fn login(registry: &Registry, name: &str) -> Operator {
     let operator = Operator::new();
     let arguments = format!("http://{} -u {name}", registry.admin_address());
     operator.login_with(&arguments, PASSWORD).expect_exit(0);
     operator
 }
 
-pub(super) fn apply_as(operator: &Operator, text: &str, flags: &str) -> CliOutput {
+pub(crate) fn apply_as(operator: &Operator, text: &str, flags: &str) -> CliOutput {
     let file = file(text);
     operator.run(&format!("apply -f {} {flags}", file.path().display()))
 }
 
 /// The `name` of each item of a list.
-pub(super) fn names(list: &Value) -> Vec<&str> {
+pub(crate) fn names(list: &Value) -> Vec<&str> {
     let items = list.as_array().expect("a list").iter();
     items
         .map(|it| it["name"].as_str().expect("a name"))
@@ -113,7 +113,7 @@ pub(super) fn names(list: &Value) -> Vec<&str> {
 }
 
 /// The `Authorization` header for the output of `robot create` or `robot rotate`.
-pub(super) fn robot_header(printed: &Value) -> String {
+pub(crate) fn robot_header(printed: &Value) -> String {
     let field = |name: &str| printed[name].as_str().expect("a string");
     auth::basic(field("username"), field("secret"))
 }

@@ -8,6 +8,7 @@ use roadstead_tests::Setup;
 use roadstead_tests::archive::{assert_pulls, wait_until_archived};
 use roadstead_tests::fixture::digest;
 use roadstead_tests::moving::{wait_for, wait_for_phase};
+use roadstead_tests::tree::Tree;
 use roadstead_tests::wait::{LONG, until};
 
 use super::scenario::{START_SLOWLY, Scenario, find, marker};
@@ -222,4 +223,81 @@ fn without_its_label_either_store_restores_what_it_has() {
         it.node.run();
         it.assert_complete(&kept);
     }
+}
+
+#[test]
+fn the_new_store_alone_restores_what_was_pushed_after_the_copy() {
+    let mut it = Scenario::start();
+    it.must("start --wait");
+    it.push();
+    assert!(it.admin("store prefixes").stderr.contains("back up both"));
+    roadstead_tests::archive::wait_until_archived(&it.node);
+    let [old, new] = [&it.old, &it.new].map(|root| Tree(root.join("roadstead/v1/archive/log")));
+    until("the archive is copied", LONG, || {
+        (old.files() == new.files()).then_some(())
+    });
+    it.lose_metadata();
+    fs::remove_dir_all(&it.old).unwrap();
+    fs::remove_file(it.new.join("roadstead/v1/move")).unwrap();
+    it.use_only(&it.new);
+    it.restore("--from-store").expect_exit(0);
+    it.node.run();
+    it.assert_images();
+}
+
+#[test]
+fn a_data_directory_on_the_old_disk_is_named_and_can_be_relocated() {
+    let mut it = Scenario::start();
+    let [old, new] =
+        ["metadata", "relocated"].map(|name| it.node.directory().join(name).display().to_string());
+    let output = it.run("start").expect_exit(0);
+    assert!(
+        output
+            .stderr
+            .contains(&format!("{old} is on the same disk")),
+        "{output:?}"
+    );
+    assert!(it.node.stop().success());
+    assert!(
+        std::process::Command::new("cp")
+            .args(["-a", &old, &new])
+            .status()
+            .unwrap()
+            .success()
+    );
+    fs::remove_dir_all(old).unwrap();
+    it.node.variable("REGISTRY_CLUSTER_DATADIR", &new);
+    it.node.run();
+    it.push();
+    it.must("start --wait");
+    it.must("finish --yes");
+    it.assert_complete(&it.new.clone());
+}
+
+#[test]
+fn imported_files_are_freed_after_a_restore_to_before_the_end_of_the_move() {
+    let mut it = Scenario::start();
+    let tree = Tree::under(&it.old);
+    let [kept, purged] =
+        [("kept", 50), ("purged", 51)].map(|(name, seed)| tree.image(name, "v1", seed));
+    it.admin("import");
+    it.admin("repository delete purged --purge --yes");
+    crate::restore::scenario::back_up(&it.node);
+    it.must("start --wait");
+    it.must("finish --yes");
+    assert_eq!(
+        it.admin("store prefixes").stdout,
+        "docker/registry/v2/\nroadstead/v1/\n"
+    );
+    it.lose_metadata();
+    it.restore("backup").expect_exit(0);
+    it.node.run();
+    let file = Tree::under(&it.new).data(&roadstead_tests::fixture::digest(&purged.layers[0]));
+    assert!(file.exists());
+    it.admin("verify");
+    until("the file is freed", LONG, || {
+        it.admin("gc run --older-than 0s --yes");
+        (!file.exists()).then_some(())
+    });
+    assert_pulls(&it.node.repository("kept"), "v1", &kept);
 }

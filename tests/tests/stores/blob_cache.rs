@@ -217,7 +217,7 @@ fn cache_leaves_the_reserve_of_the_metadata_free() {
 }
 
 #[test]
-fn wrong_object_is_neither_completed_nor_cached() {
+fn wrong_object_is_marked_and_neither_completed_nor_cached() {
     let observed = Observed::start(|setup| setup);
     for size in [100, MIB] {
         let (digest, _) = observed.push(1, size);
@@ -237,8 +237,14 @@ fn wrong_object_is_neither_completed_nor_cached() {
         observed
             .registry
             .wait_for_log(&["does not match its digest", digest.as_str()]);
+        observed
+            .registry
+            .repository("app")
+            .head_blob(&digest)
+            .expect(404);
     }
     assert_eq!(files(&directory(&observed.registry)).len(), 0);
+    assert_eq!(observed.pull(&observed.push(1, MIB)), MIB);
 }
 
 #[test]

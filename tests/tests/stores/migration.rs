@@ -40,6 +40,21 @@ fn import_export_and_finalize(bucket_root: &BucketRoot, prefix: &str) {
     assert_serves(&app, "v1", &image);
 
     app.push_image("v2", 2);
+    let prefixes = run_cli(&registry, &["store", "prefixes"])
+        .expect_exit(0)
+        .stdout;
+    let imported = prefixes.lines().next().expect("a prefix");
+    assert_eq!(
+        prefix,
+        format!(
+            "{}{imported}",
+            if bucket_root.root.is_empty() {
+                String::new()
+            } else {
+                format!("{}/", bucket_root.root)
+            }
+        )
+    );
     let config = write_config(bucket_root, directory.path());
     run_cli(&registry, &["import"]).expect_exit(0);
     run_cli(&registry, &["export", "--to", &config]).expect_exit(0);

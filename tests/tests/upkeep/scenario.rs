@@ -10,7 +10,7 @@ use roadstead_tests::{Group, Registry, Repository, Setup, process};
 use serde_json::Value;
 
 /// Runs a command that contacts no node.
-pub(super) fn run_in(directory: &Path, arguments: &str) -> CliOutput {
+pub(crate) fn run_in(directory: &Path, arguments: &str) -> CliOutput {
     let mut command = process::command();
     command.current_dir(directory).args(arguments.split(' '));
     command.output().expect("the binary runs").into()
@@ -18,7 +18,7 @@ pub(super) fn run_in(directory: &Path, arguments: &str) -> CliOutput {
 
 /// Changes one byte of the object with this content, which only hashing reveals.
 #[track_caller]
-pub(super) fn corrupt(registry: &Registry, content: &[u8]) {
+pub(crate) fn corrupt(registry: &Registry, content: &[u8]) {
     let mut changed = content.to_vec();
     changed[0] ^= 1;
     // A duplicate upload leaves a second object until it is collected.
@@ -32,18 +32,18 @@ pub(super) fn corrupt(registry: &Registry, content: &[u8]) {
 
 /// Corrupts a blob, and has `verify` mark it.
 #[track_caller]
-pub(super) fn lose(registry: &Registry, content: &[u8]) {
+pub(crate) fn lose(registry: &Registry, content: &[u8]) {
     corrupt(registry, content);
     run_cli(registry, &["verify", "--hash"]).expect_exit(8);
 }
 
 #[track_caller]
-pub(super) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     until(what, LONG, || holds().then_some(()));
 }
 
 #[track_caller]
-pub(super) fn wait_for_blob(repository: &Repository, content: &[u8]) {
+pub(crate) fn wait_for_blob(repository: &Repository, content: &[u8]) {
     eventually("the blob is intact", || {
         repository.head_blob(&digest(content)).status == 200
     });
@@ -51,7 +51,7 @@ pub(super) fn wait_for_blob(repository: &Repository, content: &[u8]) {
 }
 
 #[track_caller]
-pub(super) fn metric(registry: &Registry, series: &str) -> f64 {
+pub(crate) fn metric(registry: &Registry, series: &str) -> f64 {
     let body = registry.debug_client().get("/metrics").body;
     let text = String::from_utf8_lossy(&body);
     let mut lines = text.lines();
@@ -61,7 +61,7 @@ pub(super) fn metric(registry: &Registry, series: &str) -> f64 {
 
 /// Returns the findings of one of `doctor`'s checks, as `level: message` lines.
 #[track_caller]
-pub(super) fn findings(registry: &Registry, check: &str) -> String {
+pub(crate) fn findings(registry: &Registry, check: &str) -> String {
     let output = run_cli(registry, &["doctor", "--output", "json"]);
     let report: Value = serde_json::from_str(&output.stdout).expect(&output.stderr);
     output.expect_exit(if report["errors"] == 0 { 0 } else { 8 });
@@ -77,7 +77,7 @@ pub(super) fn findings(registry: &Registry, check: &str) -> String {
 }
 
 #[track_caller]
-pub(super) fn wait_for_finding(registry: &Registry, check: &str, words: &[&str]) {
+pub(crate) fn wait_for_finding(registry: &Registry, check: &str, words: &[&str]) {
     eventually(&format!("{check} reports {words:?}"), || {
         let findings = findings(registry, check);
         let mut lines = findings.lines();
@@ -87,7 +87,7 @@ pub(super) fn wait_for_finding(registry: &Registry, check: &str, words: &[&str])
 
 /// Starts three nodes, with changes to the setup of each.
 #[track_caller]
-pub(super) fn start_three(change: impl Fn(usize, Setup) -> Setup) -> Group {
+pub(crate) fn start_three(change: impl Fn(usize, Setup) -> Setup) -> Group {
     let mut group = Group::prepare_each(3, change);
     group.nodes.iter_mut().for_each(Registry::spawn);
     group.wait_until_ready();
@@ -96,7 +96,7 @@ pub(super) fn start_three(change: impl Fn(usize, Setup) -> Setup) -> Group {
 
 /// Returns the conditions with this name in `cluster status`.
 #[track_caller]
-pub(super) fn conditions(registry: &Registry, name: &str) -> Vec<Value> {
+pub(crate) fn conditions(registry: &Registry, name: &str) -> Vec<Value> {
     let status = run_cli_json(registry, &["cluster", "status"]);
     let all = status["conditions"].as_array().expect("conditions").iter();
     all.filter(|it| it["name"] == name).cloned().collect()
@@ -104,7 +104,7 @@ pub(super) fn conditions(registry: &Registry, name: &str) -> Vec<Value> {
 
 /// Waits until both `cluster status` and the metric have a condition.
 #[track_caller]
-pub(super) fn wait_for_condition(registry: &Registry, name: &str, cause: &str) -> Value {
+pub(crate) fn wait_for_condition(registry: &Registry, name: &str, cause: &str) -> Value {
     until(&format!("{name} reports {cause:?}"), LONG, || {
         let metrics = registry.debug_client().get("/metrics").body;
         String::from_utf8_lossy(&metrics).find(&format!("roadstead_condition{{name=\"{name}\""))?;
@@ -114,7 +114,7 @@ pub(super) fn wait_for_condition(registry: &Registry, name: &str, cause: &str) -
 }
 
 #[track_caller]
-pub(super) fn wait_until_cleared(registry: &Registry, name: &str) {
+pub(crate) fn wait_until_cleared(registry: &Registry, name: &str) {
     eventually(&format!("{name} ends"), || {
         conditions(registry, name).is_empty()
     });

@@ -126,3 +126,8 @@ pub(crate) fn content_beginning(start: &str) -> [Prefix<Presence>; 3] {
 pub(crate) fn all_rows() -> Prefix<Presence> {
     Prefix::new(TABLE, join(["trash_"]))
 }
+
+/// Returns the prefix of the removed tags of all repositories.
+pub(crate) fn all_tags() -> Prefix<TrashedTag> {
+    Prefix::new(TABLE, join_prefix(["trash_tag"]))
+}

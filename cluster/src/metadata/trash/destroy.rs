@@ -22,6 +22,7 @@ pub(in crate::metadata) fn expire<V: View + ?Sized>(
     let period_ms = period_ms(&read::settings(transaction)?.unwrap_or_default());
     let forced_ms = expire.forced_ms.map(|it| it.min(moment.now_ms));
     let due_ms = moment.now_ms.checked_sub(period_ms).max(forced_ms);
+    let due_ms = due_ms.min(expire.checked_ms.or(due_ms));
     let mut state = transaction.row(&keys::expiry())?.unwrap_or_default();
     state.before_ms = state.before_ms.max(due_ms.map_or(0, |it| it + 1));
 

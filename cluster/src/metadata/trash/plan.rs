@@ -73,7 +73,7 @@ impl Selection {
 }
 
 /// Returns the digests with which a tag was removed, oldest first.
-fn values(view: &dyn View, repository: &str, tag: &str) -> Result<Vec<String>, Fault> {
+pub(super) fn values(view: &dyn View, repository: &str, tag: &str) -> Result<Vec<String>, Fault> {
     let (before_ms, mut found) = (expired_before_ms(view)?, BTreeSet::new());
     for_each(
         view,

@@ -134,6 +134,12 @@ kinds! {
     BLOB_DAMAGED: "blob_damaged", "blobs", Error,
         "A blob is missing or corrupt. A warning if only the trash needs it.",
         "push one of the images again, or delete them all (docs/guides/integrity.md)";
+    IN_USE_TRASHED: "in_use_trashed", "blobs", Warning,
+        "A source reports an image that was deleted. It cannot be pulled, and does not expire.",
+        "restore it with `roadstead trash restore`, or stop the workloads that use it";
+    IN_USE_INCOMPLETE: "in_use_incomplete", "blobs", Warning,
+        "A report has objects whose images could not be read, and so are not protected.",
+        "report their images in a list under another source, and leave these objects out";
     SCRUB_DISABLED: "scrub_disabled", "blobs", Warning,
         "`scrub.period` is zero.",
         "set `scrub.period`, or schedule `roadstead verify --hash`";
@@ -173,6 +179,10 @@ kinds! {
     AUTH_MISSING: "auth_missing", "access", Error,
         "A node lacks the cluster's authentication and serves nothing.",
         "give it the `auth` and `access` sections of the other members";
+    RESTORE_UNREVIEWED: "restore_unreviewed", "access", Warning,
+        "A restore has widened access again, or could not check whether it did.",
+        "run `roadstead cluster review-restore`, withdraw what is unwanted, and run it again \
+         with `--accept`";
     REGISTRY_OPEN: "registry_open", "access", Error,
         "Other machines can push without credentials. A warning with `auth: none`.",
         "configure `auth` and `access` (docs/guides/security.md), or bind `http.addr` to \

@@ -45,13 +45,17 @@ pub(super) struct Arguments {
     /// List the restore points in the archive, and restore nothing.
     #[arg(long, conflicts_with_all = ["file", "at", "take_over", "dry_run", "rehearsal"])]
     list: bool,
-    /// Show which tags would be lost, rewound or incomplete, and change nothing.
+    /// Show which tags and settings would go back, and change nothing.
     #[arg(long)]
     dry_run: bool,
     /// Turn off replication, webhooks, retention, cache eviction and garbage collection
     /// permanently. Use this to test a restore on a copy of the store.
     #[arg(long)]
     rehearsal: bool,
+    /// Also undo later revocations, password changes, block list entries and in-use reports. Use this
+    /// if an intruder made them.
+    #[arg(long, conflicts_with = "list")]
+    rewind_all: bool,
     /// Do not ask for confirmation if the archive is newer than the backup.
     #[arg(long, short)]
     yes: bool,
@@ -85,6 +89,7 @@ pub(super) fn run(output: Output, arguments: &Arguments) -> Result<(), CliError>
             takes_over: arguments.take_over,
             is_rehearsal: arguments.rehearsal,
             is_dry_run: arguments.dry_run,
+            rewinds_all: arguments.rewind_all,
             events: &sender,
             progress: &|done, total| {
                 bar.set_message("replaying the archive");
@@ -143,6 +148,7 @@ fn confirm_older(preview: &Preview, is_confirmed: bool) -> bool {
         return true;
     }
     let mut lines = report::tag_lines(preview, MISSING_SHOWN);
+    lines.extend(report::setting_lines(preview));
     lines.push("Restore the older backup anyway?".to_owned());
     prompt::confirm(&lines.join("\n"))
 }

@@ -53,7 +53,7 @@ storage:
   delete:
     enabled: true
 gc:
-  backupretention: 24h
+  backupretention: 48h
 auth:
   htpasswd:
     realm: Roadstead

@@ -176,7 +176,10 @@ impl Cache {
         if hasher.finish() == *digest {
             return Ok(());
         }
-        tracing::error!(%digest, "object does not match its digest; run `roadstead verify --hash`");
+        // Before the readers fail, so that the next push already repairs the blob.
+        if let Some(on_mismatch) = &object.on_mismatch {
+            on_mismatch().await;
+        }
         Err(Stop::Store(StorageError::Corrupt {
             subject: format!("read {digest}"),
             reason: "the content does not match the digest".to_owned(),

@@ -36,3 +36,21 @@ pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Reported images in the trash that a response names.
 pub(super) const TRASHED_MAX: usize = 20;
+
+/// Repositories for which the workloads of one image are recorded.
+pub(super) const ATTRIBUTED_MAX: usize = 16;
+
+/// Objects without readable images that a report names, and bytes in the description of each.
+pub(super) const UNREAD_MAX: usize = 20;
+pub(super) const UNREAD_BYTES_MAX: usize = 400;
+
+/// Images in one Kubernetes object.
+pub(super) const OBJECT_IMAGES_MAX: usize = 10_000;
+
+/// Entries of the trash that one command restores or renews.
+pub(super) const ITEMS_PER_COMMAND: usize = 256;
+
+/// The leader searches the trash for images in use at most this often, and waits this many times
+/// as long as the last search took.
+pub(super) const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const SEARCH_PAUSE_FACTOR: u32 = 50;

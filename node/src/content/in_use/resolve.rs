@@ -1,12 +1,14 @@
 //! Resolves the references of a report to digests.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::{in_use, read, trash};
+use roadstead_proto::Reference as Version;
+use roadstead_proto::rpc::admin::ImageUse;
 use roadstead_proto::rpc::state::{InUseImage, InUseSource};
 
-use super::limits::{REPOSITORIES_PER_PAGE, TRASHED_MAX, WORKLOAD_BYTES_MAX, WORKLOADS_MAX};
+use super::limits::{ATTRIBUTED_MAX, REPOSITORIES_PER_PAGE, WORKLOAD_BYTES_MAX, WORKLOADS_MAX};
 use super::reference::Reference;
 
 fn last_component(name: &str) -> &str {
@@ -19,88 +21,112 @@ fn ends_with(name: &str, suffix: &str) -> bool {
         .is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('/'))
 }
 
-/// Returns the source's repositories by their last path component.
-fn repositories(
-    view: &dyn View,
-    source: &InUseSource,
-) -> Result<HashMap<String, Vec<String>>, Fault> {
-    let (mut found, mut last) = (HashMap::<_, Vec<_>>::new(), None);
-    loop {
-        let mut page = read::repositories(view, last.as_deref(), REPOSITORIES_PER_PAGE)?;
-        for name in page
-            .items
-            .iter()
-            .filter(|name| in_use::covers(source, name))
-        {
-            found
-                .entry(last_component(name).to_owned())
-                .or_default()
-                .push(name.clone());
+/// The source's repositories by their last path component, including those that only the trash has.
+struct Repositories(HashMap<String, BTreeSet<String>>);
+
+impl Repositories {
+    fn read(view: &dyn View, source: &InUseSource) -> Result<Self, Fault> {
+        let (mut found, mut last) = (HashMap::<_, BTreeSet<_>>::new(), None);
+        let mut add = |names: &[String]| {
+            for name in names.iter().filter(|name| in_use::covers(source, name)) {
+                found
+                    .entry(last_component(name).to_owned())
+                    .or_default()
+                    .insert(name.clone());
+            }
+        };
+        add(&trash::tagged_repositories(view)?);
+        loop {
+            let mut page = read::repositories(view, last.as_deref(), REPOSITORIES_PER_PAGE)?;
+            add(&page.items);
+            if !page.has_more {
+                return Ok(Self(found));
+            }
+            last = page.items.pop();
         }
-        if !page.has_more {
-            return Ok(found);
-        }
-        last = page.items.pop();
+    }
+
+    /// Caches, replicas and mirrors add or strip a prefix, so this returns every repository whose
+    /// name differs from the reported one only by that. Protecting too much is harmless.
+    fn like<'a>(&'a self, names: &'a [String]) -> impl Iterator<Item = &'a String> {
+        let path = names.first().map_or("", String::as_str);
+        let similar = self.0.get(last_component(path)).into_iter().flatten();
+        similar.filter(move |name| {
+            names.contains(name) || ends_with(name, path) || ends_with(path, name)
+        })
     }
 }
 
 /// Returns the digests with their workloads, and the number of tags that were not found.
-///
-/// Caches, replicas and mirrors add or strip a prefix, so a tag is looked up in every repository
-/// whose name differs from the reported one only by that. Protecting too much is harmless.
 pub(super) fn digests(
     view: &dyn View,
     source: &InUseSource,
-    references: Vec<(Reference, Vec<String>)>,
+    references: Vec<(Reference, ImageUse)>,
 ) -> Result<(BTreeMap<String, InUseImage>, u64), Fault> {
-    let repositories = repositories(view, source)?;
-    let (mut images, mut unresolved) = (BTreeMap::<_, InUseImage>::new(), 0);
-    for (reference, mut workloads) in references {
-        let mut digests = Vec::new();
-        match &reference {
-            Reference::Digest(digest) => digests.push(digest.to_string()),
-            Reference::Tag(names, tag) => {
-                let path = &names[0];
-                for name in repositories.get(last_component(path)).into_iter().flatten() {
-                    if names.contains(name) || ends_with(name, path) || ends_with(path, name) {
-                        digests.extend(read::tag(view, name, tag.as_str())?.map(|row| row.digest));
-                    }
-                }
-            }
-        }
-        unresolved += u64::from(digests.is_empty());
-        workloads.retain(|it| {
+    let repositories = Repositories::read(view, source)?;
+    let (mut images, mut unresolved) = (BTreeMap::new(), 0);
+    for (Reference { names, version }, mut used) in references {
+        used.workloads.retain(|it| {
             !it.is_empty() && it.len() <= WORKLOAD_BYTES_MAX && !it.contains(char::is_control)
         });
-        for digest in digests {
-            let known = &mut images.entry(digest).or_default().workloads;
-            known.extend(workloads.iter().cloned());
-            known.sort_unstable();
-            known.dedup();
-            known.truncate(WORKLOADS_MAX);
+        let mut is_found = false;
+        if let Version::Digest(digest) = &version {
+            add(&mut images, digest.as_str(), &used);
+            is_found = true;
         }
+        for name in repositories.like(&names) {
+            let (digest, removed) = match &version {
+                Version::Digest(digest) => (Some(digest.to_string()), None),
+                Version::Tag(tag) => match read::tag(view, name, tag.as_str())? {
+                    Some(row) => (Some(row.digest), None),
+                    None => (
+                        trash::removed_tag(view, name, tag.as_str())?,
+                        Some(format!("{name}:{tag}")),
+                    ),
+                },
+            };
+            let Some(digest) = digest else { continue };
+            is_found = true;
+            let image = add(&mut images, &digest, &used);
+            merge(&mut image.removed_tags, removed.as_slice());
+            // A project must not learn another's workloads by choosing a similar name.
+            let is_pulled_here = names.contains(name)
+                || read::manifest(view, name, &digest)?.is_some_and(|it| it.is_cached);
+            if is_pulled_here
+                && !used.workloads.is_empty()
+                && image.by_repository.len() < ATTRIBUTED_MAX
+            {
+                merge(
+                    &mut image.by_repository.entry(name.clone()).or_default().names,
+                    &used.workloads,
+                );
+            }
+        }
+        unresolved += u64::from(!is_found);
     }
     Ok((images, unresolved))
 }
 
-/// Returns the first few of these images that are in the trash. They may have been removed between
-/// their deployment and this report.
-pub(super) fn trashed(
-    view: &dyn View,
-    source: &InUseSource,
-    images: &BTreeMap<String, InUseImage>,
-) -> Result<Vec<String>, Fault> {
-    let (mut found, mut next) = (Vec::new(), Some(Vec::new()));
-    while let Some(from) = next.filter(|_| found.len() < TRASHED_MAX) {
-        let page = trash::entries(view, &from, u64::MAX)?;
-        let used = page.items.iter().filter(|it| {
-            it.tag.is_empty()
-                && images.contains_key(&it.digest)
-                && in_use::covers(source, &it.repository)
+fn add<'a>(
+    images: &'a mut BTreeMap<String, InUseImage>,
+    digest: &str,
+    used: &ImageUse,
+) -> &'a mut InUseImage {
+    let image = images
+        .entry(digest.to_owned())
+        .or_insert_with(|| InUseImage {
+            is_pending: true,
+            ..InUseImage::default()
         });
-        found.extend(used.map(|it| format!("{}@{}", it.repository, it.digest)));
-        next = page.next;
-    }
-    found.truncate(TRASHED_MAX);
-    Ok(found)
+    image.is_pending &= used.is_pending;
+    merge(&mut image.workloads, &used.workloads);
+    image
+}
+
+/// Adds names to a short, sorted list.
+pub(super) fn merge(known: &mut Vec<String>, added: &[String]) {
+    known.extend_from_slice(added);
+    known.sort_unstable();
+    known.dedup();
+    known.truncate(WORKLOADS_MAX);
 }

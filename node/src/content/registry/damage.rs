@@ -8,6 +8,7 @@ use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::read::LinkedBlob;
 use roadstead_proto::Digest;
+use roadstead_proto::digest::Hasher;
 use roadstead_proto::rpc::metadata::MarkDamaged;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_storage::{Error as StorageError, ObjectKey};
@@ -129,7 +130,7 @@ impl Registry {
     /// Checks that the stored object of a digest is still readable, and marks the blob damaged if
     /// it is not.
     ///
-    /// Local files are read to the end, for at most `limit`, because only reading reveals disk
+    /// Local files are read and hashed, for at most `limit`, because only reading reveals disk
     /// errors. The object must fail twice before it counts as damaged.
     pub async fn check_stored(
         &self,
@@ -145,7 +146,7 @@ impl Registry {
         };
         let object = blob.object_key.parse().map_err(RegistryError::store)?;
         let found = if self.has_files() {
-            self.read_through(&object, limit).await
+            self.read_through(&object, digest, limit).await
         } else {
             self.read_end(&object, blob.size).await
         };
@@ -155,7 +156,7 @@ impl Registry {
         // Check again, with a different request if the store is remote, because it may have been
         // briefly unavailable.
         self.guard.recheck().await?;
-        let reason = match self.read_through(&object, limit).await {
+        let reason = match self.read_through(&object, digest, limit).await {
             Ok(size) if size == blob.size => return Ok(()),
             Ok(size) => format!("the object has {size} bytes, expected {}", blob.size),
             Err(error @ (StorageError::NotFound { .. } | StorageError::Corrupt { .. })) => {
@@ -184,20 +185,30 @@ impl Registry {
         Ok(stored)
     }
 
-    /// Reads a local file to the end, or only the first chunk of a remote object. Returns the
+    /// Hashes a local file, or reads only the first chunk of a remote object. Returns the
     /// object's size.
-    async fn read_through(&self, object: &ObjectKey, limit: Duration) -> Result<u64, StorageError> {
+    async fn read_through(
+        &self,
+        object: &ObjectKey,
+        digest: &Digest,
+        limit: Duration,
+    ) -> Result<u64, StorageError> {
         let reader = self.store.read(object, None).await?;
         let size = reader.size();
         let mut chunks = reader.into_chunks();
         let reading = async {
-            while let Some(chunk) = chunks.next().await {
-                chunk?;
-                if !self.has_files() {
-                    break;
-                }
+            if !self.has_files() {
+                return chunks.next().await.transpose().map(drop);
             }
-            Ok(())
+            let mut hasher = Box::new(Hasher::new(digest.algorithm()));
+            while let Some(chunk) = chunks.next().await {
+                hasher.update(&chunk?);
+            }
+            if hasher.finish() == *digest {
+                Ok(())
+            } else {
+                Err(super::recheck::mismatch(digest))
+            }
         };
         // On timeout, treat the object as intact, because no error has occurred so far.
         timeout(limit, reading).await.unwrap_or(Ok(()))?;

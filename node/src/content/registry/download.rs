@@ -17,7 +17,7 @@ use roadstead_storage::{BlobReader, Error as StorageError, ObjectKey};
 use url::Url;
 
 use super::limits::{READING_DELAY, REDIRECT_VALID_MIN};
-use super::{Registry, found_or, object, outage};
+use super::{Registry, found_or, object, outage, recheck};
 use crate::base::error::RegistryError;
 use crate::config::limits::REDIRECT_LIFETIME;
 use crate::content::blob_cache::{self, BlobCache, Source};
@@ -116,7 +116,7 @@ impl Registry {
     }
 
     /// Opens the object of a blob that was just looked up, bypassing the blob cache. Marks the blob
-    /// damaged if the object is missing or has the wrong size.
+    /// damaged if the object is missing, has the wrong size, or is read whole and has the wrong hash.
     pub(super) async fn open_linked(
         &self,
         repository: &RepositoryName,
@@ -125,8 +125,15 @@ impl Registry {
         range: Option<Range<u64>>,
     ) -> Result<BlobReader, RegistryError> {
         let disabled = BlobCache::default();
-        self.open_through(&disabled, repository, digest, seen, range)
-            .await
+        let is_whole = range.is_none();
+        let reader = self
+            .open_through(&disabled, repository, digest, seen, range)
+            .await?;
+        Ok(if is_whole {
+            recheck::verified(&self.guard, digest, reader)
+        } else {
+            reader
+        })
     }
 
     async fn open_through(
@@ -192,7 +199,12 @@ impl Registry {
             let stored = Arc::clone(&stored);
             async move { object::open(&*stored.0, &stored.1, range).await }.boxed()
         });
-        blob_cache::Object::new(blob, digest, source)
+        let suspect = Arc::new((self.guard.clone(), digest.clone()));
+        let on_mismatch: blob_cache::OnMismatch = Box::new(move || {
+            let suspect = Arc::clone(&suspect);
+            async move { recheck::suspect(&suspect.0, &suspect.1).await }.boxed()
+        });
+        blob_cache::Object::new(blob, digest, source, Some(on_mismatch))
     }
 
     /// Opens this node's cached copy of a blob's object, after hashing it again.

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 use roadstead_cluster::metadata::REPAIR_CREDENTIAL;
 use roadstead_cluster::{Metadata, RequestContext, Seen, read};
 use roadstead_proto::rpc::state::Caller;
 use roadstead_proto::{Digest, RepositoryName};
-use roadstead_storage::BlobReader;
+use roadstead_storage::{BlobReader, ObjectKey};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Registry;
@@ -106,6 +106,29 @@ impl Transfers {
         // If the upload has failed, its result has the reason.
         let _ = pieces.send(Piece::End).await;
         Ok(committed.await.unwrap_or(Err(RegistryError::Draining))?)
+    }
+
+    /// Like [`Self::write`], for an object of this registry's store.
+    pub(crate) async fn write_from_store(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        key: &ObjectKey,
+    ) -> Result<(), RegistryError> {
+        let reader = self
+            .registry
+            .store
+            .read(key, None)
+            .await
+            .map_err(RegistryError::store)?;
+        let size = reader.size();
+        self.write(
+            name,
+            digest,
+            size,
+            reader.into_chunks().map_err(RegistryError::store).boxed(),
+        )
+        .await
     }
 
     fn commit(

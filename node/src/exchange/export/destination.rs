@@ -12,6 +12,7 @@ use roadstead_storage::path::distribution::Layout;
 use roadstead_storage::{BlobStore, Error as StoreError, ObjectKey};
 
 use super::conflict;
+use crate::content::registry::recheck;
 use crate::exchange::import::{StoredTag, Tree, encode_record};
 
 /// Why an item was not written. `E` is the error of the source.
@@ -35,7 +36,10 @@ pub(crate) struct Destination {
     pub(crate) is_imported_tree: bool,
     /// Whether tags are written even if the destination has changed them.
     overwrites: bool,
-    /// Blobs being copied. A key may have only one writer, but repositories share blobs.
+    /// Whether a file of the right size counts as intact without being read.
+    pub(crate) trusts_sizes: bool,
+    /// Blobs that are complete or being copied. A key may have only one writer, but repositories
+    /// share blobs.
     copying: RefCell<HashSet<Digest>>,
 }
 
@@ -51,6 +55,7 @@ impl Destination {
             layout,
             is_imported_tree,
             overwrites,
+            trusts_sizes: false,
             copying: RefCell::default(),
         }
     }
@@ -122,18 +127,20 @@ impl Destination {
         .await
     }
 
-    /// Awaits `open` only if the blob must be copied. Returns the number of bytes copied.
+    /// Calls `open` only if the blob must be copied. Returns the number of bytes copied.
     pub(crate) async fn blob<E, S: Stream<Item = Result<Bytes, E>> + Unpin>(
         &self,
         repository: &str,
         digest: &Digest,
         size: u64,
-        open: impl Future<Output = Result<S, E>>,
+        open: impl AsyncFn() -> Result<S, E>,
     ) -> Result<u64, Error<E>> {
         let mut copied = 0;
         if self.copying.borrow_mut().insert(digest.clone()) {
             let result = self.copy(digest, size, open).await;
-            self.copying.borrow_mut().remove(digest);
+            if result.is_err() {
+                self.copying.borrow_mut().remove(digest);
+            }
             copied = result?;
         }
         self.link(self.layout.layer_link(repository, digest.as_str())?, digest)
@@ -145,16 +152,35 @@ impl Destination {
         &self,
         digest: &Digest,
         size: u64,
-        open: impl Future<Output = Result<S, E>>,
+        open: impl AsyncFn() -> Result<S, E>,
     ) -> Result<u64, Error<E>> {
         let key = self.layout.data(digest.as_str())?;
         match self.store.size(&key).await {
-            Ok(stored) if stored == size => return Ok(0),
+            Ok(stored) if stored == size => {
+                if self.trusts_sizes
+                    || recheck::is_intact(&*self.store, key.as_str(), digest).await?
+                {
+                    return Ok(0);
+                }
+                // The file may be the source's own object, which must be deleted only for an intact copy.
+                let mut chunks = open().await.map_err(Error::Source)?;
+                let mut hasher = Hasher::new(digest.algorithm());
+                while let Some(chunk) = chunks.next().await {
+                    hasher.update(&chunk.map_err(Error::Source)?);
+                }
+                if hasher.finish() != *digest {
+                    return Err(Error::DigestMismatch);
+                }
+                // The first read may have been wrong.
+                if recheck::is_intact(&*self.store, key.as_str(), digest).await? {
+                    return Ok(0);
+                }
+            }
             Ok(_) | Err(StoreError::NotFound { .. }) => {}
             Err(error) => return Err(error.into()),
         }
-        let mut chunks = open.await.map_err(Error::Source)?;
-        // A truncated file, or what an interrupted export left.
+        let mut chunks = open().await.map_err(Error::Source)?;
+        // A damaged file, or what an interrupted export left.
         self.delete(&key).await?;
         let mut writer = self.store.create(&key).await?;
         let mut hasher = Hasher::new(digest.algorithm());

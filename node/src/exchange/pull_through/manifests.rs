@@ -122,7 +122,11 @@ impl CachedRepository {
         let is_cached = row
             .map_err(RegistryError::metadata)?
             .is_some_and(|row| row.is_cached);
-        if is_cached && client.confirms_absence(&name, reference).await? {
+        // An image in use outlives its upstream, and the pull gate needs its signatures.
+        let is_needed = self.registry().read_local(|view| {
+            roadstead_cluster::image::belongs_to_used(view, self.name.as_str(), digest)
+        })?;
+        if is_cached && !is_needed && client.confirms_absence(&name, reference).await? {
             match self
                 .registry()
                 .delete_copy(&self.name, reference, Cause::CacheEviction)

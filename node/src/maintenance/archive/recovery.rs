@@ -135,6 +135,22 @@ impl Recovery<'_> {
         self.last_state_of(&catalog.bases).await
     }
 
+    /// The last restorable state of one incarnation.
+    pub(crate) async fn last_state_in(
+        &self,
+        catalog: &Catalog,
+        incarnation: u64,
+    ) -> Result<Rebuilt, Error> {
+        let bases = Vec::from_iter(
+            catalog
+                .bases
+                .iter()
+                .filter(|it| it.timeline.incarnation == incarnation)
+                .cloned(),
+        );
+        self.last_state_of(&bases).await
+    }
+
     /// The last state that can be restored from one of `bases`.
     pub(super) async fn last_state_of(&self, bases: &[Base]) -> Result<Rebuilt, Error> {
         let (chain, mut state) = self.load_base(bases).await?;

@@ -136,6 +136,7 @@ struct State {
     counts: Counts,
     // The tags and manifests in the trash that were destroyed.
     trashed: (u64, u64),
+    trashed_in_use: u64,
     swept: Option<SweepReport>,
     waits: Option<BacklogSnapshot>,
 }
@@ -221,6 +222,15 @@ impl Progress {
     pub(super) fn count_trash(&self, tags: u64, manifests: u64) {
         let trashed = &mut self.state().trashed;
         *trashed = (trashed.0 + tags, trashed.1 + manifests);
+    }
+
+    /// Returns how many entries of the trash were due, but stay because they are in use.
+    pub(crate) fn trashed_in_use(&self) -> u64 {
+        self.state().trashed_in_use
+    }
+
+    pub(super) fn count_trash_in_use(&self, entries: u64) {
+        self.state().trashed_in_use += entries;
     }
 
     pub(super) fn record_sweep(&self, swept: &SweepReport) {

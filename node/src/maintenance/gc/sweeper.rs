@@ -11,13 +11,15 @@
 //! the write finished after the listing, there is nothing to discard. A store that cannot
 //! distinguish the write from the object's own data keeps it.
 //!
-//! An object without a row is also kept while a retained restore point needs it.
+//! An object without a row is also kept while a retained restore point needs it, or while it is
+//! the only intact copy of a blob.
 
 use std::sync::Arc;
 
 use futures::{StreamExt, stream};
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{garbage, unix_ms};
+use roadstead_proto::Digest;
 use roadstead_proto::rpc::state::object::State;
 use roadstead_storage::batch_delete::Attempt;
 use roadstead_storage::{Error as StoreError, ObjectInfo, path};
@@ -27,8 +29,10 @@ use super::CollectionError;
 use super::limits::{COLLECTED_PER_STEP, VERIFY_CONCURRENCY};
 use super::progress::{Counts, Phase, Progress, SweepReport};
 use super::remover::{Removal, RemovalResult, Remover};
+use super::spares::Sizes;
 use super::worker::{Run, Tools, Worker};
 use crate::base::error::with_causes;
+use crate::content::registry::recheck;
 use crate::maintenance::archive::{self, Retained};
 
 /// Compares a listing of the store with the metadata.
@@ -132,6 +136,11 @@ impl Sweeper {
     ) -> Result<(), CollectionError> {
         let Unreferenced { orphans, leftovers } = unreferenced(&self.worker.tools, listed).await?;
         let orphans = self.orphans.unretained(&self.worker.tools, orphans).await?;
+        for digest in std::mem::take(&mut self.orphans.damaged) {
+            if !run.is_dry {
+                recheck::suspect(&self.worker.tools.guard, &digest).await;
+            }
+        }
         report.orphans += orphans.len() as u64;
         report.leftovers += leftovers.len() as u64;
         report.refused += self
@@ -250,6 +259,9 @@ async fn unreferenced<'a>(
 #[derive(Debug, Default)]
 pub(crate) struct Orphans {
     retained: Option<Retained>,
+    sizes: Option<Sizes>,
+    /// The blobs whose only intact copy was among the listed objects. The caller marks them.
+    pub(crate) damaged: Vec<Digest>,
 }
 
 impl Orphans {
@@ -267,8 +279,19 @@ impl Orphans {
     async fn unretained<'a>(
         &mut self,
         tools: &Tools,
-        mut objects: Vec<&'a ObjectInfo>,
+        listed: Vec<&'a ObjectInfo>,
     ) -> Result<Vec<&'a ObjectInfo>, CollectionError> {
+        let mut objects = Vec::new();
+        for object in listed {
+            let sizes = match &self.sizes {
+                Some(sizes) => sizes,
+                None => self.sizes.insert(Sizes::load(&tools.metadata).await?),
+            };
+            match Box::pin(sizes.needed_by(tools, object)).await? {
+                Some(digest) => self.damaged.push(digest),
+                None => objects.push(object),
+            }
+        }
         if self.retained.is_none() && !objects.is_empty() {
             let loaded = Box::pin(Retained::load(&tools.metadata, tools.store.as_ref())).await;
             self.retained = Some(loaded.map_err(|error| match error {

@@ -1,17 +1,19 @@
 //! Expires the trash.
 
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::trash;
+use roadstead_cluster::{in_use, trash};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ExpireTrash, TrashChanged};
 
 use super::cursor::Turn;
+use super::limits::TRASH_LOOKAHEAD_MS;
 use super::worker::{Run, Worker};
 use super::{CollectionError, Progress};
+use crate::content::in_use::trashed;
 
 impl Worker {
     /// Destroys the expired entries, and those that were removed at or before `forced_ms`. A run
-    /// that no operator awaits stops after one turn.
+    /// that no operator awaits stops after one turn. Images in use stay.
     pub(super) async fn expire_trash(
         &self,
         run: Run,
@@ -23,10 +25,10 @@ impl Worker {
             return Ok(());
         }
         let (metadata, now_ms) = (&self.tools.metadata, self.now_ms().await?);
+        let until_ms = now_ms
+            .checked_sub(trash::period_ms(&settings))
+            .max(forced_ms);
         if run.is_dry {
-            let until_ms = now_ms
-                .checked_sub(trash::period_ms(&settings))
-                .max(forced_ms);
             return self
                 .count_trash(until_ms, forced_ms.is_some(), progress)
                 .await;
@@ -35,10 +37,28 @@ impl Worker {
         let mut has_more = metadata
             .read(|view| trash::has_expired_entries(view, now_ms, forced_ms))
             .await?;
+        if !has_more {
+            return Ok(());
+        }
+        let checked_ms =
+            (settings.feature_level >= in_use::DETAILS_LEVEL).then(|| until_ms.unwrap_or(0));
+        let used = trashed::find(
+            metadata,
+            checked_ms.unwrap_or(until_ms.unwrap_or(0) + TRASH_LOOKAHEAD_MS),
+        )
+        .await?;
+        progress.count_trash_in_use(used.len() as u64);
+        if checked_ms.is_none() && !used.is_empty() {
+            return Ok(());
+        }
+        trashed::renew(metadata, &used).await?;
         while has_more {
             let _step = self.step(run, 1).await?;
             let changed: TrashChanged = metadata
-                .execute(Action::ExpireTrash(ExpireTrash { forced_ms }))
+                .execute(Action::ExpireTrash(ExpireTrash {
+                    forced_ms,
+                    checked_ms,
+                }))
                 .await?;
             progress.count_trash(changed.tags, changed.manifests);
             has_more = changed.has_more && (run.is_awaited || !turn.is_over());
@@ -58,6 +78,10 @@ impl Worker {
             let count = |view: &dyn View| {
                 let page = trash::entries(view, &from, until_ms)?;
                 for entry in page.items.iter().filter(|entry| !entry.digest.is_empty()) {
+                    if trash::use_of(view, entry)?.is_some() {
+                        progress.count_trash_in_use(1);
+                        continue;
+                    }
                     let is_tag = !entry.tag.is_empty();
                     progress.count_trash(u64::from(is_tag), u64::from(!is_tag));
                     for (blob, _) in trash::unlinked_blobs(view, entry)?

@@ -21,8 +21,9 @@ use super::pair::{Mode, Pair};
 use super::transfer::Transfer;
 use crate::maintenance::archive;
 
-/// Bases come before their segments, because pruning finds segments through them.
-const PREFIXES: [&str; 3] = [ARCHIVE_INDEX_PREFIX, ARCHIVE_LOG_PREFIX, HEARTBEATS_PREFIX];
+/// Bases come before their segments, because pruning finds segments through them. Heartbeats come
+/// first, because a restore takes one that the archive lacks as a sign of lost changes.
+const PREFIXES: [&str; 3] = [HEARTBEATS_PREFIX, ARCHIVE_INDEX_PREFIX, ARCHIVE_LOG_PREFIX];
 
 /// Returns whether a key or prefix belongs to the archive or the heartbeats.
 pub(super) fn is_archived(key: &str) -> bool {

@@ -72,3 +72,6 @@ pub(super) const ENDING_ATTEMPTS: usize = 4;
 pub(super) fn upload_idle_ms() -> u64 {
     bound("ROADSTEAD_MOVE_UPLOAD_IDLE_MS", 3_600_000)
 }
+
+/// Longest time between two copies of an archive that is changing.
+pub(super) const ARCHIVE_PAUSE_MAX: Duration = Duration::from_secs(30);

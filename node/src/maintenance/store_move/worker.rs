@@ -12,12 +12,14 @@ use roadstead_storage::Error as StoreError;
 use roadstead_storage::path::MOVE_KEY;
 use tokio::time::{Instant, sleep};
 
+use super::handover::copy_archive;
 use super::label::{Label, Role, Side};
 use super::limits::{
     self, PASS_INTERVAL_FACTOR, PASS_INTERVAL_MAX, PASS_INTERVAL_MIN, POLL_INTERVAL,
 };
 use super::pass::Pass;
 use super::progress::Progress;
+use super::transfer::Transfer;
 use super::{Error, Mover};
 use crate::base::conditions::Job;
 use crate::base::error::Source;
@@ -29,6 +31,8 @@ use crate::base::runtime::lock;
 pub(crate) struct Worker {
     mover: Arc<Mover>,
     last: Option<Completed>,
+    /// The archived index that the new store has, and the earliest time for the next copy.
+    archive: (Option<u64>, Instant),
 }
 
 /// The last pass that did not fail.
@@ -42,7 +46,11 @@ struct Completed {
 
 impl Worker {
     pub(crate) fn new(mover: Arc<Mover>) -> Self {
-        Self { mover, last: None }
+        Self {
+            mover,
+            last: None,
+            archive: (None, Instant::now()),
+        }
     }
 
     fn is_due(&self, current: &StoreMove) -> bool {
@@ -50,6 +58,41 @@ impl Worker {
             (last.id, last.revision) != (current.id, current.revision)
                 || last.retry_at.is_some_and(|at| at <= Instant::now())
         })
+    }
+
+    /// Keeps the new store's archive current, so that it can be restored if the old store is lost.
+    async fn follow_archive(&mut self, current: Option<&StoreMove>) {
+        let (mover, job) = (
+            &self.mover,
+            Job::Leader("copy of the archive to the new store"),
+        );
+        let Some(current) =
+            current.filter(|it| it.phase() == Phase::Copying && it.is_copied && !it.is_returning)
+        else {
+            return job.succeeded();
+        };
+        let (index, started) = (
+            mover.metadata().archive_status().map(|it| it.index),
+            Instant::now(),
+        );
+        if index == self.archive.0
+            || started < self.archive.1
+            || ownership::check(mover.metadata()).await.is_err()
+        {
+            return;
+        }
+        let _work = mover.work.lock().await;
+        let copying = async {
+            let pair = mover.pair()?;
+            pair.check_target().await.map_err(Error::destination)?;
+            // After the switch, this would replace the new store's heads with earlier ones.
+            mover.copying().await?;
+            copy_archive(&Transfer::new(pair, Side::Target, 0)).await
+        };
+        let copied = mover.supervise(current, copying).await;
+        job.record(&copied);
+        let pause = (started.elapsed() * PASS_INTERVAL_FACTOR).min(limits::ARCHIVE_PAUSE_MAX);
+        self.archive = (index.filter(|_| copied.is_ok()), Instant::now() + pause);
     }
 
     async fn work(&mut self) -> Result<(), Error> {
@@ -89,6 +132,7 @@ impl LeaderWorker for Worker {
     async fn step(&mut self) -> Result<Duration, Source> {
         let metadata = self.mover.metadata().clone();
         let current = metadata.read_local(|view| store_move::state(view))?;
+        Box::pin(self.follow_archive(current.as_ref())).await;
         let is_due = match &current {
             Some(it) if it.phase() == Phase::Copying => {
                 let is_failing = self.mover.pair().is_ok_and(|it| it.is_target_failing());
@@ -97,7 +141,7 @@ impl LeaderWorker for Worker {
             Some(it) if it.phase() == Phase::Switching => true,
             _ => {
                 self.mover.has_stray_label.load(Ordering::Relaxed)
-                    && metadata.feature_level()? >= store_move::LEVEL
+                    && metadata.feature_level()? >= roadstead_cluster::metadata::import::LEVEL
                     && ownership::check(&metadata).await.is_ok()
             }
         };
@@ -213,10 +257,20 @@ impl Mover {
         label.write(store).await.map_err(Error::refused)
     }
 
-    /// Undoes the label of a `start` that failed, so that a restore needs only one store.
+    /// Undoes the label of a `start` that failed, so that a restore needs only one store. Also frees the
+    /// imported files that a restore to before the end of a move has made the registry forget.
     async fn remove_stray_label(&self, ended: Option<StoreMove>) -> Result<(), Error> {
         let store = self.guard.store();
         let label = Label::read(store).await.map_err(Error::refused)?;
+        if label
+            .as_ref()
+            .is_some_and(|it| it.is(Side::Target, Role::Current))
+            && self.metadata().settings().await?.incarnation > 1
+        {
+            Box::pin(self.importer.release_moved())
+                .await
+                .map_err(Error::refused)?;
+        }
         if let Some(label) = label.filter(|it| it.is(Side::Source, Role::Moving)) {
             let removed = match &ended {
                 Some(ended) => {

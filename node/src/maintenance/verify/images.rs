@@ -80,7 +80,7 @@ fn check(view: &dyn View, repository: &str, tag: String) -> Result<Option<Incomp
 }
 
 /// Describes each absent or damaged part of an image.
-fn lacking(view: &dyn View, repository: &str, root: &str) -> Result<Vec<String>, Fault> {
+pub(crate) fn lacking(view: &dyn View, repository: &str, root: &str) -> Result<Vec<String>, Fault> {
     let (mut lacking, mut seen) = (Vec::new(), HashSet::new());
     let mut pending = vec![root.to_owned()];
     for _ in 0..IMAGE_MANIFESTS_MAX {

@@ -1,6 +1,6 @@
 //! Replaces damaged blobs with intact copies, whether the scrub, a pull or `verify` marked them.
 //!
-//! Every node offers the copies in its own blob cache. The leader also tries upstreams and
+//! Every node offers the copies in its own blob cache. The leader also tries orphans, upstreams and
 //! replication remotes. A copy is stored by an upload, so it must match its digest.
 
 use futures::{StreamExt, TryStreamExt};
@@ -23,6 +23,7 @@ use crate::base::integrity::ownership;
 use crate::content::registry::Transfers;
 use crate::exchange::pull_through::Cache;
 use crate::exchange::replication::Replicator;
+use crate::maintenance::gc::spares;
 
 /// The source that stores its copy as any other cache fill, which links it.
 const UPSTREAM: &str = "upstream";
@@ -93,7 +94,8 @@ impl Repairer {
             (schedule.left, schedule.failures) = (state(&survey), 0);
             schedule.retry_at = Instant::now();
         }
-        if survey.listed.is_empty() || Instant::now() < schedule.retry_at {
+        let has_spare = survey.listed.iter().any(|it| spares::has(&it.digest));
+        if survey.listed.is_empty() || !has_spare && Instant::now() < schedule.retry_at {
             return Ok(survey);
         }
         self.round(is_leader).await?;
@@ -179,6 +181,12 @@ impl Repairer {
             match self.transfers.write(name, digest, blob.size, chunks).await {
                 Ok(()) => return Some("blob cache"),
                 Err(error) => failures.push(format!("blob cache: {}", with_causes(&error))),
+            }
+        }
+        if let Some(key) = spares::take(digest) {
+            match self.transfers.write_from_store(name, digest, &key).await {
+                Ok(()) => return Some("orphan"),
+                Err(error) => failures.push(format!("orphan: {}", with_causes(&error))),
             }
         }
         if !is_leader {

@@ -5,6 +5,7 @@
 
 pub(crate) mod metrics;
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -18,8 +19,9 @@ use tokio::time::Instant;
 
 use self::metrics::Counters;
 use super::damaged::Damaged;
-use super::limits::{SCRUB_RECORD_MAX, SCRUB_RECORD_MIN};
+use super::limits::{DAMAGED_LISTED_MAX, SCRUB_RECORD_MAX, SCRUB_RECORD_MIN};
 use super::{Kind, RateLimiter, Verifier, VerifyError, VerifyOptions};
+use crate::base::conditions::Job;
 use crate::base::error::Source;
 use crate::base::integrity::ownership;
 use crate::base::runtime::leader::LeaderWorker;
@@ -60,6 +62,8 @@ impl Scrub {
             limiter: RateLimiter::new(self.settings.bytes_per_second),
             interval: (self.settings.period / 100).clamp(SCRUB_RECORD_MIN, SCRUB_RECORD_MAX),
             is_new_term: true,
+            unreadable: VecDeque::new(),
+            retried_at: Instant::now(),
             recorded_at: Instant::now(),
         })
     }
@@ -105,6 +109,9 @@ pub(crate) struct Worker {
     interval: Duration,
     is_new_term: bool,
     recorded_at: Instant,
+    /// The first few blobs that could not be read, each with the error, and when one was last retried.
+    unreadable: VecDeque<(String, String)>,
+    retried_at: Instant,
 }
 
 impl LeaderWorker for Worker {
@@ -121,6 +128,7 @@ impl LeaderWorker for Worker {
         if ownership::check(&self.scrub.metadata).await.is_err() {
             return Ok(self.interval);
         }
+        Box::pin(self.retry_unreadable()).await?;
         let mut progress = self.resume().await?;
         let delay = Box::pin(self.advance(&mut progress)).await?;
         *lock(&self.scrub.progress) = Some(progress.clone());
@@ -146,8 +154,30 @@ impl Worker {
         Ok(own.insert(progress).clone())
     }
 
+    /// Reports the blobs that the pass has skipped until they can be read or are gone.
+    async fn retry_unreadable(&mut self) -> Result<(), VerifyError> {
+        let job = Job::Leader("scrub of skipped blobs");
+        let Some((digest, error)) = self.unreadable.front().cloned() else {
+            job.succeeded();
+            return Ok(());
+        };
+        job.failed(format!("cannot read {digest}: {error}"));
+        if self.retried_at.elapsed() >= self.interval {
+            self.retried_at = Instant::now();
+            match self
+                .scrub
+                .metadata
+                .read_local(|view| garbage::blob(view, &digest))?
+            {
+                Some(blob) => self.check(&digest, blob).await?,
+                None => drop(self.unreadable.pop_front()),
+            }
+        }
+        Ok(())
+    }
+
     /// Checks the next blob or ends the pass. If that is not due yet, returns the time until it is.
-    async fn advance(&self, progress: &mut Progress) -> Result<Duration, VerifyError> {
+    async fn advance(&mut self, progress: &mut Progress) -> Result<Duration, VerifyError> {
         let (metadata, period) = (&self.scrub.metadata, self.scrub.settings.period);
         let from = keys::blobs().start_after(&progress.position);
         let mut page = metadata.read_local(|view| garbage::blobs(view, &from, 1))?;
@@ -172,7 +202,7 @@ impl Worker {
         Ok(SCRUB_RECORD_MIN)
     }
 
-    async fn check(&self, digest: &str, blob: Blob) -> Result<(), VerifyError> {
+    async fn check(&mut self, digest: &str, blob: Blob) -> Result<(), VerifyError> {
         let options = VerifyOptions {
             hash: true,
             ..VerifyOptions::default()
@@ -187,6 +217,7 @@ impl Worker {
             self.verifier.check_marker().await?;
             checked = check().await?;
         }
+        self.unreadable.retain(|(other, _)| other != digest);
         let counters = &self.scrub.counters;
         counters.bytes.inc_by(checked.bytes);
         match checked.finding {
@@ -202,6 +233,9 @@ impl Worker {
                 counters.unreadable.inc();
                 let (object, error) = (finding.object_key, finding.detail);
                 tracing::warn!(digest, object, error, "scrub skipped an unreadable blob");
+                if self.unreadable.len() < DAMAGED_LISTED_MAX {
+                    self.unreadable.push_back((digest.to_owned(), error));
+                }
             }
             _ => {
                 counters.intact.inc();

@@ -37,7 +37,7 @@ pub(super) fn describe(
     audit::details(parts.join("; "))
 }
 
-fn compare(path: &str, old: &Value, new: &Value, parts: &mut Vec<String>) {
+pub(super) fn compare(path: &str, old: &Value, new: &Value, parts: &mut Vec<String>) {
     if old == new {
         return;
     }

@@ -3,7 +3,9 @@
 use std::collections::HashSet;
 
 use roadstead_cluster::Metadata;
+use roadstead_cluster::metadata::View;
 use roadstead_cluster::trash::{self, Cursor, Selection};
+use roadstead_proto::media_type::{DOCKER_MANIFEST, OCI_IMAGE_MANIFEST};
 use roadstead_proto::rpc::admin::TrashProgress;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -14,6 +16,7 @@ use super::{expand, finished, not_found, propose_all};
 use crate::base::error::{OperationError, RegistryError};
 use crate::content::image_deletion::{Target, Version};
 use crate::content::registry::WriteAccess;
+use crate::maintenance::verify::images::lacking;
 
 /// Restores a target, and reports the totals after each command.
 pub(crate) async fn restore(
@@ -142,16 +145,51 @@ impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
                 let is_repeated =
                     !self.failed.insert(problem.digest.clone()) && problem.tag.is_empty();
                 let text = describe(repository, problem);
-                if !is_repeated && !self.totals.problems.contains(&text) {
-                    self.totals.problem_count += 1;
-                    if self.totals.problems.len() < PROBLEMS_MAX {
-                        self.totals.problems.push(text);
-                    }
+                if !is_repeated {
+                    note(&mut self.totals, text);
                 }
             }
             (self.progress)(&self.totals);
         })
-        .await
+        .await?;
+        self.check_complete(repository, items).await
+    }
+
+    /// Reports the restored indexes that have lost a platform. The trash keeps the blobs of other
+    /// manifests.
+    async fn check_complete(
+        &mut self,
+        repository: &str,
+        items: &[TrashItem],
+    ) -> Result<(), OperationError> {
+        let check = |view: &dyn View| {
+            let mut found = Vec::new();
+            for item in items {
+                let row = roadstead_cluster::read::manifest(view, repository, &item.digest)?;
+                if row.is_some_and(|it| {
+                    !matches!(&*it.media_type, OCI_IMAGE_MANIFEST | DOCKER_MANIFEST)
+                }) {
+                    found.extend(
+                        lacking(view, repository, &item.digest)?
+                            .pop()
+                            .map(|part| (item, part)),
+                    );
+                }
+            }
+            Ok(found)
+        };
+        for (item, part) in self.metadata.read(check).await? {
+            if self.failed.insert(item.digest.clone()) {
+                let name = name(repository, &item.tag, &item.digest);
+                note(
+                    &mut self.totals,
+                    format!(
+                        "part of {name}: the image is incomplete, because {part}; push it again"
+                    ),
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Returns the totals, or `None` if there was nothing to restore.
@@ -179,8 +217,21 @@ fn describe(repository: &str, problem: TrashProblem) -> String {
         }
         _ => RegistryError::from(refusal).to_string(),
     };
-    match tag.as_str() {
-        "" => format!("{repository}@{digest}: {reason}"),
-        tag => format!("{repository}:{tag}: {reason}"),
+    format!("{}: {reason}", name(repository, &tag, &digest))
+}
+
+fn name(repository: &str, tag: &str, digest: &str) -> String {
+    match tag {
+        "" => format!("{repository}@{digest}"),
+        tag => format!("{repository}:{tag}"),
+    }
+}
+
+fn note(totals: &mut TrashProgress, problem: String) {
+    if !totals.problems.contains(&problem) {
+        totals.problem_count += 1;
+        if totals.problems.len() < PROBLEMS_MAX {
+            totals.problems.push(problem);
+        }
     }
 }

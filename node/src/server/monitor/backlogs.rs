@@ -1,11 +1,12 @@
 //! Raises the conditions of the cluster's queues while this node is the leader.
 
+use roadstead_cluster::metadata::carry;
 use roadstead_cluster::{Metadata, in_use, milliseconds, scans, unix_ms};
 use tokio::time::{sleep, timeout};
 use tonic::service::Routes;
 
 use crate::admin::backlogs::fetch;
-use crate::base::conditions::catalog::JOB_STUCK;
+use crate::base::conditions::catalog::{IN_USE_INCOMPLETE, JOB_STUCK, RESTORE_UNREVIEWED};
 use crate::base::conditions::content::{self, Backlogs};
 use crate::base::conditions::{self, CLUSTER, Found, Job};
 use crate::base::format::{age, count};
@@ -41,6 +42,7 @@ pub(in crate::server) async fn watch_backlogs(
             check_scans(&metadata, &mut found);
         }
         check_sources(&metadata, &mut found);
+        check_restore(&metadata, &mut found);
         conditions::raise("backlogs", found);
         sleep(BACKLOG_INTERVAL).await;
         if !metadata.status().is_leader {
@@ -75,6 +77,16 @@ fn check_scans(metadata: &Metadata, found: &mut Found) {
 fn check_sources(metadata: &Metadata, found: &mut Found) {
     let sources = metadata.read_local(|view| in_use::sources(view));
     for (name, source) in sources.unwrap_or_default() {
+        if !source.unread.is_empty() {
+            let cause = format!(
+                "in the last report of in-use source `{name}`, {}",
+                source.unread.join("; ")
+            );
+            found
+                .add(&IN_USE_INCOMPLETE, CLUSTER, cause)
+                .key
+                .clone_from(&name);
+        }
         let silence = silence_ms(&source);
         if silence > source.silent_after_ms {
             let cause = format!(
@@ -85,5 +97,16 @@ fn check_sources(metadata: &Metadata, found: &mut Found) {
             condition.key = format!("in-use {name}");
             condition.remedy = "repair its reporter (docs/guides/in-use.md)".to_owned();
         }
+    }
+}
+
+fn check_restore(metadata: &Metadata, found: &mut Found) {
+    let items = metadata.read_rows(carry::review).unwrap_or_default().items;
+    if let Some(first) = items.first() {
+        let cause = format!(
+            "a restore has left {} to review, starting with: {first}",
+            count(items.len() as u64, "item")
+        );
+        found.add(&RESTORE_UNREVIEWED, CLUSTER, cause);
     }
 }

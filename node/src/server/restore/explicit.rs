@@ -29,6 +29,8 @@ pub(crate) struct Request<'a> {
     pub(crate) takes_over: bool,
     pub(crate) is_rehearsal: bool,
     pub(crate) is_dry_run: bool,
+    /// Whether credentials, block lists and in-use sources go back too.
+    pub(crate) rewinds_all: bool,
     pub(crate) events: &'a mpsc::Sender<Event>,
     /// Receives the bytes of the archive processed, and their total.
     pub(crate) progress: &'a (dyn Fn(u64, u64) + Sync),
@@ -183,7 +185,13 @@ impl<'a> Session<'a> {
 
     async fn preview(&self, state: &Rebuilt, may_be_older: bool) -> Result<Preview, RestoreError> {
         let latest = may_be_older.then(|| self.recovery(None));
-        let preview = Preview::of(state, self.store.as_ref(), latest, self.request.events);
+        let preview = Preview::of(
+            state,
+            self.store.as_ref(),
+            latest,
+            self.request.rewinds_all,
+            self.request.events,
+        );
         let preview = Box::pin(preview).await;
         preview.map_err(|error| local_error(self.scratch.path(), error))
     }

@@ -11,3 +11,6 @@ pub(super) const TAGS_NAMED: usize = 10_000;
 
 /// Maximum number of repositories listed for a missing blob.
 pub(super) const REPOSITORIES_NAMED: usize = 5;
+
+/// Maximum number of items that are stored for review. The restore prints all of them.
+pub(super) const REVIEW_ITEMS_MAX: usize = 5_000;

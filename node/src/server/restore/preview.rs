@@ -1,4 +1,4 @@
-//! Works out what a restore would lose. It only reads the store.
+//! Prepares a state for its restore, and works out what that would lose. It only reads the store.
 
 use std::collections::{BTreeSet, HashSet};
 use std::io;
@@ -6,16 +6,19 @@ use std::io;
 use futures::{StreamExt, stream};
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
-use roadstead_cluster::{Replay, garbage, read, resources};
+use roadstead_cluster::{Replay, garbage, read};
 use roadstead_proto::rpc::state::Blob;
 use roadstead_storage::{BlobStore, Error as StoreError, ObjectKey};
 use tokio::sync::mpsc;
 
+use super::later;
+use super::later::Later;
 use super::limits::{BLOBS_NAMED, REPOSITORIES_NAMED, ROWS_PER_STEP, TAGS_NAMED};
-use crate::base::error::with_causes;
-use crate::maintenance::archive::{self, Catalog, Position, Rebuilt, Recovery};
+use super::objects::Search;
+use crate::maintenance::archive::{Position, Rebuilt, Recovery};
 use crate::maintenance::verify::limits::RESTORE_CHECK_CONCURRENCY;
 use crate::maintenance::verify::{Event, Report};
+use crate::manage::resources::reversal::Reversal;
 
 /// The consequences of restoring one state.
 #[derive(Debug)]
@@ -31,6 +34,11 @@ pub(crate) struct Preview {
     /// Whether garbage collection is paused in either state.
     pub(crate) is_paused: bool,
     pub(crate) warnings: Vec<String>,
+    /// The repairs and the withdrawn trust that the restored state has taken from later ones.
+    pub(crate) carried: Vec<String>,
+    pub(crate) reversal: Reversal,
+    /// Whether the restored cluster reports `restore_unreviewed`.
+    pub(crate) awaits_review: bool,
 }
 
 /// Names of the form `repository:tag`.
@@ -55,7 +63,7 @@ impl Tags {
 #[derive(Debug, Default)]
 pub(crate) struct Blobs {
     pub(crate) total: u64,
-    /// Absent from the store, or of the wrong size.
+    /// Absent from the store, or damaged.
     pub(crate) missing: u64,
     pub(crate) unreadable: u64,
     /// Missing or unreadable, and referenced by no manifest.
@@ -69,13 +77,29 @@ pub(crate) struct Blobs {
 }
 
 impl Preview {
-    /// Compares `state` with the store and with the last state that `latest` can rebuild.
+    /// Amends `state` from the states that `latest` can rebuild, and compares it with them and with
+    /// the store.
     pub(crate) async fn of(
         state: &Rebuilt,
         store: &dyn BlobStore,
         latest: Option<Recovery<'_>>,
+        rewinds_all: bool,
         events: &mpsc::Sender<Event>,
     ) -> io::Result<Self> {
+        let later = match &latest {
+            Some(recovery) => Later::load(state, recovery).await,
+            None => Later::default(),
+        };
+        let (mut carried, reversal) = later.carry(&state.replay, rewinds_all)?;
+        let _ = events
+            .send(Event::Progress("repaired blobs", Report::default()))
+            .await;
+        let repaired = Box::pin(Search::new(&state.replay, &later, store).run()).await?;
+        carried.extend(
+            repaired
+                .iter()
+                .map(|digest| format!("the repair of blob {digest}")),
+        );
         let mut preview = Self {
             position: state.position,
             newer: None,
@@ -83,56 +107,24 @@ impl Preview {
             rewound_tags: Tags::default(),
             blobs: Blobs::check(&state.replay, store, events).await?,
             is_paused: state.replay.settings()?.collection_paused,
-            warnings: state.warnings.clone(),
+            warnings: state
+                .warnings
+                .iter()
+                .cloned()
+                .chain(later.warning())
+                .collect(),
+            awaits_review: later.request_review(&state.replay, &reversal.widened)?,
+            carried,
+            reversal,
         };
-        let Some(recovery) = latest else {
-            return Ok(preview);
-        };
-        match Box::pin(last_state(&recovery)).await {
-            Ok(last) => preview.compare(state, &last)?,
-            Err(archive::Error::Empty) => {}
-            // A backup must stay restorable when the archive is not.
-            Err(error) => preview.warnings.push(format!(
-                "cannot read the latest archived state, which may be newer and may have garbage \
-                 collection paused: {}",
-                with_causes(&error)
-            )),
+        if let Some(last) = later.states.last() {
+            preview.newer = Some(last.position);
+            preview.is_paused |= last.replay.settings()?.collection_paused;
+            state.replay.read(|restored| {
+                later::read(last, |newer| preview.compare_tags(restored, newer))
+            })?;
         }
         Ok(preview)
-    }
-
-    fn compare(&mut self, state: &Rebuilt, last: &Rebuilt) -> io::Result<()> {
-        let (own, archived) = (state.position, last.position);
-        // The time also counts, because a rolled-back node continues from a lower index.
-        let is_later = (archived.incarnation, archived.index) > (own.incarnation, own.index)
-            || archived.incarnation == own.incarnation
-                && archived.index != own.index
-                && archived.unix_ms > own.unix_ms;
-        // Refused starts add log entries to an outdated directory, but no events.
-        let changes = |it: &Rebuilt| {
-            it.replay
-                .read(|view| Ok(roadstead_cluster::events::bounds(view)?.last))
-        };
-        let has_more_changes =
-            archived.incarnation == own.incarnation && changes(last)? > changes(state)?;
-        if !is_later && !has_more_changes {
-            return Ok(());
-        }
-        self.newer = Some(archived);
-        self.is_paused |= last.replay.settings()?.collection_paused;
-        let revision = |it: &Rebuilt| it.replay.read(|view| resources::revision(view));
-        if revision(last)? != revision(state)? {
-            self.warnings.push(
-                "projects, users or other resources have changed since this state: deleted users, old \
-                 passwords, former members and earlier visibility come back; apply the current \
-                 resources again before clients can connect"
-                    .to_owned(),
-            );
-        }
-        state.replay.read(|restored| {
-            let compared = last.replay.read(|newer| self.compare_tags(restored, newer));
-            compared.map_err(|error| Fault::Read(error.into()))
-        })
     }
 
     fn compare_tags(&mut self, restored: &dyn View, newer: &dyn View) -> Result<(), Fault> {
@@ -152,11 +144,6 @@ impl Preview {
             })
         })
     }
-}
-
-async fn last_state(recovery: &Recovery<'_>) -> Result<Rebuilt, archive::Error> {
-    let catalog = Catalog::load(recovery.store, recovery.marker.cluster_id).await?;
-    recovery.last_state(&catalog).await
 }
 
 impl Blobs {
@@ -243,7 +230,7 @@ async fn is_stored(store: &dyn BlobStore, blob: &Blob) -> Result<bool, StoreErro
         return Ok(false);
     };
     match store.size(&key).await {
-        Ok(size) => Ok(size == blob.size),
+        Ok(size) => Ok(size == blob.size && !blob.damaged),
         Err(StoreError::NotFound { .. } | StoreError::Corrupt { .. }) => Ok(false),
         Err(error) => Err(error),
     }

@@ -58,13 +58,17 @@ fn position(position: Position) -> Value {
 /// Returns a warning that states both positions and both choices, if the archive is newer.
 pub(super) fn newer_archive(preview: &Preview) -> Option<String> {
     let newer = preview.newer?;
+    let settings = match preview.reversal.reverted.len() as u64 {
+        0 => String::new(),
+        changed => format!(", and takes back {}", count(changed, "setting")),
+    };
     let describe = |it: Position| {
         let (index, time) = (it.index, timestamp(it.unix_ms));
         format!("index {index} of incarnation {} ({time})", it.incarnation)
     };
     Some(format!(
         "the archive is newer: it reaches {}, and this restore only {}. The restore drops {} and \
-         rewinds {}. To get the newer state, now or later, run `roadstead cluster restore \
+         rewinds {}{settings}. To get the newer state, now or later, run `roadstead cluster restore \
          --from-store --at {}`. It stays restorable until {RETENTION_SOURCE} has passed after \
          `roadstead verify`; `roadstead gc pause` keeps it longer.",
         describe(newer),
@@ -99,6 +103,19 @@ pub(super) fn tag_lines(preview: &Preview, limit: usize) -> Vec<String> {
         }
     }
     lines
+}
+
+/// Returns one line for everything besides tags that is carried forward or goes back.
+pub(super) fn setting_lines(preview: &Preview) -> Vec<String> {
+    let lists = [
+        ("carried forward", &preview.carried),
+        ("goes back", &preview.reversal.reverted),
+        ("widens access", &preview.reversal.widened),
+    ];
+    let lines = lists
+        .into_iter()
+        .flat_map(|(kind, items)| items.iter().map(move |it| format!("{kind}: {it}")));
+    lines.collect()
 }
 
 /// How the state was selected, which decides the warnings that apply.
@@ -142,7 +159,11 @@ pub(super) fn show(output: Output, context: &Context, outcome: &Outcome) -> Resu
         print(&format!("missing: {digest} in {}", repositories.join(", ")))?;
     }
     let limit = outcome.incarnation.map_or(usize::MAX, |_| MISSING_SHOWN);
-    print(&tag_lines(preview, limit).join("\n"))?;
+    print(
+        &[tag_lines(preview, limit), setting_lines(preview)]
+            .concat()
+            .join("\n"),
+    )?;
     for warning in warnings {
         print(&format!("warning: {warning}"))?;
     }
@@ -173,6 +194,10 @@ fn document(outcome: &Outcome, warnings: &[String], is_rehearsal: bool) -> Value
         "tags_truncated": tag_lists(preview).iter().any(|(_, tags)| tags.is_truncated),
         "collection_paused": preview.is_paused,
         "waiting_rules": outcome.held_rules,
+        "carried": preview.carried,
+        "reverted": preview.reversal.reverted,
+        "widened": preview.reversal.widened,
+        "awaits_review": preview.awaits_review,
     })
 }
 
@@ -194,6 +219,11 @@ fn next_steps(config: &NodeConfig, outcome: &Outcome, is_rehearsal: bool) -> Vec
     }];
     if !outcome.held_rules.is_empty() {
         steps.push("Push rules send nothing until you run `roadstead replication resume`.");
+    }
+    if outcome.preview.awaits_review {
+        steps.push("Before clients can connect, run `roadstead cluster review-restore` and withdraw the access that is unwanted.");
+    } else if !outcome.preview.reversal.widened.is_empty() {
+        steps.push("Before clients can connect, withdraw the access that is unwanted. Keep this output: below feature level 4, the registry does not store the list.");
     }
     if outcome.preview.is_paused {
         steps.push("Garbage collection stays paused until you run `roadstead gc resume`.");

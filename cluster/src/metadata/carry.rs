@@ -1,0 +1,171 @@
+//! Carries repairs and withdrawn trust from a later state into one that is being restored.
+//!
+//! These changes are not commands. They are made before the state has any replica, so they work at
+//! every feature level, and write only what the restored level can store.
+
+mod credentials;
+mod settings;
+
+use roadstead_proto::rpc::metadata::Response;
+use roadstead_proto::rpc::state::object::State;
+use roadstead_proto::rpc::state::{Blob, Object, RestoreReview};
+
+use super::apply::Moment;
+use super::refusal::done;
+use super::transaction::{Changes, Transaction};
+use super::view::{Fault, View, ViewExt};
+use super::{events, import, keys, read, store_move, upload, usage};
+
+/// The feature level from which the review of a restore is stored.
+pub const REVIEW_LEVEL: u64 = 4;
+
+/// Returns what awaits an administrator's review.
+pub fn review(view: &dyn View) -> Result<RestoreReview, Fault> {
+    Ok(view.row(&keys::restore::review())?.unwrap_or_default())
+}
+
+pub(super) fn accept_review<V: View + ?Sized>(transaction: &mut Transaction<'_, V>) -> Response {
+    transaction.delete(&keys::restore::review());
+    done()
+}
+
+/// Returns `None` if `later` continues from `restored`. Otherwise an earlier restore has separated
+/// them, and this is the time of the last event that both have.
+pub fn fork_unix_ms(restored: &dyn View, later: &dyn View) -> Result<Option<u64>, Fault> {
+    let (own, other) = (events::bounds(restored)?, events::bounds(later)?);
+    let mut has_forked = own.last > other.last;
+    for sequence in (own.trimmed.max(other.trimmed) + 1..=own.last.min(other.last)).rev() {
+        let key = keys::event(sequence);
+        match (restored.row(&key)?, later.row(&key)?) {
+            (Some(a), Some(b)) if a == b => return Ok(has_forked.then_some(a.at_unix_ms)),
+            (Some(_), Some(_)) => has_forked = true,
+            _ => {}
+        }
+    }
+    Ok(has_forked.then_some(0))
+}
+
+/// Changes to a state that is being restored.
+pub struct Amendment<'a> {
+    state: Transaction<'a, dyn View + 'a>,
+    moment: Moment,
+    level: u64,
+    carried: Vec<String>,
+}
+
+impl std::fmt::Debug for Amendment<'_> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Amendment").finish_non_exhaustive()
+    }
+}
+
+/// A state from after the restored one.
+#[derive(Clone, Copy)]
+struct Later<'a> {
+    view: &'a dyn View,
+    fork_unix_ms: Option<u64>,
+}
+
+impl Later<'_> {
+    /// Returns whether it once had what was created at this time, so that its absence is a deletion.
+    fn knew(self, created_unix_ms: u64) -> bool {
+        self.fork_unix_ms.is_none_or(|fork| created_unix_ms <= fork)
+    }
+}
+
+impl<'a> Amendment<'a> {
+    /// Starts without changes.
+    pub fn new(view: &'a dyn View, unix_ms: u64) -> Result<Self, Fault> {
+        let mut state = Transaction::new(view);
+        state.user = "system:restore".to_owned();
+        Ok(Self {
+            state,
+            moment: Moment {
+                now_ms: read::now_ms(view)?,
+                unix_ms,
+            },
+            level: read::feature_level(view)?,
+            carried: Vec::new(),
+        })
+    }
+
+    pub(crate) fn into_changes(self) -> Changes {
+        self.state.into_changes()
+    }
+
+    /// Carries revocations, secrets, block lists and in-use sources forward, and names each.
+    pub fn carry_trust(&mut self, view: &dyn View) -> Result<Vec<String>, Fault> {
+        let later = Later {
+            view,
+            fork_unix_ms: fork_unix_ms(&self.state, view)?,
+        };
+        self.accounts(later)?;
+        self.robots(later)?;
+        if self.level >= super::resources::LEVEL {
+            self.resources(later)?;
+            self.global_blocklist(view)?;
+            self.sources(view)?;
+        }
+        Ok(std::mem::take(&mut self.carried))
+    }
+
+    /// Stores what an administrator must review. Returns `false` if the feature level cannot.
+    pub fn request_review(&mut self, items: Vec<String>) -> bool {
+        if self.level >= REVIEW_LEVEL {
+            self.state
+                .put(&keys::restore::review(), &RestoreReview { items });
+        }
+        self.level >= REVIEW_LEVEL
+    }
+
+    /// Sets or clears the damage mark of a blob.
+    pub fn mark(&mut self, digest: &str, damaged: bool) -> Result<(), Fault> {
+        let blob = read::linked_blob(&self.state, digest)?;
+        self.state
+            .put(&keys::blob(digest), &Blob { damaged, ..blob });
+        Ok(())
+    }
+
+    /// Points a blob at another object, which the caller has hashed. `known` is that object's row
+    /// in a later state, which says where it is during a move.
+    pub fn replace_object(
+        &mut self,
+        digest: &str,
+        key: &str,
+        size: u64,
+        known: Option<Object>,
+    ) -> Result<(), Fault> {
+        let (state, row) = (&mut self.state, keys::object(key));
+        if let Some(State::Uploading(id)) = state.row(&row)?.and_then(|it| it.state)
+            && let Some(open) = read::upload(state, &id)?
+        {
+            upload::end(state, self.moment, &id, open)?;
+        }
+        let own = state.row(&row)?;
+        if let Some(State::Reclaimed(it)) = own.as_ref().and_then(|it| it.state.as_ref()) {
+            state.delete(&keys::reclaimable(it.since_ms, key));
+        }
+        let mut object = known
+            .filter(|_| self.level >= store_move::LEVEL)
+            .or(own)
+            .unwrap_or_default();
+        object.state = Some(State::Live(digest.to_owned()));
+        state.put(&row, &object);
+
+        let former = read::linked_blob(state, digest)?;
+        import::reclaim_unless_protected(state, self.moment, &former)?;
+        state.put(
+            &keys::blob(digest),
+            &Blob {
+                object_key: key.to_owned(),
+                size,
+                damaged: false,
+                ..former
+            },
+        );
+        if size != former.size {
+            usage::recount(state, digest)?;
+        }
+        store_move::revise(state)
+    }
+}

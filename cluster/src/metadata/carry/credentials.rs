@@ -1,0 +1,130 @@
+//! Keeps sessions, tokens and robot secrets from working again.
+
+use roadstead_proto::rpc::resources::Kind;
+use roadstead_proto::rpc::state::{Counter, Credential, Robot};
+
+use super::{Amendment, Later};
+use crate::metadata::limits::{ACCOUNTS_MAX, ROBOTS_MAX};
+use crate::metadata::resources::project_of;
+use crate::metadata::view::{Fault, View, ViewExt};
+use crate::metadata::{accounts, keys, read};
+
+impl Amendment<'_> {
+    pub(super) fn accounts(&mut self, later: Later<'_>) -> Result<(), Fault> {
+        for (user, mut account) in accounts::list(&self.state, "", ACCOUNTS_MAX as usize)?.items {
+            let current =
+                accounts::get(later.view, &user)?.filter(|it| it.subject == account.subject);
+            let is_forgotten = current.is_none() && later.knew(account.signed_in_at_unix_ms);
+            let current = current.unwrap_or_default();
+            let lists = [
+                ("session", &mut account.sessions, &current.sessions),
+                ("personal token", &mut account.tokens, &current.tokens),
+            ];
+            for (kind, own, valid) in lists {
+                let has_ended = |it: &mut Credential| {
+                    later.knew(it.created_at_unix_ms) && valid.iter().all(|other| other.id != it.id)
+                };
+                for ended in own.extract_if(.., has_ended) {
+                    if ended.expires_at_unix_ms > self.moment.unix_ms {
+                        self.carried
+                            .push(format!("the revocation of {kind} {} of {user}", ended.id));
+                    }
+                }
+            }
+            // Tokens have the groups of the last sign-in.
+            if current.signed_in_at_unix_ms > account.signed_in_at_unix_ms {
+                account.groups = current.groups;
+            }
+            if is_forgotten && account.tokens.is_empty() {
+                accounts::remove(&mut self.state, &user)?;
+            } else {
+                self.state.put(&keys::accounts::account(&user), &account);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn robots(&mut self, later: Later<'_>) -> Result<(), Fault> {
+        for (name, own) in read::robots(&self.state, None, ROBOTS_MAX as usize)?.items {
+            let (change, row) = match read::robot(later.view, &name)? {
+                // Another robot of the same name must not gain the grants of this one.
+                Some(other) if other.created_at_unix_ms != own.created_at_unix_ms => {
+                    ("replacement", Some(other))
+                }
+                Some(current) => {
+                    let is_same = (&current.credential_id, current.expires_at_unix_ms)
+                        == (&own.credential_id, own.expires_at_unix_ms);
+                    if is_same {
+                        continue;
+                    }
+                    (
+                        "current secret and expiry",
+                        Some(Robot {
+                            description: own.description,
+                            grants: own.grants,
+                            version: own.version,
+                            ..current
+                        }),
+                    )
+                }
+                None if !later.knew(own.created_at_unix_ms) => continue,
+                None if has_owner(later.view, &name)? => ("revocation", None),
+                // It went with its project, which comes back. No secret has this hash.
+                None => (
+                    "revocation of the secret",
+                    Some(Robot {
+                        secret_hash: "revoked".into(),
+                        credential_id: "revoked".to_owned(),
+                        expires_at_unix_ms: self.moment.unix_ms,
+                        ..own
+                    }),
+                ),
+            };
+            self.put_robot(&name, row)?;
+            self.carried.push(format!("the {change} of robot {name}"));
+        }
+        Ok(())
+    }
+
+    /// Adds the robot through which an in-use source reports, if it was created later.
+    pub(super) fn reporter(&mut self, later: &dyn View, identity: &str) -> Result<(), Fault> {
+        if let Some(name) = identity.strip_prefix("robot+")
+            && !self.state.has(&keys::robot(name))?
+            && has_owner(&self.state, name)?
+            && let Some(row) = read::robot(later, name)?
+        {
+            self.put_robot(name, Some(row))?;
+            self.carried
+                .push(format!("robot {name}, which reports images in use"));
+        }
+        Ok(())
+    }
+
+    fn put_robot(&mut self, name: &str, row: Option<Robot>) -> Result<(), Fault> {
+        let key = keys::robot(name);
+        let count = self
+            .state
+            .row(&keys::robot_count())?
+            .unwrap_or_default()
+            .value;
+        let value = (count + u64::from(row.is_some())).saturating_sub(self.state.has(&key)?.into());
+        self.state.put(&keys::robot_count(), &Counter { value });
+        let Some(mut row) = row else {
+            self.state.delete(&key);
+            return Ok(());
+        };
+        if self.level < accounts::PROVENANCE_LEVEL {
+            (row.version, row.last_used_unix_ms) = (0, 0);
+            (row.created_by, row.rotated_by) = Default::default();
+        }
+        self.state.put(&key, &row);
+        Ok(())
+    }
+}
+
+/// Returns whether a state has the project of a robot, or the robot belongs to none.
+fn has_owner(view: &dyn View, robot: &str) -> Result<bool, Fault> {
+    project_of(Kind::Robot, robot).map_or(Ok(true), |it| {
+        view.has(&keys::resources::entry(Kind::Project, it))
+    })
+}

@@ -1,0 +1,161 @@
+//! Carries passwords, the secrets of resources, block lists and in-use sources forward.
+
+use roadstead_proto::rpc::policy::{BlockRule, Policy};
+use roadstead_proto::rpc::resources::resource::Spec;
+use roadstead_proto::rpc::resources::{Change, ChangeResources, Entry, Kind, User};
+use roadstead_proto::rpc::state::Presence;
+
+use super::{Amendment, Later};
+use crate::metadata::refusal::done;
+use crate::metadata::view::{Fault, View, ViewExt};
+use crate::metadata::{in_use, keys, policy, resources};
+
+impl Amendment<'_> {
+    pub(super) fn resources(&mut self, later: Later<'_>) -> Result<(), Fault> {
+        for (_, entry) in self
+            .state
+            .rows(&keys::resources::entries(), &[], usize::MAX)?
+        {
+            let mut resource = entry.resource.clone().unwrap_or_default();
+            let (kind, name) = (resources::kind_of(&resource), entry.name());
+            let current = later.view.row(&keys::resources::entry(kind, name))?;
+            let carried = match (&mut resource.spec, current.as_ref().and_then(Entry::spec)) {
+                (Some(Spec::User(_)), None) if !later.knew(entry.created_at_unix_ms) => continue,
+                (Some(Spec::User(own)), _) => user(own, &entry, current.as_ref()),
+                (Some(Spec::Project(own)), Some(Spec::Project(current))) => {
+                    let rules = current.policy.iter().flat_map(|it| it.blocklist.clone());
+                    rules
+                        .filter_map(|it| block(own.policy.get_or_insert_default(), it, name))
+                        .collect()
+                }
+                // A secret belongs to its destination, so it moves only between equal settings.
+                (Some(Spec::Webhook(own)), Some(Spec::Webhook(current)))
+                | (Some(Spec::Upstream(own)), Some(Spec::Upstream(current)))
+                | (Some(Spec::ReplicationRule(own)), Some(Spec::ReplicationRule(current)))
+                    if own.json == current.json && own.sealed != current.sealed =>
+                {
+                    own.sealed.clone_from(&current.sealed);
+                    vec![format!(
+                        "the current secrets of {} {name}",
+                        resources::kind_name(kind)
+                    )]
+                }
+                _ => continue,
+            };
+            if !carried.is_empty() {
+                let change = Change {
+                    kind: kind.into(),
+                    name: name.to_owned(),
+                    resource: Some(resource),
+                    ..Change::default()
+                };
+                let command = ChangeResources {
+                    revision: resources::revision(&self.state)?,
+                    changes: vec![change],
+                };
+                // A block list that has become too large is reported with what goes back.
+                if resources::change::apply(&mut self.state, self.moment, &command)? == done() {
+                    self.carried.extend(carried);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Also takes over the entries of the projects that the restored state lacks.
+    pub(super) fn global_blocklist(&mut self, later: &dyn View) -> Result<(), Fault> {
+        let mut rules = policy::current(later)?.policy.unwrap_or_default().blocklist;
+        for (key, row) in later.rows(&keys::resources::policies(), &[], usize::MAX)? {
+            let project = keys::last_part(&key);
+            if !self
+                .state
+                .has(&keys::resources::entry(Kind::Project, &project))?
+            {
+                for mut rule in row.policy.unwrap_or_default().blocklist {
+                    rule.repositories = vec![project.clone(), format!("{project}/**")];
+                    rules.push(rule);
+                }
+            }
+        }
+        let mut document = policy::current(&self.state)?.policy.unwrap_or_default();
+        let carried = Vec::from_iter(
+            rules
+                .into_iter()
+                .filter_map(|it| block(&mut document, it, "the global policy")),
+        );
+        if policy::set(&mut self.state, self.moment, &document)? == done() {
+            self.carried.extend(carried);
+        }
+        Ok(())
+    }
+
+    pub(super) fn sources(&mut self, later: &dyn View) -> Result<(), Fault> {
+        for (name, mut current) in in_use::sources(later)? {
+            let mut own = in_use::source(&self.state, &name)?.unwrap_or_default();
+            if own == current
+                || own.reported_at_unix_ms
+                    > current.reported_at_unix_ms.max(current.created_at_unix_ms)
+            {
+                continue;
+            }
+            for key in self
+                .state
+                .keys(&keys::in_use::images(&name), &[], usize::MAX)?
+            {
+                in_use::remove(&mut self.state, &name, &mut own, &keys::last_part(&key))?;
+            }
+            in_use::for_each_image(later, &name, |digest, image| {
+                self.state.put(
+                    &keys::in_use::image(&name, &digest),
+                    &in_use::at_level(self.level, image),
+                );
+                self.state
+                    .put(&keys::in_use::used_by(&digest, &name), &Presence {});
+            })?;
+            if self.level < in_use::DETAILS_LEVEL {
+                current.unread.clear();
+            }
+            self.state.put(&keys::in_use::source(&name), &current);
+            self.carried
+                .push(format!("in-use source {name} with its last report"));
+            self.reporter(later, &current.identity)?;
+        }
+        Ok(())
+    }
+}
+
+fn user(own: &mut User, entry: &Entry, current: Option<&Entry>) -> Vec<String> {
+    let (name, mut carried) = (entry.name(), Vec::new());
+    // Another user of the same name must not gain the memberships of this one.
+    let is_deleted = current.is_none_or(|it| it.created_at_unix_ms != entry.created_at_unix_ms);
+    let mut is_disabled = is_deleted;
+    if let Some(Spec::User(current)) = current.and_then(Entry::spec) {
+        is_disabled |= current.is_disabled;
+        if own.password_hash != current.password_hash {
+            own.password_hash.clone_from(&current.password_hash);
+            carried.push(format!("the current password of user {name}"));
+        }
+    }
+    if is_disabled && !std::mem::replace(&mut own.is_disabled, true) {
+        carried.push(match is_deleted {
+            true => format!("the deletion of user {name}, as `disabled: true`"),
+            false => format!("the disabling of user {name}"),
+        });
+    }
+    carried
+}
+
+/// Adds an entry to a block list and describes it, unless the list already has its effect.
+fn block(policy: &mut Policy, rule: BlockRule, place: &str) -> Option<String> {
+    let description = format!("the block of {} in {place}", rule.digest);
+    match policy
+        .blocklist
+        .iter_mut()
+        .find(|it| it.digest == rule.digest && it.repositories == rule.repositories)
+    {
+        Some(own) if own.audit && !rule.audit => *own = rule,
+        Some(_) => return None,
+        None => policy.blocklist.push(rule),
+    }
+    Some(description)
+}

@@ -1,0 +1,35 @@
+//! `roadstead cluster review-restore`: lists the access that a restore has widened.
+
+use roadstead_proto::rpc::admin::recovery_client::RecoveryClient;
+use roadstead_proto::rpc::admin::{AcceptRestoreReviewRequest, GetRestoreReviewRequest};
+use serde_json::json;
+
+use crate::cli::remote::{CliError, Node, Output, print_either};
+
+pub(super) async fn run(node: &Node, output: Output, accepts: bool) -> Result<(), CliError> {
+    let mut client = RecoveryClient::new(node.channel.clone());
+    let response = match accepts {
+        true => {
+            client
+                .accept_restore_review(AcceptRestoreReviewRequest {})
+                .await
+        }
+        false => client.get_restore_review(GetRestoreReviewRequest {}).await,
+    };
+    let items = response
+        .map_err(|status| node.failed(&status))?
+        .into_inner()
+        .items;
+    let text = match (items.join("\n"), accepts) {
+        (list, _) if list.is_empty() => "nothing awaits review".to_owned(),
+        (list, true) => format!("{list}\nThe review is complete."),
+        (list, false) => format!(
+            "{list}\nThis is the list from the time of the restore. Withdraw what is unwanted, then run this command with `--accept`."
+        ),
+    };
+    print_either(
+        output,
+        &json!({ "items": items, "accepted": accepts }),
+        &text,
+    )
+}

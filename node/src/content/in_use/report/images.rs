@@ -1,0 +1,144 @@
+//! Finds the images in any part of a Kubernetes object, without keeping the rest in memory.
+
+use std::fmt;
+
+use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+
+use crate::content::in_use::limits::{OBJECT_IMAGES_MAX, REFERENCE_BYTES_MAX};
+
+#[derive(Default)]
+pub(super) struct Images {
+    /// Each image, and whether it is the `imageID` of a container that a node has pulled.
+    pub(super) found: Vec<(String, bool)>,
+    /// Whether the object takes its pod template from another one.
+    pub(super) refers_to_workload: bool,
+}
+
+impl<'de> Deserialize<'de> for Images {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut images = Self::default();
+        Walk {
+            images: &mut images,
+            key: "",
+        }
+        .deserialize(deserializer)?;
+        Ok(images)
+    }
+}
+
+/// Visits the value of one key. Returns its text if it is a string or a number.
+struct Walk<'a> {
+    images: &'a mut Images,
+    key: &'a str,
+}
+
+impl Walk<'_> {
+    fn is_image(&self) -> bool {
+        matches!(
+            self.key,
+            "image" | "images" | "imageID" | "imageDigest" | "imageName"
+        ) || self.key.ends_with("Image")
+    }
+
+    fn add<E: Error>(self, image: &str) -> Result<(), E> {
+        if self.images.found.len() >= OBJECT_IMAGES_MAX {
+            return Err(E::custom(format!(
+                "an object has more than {OBJECT_IMAGES_MAX} images"
+            )));
+        }
+        self.images
+            .found
+            .push((image.to_owned(), self.key == "imageID"));
+        Ok(())
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Walk<'_> {
+    type Value = Option<String>;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Walk<'_> {
+    type Value = Option<String>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("any value")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
+        // What is cut off stays too long for a reference.
+        let text = &text[..text.ceil_char_boundary(REFERENCE_BYTES_MAX + 1)];
+        if self.is_image() && !text.is_empty() {
+            self.add(text)?;
+        }
+        Ok((!text.is_empty()).then(|| text.to_owned()))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
+        let Self { images, key } = self;
+        while items.next_element_seed(Walk { images, key })?.is_some() {}
+        Ok(None)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        let [mut registry, mut name, mut tag, mut digest] = [const { None }; 4];
+        while let Some(key) = map.next_key::<String>()? {
+            self.images.refers_to_workload |= matches!(&*key, "workloadRef" | "scaleTargetRef");
+            // These have keys that users choose, or an `image` that is a disk.
+            if matches!(
+                &*key,
+                "metadata" | "selector" | "nodeSelector" | "matchLabels" | "rbd" | "env"
+            ) {
+                map.next_value::<IgnoredAny>()?;
+                continue;
+            }
+            let text = map.next_value_seed(Walk {
+                images: self.images,
+                key: &key,
+            })?;
+            match &*key {
+                "registry" => registry = text,
+                "reference" | "repository" | "newName" => name = text,
+                "name" => name = name.or(text),
+                "tag" | "newTag" => tag = text,
+                "digest" => digest = text,
+                _ => {}
+            }
+        }
+        // Image volumes, and the values of charts and operators, spell out the parts of a reference.
+        if let Some(name) = name.filter(|_| self.is_image()) {
+            let parts = [
+                registry.map(|it| it + "/"),
+                Some(name),
+                tag.map(|it| format!(":{it}")),
+                digest.map(|it| format!("@{it}")),
+            ];
+            self.add(&String::from_iter(parts.into_iter().flatten()))?;
+        }
+        Ok(None)
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<Self::Value, E> {
+        Ok(Some(number.to_string()))
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<Self::Value, E> {
+        Ok(Some(number.to_string()))
+    }
+
+    fn visit_i64<E: Error>(self, _: i64) -> Result<Self::Value, E> {
+        Ok(None)
+    }
+
+    fn visit_bool<E: Error>(self, _: bool) -> Result<Self::Value, E> {
+        Ok(None)
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<Self::Value, E> {
+        Ok(None)
+    }
+}

@@ -1,0 +1,266 @@
+//! Names the settings that a restore takes back, and those of them that widen access.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roadstead_cluster::metadata::limits::{ACCOUNTS_MAX, ROBOTS_MAX};
+use roadstead_cluster::metadata::{Fault, View, accounts};
+use roadstead_cluster::resources::{KINDS, Snapshot, kind_name, kind_of, robot_entry};
+use roadstead_cluster::{in_use, policy, read};
+use roadstead_proto::rpc::policy::{Policy, SignatureRule};
+use roadstead_proto::rpc::resources::resource::Spec;
+use roadstead_proto::rpc::resources::{Kind, Member, Project, Resource, Visibility};
+use serde_json::Value;
+
+use super::difference;
+use crate::auth::robots::show_grant;
+use crate::config::resources::{fields, role_name, settings, visibility_name};
+use crate::content::audit;
+
+/// The differences between the latest state and a restored one.
+#[derive(Debug, Default)]
+pub(crate) struct Reversal {
+    /// Everything that goes back.
+    pub(crate) reverted: Vec<String>,
+    /// What gives access that the latest state did not.
+    pub(crate) widened: Vec<String>,
+}
+
+/// Returns all resources of a state, including robots.
+fn resources(view: &dyn View) -> Result<BTreeMap<(Kind, String), Resource>, Fault> {
+    let snapshot = Snapshot::default().updated(view)?;
+    let stored = KINDS
+        .iter()
+        .flat_map(|kind| snapshot.all(*kind))
+        .filter_map(|it| it.resource.clone());
+    let robots = read::robots(view, None, ROBOTS_MAX as usize)?.items;
+    let robots = robots
+        .iter()
+        .filter_map(|(name, row)| robot_entry(name, row).resource);
+    Ok(stored
+        .chain(robots)
+        .map(|it| ((kind_of(&it), it.name.clone()), it))
+        .collect())
+}
+
+/// Returns the fields of a resource, and separately its secrets.
+fn split(resource: &Resource) -> (Value, Vec<u8>) {
+    let mut resource = resource.clone();
+    let secrets = match &mut resource.spec {
+        Some(Spec::User(user)) => std::mem::take(&mut user.password_hash).into_bytes(),
+        spec => spec
+            .as_ref()
+            .and_then(settings::of)
+            .map(|it| it.sealed.to_vec())
+            .unwrap_or_default(),
+    };
+    (fields(&resource), secrets)
+}
+
+impl Reversal {
+    pub(crate) fn between(latest: &dyn View, restored: &dyn View) -> Result<Self, Fault> {
+        let (mut this, before, after) = (Self::default(), resources(latest)?, resources(restored)?);
+        for key in BTreeSet::from_iter(before.keys().chain(after.keys())) {
+            let (before, after) = (before.get(key), after.get(key));
+            if before != after {
+                this.resource(&format!("{} {}", kind_name(key.0), key.1), before, after);
+            }
+        }
+        this.nested_projects(latest, restored)?;
+        let document = |view| Ok::<_, Fault>(policy::current(view)?.policy.unwrap_or_default());
+        let (before, after) = (document(latest)?, document(restored)?);
+        if before != after {
+            let changes = crate::maintenance::repository_policy::changes::describe(&before, &after);
+            this.reverted
+                .push(audit::details(format!("the global policy:{changes}")));
+            this.policy("the global policy", &before, &after);
+        }
+        this.sources(latest, restored)?;
+        for (user, account) in accounts::list(latest, "", ACCOUNTS_MAX as usize)?.items {
+            let kept = accounts::get(restored, &user)?.unwrap_or_default().tokens;
+            let lost = account
+                .tokens
+                .iter()
+                .filter(|token| kept.iter().all(|it| it.id != token.id));
+            this.reverted
+                .extend(lost.map(|it| format!("personal token {} of {user} is removed", it.id)));
+        }
+        Ok(this)
+    }
+
+    fn resource(&mut self, label: &str, before: Option<&Resource>, after: Option<&Resource>) {
+        self.reverted
+            .push(match (before.map(split), after.map(split)) {
+                (Some(before), Some(after)) => {
+                    let mut parts =
+                        Vec::from_iter((before.1 != after.1).then(|| "earlier secret".to_owned()));
+                    difference::compare("", &before.0, &after.0, &mut parts);
+                    audit::details(format!("{label}: {}", parts.join("; ")))
+                }
+                (None, _) => format!("{label} comes back"),
+                (_, None) => format!("{label} is removed"),
+            });
+        let mut widen = |what: String| self.widened.push(format!("{label}: {what}"));
+        match (
+            before.and_then(|it| it.spec.as_ref()),
+            after.and_then(|it| it.spec.as_ref()),
+        ) {
+            (Some(Spec::Project(before)), Some(Spec::Project(after))) => {
+                self.project(label, before, after)
+            }
+            (Some(Spec::Project(before)), None) => self.project(label, before, &Project::default()),
+            (None, Some(Spec::Project(after))) => self.project(label, &Project::default(), after),
+            (None, Some(Spec::User(user))) if !user.is_disabled => widen("can log in".to_owned()),
+            (before, Some(Spec::Group(group))) => {
+                let is_new = |member: &&String| !matches!(before, Some(Spec::Group(it)) if it.members.contains(member));
+                group
+                    .members
+                    .iter()
+                    .filter(is_new)
+                    .for_each(|it| widen(format!("member {it}")));
+            }
+            (before, Some(Spec::Robot(robot))) => {
+                for grant in &robot.grants {
+                    if !matches!(before, Some(Spec::Robot(it)) if it.grants.contains(grant)) {
+                        widen(format!("grant {}", show_grant(grant)));
+                    }
+                }
+            }
+            (_, Some(Spec::Webhook(_) | Spec::Upstream(_) | Spec::ReplicationRule(_))) => {
+                widen("exchanges data under its earlier settings and secrets".to_owned());
+            }
+            _ => {}
+        }
+    }
+
+    fn project(&mut self, label: &str, before: &Project, after: &Project) {
+        if after.visibility > before.visibility {
+            self.widened.push(format!(
+                "{label}: visibility {}",
+                visibility_name(after.visibility())
+            ));
+        }
+        for member in &after.members {
+            let includes = |it: &Member| {
+                (&it.user, &it.group) == (&member.user, &member.group)
+                    && it.role >= member.role
+                    && (it.repositories.is_empty() || it.repositories == member.repositories)
+            };
+            if !before.members.iter().any(includes) {
+                let kind = if member.user.is_empty() {
+                    "group"
+                } else {
+                    "member"
+                };
+                self.widened.push(format!(
+                    "{label}: {kind} {}{} as {}",
+                    member.user,
+                    member.group,
+                    role_name(member.role())
+                ));
+            }
+        }
+        let policy = |it: &Project| it.policy.clone().unwrap_or_default();
+        self.policy(label, &policy(before), &policy(after));
+    }
+
+    /// The repositories of a project that is removed take the visibility of the one around it.
+    fn nested_projects(&mut self, latest: &dyn View, restored: &dyn View) -> Result<(), Fault> {
+        let after = Snapshot::default().updated(restored)?;
+        for (entry, before) in Snapshot::default().updated(latest)?.projects() {
+            let name = entry.name();
+            let visibility = after
+                .projects_of(name)
+                .next()
+                .map_or(Visibility::Private, |(_, it)| it.visibility());
+            if after.project(name).is_none() && visibility > before.visibility() {
+                self.widened.push(format!(
+                    "the repositories of project {name}: visibility {}",
+                    visibility_name(visibility)
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn policy(&mut self, label: &str, before: &Policy, after: &Policy) {
+        let trusted = BTreeSet::from_iter(before.signatures.iter().flat_map(signers));
+        let mut found = Vec::from_iter(
+            after
+                .signatures
+                .iter()
+                .flat_map(signers)
+                .filter(|it| !trusted.contains(it)),
+        );
+        let mut lost = |section: &str, repositories: &[String]| {
+            found.push(format!(
+                "the latest `{section}` rule for {} no longer applies",
+                repositories.join(", ")
+            ))
+        };
+        missing(&before.signatures, &after.signatures)
+            .for_each(|it| lost("signatures", &it.repositories));
+        missing(&before.vulnerabilities, &after.vulnerabilities)
+            .for_each(|it| lost("vulnerabilities", &it.repositories));
+        missing(&before.minimum_age, &after.minimum_age)
+            .for_each(|it| lost("minimumage", &it.repositories));
+        missing(&before.immutability, &after.immutability)
+            .for_each(|it| lost("immutability", &it.repositories));
+        let unblocked = before
+            .blocklist
+            .iter()
+            .filter(|rule| after.blocklist.iter().all(|it| it.digest != rule.digest));
+        found.extend(unblocked.map(|it| format!("no longer blocks {}", it.digest)));
+        self.widened
+            .extend(found.iter().map(|it| format!("{label}: {it}")));
+    }
+
+    fn sources(&mut self, latest: &dyn View, restored: &dyn View) -> Result<(), Fault> {
+        for (name, _) in in_use::sources(latest)? {
+            if in_use::source(restored, &name)?.is_none() {
+                self.reverted
+                    .push(format!("in-use source {name} is removed"));
+            }
+        }
+        for (name, source) in in_use::sources(restored)? {
+            if in_use::source(latest, &name)?.is_none() {
+                self.reverted
+                    .push(format!("in-use source {name} comes back"));
+                if !source.identity.is_empty() {
+                    self.widened.push(format!(
+                        "in-use source {name}: {} can report",
+                        source.identity
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn missing<'a, T: PartialEq>(before: &'a [T], after: &'a [T]) -> impl Iterator<Item = &'a T> {
+    before.iter().filter(|it| !after.contains(it))
+}
+
+/// Names the signers that a rule trusts. A key is named by the end of its PEM text.
+fn signers(rule: &SignatureRule) -> Vec<String> {
+    let key = |pem: &String| {
+        let text = String::from_iter(pem.lines().filter(|it| !it.starts_with("-----")));
+        format!(
+            "signing key ...{}",
+            &text[text.floor_char_boundary(text.len().saturating_sub(24))..]
+        )
+    };
+    let keys = rule
+        .cosign_keys
+        .iter()
+        .chain(&rule.notation_trust_store)
+        .map(key);
+    let subjects = rule
+        .cosign_identities
+        .iter()
+        .map(|it| &it.subject)
+        .chain(&rule.notation_identities);
+    let all = keys.chain(subjects.map(|it| format!("signer {it}")));
+    all.map(|it| format!("{it} for {}", rule.repositories.join(", ")))
+        .collect()
+}

@@ -1,0 +1,164 @@
+//! The archived states that follow the restored one, and the trust that they have withdrawn.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use roadstead_cluster::metadata::carry::{self, Amendment};
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::{Replay, unix_ms};
+
+use super::limits::REVIEW_ITEMS_MAX;
+use crate::base::error::with_causes;
+use crate::base::integrity::divergence;
+use crate::maintenance::archive::{self, Catalog, Rebuilt, Recovery};
+use crate::manage::resources::reversal::Reversal;
+
+/// What is known of the time after a state.
+#[derive(Default)]
+pub(super) struct Later {
+    /// The latest state comes last. If an earlier restore has separated it from the restored one, the
+    /// end of the restored incarnation precedes it.
+    pub(super) states: Vec<Rebuilt>,
+    /// Why some later changes are unknown.
+    pub(super) gap: Option<String>,
+}
+
+/// Runs a query on another state from within a query.
+pub(super) fn read<T>(
+    state: &Rebuilt,
+    query: impl FnOnce(&dyn View) -> Result<T, Fault>,
+) -> Result<T, Fault> {
+    state
+        .replay
+        .read(query)
+        .map_err(|error| Fault::Read(error.into()))
+}
+
+impl Later {
+    pub(super) async fn load(state: &Rebuilt, recovery: &Recovery<'_>) -> Self {
+        let mut later = Self::default();
+        // A backup must stay restorable when the archive is not.
+        match Box::pin(later.replay(state, recovery)).await {
+            Ok(()) => {}
+            Err(archive::Error::Empty) => {
+                later.gap = Some("the store has no metadata archive".to_owned())
+            }
+            Err(error) => {
+                later.gap = Some(format!(
+                    "cannot read the latest archived state, which may be newer and may have garbage \
+                 collection paused: {}",
+                    with_causes(&error)
+                ))
+            }
+        }
+        later
+    }
+
+    async fn replay(
+        &mut self,
+        state: &Rebuilt,
+        recovery: &Recovery<'_>,
+    ) -> Result<(), archive::Error> {
+        // Before the catalog, because a heartbeat is archived before it appears in the store.
+        let heartbeat = divergence::last_heartbeat(recovery.store, &recovery.marker).await?;
+        let catalog = Catalog::load(recovery.store, recovery.marker.cluster_id).await?;
+        let last = recovery.last_state(&catalog).await?;
+        if heartbeat > last.replay.settings()?.heartbeat || !last.warnings.is_empty() {
+            self.gap = Some(format!(
+                "the archive may lack changes after {}",
+                archive::timestamp(last.position.unix_ms)
+            ));
+        }
+        if !is_later(&last, state)? {
+            return Ok(());
+        }
+        let fork = state
+            .replay
+            .read(|own| read(&last, |other| carry::fork_unix_ms(own, other)))?;
+        self.states.push(last);
+        if fork.is_some() {
+            match recovery
+                .last_state_in(&catalog, state.position.incarnation)
+                .await
+            {
+                Ok(end) if is_later(&end, state)? => self.states.insert(0, end),
+                Ok(_) => {}
+                Err(archive::Error::Empty) => {
+                    self.gap = Some(
+                        "the archive no longer has what directly followed this state".to_owned(),
+                    )
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Describes what could not be checked.
+    pub(super) fn warning(&self) -> Option<String> {
+        Some(format!(
+            "{}. Credentials that were revoked or changed since then, and images that were blocked, \
+             could not be checked and may work again; in-use sources may be missing",
+            self.gap.as_ref()?
+        ))
+    }
+
+    /// Amends `state`. Returns what was carried forward, and what goes back.
+    pub(super) fn carry(
+        &self,
+        state: &Replay,
+        rewinds_all: bool,
+    ) -> io::Result<(Vec<String>, Reversal)> {
+        let mut carried = BTreeSet::new();
+        for later in &self.states {
+            let carry = |it: &mut Amendment<'_>| read(later, |view| it.carry_trust(view));
+            carried.extend(match rewinds_all {
+                true => state.read(|view| carry(&mut Amendment::new(view, unix_ms())?))?,
+                false => state.amend(carry)?,
+            });
+        }
+        let Some(latest) = self.states.last() else {
+            return Ok(Default::default());
+        };
+        let mut reversal = state.read(|own| read(latest, |it| Reversal::between(it, own)))?;
+        if rewinds_all {
+            reversal.widened.extend(
+                std::mem::take(&mut carried)
+                    .iter()
+                    .map(|it| format!("undone: {it}")),
+            );
+        }
+        Ok((carried.into_iter().collect(), reversal))
+    }
+
+    /// Stores `widened` for review, with what an earlier restore has left. Returns whether anything
+    /// was stored.
+    pub(super) fn request_review(&self, state: &Replay, widened: &[String]) -> io::Result<bool> {
+        let latest = self.states.last().map_or(state, |it| &it.replay);
+        let mut items = BTreeSet::from_iter(latest.read(carry::review)?.items);
+        items.extend(widened.iter().cloned().chain(self.warning()));
+        let omitted = items.len().saturating_sub(REVIEW_ITEMS_MAX);
+        let mut items = Vec::from_iter(items.into_iter().take(REVIEW_ITEMS_MAX));
+        items.extend(
+            (omitted > 0).then(|| format!("and {omitted} more, which the restore has printed")),
+        );
+        Ok(!items.is_empty() && state.amend(|it| Ok(it.request_review(items)))?)
+    }
+}
+
+fn is_later(last: &Rebuilt, state: &Rebuilt) -> io::Result<bool> {
+    let (own, archived) = (state.position, last.position);
+    // The time also counts, because a rolled-back node continues from a lower index.
+    let is_later = (archived.incarnation, archived.index) > (own.incarnation, own.index)
+        || archived.incarnation == own.incarnation
+            && archived.index != own.index
+            && archived.unix_ms > own.unix_ms;
+    // Refused starts add log entries to an outdated directory, but no events.
+    let changes = |it: &Rebuilt| {
+        it.replay
+            .read(|view| Ok(roadstead_cluster::events::bounds(view)?.last))
+    };
+    let has_more_changes =
+        archived.incarnation == own.incarnation && changes(last)? > changes(state)?;
+    Ok(is_later || has_more_changes)
+}
