@@ -192,6 +192,8 @@ needs_deploy_test() {
     needs_deploy_check
     need "has prometheus" "Prometheus, to run the dashboard queries" prometheus
     need_distribution
+    need "has npm" "npm, to install Azurite" npm
+    need "has rsync" "rsync, to follow the backup guide" rsync
     need "has nginx" "nginx, a proxy under test" nginx-light nginx
     needs_release_push
     local name

@@ -18,6 +18,8 @@ services:
     stop_grace_period: 90s
     environment:
       REGISTRY_STORAGE_DELETE_ENABLED: "true"
+      # Keeps a daily backup complete, with a day to spare.
+      REGISTRY_GC_BACKUPRETENTION: 48h
       REGISTRY_SCANNING_SECRETFILE: /scanner/secret
       REGISTRY_SCANNING_DATABASES: "[${ROADSTEAD_SCANNER_DATABASES:-}]"
     ports: ["${ROADSTEAD_PUBLISH:-127.0.0.1:5000}:5000"]

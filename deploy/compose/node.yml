@@ -11,6 +11,9 @@ storage:
   # Clients cannot reach Garage.
   redirect:
     disable: true
+gc:
+  # Keeps a daily backup complete, with a day to spare.
+  backupretention: 48h
 auth:
   htpasswd:
     realm: Roadstead

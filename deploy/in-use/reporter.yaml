@@ -1,5 +1,5 @@
 # Reports the images of a Kubernetes cluster to Roadstead. docs/guides/in-use.md describes the Secret
-# "reporter", which has the keys url, source, username, password and, optionally, ca.crt.
+# "reporter", which has the keys url, source, username, password and, optionally, ca.crt and lists.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -86,9 +86,11 @@ spec:
                   host=$KUBERNETES_SERVICE_HOST
                   case $host in *:*) host="[$host]" ;; esac
                   : >/run/work/report
+                  # The API paths of other workload kinds, such as apis/serving.knative.dev/v1/services.
+                  if [ -f lists ]; then LISTS="$LISTS $(tr ',\r' '  ' <lists)"; fi
                   for list in $LISTS; do
                     printf 'oauth2-bearer = "%s"' "$(cat $account/token)" |
-                      request "https://$host:$KUBERNETES_SERVICE_PORT/$list?pretty=false" --cacert $account/ca.crt
+                      request "https://$host:$KUBERNETES_SERVICE_PORT/${list#/}?pretty=false" --cacert $account/ca.crt
                     cat /run/work/response >>/run/work/report
                   done
 
@@ -97,7 +99,14 @@ spec:
                   url=$(cat url)
                   printf 'user = "%s:%s"' "$(cat username)" "$(cat password)" |
                     request "${url%/}/api/v1/in-use/$(cat source)" --upload-file /run/work/report "$@"
-                  cat /run/work/response
+                  printf '%s\n' "$(cat /run/work/response)"
+
+                  # The report was accepted, so these do not fail the job.
+                  warn() {
+                    if grep -qF "\"$1\":[\"" /run/work/response; then echo "warning: $2; see \"$1\"" >&2; fi
+                  }
+                  warn unread "the images of some objects could not be read, and are not protected"
+                  warn trashed "some images in use are in the trash, and cannot be pulled"
               resources:
                 requests: {cpu: 10m, memory: 32Mi}
                 limits: {memory: 128Mi}

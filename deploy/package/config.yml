@@ -5,6 +5,9 @@ storage:
     rootdirectory: /var/lib/roadstead
   delete:
     enabled: true
+gc:
+  # Keeps a daily backup complete, with a day to spare.
+  backupretention: 48h
 http:
   # Configure http.tls and auth before listening on other addresses.
   addr: 127.0.0.1:5000

@@ -6,7 +6,7 @@ import os
 import unittest
 
 from client import Client, digest
-from harness import BINARY, DEPLOY, Server, certificates, directory, run, tool, wait_for
+from harness import BINARY, DEPLOY, Server, certificates, code_blocks, directory, run, tool, wait_for
 from kube import HOST, control_plane
 
 NAMESPACE = "roadstead-in-use"
@@ -36,6 +36,19 @@ def workload(kind):
         labels = {"app": name}
         spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": spec}}
     return {"apiVersion": KINDS[kind], "kind": kind, "metadata": {"name": name, "namespace": "shop"}, "spec": spec}
+
+
+def define_knative_kind(kind):
+    group, plural = "serving.knative.dev", f"{kind.lower()}s"
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    kubectl("create", "--filename=-", stdin=json.dumps({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": f"{plural}.{group}"},
+        "spec": {
+            "group": group, "scope": "Namespaced", "names": {"kind": kind, "plural": plural},
+            "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+        },
+    }))
+    wait_for(f"the kind {kind}", lambda: kubectl("get", f"{plural}.{group}", "--output=json"))
 
 
 class Reporter(unittest.TestCase):
@@ -75,7 +88,7 @@ class Reporter(unittest.TestCase):
     def get(self, kind, name):
         return json.loads(kubectl("get", kind, name, f"--namespace={NAMESPACE}", "--output=json"))
 
-    def report(self, **options):
+    def report(self, with_warnings=False, **options):
         """Runs the pod that the API server admits for the job, with its mounts and user but the host's programs."""
         template = self.get("cronjob", "reporter")["spec"]["jobTemplate"]["spec"]["template"]
         pod = json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "job"}, "spec": template["spec"]})
@@ -87,9 +100,10 @@ class Reporter(unittest.TestCase):
             f"mkdir -p {mount['mountPath']}; mount --bind {volumes[mount['name']]} {mount['mountPath']}"
             for mount in container["volumeMounts"]
         ]
+        start = 'exec "$@" 2>&1' if with_warnings else 'exec "$@"'
         variables = {variable["name"]: variable["value"] for variable in container["env"]}
         return run(
-            "unshare", "--mount", "sh", "-ec", "; ".join(["mount -t tmpfs tmpfs /run", *mounts, 'exec "$@"']), "sh",
+            "unshare", "--mount", "sh", "-ec", "; ".join(["mount -t tmpfs tmpfs /run", *mounts, start]), "sh",
             "setpriv", f"--reuid={security['runAsUser']}", f"--regid={security['runAsGroup']}", "--clear-groups",
             "env", "--ignore-environment", "PATH=/usr/bin:/bin", *(f"{name}={it}" for name, it in variables.items()),
             f"KUBERNETES_SERVICE_HOST={HOST}", "KUBERNETES_SERVICE_PORT=6443", *container["command"], **options,
@@ -134,6 +148,25 @@ class Reporter(unittest.TestCase):
         output = kubectl("get", "pods,deployments,statefulsets,daemonsets,cronjobs", "-A", "-o", "json")
         result = run(BINARY, "in-use", "report", "--source=prod", "-", f"--address={ADMIN}", stdin=output)
         self.assertIn("(0 added, 0 removed)", result)
+
+    def test_other_kinds_count_and_gaps_are_shown(self):
+        self.assertNotIn("warning", self.report(with_warnings=True))
+        for kind, spec in {"Service": {"template": {"spec": {"containers": [{"image": "app:unused"}]}}}, "Revision": {}}.items():
+            define_knative_kind(kind)
+            document = {"apiVersion": "serving.knative.dev/v1", "kind": kind, "metadata": {"name": "idle"}, "spec": spec}
+            kubectl("create", "--namespace=shop", "--filename=-", stdin=json.dumps(document))
+        (commands,) = code_blocks("in-use.md", "### Other workload kinds")
+        run("sh", "-ec", commands, env={
+            "PATH": f"{os.path.dirname(tool('kubernetes-client', 'kubectl'))}:{os.environ['PATH']}",
+            "KUBECONFIG": str(control_plane().kubeconfig), "KUBECACHEDIR": str(directory()),
+        })
+        self.addCleanup(kubectl, "delete", "clusterrolebinding", "roadstead-in-use-knative")
+        admin("image", "delete", "app:pod", "--force", "--yes")
+
+        response, *warnings = self.report(with_warnings=True).splitlines()
+        self.assertIn("unused", self.in_use())
+        self.assertEqual(json.loads(response)["unread"], ["shop/revision/idle names no image"])
+        self.assertEqual([line.split()[-1] for line in warnings], ['"unread"', '"trashed"'])
 
     def test_a_failed_list_reports_nothing(self):
         self.report()

@@ -1,4 +1,4 @@
-"""The commands of "Restore under systemd" in docs/guides/backup.md, with the .deb under real systemd."""
+"""The commands of the guides for a restore and for relocating the data directory, with the .deb under real systemd."""
 
 import os
 import unittest
@@ -51,6 +51,13 @@ class Restore(unittest.TestCase):
         self.serve()
         layer = self.client.push()
         self.serve(FUNCTION + STOP + FROM_ARCHIVE + START)
+        self.assert_restored(layer)
+
+    def test_relocated_data_directory(self):
+        self.serve()
+        layer = self.client.push()
+        copy, setting = code_blocks("storage/moving.md", "## Relocate the data directory")
+        self.serve(f"{copy}echo '{setting}' >>/etc/roadstead/config.yml\nrm -r /var/lib/roadstead/roadstead/metadata\n{START}")
         self.assert_restored(layer)
 
     def test_unit_from_init(self):

@@ -13,6 +13,11 @@ def render(*settings, **options):
     return helm("template", "registry", CHART, *(f"--set={setting}" for setting in settings), **options)
 
 
+def config(*settings):
+    rendered = render(*settings)
+    return base64.b64decode(re.search(r'config.yml: "?([\w+/=]+)', rendered)[1]).decode()
+
+
 def objects(rendered, kind):
     return [document for document in re.split(r"^---$", rendered, flags=re.M) if re.search(rf"^kind: {kind}$", document, re.M)]
 
@@ -49,11 +54,15 @@ class Chart(unittest.TestCase):
             with self.subTest(settings):
                 self.assertIn(reason, render(settings, fails=True))
 
-    def test_next_store_keeps_the_volume_until_it_is_the_main_driver(self):
-        def config(*settings):
-            rendered = render(*settings)
-            return base64.b64decode(re.search(r'config.yml: "?([\w+/=]+)', rendered)[1]).decode()
+    def test_a_daily_backup_stays_complete_unless_configured_otherwise(self):
+        for settings in ((), (CLUSTER,), ("config.gc.trash=1h",), ("config.gc=null",)):
+            self.assertIn("backupretention: 48h\n", config(*settings), settings)
+        for own in ("168h", "0s", "0"):
+            self.assertIn(f"backupretention: {own}\n", config(f"config.gc.backupretention={own}"))
+        # A variable would override one from `envFrom`.
+        self.assertNotIn("BACKUPRETENTION", render())
 
+    def test_next_store_keeps_the_volume_until_it_is_the_main_driver(self):
         moving = config("config.storage.next.s3.bucket=b")
         self.assertIn("rootdirectory: /var/lib/registry", moving)
         self.assertRegex(moving, r"next:\s+s3:\s+bucket: b")

@@ -1,46 +1,10 @@
 """Checks that a site reports a fault while it lasts, and no longer."""
 
-import json
+import re
 
 import restores
-from failure import Failure, until
+from doctor import wait_for
 from operations.collection import is_paused
-from servers import PROBLEMS_FOUND, UNREACHABLE, text
-
-# These describe how the test configures its sites.
-CONFIGURED = {
-    "anonymous_writes",
-    "feature_level_low",
-    "peer_port_open",
-    "plaintext_credentials",
-    "registry_open",
-}
-
-
-def are_supported(world):
-    """Earlier releases have no conditions."""
-    version = world.cluster.run("--version").stdout.split()[1]
-    return [int(part) for part in version.split(".")[:2]] >= [0, 4]
-
-
-def wait_for(site, what, accepts):
-    """Waits until `doctor` through each running node lists faults that `accepts` returns true for."""
-    faults = None
-
-    def probe(node):
-        nonlocal faults
-        node.must_run()
-        result = site.run("doctor", "--output=json", "--address", text(node.admin), allow=(PROBLEMS_FOUND, UNREACHABLE))
-        if result.returncode == UNREACHABLE:
-            return False
-        faults = [it for it in json.loads(result.stdout)["conditions"] if it["name"] not in CONFIGURED]
-        return accepts(faults)
-
-    for node in site.running():
-        try:
-            until(f"{node.name} reports {what}", lambda node=node: probe(node))
-        except Failure as error:
-            raise Failure(f"{error}; its last conditions: {faults}") from None
 
 
 def require_raised(site, name, node_id):
@@ -62,6 +26,11 @@ def is_unrepaired(world, site, condition):
         if "is immutable" in cause:
             return any(book.rules("immutability", repository) for book, repository in targets)
         return "quota" in cause and any(book.has_quota(repository) for book, repository in targets)
+    if name == "in_use_trashed":
+        repository, digest = re.search(r"(\S+)@(sha256:\w+)", condition["remedy"]).groups()
+        book = world.ledger.books[site.name]
+        may_stay = "cannot return" not in cause or book.has_quota(repository) or restores.is_damaged(world, site)
+        return may_stay and digest in world.ledger.images.around(book.repositories[repository].in_use)
     return name in ("blob_damaged", "verification_required") and restores.is_damaged(world, site)
 
 

@@ -99,6 +99,10 @@ class Catalog(dict):
         parts = self.parts(digests)
         return parts | {attachment.digest for digest in parts for attachment in self[digest].attachments}
 
+    def around(self, digests):
+        """The units of these manifests and of the indexes that contain them."""
+        return self.units({it for it in self if self.parts({it}) & digests}) if digests else set()
+
     def _attach(self, subject, image):
         image.subject = subject.digest
         subject.attachments.append(image)

@@ -63,6 +63,8 @@ class Repository:
     restored: set = field(default_factory=set)
     # Manifests that a report or a restore may have protected, so a replicated delete need not remove them.
     spared: set = field(default_factory=set)
+    # What retention or expiry may have removed, so that a report can bring it back: a push by (tag, digest).
+    expired: dict = field(default_factory=dict)
 
     def protected(self, images):
         """The images that certainly exist, and that the registry must not remove by itself."""
@@ -78,6 +80,19 @@ class Repository:
     def remember(self):
         for tag in list(self.tags):
             self.former[tag] |= self.permitted(tag) - {None}
+
+    def note_expiry(self, tags, units):
+        for tag in [*tags, *(it for it in self.tags if signed_by(it) in units)]:
+            for push in self.permitted(tag) - {None}:
+                # A tag that returns keeps its push time for retention, and is new to replication.
+                self.expired.setdefault((tag, push.digest), Push(push.digest, push.began))
+
+    def permit_returns(self, images):
+        """An expired tag of an image in use may return whenever its name is free."""
+        used = images.around(self.in_use)
+        for (tag, digest), push in self.expired.items():
+            if digest in used and None in self.permitted(tag):
+                self.tags[tag].add(push)
 
     def destroy_trash(self):
         self.recoverable_tags, self.recoverable = set(), set()
@@ -239,6 +254,8 @@ class Ledger:
         self.spread()
         self.changed.add(repository)
         units = self.images.units(digests)
+        if is_expiry:
+            self.state(site, repository).note_expiry(tags, units)
         flows = [flow for flow in self.flows_from(site, repository) if flow.deletes and flow.is_active]
         for name in [site, *(flow.target for flow in flows)]:
             state = self.state(name, repository)
@@ -266,7 +283,10 @@ class Ledger:
                 flow.owed_deletions += [(repository, tag, time.time()) for tag in tags]
 
     def spread(self):
-        """Permits at each target what replication may have done by now."""
+        """Permits what reports of images in use and replication may have done by now."""
+        for book in self.books.values():
+            for state in book.repositories.values():
+                state.permit_returns(self.images)
         # Twice, so that a value can travel to the other site and back.
         for flow in [flow for flow in self.flows if flow.is_active] * 2:
             source, target = self.books[flow.source], self.books[flow.target]

@@ -6,9 +6,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Optional
 
+import doctor
 from failure import require
 from ledger import Book
+from operations import CARRIERS
 from servers import PROBLEMS_FOUND
+
+REVIEW_LEVEL = 4
 
 
 @dataclass
@@ -50,6 +54,12 @@ def add_point(world, site, file=None):
     world.log(f"  {site.name} restore point {file.name if file else now}")
     points(world, site).append(Point(world.ledger.snapshot(site.name), now, file, is_damaged(world, site)))
     site.wait_for_archive()
+    return points(world, site)[-1]
+
+
+def carry_forward(world):
+    """Whether restores keep repairs and withdrawn trust. Those of earlier releases do not."""
+    return world.supports("cluster restore", "--rewind-all")
 
 
 def restore(world, site, *arguments, allow=()):
@@ -62,13 +72,19 @@ def restore(world, site, *arguments, allow=()):
     return site.run("cluster", "restore", *arguments, "--config", site.nodes[0].config, allow=allow)
 
 
-def rejoin(world, site, may_lack_blobs=False):
+def rejoin(world, site, may_lack_blobs=False, replaced=None):
     """Starts a restored site. Its push rules must send nothing until they are resumed."""
     site.form()
     held = [it for it in world.ledger.flows if it.is_active and it.direction == "push" and it.source == site.name]
     for flow in held:
         flow.is_active = False
         flow.offered.clear()
+    if replaced and carry_forward(world):
+        for carry in CARRIERS:
+            carry(world, site, replaced)
+    if site.is_cluster:
+        doctor.require_named(world, site, "verification_required")
+    review(world, site)
     verify(world, site, may_lack_blobs)
     if may_lack_blobs:
         for state in world.ledger.books[site.name].repositories.values():
@@ -79,9 +95,17 @@ def rejoin(world, site, may_lack_blobs=False):
     for flow in held:
         flow.is_active = True
         if world.supports("replication", "resume"):
+            doctor.require_named(world, site, "replication_failing", f"`{flow.name}`")
             world.log(f"  {site.name} replication resume {flow.name}")
             site.admin("replication", "resume", flow.name, "--yes")
         world.ledger.changed.add(f"{flow.prefix}/app")
+
+
+def review(world, site):
+    if site.status()["feature_level"] >= REVIEW_LEVEL and site.json("cluster", "review-restore")["items"]:
+        doctor.require_named(world, site, "restore_unreviewed")
+        world.log(f"  {site.name} cluster review-restore --accept")
+        site.admin("cluster", "review-restore", "--accept")
 
 
 def verify(world, site, may_lack_blobs=False):

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import conditions
+import doctor
 import operations
 import restores
 import writes
@@ -82,7 +83,7 @@ def play(world, seed, steps):
         restores.verify(world, site)
     for check in FINAL_CHECKS:
         check(world, random.Random(f"{seed}/final"))
-    if conditions.are_supported(world):
+    if doctor.has_conditions(world):
         for site in world.sites:
             conditions.require_cleared(world, site)
 

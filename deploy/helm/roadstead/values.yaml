@@ -27,6 +27,7 @@ image:
 
 # Roadstead configuration, stored in a Secret. The chart manages the listeners, the data directory,
 # the membership and the drain times. Without a storage driver, blobs are stored on the pod's volume.
+# gc.backupretention is 48h unless you set it, so that a daily backup stays complete.
 config:
   log:
     formatter: json

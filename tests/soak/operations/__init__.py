@@ -34,6 +34,7 @@ class Operation:
 OPERATIONS = []
 INVARIANTS = []
 FINAL_CHECKS = []
+CARRIERS = []
 
 
 def operation(feature, weight=1):
@@ -53,6 +54,15 @@ def invariant(function):
 def final_check(function):
     """Registers a function of the world and a generator that runs once, after all other checks."""
     FINAL_CHECKS.append(function)
+    return function
+
+
+def carrier(function):
+    """Registers a function that tells the ledger what a restore has carried forward.
+
+    It takes the world, the restored site, and the book that the restore has replaced.
+    """
+    CARRIERS.append(function)
     return function
 
 

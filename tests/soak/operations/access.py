@@ -6,7 +6,8 @@ import json
 import credentials
 from browser import Browser, attribute
 from failure import require
-from operations import SKIPPED, invariant, operation
+from operations import SKIPPED, carrier, invariant, operation
+from servers import NOT_FOUND
 from world import DEVELOPER
 
 REPOSITORY = "local/app"
@@ -15,7 +16,7 @@ REVOKED_TRIED = 4
 
 
 def valid(world, site):
-    """The Authorization headers that work, by account. A restore brings back earlier ones, as documented."""
+    """The Authorization headers that may work, by account."""
     return world.ledger.books[site.name].notes["credentials"]
 
 
@@ -29,6 +30,7 @@ def sign_in(world, site, name, credential):
     response = site.client.request("GET", path, headers={"Authorization": basic})
     require(response.ok, f"{site.name} gives {name} no token: {response}")
     valid(world, site)[name] = [basic, "Bearer " + json.loads(response.body)["token"]]
+    world.ledger.books[site.name].notes["issued"].update(dict.fromkeys(valid(world, site)[name]))
     issued(world, site).extend((name, header) for header in valid(world, site)[name])
     for header in valid(world, site)[name]:
         response = site.client.request("GET", f"/v2/{REPOSITORY}/tags/list", headers={"Authorization": header})
@@ -69,9 +71,27 @@ def revoke(world, rng):
     if name == DEVELOPER:
         site.admin("user", "revoke", name)
     elif verb == "rotate":
-        sign_in(world, site, name, site.json("robot", "rotate", name))
+        # A restore may have carried its revocation forward from an abandoned state.
+        result = site.admin("robot", "rotate", name, "--expires=24h", "--output=json", allow=(NOT_FOUND,))
+        if not result.returncode:
+            sign_in(world, site, name, json.loads(result.stdout))
     else:
-        site.admin("robot", "revoke", name, allow=(5,))
+        site.admin("robot", "revoke", name, allow=(NOT_FOUND,))
+
+
+@carrier
+def carry_credentials(world, site, replaced):
+    accounts = valid(world, site)
+    for name, headers in list(accounts.items()):
+        current = replaced.notes["credentials"].get(name, [])
+        if not headers or set(headers) - replaced.notes["issued"].keys():
+            # The replaced state never had this credential, so it cannot tell which secret is the last.
+            accounts[name] = [header for owner, header in issued(world, site) if owner == name]
+        else:
+            accounts[name] = [it for it in current if name != DEVELOPER or it in headers]
+        # A project's robot can return with its project, without a secret.
+        if not accounts[name] and "+" not in name:
+            del accounts[name]
 
 
 @invariant

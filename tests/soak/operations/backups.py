@@ -16,22 +16,24 @@ def any_point(world, rng):
 
 
 @operation("backups", weight=2)
-def back_up(world, rng):
-    site = rng.choice(world.sites)
+def back_up(world, rng, site=None):
+    site = site or rng.choice(world.sites)
     file = world.directory / f"{site.name}-{len(world.history)}.backup"
-    restores.add_point(world, site, file if rng.random() < 0.5 else None)
+    return restores.add_point(world, site, file if rng.random() < 0.5 else None)
 
 
 @operation("backups", weight=2)
 def restore(world, rng):
     site, point = any_point(world, rng)
-    if not point:
-        return SKIPPED
+    return return_to(world, site, point) if point else SKIPPED
+
+
+def return_to(world, site, point):
     # The state that the restore replaces stays restorable.
-    restores.add_point(world, site)
+    replaced = restores.add_point(world, site).book
     restores.restore(world, site, *point.arguments, allow=point.exit_codes)
     world.ledger.restored(site.name, point.book)
-    restores.rejoin(world, site, point.may_lack_blobs)
+    restores.rejoin(world, site, point.may_lack_blobs, replaced)
     if is_paused(world, site):
         require(site.json("gc", "status")["is_paused"], f"{site.name}: the restore dropped `gc pause`")
     site.admin("gc", "resume")

@@ -4,14 +4,14 @@ import contextlib
 import os
 import random
 
+import doctor
 import writes
 from failure import require
 from images import sha256
 from operations import SKIPPED, operation
-from operations.content import any_tag
+from operations.content import any_tag, new_version
+from operations.integrity import REPOSITORY, damage, repair_by_push
 from world import World
-
-REPOSITORY = "local/app"
 
 
 @operation("blobcache", weight=2)
@@ -39,10 +39,24 @@ def warm(world: World, rng: random.Random) -> str | None:
 def damage_cache(world: World, rng: random.Random) -> None:
     """Deletes, truncates or overwrites cached files. The next check pulls everything again."""
     node = rng.choice(world.cluster.nodes)
-    damage = rng.choice([os.unlink, lambda path: os.truncate(path, 1), lambda path: path.write_bytes(b"wrong")])
+    spoil = rng.choice([os.unlink, lambda path: os.truncate(path, 1), lambda path: path.write_bytes(b"wrong")])
     files = node.cached_files()
     world.log(f"  damage {len(files)} cached files of {node.name}")
     for path in files:
         with contextlib.suppress(FileNotFoundError):
-            damage(path)
+            spoil(path)
     world.distrust(world.cluster)
+
+
+@operation("blobcache")
+def pull_corrupt_layer(world: World, rng: random.Random) -> str | None:
+    """The pull must mark the blob damaged, even in a seed whose scrub would take weeks to reach it."""
+    site, image, tag = world.cluster, world.ledger.images.image(rng, size=200_000), new_version(world)
+    if not doctor.has_conditions(world) or not writes.push(world, site, REPOSITORY, image, tag):
+        return SKIPPED
+    layer = image.blobs[-1]
+    key = damage(world, rng, site, layer, loss_share=0)
+    response = site.client.request("GET", f"/v2/{REPOSITORY}/blobs/{sha256(layer)}")
+    require(not response.ok, f"{site.name} serves a corrupt layer")
+    repair_by_push(world, site, image, tag, key)
+    return None

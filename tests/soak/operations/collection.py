@@ -2,6 +2,7 @@
 
 import json
 
+import doctor
 import restores
 import writes
 from failure import require
@@ -48,8 +49,8 @@ def collect_by_force(world, rng, site=None, untagged_share=0.4):
 
 
 @operation("collection", weight=0.5)
-def sweep(world, rng):
-    site = rng.choice(world.sites)
+def sweep(world, rng, site=None):
+    site = site or rng.choice(world.sites)
     world.log(f"  {site.name} gc run --sweep")
     site.admin("gc", "run", "--sweep", allow=refusals(world, site))
     world.distrust(site)
@@ -96,6 +97,7 @@ def pause_or_resume(world, rng):
     world.log(f"  {site.name} gc {'resume' if paused else 'pause'}")
     site.admin("gc", "resume" if paused else "pause")
     world.notes["paused", site.name] = not paused
+    (doctor.require_ended if paused else doctor.require_named)(world, site, "gc_stalled", "paused")
 
 
 @operation("collection")

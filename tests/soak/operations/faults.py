@@ -4,6 +4,7 @@ import signal
 import threading
 import time
 
+import doctor
 import writes
 from images import short
 from ledger import Push
@@ -80,5 +81,6 @@ def store_outage(world, rng):
             node.end()
         else:
             traffic(world, rng, 1)
+            doctor.require_named(world, site, "store_unavailable")
     site.start()
     world.ledger.changed.update(world.repositories(site))

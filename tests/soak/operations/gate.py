@@ -15,12 +15,12 @@ CACHED = f"{CACHE_PREFIX}/{REPOSITORY}"
 AGE_SECONDS = 5
 
 
-def push(registry, image, tag=None):
+def push(registry, image, tag=None, repository=REPOSITORY):
     for child in image.children:
-        push(registry, child)
-    responses = [registry.client.upload(REPOSITORY, blob) for blob in image.blobs]
-    for response in [*responses, registry.client.put(REPOSITORY, tag or image.digest, image)]:
-        require(response.ok, f"{registry.name} refuses a push to {REPOSITORY}: {response}")
+        push(registry, child, repository=repository)
+    responses = [registry.client.upload(repository, blob) for blob in image.blobs]
+    for response in [*responses, registry.client.put(repository, tag or image.digest, image)]:
+        require(response.ok, f"{registry.name} refuses a push to {repository}: {response}")
 
 
 def set_rules(world, site, **sections):

@@ -1,11 +1,12 @@
 """Reports of images in use. The ledger lets no retention run, expiry or replicated delete remove them."""
 
 import json
+import time
 
 import credentials
 from failure import require
 from images import short
-from operations import SKIPPED, operation
+from operations import SKIPPED, carrier, operation
 from operations.collection import collect_by_force
 from operations.content import delete
 from operations.policies import apply, run_retention
@@ -18,15 +19,19 @@ def sites(world):
     return [site for site in world.sites if world.ledger.books[site.name].has_trash]
 
 
+def reports(world, site):
+    """The repositories and digests of every accepted report, by the Unix milliseconds at which it was sent."""
+    return world.notes.setdefault(("reports", site.name), {})
+
+
 def protect(world, site, repositories, digests):
     """Replaces the digests of the source, which covers these repositories."""
     ledger = world.ledger
     ledger.spread()
-    indexes = {it for it in ledger.images if ledger.images.parts({it}) & digests}
     for repository in world.repositories(site):
         state = ledger.state(site.name, repository)
         state.in_use = set(digests) if repository in repositories else set()
-        state.spared |= ledger.images.units(indexes)
+        state.spared |= ledger.images.around(digests)
         ledger.changed.add(repository)
 
 
@@ -68,10 +73,15 @@ def report(world, rng, site=None):
         return SKIPPED
     patterns = [f"--repository={name}" for name in repositories]
     site.admin("in-use", "bind", SOURCE, "--identity", credentials.USER, *patterns)
+    if previous := ledger.books[site.name].notes["source"].get("sent"):
+        # Until the new report arrives, the previous one covers the new repositories.
+        protect(world, site, repositories, reports(world, site)[previous][1])
     world.log(f"  {site.name} {' '.join(repositories)} in use: {' '.join(map(short, references.values()))}")
     text = pods(references) if rng.random() < 0.5 else "\n".join(references)
+    sent = ledger.books[site.name].notes["source"]["sent"] = int(time.time() * 1000)
+    reports(world, site)[sent] = repositories, set(references.values())
     require(send(world, rng, site, text), f"{site.name} refuses a valid report")
-    protect(world, site, repositories, set(references.values()))
+    protect(world, site, *reports(world, site)[sent])
     if rng.random() < 0.3:
         bad = rng.choice(["", pods([]), pods(["other:1"])[:-2], "error: You must be logged in"])
         require(not send(world, rng, site, bad), f"{site.name} accepts the report {bad!r}")
@@ -96,11 +106,27 @@ def remove_around_report(world, rng):
 
 
 @operation("in-use", weight=0.5)
-def forget_source(world, rng):
+def forget_source(world, rng, site=None):
     if not sites(world):
         return SKIPPED
-    site = rng.choice(sites(world))
+    site = site or rng.choice(sites(world))
     world.settle()
     world.log(f"  {site.name} in-use forget {SOURCE}")
     site.admin("in-use", "forget", SOURCE, allow=(NOT_FOUND,))
     protect(world, site, [], set())
+    world.ledger.books[site.name].notes.pop("source", None)
+
+
+@carrier
+def carry_source(world, site, replaced):
+    """The source keeps the newest report of the restored and the later states."""
+    book = world.ledger.books[site.name]
+    if not book.has_trash or not reports(world, site):
+        return
+    times = {it["name"]: it["reported_at_unix_ms"] for it in site.json("in-use", "list")["sources"]}
+    kept = max((sent for sent in reports(world, site) if sent <= times.get(SOURCE, 0)), default=0)
+    newest = max(it.notes["source"].get("sent", 0) for it in (book, replaced))
+    require(kept >= newest, f"{site.name}: the restore lost the last report of {SOURCE}")
+    if kept:
+        book.notes["source"]["sent"] = kept
+        protect(world, site, *reports(world, site)[kept])

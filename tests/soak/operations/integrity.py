@@ -4,22 +4,27 @@ import json
 import random
 
 import credentials
+import restores
 import writes
+from doctor import require_ended, require_named
 from failure import require, until
-from images import sha256, short
+from images import Image, sha256, short
 from operations import SKIPPED, operation
+from operations.backups import back_up, return_to
+from operations.collection import sweep
 from operations.content import new_version
 from operations.replication import active
 from servers import PROBLEMS_FOUND, Site
 from world import World
 
+REPOSITORY = "local/app"
 CRANE = {"User-Agent": "crane/0.21.6 go-containerregistry/0.21.6"}
 
 
-def damage(world: World, rng: random.Random, site: Site, layer: bytes) -> str:
+def damage(world: World, rng: random.Random, site: Site, layer: bytes, loss_share: float = 0.5) -> str:
     """Deletes or corrupts the object of a layer, and returns its key."""
     key: str = site.json("gc", "explain", sha256(layer))["blob"]["object_key"]
-    if rng.random() < 0.5:
+    if rng.random() < loss_share:
         world.log(f"  the store of {site.name} loses {short(sha256(layer))}")
         world.bucket.request("DELETE", f"{site.next_root or site.root}/{key}")
     else:
@@ -32,28 +37,39 @@ def is_replaced(site: Site, layer: bytes, key: str) -> bool:
     return bool(site.json("gc", "explain", sha256(layer))["blob"]["object_key"] != key)
 
 
-def restore_object(world: World, site: Site, key: str, layer: bytes) -> None:
-    """Puts the old object back, because the ledger expects earlier restore points to be whole."""
-    world.bucket.request("PUT", f"{site.next_root or site.root}/{key}", body=layer)
+def repair_by_push(world: World, site: Site, image: Image, tag: str, key: str) -> None:
+    """Like crane, the client pushes again only if the registry denies having the manifest."""
+    layer, path = image.blobs[-1], f"/v2/{REPOSITORY}/manifests/{tag}"
+    until(
+        f"{site.name} finds the damage",
+        lambda: site.client.request("HEAD", path, headers=CRANE).status == 404 or is_replaced(site, layer, key),
+    )
+    require_named(world, site, "blob_damaged", sha256(layer), unless=lambda: is_replaced(site, layer, key))
+    writes.push(world, site, REPOSITORY, image, tag)
+    require(is_replaced(site, layer, key), f"a push did not repair {REPOSITORY}:{tag} at {site.name}")
+    require_ended(world, site, "blob_damaged", sha256(layer))
     world.distrust(site)
 
 
 @operation("integrity", weight=2)
 def push_over_damage(world: World, rng: random.Random) -> str | None:
-    """Like crane, the client pushes again only if the registry denies having the manifest."""
-    site = rng.choice(world.sites)
-    repository, image, tag = "local/app", world.ledger.images.image(rng), new_version(world)
-    if not world.supports("", "doctor") or not writes.push(world, site, repository, image, tag):
+    site, image, tag = rng.choice(world.sites), world.ledger.images.image(rng), new_version(world)
+    if not world.supports("", "doctor") or not writes.push(world, site, REPOSITORY, image, tag):
         return SKIPPED
-    layer, path = image.blobs[-1], f"/v2/{repository}/manifests/{tag}"
-    key = damage(world, rng, site, layer)
-    until(
-        f"the scrub of {site.name} finds the damage",
-        lambda: site.client.request("HEAD", path, headers=CRANE).status == 404 or is_replaced(site, layer, key),
-    )
-    writes.push(world, site, repository, image, tag)
-    require(is_replaced(site, layer, key), f"a push did not repair {repository}:{tag} at {site.name}")
-    restore_object(world, site, key, layer)
+    repair_by_push(world, site, image, tag, damage(world, rng, site, image.blobs[-1]))
+    return None
+
+
+@operation("integrity")
+def restore_to_before_repair(world: World, rng: random.Random) -> str | None:
+    """The restored state names the damaged object, but the image must pull."""
+    site, image, tag = rng.choice(world.sites), world.ledger.images.image(rng), new_version(world)
+    if not restores.carry_forward(world) or not writes.push(world, site, REPOSITORY, image, tag):
+        return SKIPPED
+    point = back_up(world, rng, site)
+    repair_by_push(world, site, image, tag, damage(world, rng, site, image.blobs[-1]))
+    return_to(world, site, point)
+    sweep(world, rng, site)
     return None
 
 
@@ -73,7 +89,8 @@ def repair_from_replica(world: World, rng: random.Random) -> str | None:
         return SKIPPED
     key = damage(world, rng, site, layer)
     until(f"{site.name} repairs {repository}:{tag}", lambda: is_replaced(site, layer, key))
-    restore_object(world, site, key, layer)
+    require_ended(world, site, "blob_damaged", sha256(layer))
+    world.distrust(site)
     return None
 
 

@@ -6,6 +6,7 @@ import signal
 import restores
 from failure import require, until
 from operations import FINAL_CHECKS, SKIPPED, operation, traffic
+from operations.disasters import push_and_archive
 from operations.migration import import_tree
 from servers import PROBLEMS_FOUND, REFUSED, Site
 from world import World
@@ -99,6 +100,36 @@ def pause_or_resume_move(world: World, rng: random.Random) -> str | None:
     world.log(f"  {site.name} store move {' '.join(command)}")
     site.admin("store", "move", *command)
     world.distrust(site)
+    return None
+
+
+@operation("move")
+def lose_old_store(world: World, rng: random.Random) -> str | None:
+    """The old store is lost with all nodes. The new one alone has what was pushed after the copy."""
+    site = rng.choice(world.sites)
+    has_tree = "migration" in world.features and site is world.successor
+    if not site.next_root or has_tree or restores.is_damaged(world, site) or not restores.carry_forward(world):
+        return SKIPPED
+    site.admin("store", "move", "start", "--bandwidth", "0")
+    until(f"{site.name} has copied everything", lambda: phase(site) == "copied")
+    push_and_archive(world, rng, site)
+
+    def segments(root: str) -> set[str]:
+        return {key.removeprefix(root) for key in world.bucket.keys(f"{root}/roadstead/v1/archive/log/")}
+
+    # The copy is asynchronous, and only what it has not reached may be lost.
+    written = segments(site.root)
+    until(f"{site.name} has copied its archive", lambda: written & segments(site.root) <= segments(site.next_root))
+    world.log(f"  {site.name} loses its nodes and its old store")
+    site.stop(signal.SIGKILL)
+    for key in world.bucket.keys(f"{site.root}/"):
+        world.bucket.request("DELETE", key)
+    # These are the steps of docs/guides/storage/moving.md.
+    world.bucket.request("DELETE", f"{site.next_root}/roadstead/v1/move")
+    site.root, site.next_root = site.next_root, None
+    site.nodes[0].configure(site.settings(site.nodes[0]))
+    restores.restore(world, site, "--from-store")
+    restores.rejoin(world, site)
     return None
 
 

@@ -5,7 +5,7 @@ import json
 
 import credentials
 from failure import require
-from operations import SKIPPED, invariant, operation
+from operations import SKIPPED, carrier, invariant, operation
 from operations.access import sign_in, valid
 from operations.policies import random_policy, run_retention
 from servers import NOT_FOUND
@@ -22,6 +22,10 @@ def sites(world):
 def roles(world, site):
     """The member's role by project. A restore brings back earlier ones."""
     return world.ledger.books[site.name].notes["roles"]
+
+
+def member(world, site):
+    return world.ledger.books[site.name].notes["member"]
 
 
 def prefixes(world, site):
@@ -58,9 +62,10 @@ def apply_project(world, rng):
     world.ledger.spread()
     world.ledger.books[site.name].projects[name] = policy
     roles(world, site)[name] = role
-    if name == "local" and ROBOT not in valid(world, site):
+    member(world, site)["is_disabled"] = False
+    if name == "local" and not valid(world, site).get(ROBOT):
         apply(world, site, {"kind": "Robot", "name": ROBOT, "grants": [{"repository": "local/**", "actions": ["push"]}]})
-        sign_in(world, site, ROBOT, site.json("robot", "rotate", ROBOT))
+        sign_in(world, site, ROBOT, site.json("robot", "rotate", ROBOT, "--expires=24h"))
     members_have_their_roles(world)
     if rng.random() < 0.5:
         run_retention(world, rng, site)
@@ -93,6 +98,14 @@ def delete_member(world, rng):
     world.log(f"  {site.name} delete user {MEMBER}")
     site.admin("delete", "user", MEMBER, allow=(NOT_FOUND,))
     roles(world, site).clear()
+    world.notes["member deleted", site.name] = True
+
+
+@carrier
+def carry_deletion(world, site, replaced):
+    """Only a user who was deleted may return disabled. trust.py checks that such a user does."""
+    if roles(world, site) and world.notes.get(("member deleted", site.name)):
+        member(world, site)["is_disabled"] = site.json("get", "user", MEMBER).get("disabled", False)
 
 
 @invariant
@@ -104,6 +117,7 @@ def members_have_their_roles(world):
         for node in site.running():
             for name in {"local", *roles(world, site)} - {"cache"}:
                 path, role = f"/v2/{name}/none/tags/list", roles(world, site).get(name)
+                role = None if member(world, site).get("is_disabled") else role
                 response = site.client.send(node.address, "GET", path, headers={"Authorization": BASIC})
                 require(
                     response.status in ((404,) if role else (401, 403, 429)) or response.is_unavailable,

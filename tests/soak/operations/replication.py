@@ -2,9 +2,10 @@
 
 import contextlib
 
+import doctor
 import writes
 from operations import SKIPPED, operation, traffic
-from operations.content import any_tag
+from operations.content import any_tag, new_version
 
 
 def active(world):
@@ -49,6 +50,10 @@ def partition(world, rng):
         for registry in {remote(world, flow) for flow in active(world)}:
             stack.enter_context(registry.front.down())
         traffic(world, rng, 4)
+        flow, image = rng.choice(active(world)), world.ledger.images.image(rng)
+        source = world.registries[flow.source]
+        if flow.direction == "push" and writes.push(world, source, f"{flow.prefix}/app", image, new_version(world)):
+            doctor.require_named(world, source, "replication_failing", f"`{flow.name}`")
 
 
 @operation("replication")

@@ -4,6 +4,7 @@ import contextlib
 import signal
 
 import conditions
+import doctor
 from failure import until
 from operations import SKIPPED, operation, traffic
 from operations.faults import victim
@@ -15,7 +16,7 @@ FAULTS_PER_SEED = 3
 
 def take_turn(world):
     world.notes["sickness"] = turn = world.notes.get("sickness", 0) + 1
-    return turn <= FAULTS_PER_SEED and conditions.are_supported(world)
+    return turn <= FAULTS_PER_SEED and doctor.has_conditions(world)
 
 
 def node_ids(site):

@@ -11,6 +11,7 @@ from images import is_fallback, sha256, short, signature_tag, signed_by
 from ledger import Push
 from operations import SKIPPED, final_check, operation
 from operations.collection import delete_repository, force
+from operations.in_use import forget_source
 from operations.policies import run_retention
 from operations.scanning import stored_files
 from servers import NOT_FOUND, PROBLEMS_FOUND, REFUSED
@@ -244,6 +245,8 @@ def expire_trash(world, rng):
         return
     site, _ = rng.choice(places(world))
     site.admin("gc", "resume")
+    # Images in use do not expire.
+    forget_source(world, rng, site)
     # Checking a manifest in the cache would fetch it.
     for name in site.client.listing("_catalog", "repositories"):
         if name.startswith(f"{CACHE_PREFIX}/"):

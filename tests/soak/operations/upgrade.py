@@ -15,7 +15,8 @@ def raise_feature_level(world, rng):
     if status["feature_level"] == status["feature_level_max"]:
         return SKIPPED
     world.settle()
-    world.log(f"  {site.name} cluster raise-feature-level {status['feature_level_max']}")
-    site.admin("cluster", "raise-feature-level", status["feature_level_max"])
+    level = rng.randint(status["feature_level"] + 1, status["feature_level_max"])
+    world.log(f"  {site.name} cluster raise-feature-level {level}")
+    site.admin("cluster", "raise-feature-level", level)
     world.note_level(site)
     world.ledger.changed.update(world.repositories(site))

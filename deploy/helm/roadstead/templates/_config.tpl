@@ -111,6 +111,9 @@ auth:
     clientsecretfile: /etc/roadstead/oidc/clientsecret
   {{- end }}
 {{- end }}
+gc:
+  # Keeps a daily backup complete, with a day to spare.
+  backupretention: 48h
 http:
   addr: ":5000"
   draintimeout: {{ int .Values.drain.timeoutSeconds }}s
@@ -144,6 +147,8 @@ cluster:
 {{- define "roadstead.config" -}}
 {{- include "roadstead.validate" . -}}
 {{- $base := include "roadstead.baseConfig" . | fromYaml -}}
-{{- /* These settings come last, so that an empty section in config cannot disable HTTPS or the policy. */ -}}
-{{ mergeOverwrite (deepCopy $base) (deepCopy .Values.config) (pick $base "http" "policy") | toYaml }}
+{{- /* These settings come last, so that an empty section in config cannot disable HTTPS, the policy or backups. */ -}}
+{{- $last := pick $base "http" "policy" -}}
+{{- if not .Values.config.gc }}{{ $_ := set $last "gc" $base.gc }}{{ end -}}
+{{ mergeOverwrite (deepCopy $base) (deepCopy .Values.config) $last | toYaml }}
 {{- end }}

@@ -1,0 +1,97 @@
+"""Trust that is withdrawn after a backup must stay withdrawn after its restore."""
+
+import base64
+
+import credentials
+import restores
+from failure import require
+from operations import SKIPPED, operation
+from operations.access import sign_in, valid
+from operations.backups import back_up, return_to
+from operations.gate import set_rules
+from operations.in_use import sites
+from servers import NOT_FOUND
+
+# Outside the ledger, because later restores can carry the block and the source forward again.
+REPOSITORY = "withdrawn/app"
+NEW_PASSWORD = "another password"
+REFUSALS = (401, 429)
+
+
+def basic(user, password):
+    return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
+
+
+def expect(site, what, header, statuses):
+    response = site.client.request("GET", "/v2/", headers={"Authorization": header})
+    require(response.status in statuses, f"after a restore, {site.name} answers {what} with {response}")
+
+
+def robots(world, rng, site, prefix):
+    names = revoked, rotated = f"{prefix}-revoked", f"{prefix}-rotated"
+    for name in names:
+        sign_in(world, site, name, site.json("robot", "create", name, "--grant", "local/**:pull,push"))
+    yield
+    former = {name: valid(world, site).pop(name)[0] for name in names}
+    site.admin("robot", "revoke", revoked)
+    sign_in(world, site, rotated, site.json("robot", "rotate", rotated))
+    yield
+    expect(site, "a rotated robot", valid(world, site)[rotated][0], (200,))
+    for name, header in former.items():
+        expect(site, f"the former secret of {name}", header, REFUSALS)
+
+
+def users(world, rng, site, prefix):
+    names = changed, deleted = f"{prefix}-changed", f"{prefix}-deleted"
+    world.apply_settings(site, [{"kind": "User", "name": it, "passwordhash": credentials.HASH} for it in names])
+    yield
+    entry = site.run("htpasswd", changed, stdin=NEW_PASSWORD).stdout.strip()
+    world.apply_settings(site, [{"kind": "User", "name": changed, "passwordhash": entry.partition(":")[2]}])
+    site.admin("delete", "user", deleted)
+    yield
+    expect(site, "a changed password", basic(changed, NEW_PASSWORD), (200,))
+    for name in names:
+        expect(site, f"the former password of {name}", basic(name, credentials.PASSWORD), REFUSALS)
+
+
+def block(world, rng, site, prefix):
+    image = world.ledger.images.image(rng)
+    yield
+    set_rules(world, site, blocklist=[{"digest": image.digest, "repositories": [REPOSITORY]}])
+    yield
+    # Pushed only now, so that no restore point needs blobs that the ledger does not track.
+    for blob in image.blobs:
+        site.client.upload(REPOSITORY, blob)
+    if (response := site.client.put(REPOSITORY, prefix, image)).ok:
+        response = site.client.manifest(REPOSITORY, prefix)
+    require(response.status == 403, f"after a restore, {site.name} answers for a blocked image with {response}")
+    site.admin("repository", "delete", REPOSITORY, "--purge", "--yes", allow=(NOT_FOUND,))
+
+
+def source(world, rng, site, prefix):
+    yield
+    site.admin("in-use", "bind", prefix, "--identity", credentials.USER, "--repository", REPOSITORY)
+    yield
+    response = site.client.request("PUT", f"/api/v1/in-use/{prefix}?allow_empty=true", b"")
+    require(response.ok, f"after a restore, {site.name} answers a report with {response}")
+    site.admin("in-use", "forget", prefix)
+
+
+@operation("access")
+def restore_to_before_withdrawal(world, rng):
+    """Each case is a generator that pauses for the backup, and then for the restore."""
+    if not restores.carry_forward(world):
+        return SKIPPED
+    site, prefix = rng.choice(world.sites), f"trust{len(world.history)}"
+    kinds = [robots, users, block, source] if site in sites(world) else [robots]
+    cases = [kind(world, rng, site, prefix) for kind in kinds]
+
+    def advance():
+        for case in cases:
+            next(case, None)
+
+    advance()
+    point = back_up(world, rng, site)
+    advance()
+    return_to(world, site, point)
+    advance()
