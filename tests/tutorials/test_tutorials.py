@@ -158,9 +158,9 @@ class Tutorials(unittest.TestCase):
         refusal = ci.request("PUT", release, 403, other.body, {"Content-Type": other.headers["Content-Type"]})
         self.assertIn(b"immutable", refusal.body)
 
-        # A GitOps job that applies the team's file as an administrator must not remove the quota.
-        shell.output("roadstead apply -f shop.yaml")
-        self.assertIn('quota: "100GiB"', shell.output("roadstead get project shop -o yaml"))
+        # Neither the administrator's file nor the team's undoes the other.
+        self.assertIn("1 unchanged", shell.output("roadstead apply --context alice -f shop.yaml"))
+        self.assertIn('quota: "200GiB"', shell.output("roadstead get project shop -o yaml"))
         shell.output("roadstead retention run")
         tags = json.loads(bob.request("GET", "/v2/shop/web/tags/list").body)["tags"]
         self.assertEqual(tags, ["build-2", "build-3", "v1.0"])
