@@ -9,6 +9,7 @@ const FILES: &[&str] = &[
     "proto/admin.proto",
     "proto/browse.proto",
     "proto/cache.proto",
+    "proto/credentials.proto",
     "proto/descriptions.proto",
     "proto/diagnostics.proto",
     "proto/events.proto",
@@ -52,6 +53,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.open_file("proto/admin.proto")?;
     compiler.open_file("proto/browse.proto")?;
     compiler.open_file("proto/cache.proto")?;
+    compiler.open_file("proto/credentials.proto")?;
     compiler.open_file("proto/descriptions.proto")?;
     compiler.open_file("proto/diagnostics.proto")?;
     compiler.open_file("proto/events.proto")?;

@@ -14,6 +14,7 @@ mod cache;
 mod cluster;
 mod collection;
 mod connections;
+mod credentials;
 mod descriptions;
 mod diagnostics;
 mod event_log;
@@ -52,6 +53,7 @@ use roadstead_cluster::Metadata;
 use roadstead_proto::rpc::admin::administration_server::AdministrationServer;
 use roadstead_proto::rpc::admin::browse_server::BrowseServer;
 use roadstead_proto::rpc::admin::cache_server::CacheServer;
+use roadstead_proto::rpc::admin::credentials_server::CredentialsServer;
 use roadstead_proto::rpc::admin::diagnostics_server::DiagnosticsServer;
 use roadstead_proto::rpc::admin::migration_server::MigrationServer;
 use roadstead_proto::rpc::admin::probe_server::ProbeServer;
@@ -284,6 +286,10 @@ impl Administration {
             replicator,
             stopped: stopped.clone(),
         });
+        let accounts = identities.authenticator.as_ref();
+        let accounts = accounts.and_then(|it| it.accounts()).cloned();
+        let credentials =
+            CredentialsServer::new(credentials::Service(resources.clone(), accounts.clone()));
         let robots = RobotsServer::new(robots::Service(metadata.clone(), resources.clone()));
         let resources = ResourcesServer::new(resources::Service(resources))
             .max_decoding_message_size(crate::manage::resources::limits::REQUEST_BYTES_MAX);
@@ -299,6 +305,7 @@ impl Administration {
             .add_service(Audited::new(trash, &metadata))
             .add_service(Audited::new(replication, &metadata))
             .add_service(Audited::new(robots, &metadata))
+            .add_service(Audited::new(credentials, &metadata))
             .add_service(Audited::new(resources, &metadata))
             .add_service(Audited::new(users, &metadata));
         if let Some(service) = migration {
@@ -321,8 +328,6 @@ impl Administration {
             let service = CacheServer::new(cache::Service { warmer, stopped });
             routes = routes.add_service(Audited::new(service, &metadata));
         }
-        let accounts = identities.authenticator.as_ref();
-        let accounts = accounts.and_then(|it| it.accounts()).cloned();
         let routes = routes.add_service(SessionsServer::new(sessions::Service(accounts)));
         let probe = ProbeServer::new(sessions::Quorum(metadata.clone()));
         let v1 = reflection().build_v1().map_err(io::Error::other)?;

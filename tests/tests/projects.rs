@@ -1,9 +1,12 @@
 //! Projects, local users, groups and robots as replicated resources.
 
 mod cluster;
+mod credentials;
 mod files;
 pub(crate) mod fixture;
+mod interfaces;
 mod isolation;
+mod ownership;
 mod policy;
 mod roles;
 mod users;

@@ -5,7 +5,7 @@ mod access;
 mod actions;
 mod artifacts;
 mod descriptions;
-mod fixture;
+pub(crate) mod fixture;
 mod image_api;
 mod images;
 mod isolation;

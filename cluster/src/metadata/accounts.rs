@@ -23,6 +23,7 @@ pub const PROVENANCE_LEVEL: u64 = 3;
 const SIGN_IN: &str = "SignIn";
 const SIGN_OUT: &str = "SignOut";
 const CREATE_TOKEN: &str = "CreatePersonalToken";
+const RENEW_TOKEN: &str = "RenewPersonalToken";
 const REVOKE_TOKEN: &str = "RevokePersonalToken";
 
 pub(super) fn required_level(command: &ChangeAccount) -> u64 {
@@ -41,6 +42,7 @@ pub(super) fn required_level(command: &ChangeAccount) -> u64 {
         {
             PROVENANCE_LEVEL
         }
+        Some(Change::RenewToken(_)) => super::resources::TEAMS_LEVEL,
         _ => 2,
     }
 }
@@ -122,7 +124,7 @@ pub(super) fn remove<V: View + ?Sized>(
 /// Returns whether an audit entry records a change that users can make without access to any
 /// repository.
 pub fn is_self_service(call: &AdminCall) -> bool {
-    [SIGN_IN, SIGN_OUT, CREATE_TOKEN, REVOKE_TOKEN].contains(&call.method.as_str())
+    [SIGN_IN, SIGN_OUT, CREATE_TOKEN, RENEW_TOKEN, REVOKE_TOKEN].contains(&call.method.as_str())
 }
 
 /// Returns the method and the details that the audit log records for a change.
@@ -144,6 +146,13 @@ fn audit_entry(change: &Change, has_provenance: bool) -> Option<(&'static str, S
             }
             (CREATE_TOKEN, details)
         }
+        Change::RenewToken(token) => (
+            RENEW_TOKEN,
+            format!(
+                "token={} expires_at_unix_ms={}",
+                token.id, token.expires_at_unix_ms
+            ),
+        ),
         Change::RevokeToken(id) => (REVOKE_TOKEN, format!("token={id}")),
         Change::SignIn(sign_in) if has_provenance => {
             (SIGN_IN, format!("session={}", sign_in.session.as_ref()?.id))
@@ -197,6 +206,10 @@ fn changed(account: Option<Account>, change: &Change) -> Result<Option<Account>,
             account
                 .tokens
                 .remove(index.ok_or(Reason::CredentialUnknown)?);
+        }
+        Change::RenewToken(renewed) => {
+            let token = account.tokens.iter_mut().find(|it| it.id == renewed.id);
+            token.ok_or(Reason::CredentialUnknown)?.expires_at_unix_ms = renewed.expires_at_unix_ms;
         }
         Change::RevokeAll(_) => {
             account.sessions.clear();

@@ -36,8 +36,10 @@ pub(super) fn mount<V: View + ?Sized>(
             vec![mount.digest.clone()],
         ));
     };
-    let added = [(mount.digest.as_str(), blob.size)];
-    if let Some(refusal) = usage::check_quotas(transaction, &mount.repository, &added)? {
+
+    if let Some(refusal) =
+        usage::check_upload(transaction, &mount.repository, &mount.digest, blob.size)?
+    {
         return notices::report_quota(transaction, &mount.repository, &mount.digest, refusal);
     }
     link(transaction, moment, &mount.repository, &mount.digest)?;

@@ -21,11 +21,20 @@ pub(super) fn record<V: View + ?Sized>(
         }
         Owner::Robot(name) => {
             let key = keys::robot(name);
-            let robot = transaction.row(&key)?;
-            if let Some(mut robot) = robot.filter(|it| it.credential_id == used.credential_id) {
-                robot.last_used_unix_ms = moment.unix_ms;
-                transaction.put(&key, &robot);
+            let Some(mut robot) = transaction.row(&key)? else {
+                return Ok(done());
+            };
+            if let Some(previous) = robot
+                .previous
+                .as_mut()
+                .filter(|it| it.id == used.credential_id)
+            {
+                previous.last_used_unix_ms = moment.unix_ms;
+            } else if robot.credential_id != used.credential_id {
+                return Ok(done());
             }
+            robot.last_used_unix_ms = moment.unix_ms;
+            transaction.put(&key, &robot);
         }
         Owner::User(name) => {
             let key = keys::accounts::account(name);

@@ -18,6 +18,7 @@ pub(crate) fn required_by(action: &Action) -> u64 {
     match action {
         Action::RenewTrash(_) | Action::AcceptRestore(_) => 4,
         Action::ExpireTrash(expire) if expire.checked_ms.is_some() => 4,
+        Action::ChangeResources(command) if super::resources::needs_level_4(command) => 4,
         Action::EvictEvents(_)
         | Action::RecordNotice(_)
         | Action::RecordDeliveries(_)

@@ -168,3 +168,11 @@ pub const SCAN_RETRY_MIN_MS: u64 = 30 * 1_000;
 
 /// The longest delay before a retry of a failed scan, in milliseconds.
 pub const SCAN_RETRY_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// The blobs that no manifest references yet may take this many times a quota.
+pub(crate) const PENDING_QUOTA_FACTOR: u64 = 2;
+
+/// The manifests under a quota may take as many bytes as the quota, within these bounds, and at
+/// least this fraction of it.
+pub(crate) const QUOTA_MANIFEST_BYTES: (u64, u64) = (1 << 20, 1 << 30);
+pub(crate) const QUOTA_MANIFEST_DIVISOR: u64 = 1_000;

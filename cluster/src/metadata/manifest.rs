@@ -68,6 +68,12 @@ pub(super) fn put<V: View + ?Sized>(
         return notices::report_quota(transaction, repository, digest, refusal);
     }
     let is_new = stored.is_none();
+    if is_new
+        && let Some(refusal) =
+            usage::check_manifest(transaction, repository, put.body.len() as u64)?
+    {
+        return notices::report_quota(transaction, repository, digest, refusal);
+    }
     let row = match stored {
         Some(mut row) if !put.is_cached && (row.is_cached || row.is_replica && !has_origin) => {
             row.is_cached = false;
@@ -268,7 +274,9 @@ pub(super) fn store<V: View + ?Sized>(
         deleting: false,
         is_cached: put.is_cached,
         is_replica,
+        is_counted: usage::is_detailed(transaction, repository)?,
     };
+    usage::count_manifest(transaction, repository, &row, u64::saturating_add)?;
     transaction.put(&keys::manifest(repository, digest), &row);
     transaction.put(&keys::manifest_in(digest, repository), &Presence {});
     let body = put.body.clone();
@@ -476,6 +484,7 @@ pub(super) fn remove<V: View + ?Sized>(
     let absent = || Fault::Corrupt(format!("manifest {digest} of {repository} has no row"));
     let row = transaction.row(&key)?.ok_or_else(absent)?;
     trash::rows::add_manifest(transaction, repository, digest, &row)?;
+    usage::count_manifest(transaction, repository, &row, u64::saturating_sub)?;
     transaction.delete(&key);
     if let Some(since_ms) = row.unheld_since_ms {
         transaction.delete(&keys::unheld(since_ms, repository, digest));

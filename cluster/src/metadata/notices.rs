@@ -26,8 +26,16 @@ pub const REPLICATION_FAILED: &str = "replication.failed";
 /// The scan of an image has ended.
 pub const SCAN_FINISHED: &str = "scan.finished";
 
+/// A robot or a personal token that is in use will expire soon, or has just expired.
+pub const CREDENTIAL_EXPIRING: &str = "credential.expiring";
+
 /// The actions that webhooks can select.
-pub const ACTIONS: &[&str] = &[QUOTA_EXCEEDED, REPLICATION_FAILED, SCAN_FINISHED];
+pub const ACTIONS: &[&str] = &[
+    QUOTA_EXCEEDED,
+    REPLICATION_FAILED,
+    SCAN_FINISHED,
+    CREDENTIAL_EXPIRING,
+];
 
 /// Adds a notice to the event log. Does nothing below [`LEVEL`].
 pub(super) fn emit<V: View + ?Sized>(

@@ -133,3 +133,24 @@ pub(super) fn check<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) ->
     }
     Ok(())
 }
+
+/// The feature level of delegated projects, robots as members, renewals and overlapping secrets.
+pub const TEAMS_LEVEL: u64 = 4;
+
+/// Stands for the creation time of a robot that becomes a member in the command that creates it.
+pub const CREATED_NOW: u64 = u64::MAX;
+
+/// Returns whether a command needs [`TEAMS_LEVEL`].
+pub fn needs_level_4(command: &rpc::ChangeResources) -> bool {
+    command.changes.iter().any(|change| {
+        match change.resource.as_ref().and_then(|it| it.spec.as_ref()) {
+            Some(Spec::Project(it)) => {
+                it.is_delegated || it.members.iter().any(|it| it.robot_unix_ms > 0)
+            }
+            Some(Spec::User(it)) => !it.superseded_hash.is_empty(),
+            _ => change.secret.as_ref().is_some_and(|it| {
+                it.overlap_until_unix_ms > 0 || it.credential_id == change.previous_credential_id
+            }),
+        }
+    })
+}

@@ -30,6 +30,7 @@ pub(super) fn create<V: View + ?Sized>(
         created_by: create.created_by.clone(),
         rotated_by: String::new(),
         last_used_unix_ms: 0,
+        previous: None,
     };
     if !fits(&create.name) || !keys::is_valid_part(&create.name) || !is_valid(&robot) {
         return Ok(refuse(Reason::Invalid));
@@ -67,6 +68,7 @@ pub(super) fn rotate<V: View + ?Sized>(
             .expires_at_unix_ms
             .unwrap_or(previous.expires_at_unix_ms),
         rotated_by: rotate.rotated_by.clone(),
+        previous: None,
         ..previous
     };
     if !is_valid(&robot) {

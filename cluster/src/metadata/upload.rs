@@ -206,8 +206,10 @@ pub(super) fn commit<V: View + ?Sized>(
     if !is_repair && is_deleting(transaction, &row.repository)? {
         return Ok(refuse(Reason::Deleting));
     }
-    let added = [(commit.digest.as_str(), commit.size)];
-    if !is_repair && let Some(refusal) = usage::check_quotas(transaction, &row.repository, &added)?
+
+    if !is_repair
+        && let Some(refusal) =
+            usage::check_upload(transaction, &row.repository, &commit.digest, commit.size)?
     {
         let refusal = notices::report_quota(transaction, &row.repository, &commit.digest, refusal)?;
         row.offset = commit.size;

@@ -1,20 +1,24 @@
-//! Bytes by repository and prefix, and the quotas on them.
+//! Bytes by repository and prefix.
 //!
 //! A blob *counts* for a repository from its upload or mount until it is unlinked or loses its last
 //! reference. A manifest that references it makes it count again. The size of a prefix is the sum
-//! of the distinct blobs that count for a repository under it.
+//! of the distinct blobs that count for a repository under it. Under a quota, a blob is *pending* until
+//! its first reference.
 
 pub(super) mod backfill;
 pub(super) mod invariant;
+mod quota;
+
+pub(super) use self::quota::{check_manifest, check_quotas, check_upload, is_detailed};
+pub use self::quota::{headroom, upload_excess};
 
 use std::collections::BTreeSet;
 
-use roadstead_proto::rpc::metadata::{PutManifest, QuotaExcess, Response};
-use roadstead_proto::rpc::state::{Counter, PrefixUsage};
+use roadstead_proto::rpc::metadata::PutManifest;
+use roadstead_proto::rpc::state::{Counted, Manifest, PrefixUsage};
 
 use super::limits::PREFIX_DEPTH_MAX;
-use super::read::{feature_level, linked_blob};
-use super::refusal::refuse_quota;
+use super::read::linked_blob;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{keys, policy, resources};
@@ -52,49 +56,46 @@ pub fn prefixes_of(repository: &str) -> impl Iterator<Item = &str> {
     all.skip(depth.saturating_sub(PREFIX_DEPTH_MAX))
 }
 
-/// Returns a refusal if counting these distinct blobs, given with their sizes, would exceed a quota.
-pub(super) fn check_quotas<V: View + ?Sized>(
-    view: &V,
-    repository: &str,
-    blobs: &[(&str, u64)],
-) -> Result<Option<Response>, Fault> {
-    if blobs.is_empty() {
-        return Ok(None);
-    }
-    let sum = |sum: u64, blob: &(&str, u64)| sum.saturating_add(blob.1);
-    let total = blobs.iter().fold(0, sum);
-    for name in prefixes_of(repository).filter(|name| !name.is_empty()) {
-        let PrefixUsage { size, limit } = prefix(view, name)?;
-        let Some(limit) = limit.filter(|limit| total > limit.saturating_sub(size)) else {
-            continue;
-        };
-        let mut added = 0;
-        for blob in blobs {
-            if !view.any(&keys::policy::counted_under(blob.0, name))? {
-                added = sum(added, blob);
-            }
-        }
-        if added > limit.saturating_sub(size) {
-            let excess = QuotaExcess {
-                prefix: name.to_owned(),
-                used_bytes: size,
-                limit_bytes: limit,
-                added_bytes: added,
-            };
-            return Ok(Some(refuse_quota(excess, feature_level(view)?)));
-        }
-    }
-    Ok(None)
+/// How a blob counts for a repository or a prefix.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Share {
+    None,
+    Pending,
+    Referenced,
 }
 
-/// Returns the linked blobs of a manifest that do not count for its repository, with their sizes.
+impl Share {
+    fn of(row: Option<Counted>) -> Self {
+        match row {
+            None => Self::None,
+            Some(row) if row.is_pending => Self::Pending,
+            Some(_) => Self::Referenced,
+        }
+    }
+}
+
+fn share_under<V: View + ?Sized>(view: &V, digest: &str, prefix: &str) -> Result<Share, Fault> {
+    let (rows, mut from, mut share) = (
+        keys::policy::shares_under(digest, prefix),
+        Vec::new(),
+        Share::None,
+    );
+    while share < Share::Referenced
+        && let Some((key, row)) = view.rows(&rows, &from, 1)?.pop()
+    {
+        (from, share) = (keys::after(&key), Share::of(Some(row)));
+    }
+    Ok(share)
+}
+
+/// Returns the linked blobs of a manifest that do not count or are pending, with their sizes.
 pub(super) fn uncounted<'p, V: View + ?Sized>(
     view: &V,
     put: &'p PutManifest,
 ) -> Result<Vec<(&'p str, u64)>, Fault> {
     let mut blobs = Vec::new();
     for digest in put.contents.iter().map(|content| content.digest.as_str()) {
-        if !view.has(&keys::policy::counted(digest, &put.repository))?
+        if Share::of(view.row(&keys::policy::share(digest, &put.repository))?) < Share::Referenced
             && view.has(&keys::link(&put.repository, digest))?
         {
             blobs.push((digest, linked_blob(view, digest)?.size));
@@ -109,14 +110,28 @@ pub(super) fn count<V: View + ?Sized>(
     repository: &str,
     digest: &str,
 ) -> Result<(), Fault> {
-    let key = keys::policy::counted(digest, repository);
-    if !policy::is_enabled(transaction)? || transaction.has(&key)? {
+    let key = keys::policy::share(digest, repository);
+    let before = Share::of(transaction.row(&key)?);
+    if before == Share::Referenced || !policy::is_enabled(transaction)? {
         return Ok(());
     }
-    let blob = linked_blob(transaction, digest)?;
-    let add = |size: u64| size.saturating_add(blob.size);
-    resize(transaction, repository, digest, blob.links > 1, add)?;
-    transaction.put(&key, &Counter { value: blob.size });
+    let is_pending = is_detailed(transaction, repository)?
+        && !transaction.any(&keys::references(repository, digest))?;
+    let row = Counted {
+        size: linked_blob(transaction, digest)?.size,
+        is_pending,
+    };
+    if before == Share::Pending {
+        transaction.delete(&key);
+    }
+    resize(
+        transaction,
+        repository,
+        digest,
+        row.size,
+        [before, Share::of(Some(row))],
+    )?;
+    transaction.put(&key, &row);
     Ok(())
 }
 
@@ -126,14 +141,18 @@ pub(super) fn release<V: View + ?Sized>(
     repository: &str,
     digest: &str,
 ) -> Result<(), Fault> {
-    let key = keys::policy::counted(digest, repository);
+    let key = keys::policy::share(digest, repository);
     let Some(counted) = transaction.row(&key)? else {
         return Ok(());
     };
     transaction.delete(&key);
-    let is_shared = linked_blob(transaction, digest)?.links > 1;
-    let subtract = |size: u64| size.saturating_sub(counted.value);
-    resize(transaction, repository, digest, is_shared, subtract)
+    resize(
+        transaction,
+        repository,
+        digest,
+        counted.size,
+        [Share::of(Some(counted)), Share::None],
+    )
 }
 
 /// Corrects all sizes after a repair changed the size of a blob, which happens only if an adopted
@@ -152,25 +171,69 @@ pub(super) fn recount<V: View + ?Sized>(
     Ok(())
 }
 
-/// Changes the size of a repository, and of each prefix under which no other repository counts the
-/// blob.
+/// Applies a change of a blob's share to a repository, and to each prefix under which no other
+/// repository references the blob. The repository's own row of the blob must be absent.
 fn resize<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     repository: &str,
     digest: &str,
-    is_shared: bool,
-    change: impl Fn(u64) -> u64,
+    size: u64,
+    change: [Share; 2],
 ) -> Result<(), Fault> {
+    let adjust = |total: u64, [was, is]: [bool; 2]| {
+        total
+            .saturating_sub(size * u64::from(was))
+            .saturating_add(size * u64::from(is))
+    };
     let key = keys::repository(repository);
     if let Some(mut row) = transaction.row(&key)? {
-        row.size = change(row.size);
+        row.size = adjust(row.size, change.map(|it| it > Share::None));
         transaction.put(&key, &row);
     }
+    let is_shared = linked_blob(transaction, digest)?.links > 1;
+    let until_ms = match change[1] {
+        Share::Pending => {
+            transaction
+                .row(&keys::link(repository, digest))?
+                .unwrap_or_default()
+                .hold_until_ms
+        }
+        _ => 0,
+    };
     for name in prefixes_of(repository) {
-        if is_shared && transaction.any(&keys::policy::counted_under(digest, name))? {
+        let others = if is_shared {
+            share_under(transaction, digest, name)?
+        } else {
+            Share::None
+        };
+        if others == Share::Referenced {
             break;
         }
-        update(transaction, name, |row| row.size = change(row.size))?;
+        let change = change.map(|it| it.max(others));
+        update(transaction, name, |row| {
+            row.size = adjust(row.size, change.map(|it| it > Share::None));
+            row.pending = adjust(row.pending, change.map(|it| it == Share::Pending));
+            row.pending_until_ms = if row.pending == 0 {
+                0
+            } else {
+                row.pending_until_ms.max(until_ms)
+            };
+        })?;
+    }
+    Ok(())
+}
+
+/// Adds a manifest to the prefixes of its repository, or subtracts it.
+pub(super) fn count_manifest<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    repository: &str,
+    manifest: &Manifest,
+    change: fn(u64, u64) -> u64,
+) -> Result<(), Fault> {
+    for name in prefixes_of(repository).filter(|_| manifest.is_counted) {
+        update(transaction, name, |row| {
+            row.manifest_bytes = change(row.manifest_bytes, manifest.size)
+        })?;
     }
     Ok(())
 }

@@ -41,6 +41,7 @@ fn robot(previous_credential_id: &str) -> Change {
             secret_hash: "h".into(),
             credential_id: "c".into(),
             expires_at_unix_ms: 9,
+            ..Default::default()
         }),
         ..put("p+r", Spec::Robot(spec))
     }
@@ -66,6 +67,7 @@ fn changes() -> Vec<Change> {
             group: "g".into(),
             role: 3,
             repositories: vec!["p".into()],
+            ..Default::default()
         }],
         policy: Some(Policy {
             quotas: vec![Quota {
@@ -74,12 +76,14 @@ fn changes() -> Vec<Change> {
             }],
             ..Policy::default()
         }),
+        ..Default::default()
     };
     let user = User {
         description: "d".into(),
         password_hash: "h".into(),
         password: String::new(),
         is_disabled: true,
+        ..Default::default()
     };
     let group = Group {
         description: "d".into(),

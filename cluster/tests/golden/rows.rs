@@ -128,6 +128,7 @@ fn samples(table: Table) -> String {
             &state::PrefixUsage {
                 size: 300,
                 limit: Some(0),
+                ..Default::default()
             },
         ),
         Table::Counted => line(
@@ -303,6 +304,7 @@ fn manifests(repository: &str) -> String {
         deleting: true,
         is_cached: false,
         is_replica: false,
+        ..Default::default()
     };
     line(&keys::manifest(repository, "sha256:m"), &row)
 }

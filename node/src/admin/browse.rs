@@ -1,4 +1,4 @@
-//! The `Browse` service: tags, images and search for operators, who see every repository.
+//! The `Browse` service: tags, images and search.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use serde_json::json;
 use tonic::{Request, Response, Status};
 
 use super::{RpcResult, status};
-use crate::auth::Principal;
+use crate::admin::members;
 use crate::base::error::RegistryError;
 use crate::content::image_deletion::{Target, Version};
 use crate::manage::browse::{Browser, Error, Images, Listing, Parameters, Sort, Summary, present};
@@ -24,10 +24,11 @@ pub(super) struct Service(pub(super) Arc<Browser>, pub(super) Metadata);
 #[tonic::async_trait]
 impl Browse for Service {
     async fn list_tags(&self, request: Request<ListTagsRequest>) -> RpcResult<TagPage> {
+        let reader = &members::reader(&request);
         let (name, listing) = parse(request.get_ref())?;
         let page = self
             .0
-            .tags(&Principal::UNRESTRICTED, &name, listing, true)
+            .tags(reader, &name, listing, true)
             .await
             .map_err(failed)?;
         Ok(Response::new(TagPage {
@@ -38,6 +39,7 @@ impl Browse for Service {
     }
 
     async fn list_images(&self, request: Request<ListImagesRequest>) -> RpcResult<ImagePage> {
+        let reader = &members::reader(&request);
         let ListImagesRequest {
             listing,
             only_untagged,
@@ -50,7 +52,7 @@ impl Browse for Service {
         };
         let page = self
             .0
-            .images(&Principal::UNRESTRICTED, &name, listing, which)
+            .images(reader, &name, listing, which)
             .await
             .map_err(failed)?;
         let images = page.items.into_iter().map(|image| ImageSummary {
@@ -73,7 +75,9 @@ impl Browse for Service {
     }
 
     async fn get_image(&self, request: Request<GetImageRequest>) -> RpcResult<ImageDetails> {
+        let reader = &members::reader(&request);
         let (name, version) = Target::image(&request.get_ref().image)?;
+        members::require_visible(reader, &name)?;
         let digest = version.resolve(&self.1, &name).await?;
         let reference = match version {
             Version::Tag(tag) => Reference::Tag(tag),
@@ -81,15 +85,15 @@ impl Browse for Service {
                 .parse()
                 .map_err(|error| status::of(&RegistryError::reference(error)))?,
         };
-        let operator = &Principal::UNRESTRICTED;
+
         let artifact = self
             .0
-            .artifact(operator, &name, &reference)
+            .artifact(reader, &name, &reference)
             .await
             .map_err(failed)?;
         let users = self
             .0
-            .users(operator, &name, &artifact.summary.digest)
+            .users(reader, &name, &artifact.summary.digest)
             .await
             .map_err(failed)?;
         let mut document = json!(artifact);
@@ -106,6 +110,7 @@ impl Browse for Service {
         &self,
         request: Request<ListSearchResultsRequest>,
     ) -> RpcResult<SearchPage> {
+        let reader = &members::reader(&request);
         let request = request.into_inner();
         let parameters = Parameters {
             text: &request.query,
@@ -114,11 +119,7 @@ impl Browse for Service {
             ..Parameters::default()
         };
         let listing = parameters.listing(Sort::SEARCH).map_err(failed)?;
-        let page = self
-            .0
-            .search(&Principal::UNRESTRICTED, listing)
-            .await
-            .map_err(failed)?;
+        let page = self.0.search(reader, listing).await.map_err(failed)?;
         let results = page.items.into_iter().map(|hit| SearchResult {
             kind: hit.kind.to_owned(),
             repository: hit.repository,

@@ -16,7 +16,6 @@ use tonic::{Request, Response, Status};
 use super::audit::arguments;
 use super::{RpcResult, Tools, members, page_length, status};
 use crate::base::error::RegistryError;
-use crate::config::Action;
 use crate::content::audit::{self, Filter, Page};
 use crate::content::image_deletion::ShortDigest;
 use crate::exchange::notifications::{Error, Notifier};
@@ -117,18 +116,18 @@ impl Events for Service {
         let mut filter = Filter {
             repository: parse_optional(&request.repository)?,
             user: parse_optional(&request.user)?,
+            action: request.action.to_lowercase(),
+            hides_layers: false,
             unix_ms: request.since_unix_ms..request.until_unix_ms.unwrap_or(u64::MAX),
         };
         let limit = page_length(request.limit);
         if let Some(member) = member {
             let project = members::project(&request.repository)?;
-            let found = self
-                .resources
-                .audit(&member.principal, project, request.before, limit);
-            let mut found = found.await?;
             filter.repository = None;
-            found.events.retain(|event| filter.matches(event));
-            return Ok(page(found));
+            let found =
+                self.resources
+                    .audit(&member.principal, project, &filter, request.before, limit);
+            return Ok(page(found.await?));
         }
         let found = audit::search(&self.tools.metadata, &filter, request.before, limit);
         found.await.map(page).map_err(status::of_metadata)
@@ -138,11 +137,16 @@ impl Events for Service {
         &self,
         request: Request<ListTagHistoryRequest>,
     ) -> RpcResult<AuditPage> {
-        let request = request.into_inner();
+        let (member, request) = (members::member(&request), request.into_inner());
         let (repository, tag) = (parse(&request.repository)?, parse(&request.tag)?);
         let (metadata, limit) = (&self.tools.metadata, page_length(request.limit));
         let found = audit::tag_history(metadata, &repository, &tag, request.before, limit);
-        found.await.map(page).map_err(status::of_metadata)
+        let mut found = found.await.map_err(status::of_metadata)?;
+        if let Some(member) = member {
+            members::require_visible(&member.principal, &repository)?;
+            found.confine(&member.principal, repository.as_str());
+        }
+        Ok(page(found))
     }
 
     async fn restore_tag(
@@ -153,7 +157,7 @@ impl Events for Service {
         let (repository, tag) = (parse(&request.repository)?, parse(&request.tag)?);
         arguments(format!("tag={repository}:{tag}"));
         if let Some(member) = member {
-            member.require(Action::Admin, &repository)?;
+            member.require_restore(&repository)?;
         }
         let access = self.tools.write_access()?;
         let metadata = &self.tools.metadata;

@@ -161,6 +161,7 @@ impl Gateway {
                     ));
                 }
                 head.extensions.insert(principal.clone());
+                head.extensions.insert(self.client(head));
                 if role < Some(required)
                     && need.admits_members
                     && principal.takes_part_in_projects()

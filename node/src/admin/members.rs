@@ -5,6 +5,7 @@ use roadstead_proto::RepositoryName;
 use tonic::{Request, Status};
 
 use crate::auth::Principal;
+use crate::config::sign_in::Namespace;
 use crate::config::{Action, Role};
 
 /// A request extension: the gateway admitted the caller only as a member of some project.
@@ -37,17 +38,58 @@ pub(super) fn member<T>(request: &Request<T>) -> Option<Member> {
     request.extensions().get().cloned()
 }
 
+/// Returns the access with which the caller reads images. Every role sees all repositories.
+pub(super) fn reader<T>(request: &Request<T>) -> Principal {
+    member(request).map_or(Principal::UNRESTRICTED, |it| it.principal)
+}
+
+/// Reports a repository that the reader may not pull from as missing.
+pub(super) fn require_visible(
+    reader: &Principal,
+    repository: &RepositoryName,
+) -> Result<(), Status> {
+    if reader.may(Action::Pull, repository.as_str()) {
+        return Ok(());
+    }
+    Err(super::status::of(
+        &crate::base::error::RegistryError::NameUnknown(repository.clone()),
+    ))
+}
+
+/// Confines a member to their own sessions and tokens.
+pub(super) fn require_self<T>(request: &Request<T>, user: &str) -> Result<(), Status> {
+    match member(request) {
+        Some(it) if it.principal.name() != Some(&Namespace::canonical(user)) => {
+            Err(refuse("managing another user"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn not_a_maintainer(repository: &RepositoryName) -> Status {
+    Status::permission_denied(format!(
+        "this requires the maintainer role for {repository}, or the admin role"
+    ))
+}
+
 impl Member {
-    /// Checks that the member may delete or restore in a repository.
+    /// Checks that the member may undo a removal. This holds even if deletes are disabled.
+    pub(super) fn require_restore(&self, repository: &RepositoryName) -> Result<(), Status> {
+        if self.principal.may_restore(repository.as_str()) {
+            Ok(())
+        } else {
+            Err(not_a_maintainer(repository))
+        }
+    }
+
+    /// Checks that the member may delete in a repository.
     pub(super) fn require(
         &self,
         action: Action,
         repository: &RepositoryName,
     ) -> Result<(), Status> {
         if !self.principal.may(action, repository.as_str()) {
-            return Err(Status::permission_denied(format!(
-                "this requires the maintainer role for {repository}, or the admin role"
-            )));
+            return Err(not_a_maintainer(repository));
         }
         if !self.may_delete {
             return Err(super::status::of(

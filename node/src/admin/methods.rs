@@ -70,7 +70,7 @@ const SERVICES: &[(&str, Methods)] = &[
         ("PauseCollection", OPERATOR, Any),
         ("ResumeCollection", OPERATOR, Any),
         ("ExplainDigest", VIEWER, Any),
-        ("ListRepositories", VIEWER, Any),
+        ("ListRepositories", or_member(VIEWER), Any),
         ("DeleteRepository", or_member(ADMIN), Any),
         ("ListUploads", VIEWER, Any),
         ("CancelUpload", OPERATOR, Any),
@@ -88,14 +88,20 @@ const SERVICES: &[(&str, Methods)] = &[
         ("HashState", OPERATOR, Any),
     ]),
     ("roadstead.admin.v1.Browse", &[
-        ("ListTags", VIEWER, Any),
-        ("ListSearchResults", VIEWER, Any),
-        ("ListImages", VIEWER, Any),
-        ("GetImage", VIEWER, Any),
+        ("ListTags", or_member(VIEWER), Any),
+        ("ListSearchResults", or_member(VIEWER), Any),
+        ("ListImages", or_member(VIEWER), Any),
+        ("GetImage", or_member(VIEWER), Any),
     ]),
     ("roadstead.admin.v1.Cache", &[
         ("GetCacheStatus", VIEWER, Any),
         ("WarmCache", OPERATOR, Any),
+    ]),
+    ("roadstead.admin.v1.Credentials", &[
+        ("RenewRobot", or_member(ADMIN_LOGIN), Any),
+        ("OverlapRobotSecret", or_member(ADMIN_LOGIN), Any),
+        ("RenewToken", or_member(VIEWER), Any),
+        ("ChangePassword", or_member(VIEWER), Any),
     ]),
     ("roadstead.admin.v1.Descriptions", &[
         ("GetDescription", or_member(VIEWER), Any),
@@ -158,8 +164,8 @@ const SERVICES: &[(&str, Methods)] = &[
     ]),
     ("roadstead.admin.v1.Users", &[
         ("ListUsers", ADMIN, Any),
-        ("GetUser", ADMIN, Any),
-        ("RevokeUserCredentials", ADMIN, Any),
+        ("GetUser", or_member(ADMIN), Any),
+        ("RevokeUserCredentials", or_member(ADMIN), Any),
         ("ForgetUser", ADMIN, Any),
     ]),
     ("roadstead.events.v1.Events", &[
@@ -168,7 +174,7 @@ const SERVICES: &[(&str, Methods)] = &[
         ("ListDeliveries", or_member(OPERATOR), Any),
         ("SkipEvents", or_member(OPERATOR), Any),
         ("ListAuditEntries", or_member(OPERATOR), Any),
-        ("ListTagHistory", VIEWER, Any),
+        ("ListTagHistory", or_member(VIEWER), Any),
         ("RestoreTag", or_member(ADMIN), Any),
     ]),
     ("roadstead.policy.v1.Policies", &[
@@ -187,9 +193,9 @@ const SERVICES: &[(&str, Methods)] = &[
         ("ForgetReplicationRule", ADMIN, Any),
     ]),
     ("roadstead.scans.v1.Vulnerabilities", &[
-        ("ListAffectedImages", VIEWER, Any),
+        ("ListAffectedImages", or_member(VIEWER), Any),
         ("GetScanStatus", VIEWER, Any),
-        ("GetImageScans", VIEWER, Any),
+        ("GetImageScans", or_member(VIEWER), Any),
         ("ScanImage", OPERATOR, Any),
         ("ScanAllImages", OPERATOR, Any),
     ]),

@@ -11,17 +11,25 @@ use tonic::Status;
 
 use super::events::{Events, events};
 use super::{Tools, members, page_length, status, truncate_page};
+use crate::auth::Principal;
 use crate::base::error::RegistryError;
 use crate::config::Action;
 use crate::content::registry::repositories::{self, Deletion};
 
 pub(super) async fn list(
     tools: &Tools,
+    reader: &Principal,
     request: &ListRepositoriesRequest,
 ) -> Result<RepositoryPage, Status> {
     let length = page_length(request.limit);
-    let found = repositories::list(&tools.metadata, &request.last, length + 1).await;
-    let (found, has_more) = truncate_page(found.map_err(|error| status::of(&error))?, length);
+    let (mut found, mut next) = (Vec::new(), Some(request.last.clone()));
+    while let Some(last) = next.filter(|_| found.len() <= length) {
+        let page = repositories::list(&tools.metadata, &last, super::ADMINISTRATION_PAGE + 1).await;
+        let page = page.map_err(|error| status::of(&error))?;
+        next = page.last().map(|it| it.0.clone());
+        found.extend(page.into_iter().filter(|it| reader.may_list(&it.0)));
+    }
+    let (found, has_more) = truncate_page(found, length);
     let repositories = found.into_iter().map(|(name, row)| Repository {
         name,
         manifests: row.manifests,

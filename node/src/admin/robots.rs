@@ -89,7 +89,7 @@ impl Robots for Service {
         audit::arguments(format!("robot={name} lifetime={new_lifetime}"));
         if !is_global(&principal, name) {
             return Ok(Response::new(
-                self.1.rotate_robot(&principal, request).await?,
+                self.1.rotate_robot(&principal, request, 0).await?,
             ));
         }
         let row = self.0.read(|view| read::robot(view, name)).await;

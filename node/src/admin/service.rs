@@ -77,7 +77,8 @@ impl Rpc for Service {
         &self,
         request: Request<ListRepositoriesRequest>,
     ) -> RpcResult<RepositoryPage> {
-        let page = repositories::list(&self.tools, request.get_ref());
+        let reader = super::members::reader(&request);
+        let page = repositories::list(&self.tools, &reader, request.get_ref());
         page.await.map(Response::new)
     }
 

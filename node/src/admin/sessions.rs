@@ -76,7 +76,7 @@ fn context<T>(request: &Request<T>) -> RequestContext {
     }
 }
 
-fn failed(error: AccountError) -> Status {
+pub(super) fn failed(error: AccountError) -> Status {
     match error {
         AccountError::Registry(error) => status::of(&error),
         error => Status::failed_precondition(error.to_string()),

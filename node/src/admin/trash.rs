@@ -14,7 +14,6 @@ use super::events::{EventSender, Events, events};
 use super::{RpcResult, Tools, audit, members};
 use crate::auth::Principal;
 use crate::base::error::OperationError;
-use crate::config::Action;
 use crate::content::image_deletion::Target;
 use crate::exchange::replication::Replicator;
 use crate::manage::browse::{Parameters, Sort, present};
@@ -106,17 +105,19 @@ impl Trash for Service {
                 audit::arguments(format!("target={target}"));
                 let target: Target = target.parse()?;
                 if let Some(member) = member {
-                    member.require(Action::Admin, &target.repository)?;
+                    member.require_restore(&target.repository)?;
                 }
                 Ok(self.stream(|client| async move {
                     trash::restore(access, &metadata, &target, |it| client.send(it)).await
                 }))
             }
-            Some(Selection::Run(_)) if member.is_some() => Err(members::refuse("restoring a run")),
+
             Some(Selection::Run(run)) => {
                 audit::arguments(format!("run={run}"));
                 Ok(self.stream(|client| async move {
-                    trash::restore_run(access, &metadata, run, |it| client.send(it)).await
+                    let principal = member.map_or(Principal::UNRESTRICTED, |it| it.principal);
+                    trash::restore_run(access, &metadata, &principal, run, |it| client.send(it))
+                        .await
                 }))
             }
             None => Err(Status::invalid_argument("specify a target or a run")),

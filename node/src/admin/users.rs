@@ -45,6 +45,7 @@ impl Users for Service {
     }
 
     async fn get_user(&self, request: Request<GetUserRequest>) -> RpcResult<User> {
+        super::members::require_self(&request, &request.get_ref().name)?;
         let name = Namespace::canonical(&request.into_inner().name);
         let row = self.0.read(|view| accounts::get(view, &name)).await;
         let row = row
@@ -57,6 +58,7 @@ impl Users for Service {
         &self,
         request: Request<RevokeUserCredentialsRequest>,
     ) -> RpcResult<RevokeUserCredentialsResponse> {
+        super::members::require_self(&request, &request.get_ref().name)?;
         let request = request.into_inner();
         let (change, unknown) = match request.token_id {
             Some(id) => (Change::RevokeToken(id), TOKEN_UNKNOWN),

@@ -1,4 +1,4 @@
-//! The `Vulnerabilities` service, for operators, who see every repository.
+//! The `Vulnerabilities` service.
 
 use std::sync::Arc;
 
@@ -9,12 +9,11 @@ use roadstead_proto::rpc::scans::{
     AffectedImage, AffectedPage, GetScanStatusRequest, ImageName, ImageScans,
     ListAffectedImagesRequest, ScanAllImagesRequest, ScanAllImagesResponse, ScanStatus, Usage,
 };
-use tonic::{Request, Response};
+use tonic::{Request, Response, Status};
 
 use super::browse::failed;
 use super::{RpcResult, audit};
-use crate::auth::Principal;
-use crate::base::error::OperationError;
+use crate::admin::members;
 use crate::content::image_deletion::Target;
 use crate::manage::browse::{self, Browser, Parameters, Sort, present};
 use crate::supply_chain::scan_queue;
@@ -23,8 +22,12 @@ use crate::supply_chain::scan_queue;
 pub(super) struct Service(pub(super) Arc<Browser>, pub(super) Metadata);
 
 impl Service {
-    async fn resolve(&self, name: &ImageName) -> Result<(RepositoryName, String), OperationError> {
-        let (repository, version) = Target::image(&name.image)?;
+    async fn resolve(
+        &self,
+        request: &Request<ImageName>,
+    ) -> Result<(RepositoryName, String), Status> {
+        let (repository, version) = Target::image(&request.get_ref().image)?;
+        members::require_visible(&members::reader(request), &repository)?;
         let digest = version.resolve(&self.1, &repository).await?;
         Ok((repository, digest))
     }
@@ -36,7 +39,7 @@ impl Vulnerabilities for Service {
         &self,
         request: Request<ListAffectedImagesRequest>,
     ) -> RpcResult<AffectedPage> {
-        let request = request.into_inner();
+        let (principal, request) = (members::reader(&request), request.into_inner());
         let parameters = Parameters {
             text: &request.id,
             cursor: &request.cursor,
@@ -44,7 +47,7 @@ impl Vulnerabilities for Service {
             ..Parameters::default()
         };
         let listing = parameters.listing(Sort::SEARCH).map_err(failed)?;
-        let (principal, pattern) = (Principal::UNRESTRICTED, &request.repository);
+        let pattern = &request.repository;
         let found = self
             .0
             .affected(&principal, listing, pattern, request.only_in_use);
@@ -62,14 +65,14 @@ impl Vulnerabilities for Service {
     }
 
     async fn get_image_scans(&self, request: Request<ImageName>) -> RpcResult<ImageScans> {
-        let (repository, digest) = self.resolve(request.get_ref()).await?;
+        let (repository, digest) = self.resolve(&request).await?;
         let scans = scan_queue::describe(&self.1, &repository, &digest).await?;
         Ok(Response::new(ImageScans { digest, scans }))
     }
 
     async fn scan_image(&self, request: Request<ImageName>) -> RpcResult<ImageScans> {
         audit::arguments(format!("image={}", request.get_ref().image));
-        let (repository, digest) = self.resolve(request.get_ref()).await?;
+        let (repository, digest) = self.resolve(&request).await?;
         scan_queue::request(&self.1, &repository, &digest).await?;
         let scans = scan_queue::describe(&self.1, &repository, &digest).await?;
         Ok(Response::new(ImageScans { digest, scans }))

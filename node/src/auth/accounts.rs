@@ -358,6 +358,28 @@ impl Accounts {
         Ok(secret)
     }
 
+    /// Gives a token a new lifetime from now, and returns its end.
+    pub(crate) async fn renew_token(
+        &self,
+        user: &str,
+        id: &str,
+        lifetime: Option<Duration>,
+    ) -> Result<u64, AccountError> {
+        let longest = self.users.personal_token_lifetime;
+        let lifetime = lifetime.unwrap_or(super::limits::ROBOT_LIFETIME.min(longest));
+        if lifetime.is_zero() || lifetime > longest {
+            return Err(AccountError::Lifetime);
+        }
+        let expires_at_unix_ms = unix_ms().saturating_add(milliseconds(lifetime));
+        let token = Credential {
+            id: id.to_owned(),
+            expires_at_unix_ms,
+            ..Credential::default()
+        };
+        self.change(user, Change::RenewToken(token)).await?;
+        Ok(expires_at_unix_ms)
+    }
+
     pub(crate) async fn revoke_token(
         &self,
         session: &Holder,

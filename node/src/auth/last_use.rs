@@ -55,10 +55,18 @@ impl Recorder {
             owner: Some(owner()),
             credential_id: id.to_owned(),
         });
-        let metadata = self.metadata.clone();
+        let (
+            Self {
+                metadata, attempts, ..
+            },
+            id,
+        ) = (self.clone(), id.to_owned());
         tokio::spawn(async move {
             if let Err(error) = metadata.propose(action).await {
                 tracing::debug!(%error, "failed to record the use of a credential");
+            } else if metadata.read(|_| Ok(())).await.is_ok() {
+                // A rotation resets the stored time, and the next use must then be recorded.
+                attempts.lock().pop(&id);
             }
             drop(permit);
         });

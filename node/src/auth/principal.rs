@@ -186,7 +186,7 @@ impl Principal {
         let rules = self.rules.as_ref().filter(|_| !self.is_scoped())?;
         match &self.identity {
             Identity::Anonymous => None,
-            Identity::User(user) => rules.role(user),
+            Identity::User(user) => rules.role(user, self.resources.as_deref()),
             Identity::Robot(robot) => rules.robot_role(&robot.username),
         }
     }
@@ -208,7 +208,7 @@ impl Principal {
     /// Whether anonymous clients may pull from the repository.
     pub(crate) fn is_public(&self, repository: &str) -> bool {
         let rules = self.rules.as_ref();
-        rules.is_some_and(|rules| rules.allow(None, Action::Pull, repository))
+        rules.is_some_and(|rules| rules.allow(None, None, Action::Pull, repository))
             || (self.standing()).is_some_and(|it| it.anonymous().allows(Action::Pull, repository))
     }
 
@@ -253,7 +253,7 @@ impl Principal {
     }
 
     /// A limited token can still pull public images, such as the base image of a build.
-    fn is_within_limits(&self, action: Action, repository: &str) -> bool {
+    pub(super) fn is_within_limits(&self, action: Action, repository: &str) -> bool {
         self.limits.as_ref().is_none_or(|limits| {
             limits.iter().any(|limit| limit.allows(action, repository))
                 || (action == Action::Pull && self.is_public(repository))
@@ -261,12 +261,12 @@ impl Principal {
     }
 
     fn is_granted(&self, action: Action, repository: &str) -> bool {
-        if !self.is_within_limits(action, repository) {
-            return false;
-        }
-        if (self.standing()).is_some_and(|it| it.allows(action, repository)) {
-            return true;
-        }
+        self.is_within_limits(action, repository)
+            && (self.is_granted_by_projects(action, repository)
+                || self.is_granted_by_rules(action, repository))
+    }
+
+    pub(super) fn is_granted_by_rules(&self, action: Action, repository: &str) -> bool {
         match (&self.identity, &self.rules) {
             (Identity::Robot(robot), rules) => {
                 robot
@@ -275,15 +275,17 @@ impl Principal {
                     .any(|grant| grant.allows(action, repository))
                     || rules
                         .as_ref()
-                        .is_some_and(|rules| rules.allow(None, action, repository))
+                        .is_some_and(|rules| rules.allow(None, None, action, repository))
             }
-            (Identity::User(user), Some(rules)) => rules.allow(Some(user), action, repository),
-            (Identity::Anonymous, Some(rules)) => rules.allow(None, action, repository),
+            (Identity::User(user), Some(rules)) => {
+                rules.allow(Some(user), self.resources.as_deref(), action, repository)
+            }
+            (Identity::Anonymous, Some(rules)) => rules.allow(None, None, action, repository),
             (Identity::User(_) | Identity::Anonymous, None) => action != Action::Admin,
         }
     }
 
-    fn is_in_scope(&self, action: Action, repository: &str) -> bool {
+    pub(super) fn is_in_scope(&self, action: Action, repository: &str) -> bool {
         let has = |action: Action| self.has_scope("repository", repository, action.as_str());
         has(action) && (action != Action::Push || has(Action::Pull))
     }

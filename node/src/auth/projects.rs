@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use roadstead_cluster::resources::{Snapshot, project_of};
-use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Kind, Member, Project, ProjectRole, Visibility};
 use roadstead_proto::wildcard;
 
@@ -27,6 +26,18 @@ pub(crate) fn covers(member: &Member, repository: &str) -> bool {
     patterns.len() == 0 || patterns.any(|it| wildcard::matches_repository(it, repository))
 }
 
+/// Returns the entries of a project's members that name a robot, and not an earlier one of its name.
+pub(crate) fn robot_memberships<'a>(
+    project: &'a Project,
+    username: &str,
+    created_at_unix_ms: u64,
+) -> impl Iterator<Item = &'a Member> {
+    project
+        .members
+        .iter()
+        .filter(move |it| it.robot_unix_ms == created_at_unix_ms && it.user == username)
+}
+
 /// One client as projects see it.
 #[derive(Clone, Copy)]
 pub(crate) struct Standing<'a> {
@@ -47,24 +58,12 @@ impl Standing<'_> {
             .is_some_and(|it| !matches!(Namespace::split(&it.name), Some((Namespace::Workload, _))))
     }
 
-    /// A group in the configuration hides a resource of the same name.
-    fn is_in_group(self, user: &User, name: &str) -> bool {
-        if user.groups.iter().any(|group| group == name) {
-            return true;
-        }
-        if let Some(members) = self.rules.groups.get(name) {
-            return members.contains(&user.name);
-        }
-        let stored = self.resources.get(Kind::Group, name);
-        matches!(stored.and_then(|it| it.spec()), Some(Spec::Group(group)) if group.members.binary_search(&user.name).is_ok())
-    }
-
     /// Returns the entries of a project's members that name the client or one of its groups.
     pub(crate) fn memberships(self, project: &Project) -> impl Iterator<Item = &Member> {
         project.members.iter().filter(move |member| {
             self.user.is_some_and(|user| match member.group.as_str() {
-                "" => member.user == user.name,
-                group => self.is_in_group(user, group),
+                "" => member.user == user.name && member.robot_unix_ms == 0,
+                group => self.rules.is_in_group(user, group, Some(self.resources)),
             })
         })
     }
@@ -86,13 +85,17 @@ impl Standing<'_> {
         unlimited.map(Member::role).max()
     }
 
+    /// Members of every enclosing project count, but only the visibility of the nearest.
     pub(crate) fn allows(self, action: Action, repository: &str) -> bool {
-        self.resources.projects_of(repository).any(|(_, project)| {
-            action == Action::Pull && self.sees(project)
-                || self
-                    .memberships(project)
-                    .any(|it| it.role() >= role_for(action) && covers(it, repository))
-        })
+        self.resources
+            .projects_of(repository)
+            .enumerate()
+            .any(|(distance, (_, project))| {
+                action == Action::Pull && distance == 0 && self.sees(project)
+                    || self
+                        .memberships(project)
+                        .any(|it| it.role() >= role_for(action) && covers(it, repository))
+            })
     }
 
     /// Whether `access.projects.creators` names the client.
@@ -100,7 +103,10 @@ impl Standing<'_> {
         let creators = &self.rules.projects;
         self.user.is_some_and(|user| {
             (creators.users.iter()).any(|it| *it == user.name || it == "*" && self.is_person())
-                || creators.groups.iter().any(|it| self.is_in_group(user, it))
+                || creators
+                    .groups
+                    .iter()
+                    .any(|it| self.rules.is_in_group(user, it, Some(self.resources)))
         })
     }
 }
@@ -125,12 +131,11 @@ impl Principal {
     /// Like [`Self::may`], without the access that comes from a project. Purging the trash needs this.
     pub(crate) fn may_without_projects(&self, action: Action, repository: &str) -> bool {
         let robot = self.name().and_then(|it| it.strip_prefix(ROBOT_PREFIX));
-        let without = Self {
-            resources: None,
-            ..self.clone()
-        };
+
         robot.is_none_or(|it| project_of(Kind::Robot, it).is_none())
-            && without.may(action, repository)
+            && self.is_within_limits(action, repository)
+            && self.is_granted_by_rules(action, repository)
+            && self.is_in_scope(action, repository)
     }
 
     /// Returns the last event that the client may not see in a repository's history. Access through a
@@ -142,6 +147,27 @@ impl Principal {
             Some(start) if !self.may_without_projects(Action::Pull, repository) => start,
             _ => 0,
         }
+    }
+
+    pub(super) fn is_granted_by_projects(&self, action: Action, repository: &str) -> bool {
+        let Some(standing) = self.standing() else {
+            return false;
+        };
+        if let Identity::Robot(robot) = &self.identity {
+            let projects = standing.resources.projects_of(repository);
+            let mut memberships = projects.flat_map(|(_, it)| {
+                robot_memberships(it, &robot.username, robot.created_at_unix_ms)
+            });
+            if memberships.any(|it| it.role() >= role_for(action) && covers(it, repository)) {
+                return true;
+            }
+        }
+        standing.allows(action, repository)
+    }
+
+    /// Whether the client may restore a repository's images from the trash.
+    pub(crate) fn may_restore(&self, repository: &str) -> bool {
+        self.may(Action::Delete, repository) && self.may(Action::Push, repository)
     }
 
     /// `None` if `access` is not configured.

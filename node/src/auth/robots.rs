@@ -67,12 +67,29 @@ pub(crate) fn is_expired(robot: &state::Robot) -> bool {
     (1..=unix_ms()).contains(&robot.expires_at_unix_ms)
 }
 
+/// Returns a robot as its previous secret presents it, while that is valid.
+fn with_previous_secret(mut row: state::Robot) -> Option<state::Robot> {
+    let previous = row
+        .previous
+        .take()
+        .filter(|it| it.expires_at_unix_ms > unix_ms())?;
+    Some(state::Robot {
+        secret_hash: previous.secret_hash,
+        credential_id: previous.id,
+        last_used_unix_ms: previous.last_used_unix_ms,
+        ..row
+    })
+}
+
 /// An authenticated robot.
 #[derive(Debug)]
 pub(super) struct Robot {
     pub(super) username: String,
     pub(super) credential_id: String,
     pub(super) grants: Vec<Grant>,
+    pub(super) created_at_unix_ms: u64,
+    /// Changes with the grants.
+    version: u64,
 }
 
 pub(super) struct Robots {
@@ -137,7 +154,12 @@ impl Robots {
         matches: impl Fn(&state::Robot) -> bool,
     ) -> Result<Option<state::Robot>, AuthError> {
         let row = replicated::find(&self.metadata, self.local_after, intent, |view| {
-            Ok(read::robot(view, name)?.filter(&matches))
+            Ok(
+                read::robot(view, name)?.and_then(|row| match matches(&row) {
+                    true => Some(row),
+                    false => with_previous_secret(row).filter(&matches),
+                }),
+            )
         });
         let row = Box::pin(row).await?;
         if let Some(row) = row.as_ref().filter(|row| !is_expired(row)) {
@@ -149,7 +171,9 @@ impl Robots {
     }
 
     fn compile(&self, name: &str, row: state::Robot) -> Arc<Robot> {
-        if let Some(robot) = self.compiled.lock().get(&row.credential_id) {
+        if let Some(robot) = self.compiled.lock().get(&row.credential_id)
+            && robot.version == row.version
+        {
             return Arc::clone(robot);
         }
         // A grant that only a newer version understands allows nothing.
@@ -161,6 +185,8 @@ impl Robots {
             username: format!("{ROBOT_PREFIX}{name}"),
             credential_id: row.credential_id.clone(),
             grants: grants.collect(),
+            created_at_unix_ms: row.created_at_unix_ms,
+            version: row.version,
         });
         self.compiled
             .lock()

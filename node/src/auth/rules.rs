@@ -1,5 +1,9 @@
 //! Evaluates access rules. Rules only grant, so their order does not matter.
 
+use roadstead_cluster::resources::Snapshot;
+use roadstead_proto::rpc::resources::Kind;
+use roadstead_proto::rpc::resources::resource::Spec;
+
 use super::User;
 use crate::config::sign_in::Namespace;
 use crate::config::{Action, Grant, Role, Rule, Rules};
@@ -37,11 +41,16 @@ pub(crate) enum Subject<'a> {
 
 impl Rules {
     /// Why `rule` applies to `user`, if it does. Anonymous clients and robots are `None`.
-    pub(crate) fn subject<'a>(&self, rule: &'a Rule, user: Option<&User>) -> Option<Subject<'a>> {
+    pub(crate) fn subject<'a>(
+        &self,
+        rule: &'a Rule,
+        user: Option<&User>,
+        resources: Option<&Snapshot>,
+    ) -> Option<Subject<'a>> {
         if rule.is_anonymous {
             return Some(Subject::Everyone);
         }
-        self.named(&rule.users, &rule.groups, user?)
+        self.named(&rule.users, &rule.groups, user?, resources)
     }
 
     /// Which of `users` and `groups` names `user`, if any does.
@@ -50,6 +59,7 @@ impl Rules {
         users: &'a [String],
         groups: &'a [String],
         user: &User,
+        resources: Option<&Snapshot>,
     ) -> Option<Subject<'a>> {
         // A public issuer, such as a CI service, signs tokens for all of its customers.
         let is_workload = matches!(Namespace::split(&user.name), Some((Namespace::Workload, _)));
@@ -59,24 +69,36 @@ impl Rules {
         {
             return Some(Subject::User(name));
         }
-        let is_member = |group: &&String| {
-            user.groups.contains(group)
-                || self
-                    .groups
-                    .get(*group)
-                    .is_some_and(|members| members.contains(&user.name))
-        };
+        let is_member = |group: &&String| self.is_in_group(user, group, resources);
         groups
             .iter()
             .find(is_member)
             .map(|group| Subject::Group(group))
     }
 
+    /// A group in the configuration hides a resource of the same name.
+    pub(crate) fn is_in_group(
+        &self,
+        user: &User,
+        name: &str,
+        resources: Option<&Snapshot>,
+    ) -> bool {
+        if user.groups.iter().any(|group| group == name) {
+            return true;
+        }
+        if let Some(members) = self.groups.get(name) {
+            return members.contains(&user.name);
+        }
+        let stored = resources.and_then(|it| it.get(Kind::Group, name));
+        matches!(stored.and_then(|it| it.spec()), Some(Spec::Group(group)) if group.members.binary_search(&user.name).is_ok())
+    }
+
     /// The user's highest role. A rule that grants `admin` on `**` also makes an administrator.
-    pub(super) fn role(&self, user: &User) -> Option<Role> {
+    pub(crate) fn role(&self, user: &User, resources: Option<&Snapshot>) -> Option<Role> {
         let grants_everything = |rule: &Rule| {
             let mut repositories = rule.grant.repositories.iter();
-            self.named(&rule.users, &rule.groups, user).is_some()
+            self.named(&rule.users, &rule.groups, user, resources)
+                .is_some()
                 && rule.grant.includes(Action::Admin)
                 && repositories.any(|glob| glob.as_str() == "**")
         };
@@ -84,7 +106,8 @@ impl Rules {
             return Some(Role::Admin);
         }
         let bindings = self.roles.iter();
-        let held = bindings.filter(|it| self.named(&it.users, &it.groups, user).is_some());
+        let held =
+            bindings.filter(|it| self.named(&it.users, &it.groups, user, resources).is_some());
         held.map(|binding| binding.role).max()
     }
 
@@ -95,9 +118,15 @@ impl Rules {
         held.map(|binding| binding.role).max()
     }
 
-    pub(crate) fn allow(&self, user: Option<&User>, action: Action, repository: &str) -> bool {
-        self.list
-            .iter()
-            .any(|rule| self.subject(rule, user).is_some() && rule.grant.allows(action, repository))
+    pub(crate) fn allow(
+        &self,
+        user: Option<&User>,
+        resources: Option<&Snapshot>,
+        action: Action,
+        repository: &str,
+    ) -> bool {
+        self.list.iter().any(|rule| {
+            self.subject(rule, user, resources).is_some() && rule.grant.allows(action, repository)
+        })
     }
 }

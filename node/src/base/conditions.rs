@@ -174,3 +174,11 @@ pub(crate) fn set_current(conditions: Vec<Condition>) {
 pub(crate) fn current() -> Vec<Condition> {
     lock(&CURRENT).clone()
 }
+
+pub(crate) fn of_project(project: &str) -> Vec<Condition> {
+    lock(&CURRENT)
+        .iter()
+        .filter(|it| it.project == project)
+        .cloned()
+        .collect()
+}

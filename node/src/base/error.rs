@@ -9,7 +9,7 @@ pub(crate) mod limits;
 mod collection;
 mod free_space;
 mod operation;
-mod policy;
+pub(crate) mod policy;
 
 use std::error::Error;
 

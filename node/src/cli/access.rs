@@ -61,7 +61,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
             "the configuration has no access section; pass the node's file with --config",
         ));
     };
-    let user = User {
+    let mut user = User {
         name: Namespace::canonical(&test.user),
         groups: test
             .groups
@@ -70,6 +70,9 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
             .collect(),
         ..User::default()
     };
+    let projects = test.in_projects(&user, &arguments.options).await;
+    user.groups
+        .extend(projects.iter().flat_map(|it| it.groups.clone()));
     let Decision {
         mut is_allowed,
         mut reasons,
@@ -86,7 +89,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     if reasons.is_empty() {
         reasons.push(format!("no rule matches {}", test.repository));
     }
-    match test.in_projects(&user, &arguments.options).await {
+    match projects {
         Ok(access) => {
             is_allowed |= access.is_allowed;
             reasons.extend(access.reasons);
@@ -112,9 +115,8 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
 
 impl Test {
     async fn in_projects(&self, user: &User, options: &Options) -> Result<ProjectAccess, CliError> {
-        let is_person = user.name != "anonymous" && !user.name.starts_with(ROBOT_PREFIX);
         let request = ExplainProjectAccessRequest {
-            user: if is_person {
+            user: if user.name != "anonymous" {
                 user.name.clone()
             } else {
                 String::new()
@@ -150,7 +152,7 @@ impl Test {
             .enumerate()
             .filter(|(_, rule)| rule.grant.matches(repository));
         let reasons = matching.map(|(index, rule)| {
-            let subject = match rules.subject(rule, user) {
+            let subject = match rules.subject(rule, user, None) {
                 None => return format!("access.rules[{index}] does not apply to {}", self.user),
                 Some(Subject::Everyone) => "everyone".to_owned(),
                 Some(Subject::User("*")) => "every user".to_owned(),
@@ -163,7 +165,7 @@ impl Test {
             )
         });
         Decision {
-            is_allowed: rules.allow(user, self.action, repository),
+            is_allowed: rules.allow(user, None, self.action, repository),
             reasons: reasons.collect(),
         }
     }

@@ -34,6 +34,9 @@ enum Command {
         /// Show only this user.
         #[arg(long)]
         user: Option<String>,
+        /// Show only actions that contain this text, such as delete.
+        #[arg(long, value_name = "TEXT")]
+        action: Option<String>,
         /// Start at this time: an age such as 24h, a UTC date, or an RFC 3339 timestamp.
         #[arg(long, value_name = "TIME", value_parser = parse_time)]
         since: Option<u64>,
@@ -92,6 +95,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     let Command::List {
         repository,
         user,
+        action,
         since,
         until,
         paging,
@@ -102,6 +106,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         let request = ListAuditEntriesRequest {
             repository: repository.clone().unwrap_or_default(),
             user: user.clone().unwrap_or_default(),
+            action: action.clone().unwrap_or_default(),
             since_unix_ms: since.unwrap_or_default(),
             until_unix_ms: until,
             before,

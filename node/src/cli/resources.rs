@@ -8,6 +8,8 @@ use std::path::PathBuf;
 use clap::Args;
 use prost::Message;
 use roadstead_cluster::resources::kind_name;
+use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
+use roadstead_proto::rpc::policy::{ApplyPolicyRequest, GetPolicyRequest, Policy};
 use roadstead_proto::rpc::resources::resource_result::Effect;
 use roadstead_proto::rpc::resources::resources_client::ResourcesClient;
 use roadstead_proto::rpc::resources::{
@@ -19,7 +21,8 @@ use tonic::{Code, Status};
 pub(super) use self::listing::{Get, get};
 use super::print_warning;
 use super::remote::{Channel, CliError, EXIT_CODES, Node, Options, Output, print, print_json};
-use crate::config::resources::{kind_names, parse_kind};
+use crate::cli::prompt;
+use crate::config::resources::{kind_names, parse_kind, quota_warning};
 use crate::manage::resources::limits::REQUEST_BYTES_MAX;
 
 #[derive(Debug, Args)]
@@ -39,6 +42,13 @@ pub(super) struct Apply {
     /// Like --prune, and also prune this kind if the files have none of it. Repeatable.
     #[arg(long = "prune-kind", value_name = "KIND", value_parser = kind)]
     prune_kinds: Vec<Kind>,
+    /// Like --prune, and also prune the projects that creators made, and the robots and webhooks of
+    /// those and of delegated projects.
+    #[arg(long)]
+    prune_teams: bool,
+    /// Do not ask for confirmation on a terminal before deleting a project.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 #[derive(Debug, Args)]
@@ -57,6 +67,9 @@ pub(super) struct Delete {
     /// Report what would change without changing it.
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask for confirmation on a terminal before deleting a project.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 fn kind(text: &str) -> Result<Kind, String> {
@@ -77,13 +90,16 @@ fn failed(node: &Node, status: &Status) -> CliError {
 }
 
 pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
+    let mut contents = files::load(&arguments.files)?;
+    let policy = contents.policies.pop().map(|it| it.1);
     let request = ApplyResourcesRequest {
-        documents: files::load(&arguments.files)?,
+        documents: contents.documents,
+        prune_teams: arguments.prune_teams,
         dry_run: arguments.dry_run,
-        prune: arguments.prune,
+        prune: arguments.prune || arguments.prune_teams,
         prune_kinds: arguments.prune_kinds.into_iter().map(Into::into).collect(),
     };
-    if request.documents.is_empty() && request.prune_kinds.is_empty() {
+    if request.documents.is_empty() && request.prune_kinds.is_empty() && policy.is_none() {
         return Err(CliError::config("the files contain no resources"));
     }
     if request.encoded_len() > REQUEST_BYTES_MAX {
@@ -92,12 +108,116 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
         )));
     }
     let node = Node::connect(&arguments.options).await?;
-    let applied = client(&node).apply_resources(request).await;
-    let results = applied.map_err(|status| failed(&node, &status))?;
-    report(
-        arguments.options.output,
-        results.get_ref(),
-        arguments.dry_run,
+    let send = async |dry_run| {
+        let applied = client(&node)
+            .apply_resources(ApplyResourcesRequest {
+                dry_run,
+                ..request.clone()
+            })
+            .await;
+        applied
+            .map(tonic::Response::into_inner)
+            .map_err(|status| failed(&node, &status))
+    };
+    let asks = !arguments.yes
+        && prompt::is_interactive()
+        && (request.prune || !request.prune_kinds.is_empty());
+    // The policy is a call of its own, so the resources are checked before it takes effect.
+    if !arguments.dry_run && (asks || policy.is_some()) {
+        let plan = send(true).await?;
+        if asks {
+            confirm(&plan)?;
+        }
+    }
+    let mut results = match policy {
+        Some(policy) => apply_policy(&node, policy, arguments.dry_run).await?,
+        None => ResourceResults::default(),
+    };
+    let applied = send(arguments.dry_run).await.inspect_err(|_| {
+        if !results.results.is_empty() && !arguments.dry_run {
+            print_warning("the policy was applied, but the other resources were not");
+        }
+    })?;
+    results.results.extend(applied.results);
+    results.warnings.extend(applied.warnings);
+    report(arguments.options.output, &results, arguments.dry_run)
+}
+
+/// Replaces the global policy, and reports that as the change of a resource without a kind.
+async fn apply_policy(
+    node: &Node,
+    policy: Policy,
+    dry_run: bool,
+) -> Result<ResourceResults, CliError> {
+    let (mut client, failed) = (PoliciesClient::new(node.channel.clone()), |status| {
+        failed(node, &status)
+    });
+    let current = client
+        .get_policy(GetPolicyRequest {})
+        .await
+        .map_err(failed)?
+        .into_inner()
+        .policy;
+    let summary = crate::maintenance::repository_policy::changes::describe(
+        &current.unwrap_or_default(),
+        &policy,
+    );
+    let mut warnings = Vec::from_iter(
+        policy
+            .quotas
+            .iter()
+            .filter_map(|it| quota_warning(&it.prefix, it.size)),
+    );
+    let applied = client
+        .apply_policy(ApplyPolicyRequest {
+            policy: Some(policy),
+            dry_run,
+        })
+        .await
+        .map_err(failed)?
+        .into_inner();
+    warnings.extend(
+        applied
+            .exceeded
+            .iter()
+            .map(|it| format!("{} already exceeds its quota", it.prefix)),
+    );
+    let effect = if applied.is_changed {
+        Effect::Updated
+    } else {
+        Effect::Unchanged
+    };
+    let result = ResourceResult {
+        kind: Kind::Unspecified.into(),
+        name: "global".to_owned(),
+        effect: effect.into(),
+        summary: summary.trim().to_owned(),
+        version: applied.revision,
+    };
+    Ok(ResourceResults {
+        results: vec![result],
+        warnings,
+    })
+}
+
+fn kind_of(result: &ResourceResult) -> &'static str {
+    match result.kind() {
+        Kind::Unspecified => "Policy",
+        kind => kind_name(kind),
+    }
+}
+
+/// Asks before a plan deletes projects.
+fn confirm(plan: &ResourceResults) -> Result<(), CliError> {
+    let deleted = plan
+        .results
+        .iter()
+        .filter(|it| (it.kind(), it.effect()) == (Kind::Project, Effect::Deleted));
+    let names = Vec::from_iter(deleted.map(|it| it.name.as_str())).join(", ");
+    let warnings = String::from_iter(plan.warnings.iter().flat_map(|it| ["warning: ", it, "\n"]));
+    prompt::require(
+        names.is_empty(),
+        &format!("{warnings}Delete {names}, with all members, robots and webhooks?"),
     )
 }
 
@@ -109,6 +229,19 @@ pub(super) async fn delete(arguments: Delete) -> Result<(), CliError> {
         dry_run: arguments.dry_run,
     };
     let node = Node::connect(&arguments.options).await?;
+    if arguments.kind == Kind::Project
+        && !arguments.dry_run
+        && !arguments.yes
+        && prompt::is_interactive()
+    {
+        let plan = client(&node)
+            .delete_resource(DeleteResourceRequest {
+                dry_run: true,
+                ..request.clone()
+            })
+            .await;
+        confirm(plan.map_err(|status| failed(&node, &status))?.get_ref())?;
+    }
     let deleted = client(&node).delete_resource(request).await;
     let results = deleted.map_err(|status| failed(&node, &status))?;
     report(
@@ -124,7 +257,7 @@ fn report(output: Output, results: &ResourceResults, is_dry_run: bool) -> Result
     if output == Output::Json {
         let results = results.iter().map(|result| {
             json!({
-                "kind": kind_name(result.kind()),
+                "kind": kind_of(result),
                 "name": result.name,
                 "effect": effect(result),
                 "summary": result.summary,
@@ -138,12 +271,7 @@ fn report(output: Output, results: &ResourceResults, is_dry_run: bool) -> Result
     }
     let mut text = String::new();
     for result in results.iter().filter(|it| it.effect() != Effect::Unchanged) {
-        text += &format!(
-            "{} {} {}\n",
-            kind_name(result.kind()),
-            result.name,
-            effect(result)
-        );
+        text += &format!("{} {} {}\n", kind_of(result), result.name, effect(result));
         if result.effect() == Effect::Updated {
             text += &format!("  {}\n", result.summary);
         }

@@ -1,13 +1,15 @@
 //! `roadstead robot`: manages robot accounts.
 
 use std::io;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use roadstead_cluster::milliseconds;
+use roadstead_proto::rpc::admin::credentials_client::CredentialsClient;
 use roadstead_proto::rpc::admin::robots_client::RobotsClient;
 use roadstead_proto::rpc::admin::{
-    CreateRobotRequest, ListRobotsRequest, RevokeRobotRequest, Robot, RobotCredential, RobotGrant,
-    RotateRobotRequest,
+    CreateRobotRequest, ListRobotsRequest, OverlapRobotSecretRequest, RenewRequest, Renewal,
+    RevokeRobotRequest, Robot, RobotCredential, RobotGrant, RotateRobotRequest,
 };
 use serde_json::json;
 
@@ -17,6 +19,7 @@ use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left};
 use super::write_line;
 use crate::auth::robots::parse_grant;
+use crate::manage::browse::present;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -50,6 +53,18 @@ enum Command {
         /// Account name.
         name: String,
         /// New lifetime from now, or `never`. By default the expiry time is unchanged.
+        #[arg(long, value_name = "DURATION", value_parser = lifetime_ms)]
+        expires: Option<u64>,
+        /// Keep the previous secret valid for this long, such as 24h. `robot list` shows whether it is
+        /// still used.
+        #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+        overlap: Option<Duration>,
+    },
+    /// Give a robot a new lifetime, and keep its secret.
+    Renew {
+        /// Account name.
+        name: String,
+        /// New lifetime from now, or `never` [default: 90d].
         #[arg(long, value_name = "DURATION", value_parser = lifetime_ms)]
         expires: Option<u64>,
     },
@@ -101,15 +116,36 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             print_credential(options.output, response.get_ref())
         }
         Command::List => print_robots(options.output, &list(&node).await?),
-        Command::Rotate { name, expires } => {
-            let response = client
-                .rotate_robot(RotateRobotRequest {
+        Command::Rotate {
+            name,
+            expires,
+            overlap,
+        } => {
+            let rotation = RotateRobotRequest {
+                name,
+                lifetime_ms: expires,
+            };
+            let response = match overlap.map(milliseconds) {
+                None => client.rotate_robot(rotation).await,
+                Some(overlap_ms) => {
+                    CredentialsClient::new(node.channel.clone())
+                        .overlap_robot_secret(OverlapRobotSecretRequest {
+                            rotation: Some(rotation),
+                            overlap_ms,
+                        })
+                        .await
+                }
+            };
+            print_credential(options.output, response.map_err(failed)?.get_ref())
+        }
+        Command::Renew { name, expires } => {
+            let renewed = CredentialsClient::new(node.channel.clone())
+                .renew_robot(RenewRequest {
                     name,
                     lifetime_ms: expires,
                 })
-                .await
-                .map_err(failed)?;
-            print_credential(options.output, response.get_ref())
+                .await;
+            print_renewal(options.output, renewed.map_err(failed)?.into_inner())
         }
         Command::Revoke { name } => {
             client
@@ -152,6 +188,20 @@ fn expiry(unix_ms: u64) -> String {
     }
 }
 
+pub(super) fn print_renewal(
+    output: Output,
+    Renewal { expires_at_unix_ms }: Renewal,
+) -> Result<(), CliError> {
+    print_either(
+        output,
+        &json!({ "expires_at_unix_ms": expires_at_unix_ms }),
+        &format!(
+            "renewed with the same secret; expires: {}",
+            expiry(expires_at_unix_ms)
+        ),
+    )
+}
+
 fn print_credential(output: Output, credential: &RobotCredential) -> Result<(), CliError> {
     if !credential.warning.is_empty() {
         write_line(io::stderr(), &format!("warning: {}", credential.warning));
@@ -184,8 +234,19 @@ fn print_robots(output: Output, robots: &[Robot]) -> Result<(), CliError> {
         ]
         .map(left),
     );
-    let mut documents = Vec::new();
+    let (mut documents, mut overlaps) = (Vec::new(), String::new());
     for robot in robots {
+        if robot.previous_expires_at_unix_ms > 0 {
+            let used = match robot.previous_last_used_unix_ms {
+                0 => "has not been used since the rotation".to_owned(),
+                at => format!("was last used at about {}", time(at)),
+            };
+            overlaps += &format!(
+                "\nThe previous secret of {} works until {}, and {used}.",
+                robot.name,
+                time(robot.previous_expires_at_unix_ms)
+            );
+        }
         let grants: Vec<_> = robot
             .grants
             .iter()
@@ -211,10 +272,16 @@ fn print_robots(output: Output, robots: &[Robot]) -> Result<(), CliError> {
             "created_at_unix_ms": robot.created_at_unix_ms,
             "expires_at_unix_ms": robot.expires_at_unix_ms,
             "is_expired": robot.is_expired,
+            "previous_expires_at_unix_ms": present(robot.previous_expires_at_unix_ms),
+            "previous_last_used_unix_ms": present(robot.previous_last_used_unix_ms),
             "last_used_unix_ms": (robot.last_used_unix_ms > 0).then_some(robot.last_used_unix_ms),
             "created_by": (!robot.created_by.is_empty()).then_some(&robot.created_by),
             "rotated_by": (!robot.rotated_by.is_empty()).then_some(&robot.rotated_by),
         }));
     }
-    print_either(output, &json!({ "robots": documents }), &table.to_string())
+    print_either(
+        output,
+        &json!({ "robots": documents }),
+        &format!("{table}{overlaps}"),
+    )
 }

@@ -11,7 +11,8 @@ use serde_json::json;
 use super::remote::{CliError, Output, print_either};
 use super::table::{Table, left};
 use crate::base::remote_registry::{Client, Step, Subject, Verdict};
-use crate::config::resources::settings::{self, secrets::STORED};
+use crate::config::resources::settings::secrets::STORED;
+use crate::config::resources::settings::{self};
 use crate::config::{Direction, Login, NodeConfig, ReplicationRule, Upstream};
 
 const AGENT: &str = "roadstead-test";
@@ -81,7 +82,7 @@ fn targets(config: &NodeConfig) -> Vec<(&str, Target<'_>)> {
 /// Replaces the upstreams and rules of a configuration with those in a file of resources.
 fn use_resources(config: &mut NodeConfig, file: PathBuf, tested: &str) -> Result<(), CliError> {
     config.isolate();
-    let documents = super::resources::files::load(&[file])?;
+    let documents = super::resources::files::load(&[file])?.documents;
     for Resource { name, spec } in documents.into_iter().filter_map(|it| it.resource) {
         let login = match spec {
             Some(Spec::Upstream(keys)) => {

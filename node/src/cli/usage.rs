@@ -50,7 +50,13 @@ pub(super) async fn run(Arguments { options, prefix }: Arguments) -> Result<(), 
 }
 
 pub(super) fn prefix_json(row: &PrefixSize) -> Value {
-    json!({ "prefix": row.prefix, "bytes": row.size, "limit_bytes": row.limit })
+    json!({
+        "prefix": row.prefix,
+        "bytes": row.size,
+        "limit_bytes": row.limit,
+        "pending_bytes": row.pending,
+        "manifest_bytes": row.manifest_bytes,
+    })
 }
 
 fn document(usage: &UsagePage) -> Value {
@@ -85,18 +91,35 @@ fn tables(usage: &UsagePage) -> String {
             time(row.pushed_at_unix_ms),
         ]);
     }
-    let mut prefixes = Table::new(&[left("PREFIX"), right("SIZE"), right("QUOTA"), right("USED")]);
+    let mut prefixes = Table::new(&[
+        left("PREFIX"),
+        right("SIZE"),
+        right("QUOTA"),
+        right("USED"),
+        right("PENDING"),
+    ]);
     let dash = || "-".to_owned();
     for row in &usage.prefixes {
-        let percent = row.size.saturating_mul(100).checked_div(row.limit());
+        let percent = row
+            .size
+            .saturating_sub(row.pending)
+            .saturating_mul(100)
+            .checked_div(row.limit());
         prefixes.row([
             row.prefix.clone(),
             size(row.size),
             row.limit.map_or_else(dash, size),
             percent.map_or_else(dash, |it| format!("{it}%")),
+            size(row.pending),
         ]);
     }
-    prefixes.row(["(total)".to_owned(), size(usage.size), dash(), dash()]);
+    prefixes.row([
+        "(total)".to_owned(),
+        size(usage.size),
+        dash(),
+        dash(),
+        dash(),
+    ]);
     let note = if usage.is_complete {
         ""
     } else {

@@ -1,10 +1,16 @@
-//! `roadstead user`: lists and revokes sessions and personal tokens.
+//! `roadstead user`: manages sessions, personal tokens and passwords.
+
+use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use console::Term;
+use roadstead_cluster::milliseconds;
+use roadstead_proto::rpc::admin::credentials_client::CredentialsClient;
 use roadstead_proto::rpc::admin::users_client::UsersClient;
 use roadstead_proto::rpc::admin::{
-    ForgetUserRequest, GetUserRequest, ListUsersRequest, RevokeUserCredentialsRequest, User,
+    ChangePasswordRequest, ForgetUserRequest, GetUserRequest, ListUsersRequest, RenewRequest,
+    RevokeUserCredentialsRequest, User,
 };
 use serde_json::{Value, json};
 use tonic::Code;
@@ -54,6 +60,17 @@ enum Command {
         /// User name.
         name: String,
     },
+    /// Give one of your personal tokens a new lifetime, and keep its secret.
+    Renew {
+        /// Token ID, as in `user show`.
+        token: String,
+        /// New lifetime from now [default: 90d, or the longest allowed].
+        #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+        expires: Option<Duration>,
+    },
+    /// Change your own password. Without a terminal, reads the current and the new one from two lines of
+    /// standard input.
+    Password,
 }
 
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
@@ -62,6 +79,31 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     let failed = |status| node.failed(&status);
     match command {
         Command::List => print_users(options.output, &list(&node).await?),
+        Command::Renew { token, expires } => {
+            let request = RenewRequest {
+                name: token,
+                lifetime_ms: expires.map(milliseconds),
+            };
+            let renewed = CredentialsClient::new(node.channel.clone())
+                .renew_token(request)
+                .await;
+            robots::print_renewal(options.output, renewed.map_err(failed)?.into_inner())
+        }
+        Command::Password => {
+            // Waiting for input must not block the connection's keepalive.
+            let request = tokio::task::spawn_blocking(read_passwords)
+                .await
+                .map_err(|error| CliError::general(error.to_string()))??;
+            CredentialsClient::new(node.channel.clone())
+                .change_password(request)
+                .await
+                .map_err(failed)?;
+            print_either(
+                options.output,
+                &json!({ "is_changed": true }),
+                "password changed; your sessions have ended, so log in again",
+            )
+        }
         Command::Show { name } => {
             let user = client.get_user(GetUserRequest { name }).await;
             print_user(options.output, user.map_err(failed)?.get_ref())
@@ -119,6 +161,32 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             )
         }
     }
+}
+
+fn read_passwords() -> Result<ChangePasswordRequest, CliError> {
+    let is_interactive = super::prompt::is_interactive();
+    let read = |prompt: &str| {
+        let line = if is_interactive {
+            let terminal = Term::stderr();
+            terminal
+                .write_str(prompt)
+                .and_then(|()| terminal.read_secure_line())
+        } else {
+            std::io::stdin().lines().next().unwrap_or(Ok(String::new()))
+        };
+        line.map(|it| it.trim_start_matches('\u{feff}').to_owned())
+            .map_err(|error| CliError::general(format!("cannot read the password: {error}")))
+    };
+    let request = ChangePasswordRequest {
+        current: read("Current password: ")?,
+        password: read("New password: ")?,
+    };
+    if is_interactive && read("New password again: ")? != request.password {
+        return Err(CliError::usage(
+            "the new passwords differ; nothing was changed",
+        ));
+    }
+    Ok(request)
 }
 
 async fn list(node: &Node) -> Result<Vec<User>, CliError> {

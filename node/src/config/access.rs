@@ -49,7 +49,7 @@ const RULE: &[Key] = &[
     ),
     Key::strings(
         "groups",
-        "Groups of `access.groups`, or of a source, such as `ldap:developers`.",
+        "Groups of `access.groups`, `Group` resources, or groups of a source, such as `ldap:developers`.",
     ),
     Key::boolean(
         "anonymous",
@@ -180,7 +180,7 @@ impl Access {
             .iter()
             .flat_map(|rule| &rule.groups)
             .chain(roles.iter().flat_map(|binding| &binding.groups))
-            .filter(|group| !groups.contains_key(*group));
+            .filter(|group| !groups.contains_key(*group) && group.contains(':'));
         // Without another source, replicated users are the only ones.
         let has_local_users = matches!(auth, Auth::Htpasswd { .. })
             || sign_in.ldap.is_none() && sign_in.oidc.is_none();
@@ -297,7 +297,7 @@ fn groups(section: &mut Section<'_>) -> BTreeMap<String, BTreeSet<String>> {
     groups
 }
 
-/// Reports the groups in `named` that neither `defined` nor an identity source can provide.
+/// Reports the groups in `named` that only a resource can provide, because they may be typos.
 pub(super) fn check_groups(
     section: &mut Section<'_>,
     named: &[String],
@@ -308,7 +308,15 @@ pub(super) fn check_groups(
             let reason = format!(
                 "{group:?} is not defined in access.groups and has no prefix such as `ldap:`"
             );
-            invalid(section, "groups", &reason);
+            if group.contains([':', '*']) {
+                invalid(section, "groups", &reason);
+            } else {
+                let message = format!(
+                    "{}: {reason}, so it must be a `Group` resource",
+                    section.name("groups")
+                );
+                section.report().warn(section.origin(), message);
+            }
         }
     }
 }

@@ -114,13 +114,17 @@ pub(crate) const RESOURCES: Parser = Parser {
         ])
     },
     check: |input| {
-        let Some(documents) = accepted(resources::parse("input", input, None)) else {
+        let Some(documents) =
+            accepted(resources::parse("input", input, None).map(|it| it.documents))
+        else {
             return false;
         };
         for resource in documents.iter().flat_map(|it| &it.resource) {
             assert_eq!(resources::validate(resource), Ok(()));
             let (yaml, json) = (resources::to_yaml(resource), resources::to_json(resource));
-            let from_yaml = resources::parse("output", yaml.as_bytes(), None).expect(&yaml);
+            let from_yaml = resources::parse("output", yaml.as_bytes(), None)
+                .expect(&yaml)
+                .documents;
             for document in [&from_yaml[0], &resources::from_json(&json).expect(&yaml)] {
                 assert_eq!(
                     document.resource.as_ref().map(resources::to_json),

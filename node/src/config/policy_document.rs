@@ -90,11 +90,38 @@ pub(crate) fn load(path: &Path) -> Result<Policy, ConfigError> {
     }
     let directory = path.parent().filter(|_| path != Path::new(STANDARD_INPUT));
     let directory = directory.unwrap_or(Path::new(""));
-    let policy = read(&mut Section::root(&tree, KEYS, &report), Some(directory));
+    let policy = read_global(
+        &without_kind(&tree).unwrap_or(tree),
+        Some(directory),
+        &report,
+    );
+    report.close().map(|_| policy)
+}
+
+/// Returns the sections of a document that has `kind: Policy`. There is one policy, so any name is
+/// ignored.
+pub(super) fn without_kind(document: &Node) -> Option<Node> {
+    let Value::Map(map) = &document.value else {
+        return None;
+    };
+    if !matches!(&map.get("kind")?.node.value, Value::Scalar(it) if it.text.eq_ignore_ascii_case("policy"))
+    {
+        return None;
+    }
+    let mut sections = document.clone();
+    if let Value::Map(map) = &mut sections.value {
+        map.remove("kind");
+        map.remove("name");
+    }
+    Some(sections)
+}
+
+pub(super) fn read_global(tree: &Node, directory: Option<&Path>, report: &Report) -> Policy {
+    let policy = read(&mut Section::root(tree, KEYS, report), directory);
     if let Err(reason) = validate::size(&policy) {
         report.error(&Origin::Whole, reason);
     }
-    report.close().map(|_| policy)
+    policy
 }
 
 /// Reads the sections of a document. Without a `directory`, it cannot name files.
@@ -207,7 +234,7 @@ fn quota(rule: &mut Section<'_>, seen: &mut BTreeSet<String>) -> Quota {
     {
         invalid(rule, "prefix", &reason);
     }
-    let wanted = expected("a whole number with a unit from B to TiB or TB", "500GiB");
+    let wanted = expected("a number with a unit from B to TiB or TB", "500GiB");
     Quota {
         prefix: prefix.unwrap_or_default(),
         size: rule.parsed("size", wanted, size::bytes).unwrap_or_default(),

@@ -29,7 +29,7 @@ pub(crate) use self::project::{
 use super::error::{ConfigError, Report};
 use super::reader::{Section, expected};
 use super::schema::Key;
-pub(crate) use super::size::{bytes as parse_size, show as show_size};
+pub(crate) use super::size::{bytes as parse_size, quota_warning, show as show_size};
 use super::tree::{Node, Origin, Value};
 use super::{policy_document, text, yaml};
 
@@ -88,6 +88,14 @@ pub(crate) fn validate(resource: &Resource) -> Checked {
     (format.validate)(&resource.name, spec)
 }
 
+/// The contents of files of resources.
+#[derive(Debug, Default)]
+pub(crate) struct Contents {
+    pub(crate) documents: Vec<Document>,
+    /// Each global policy, with where it is.
+    pub(crate) policies: Vec<(String, Policy)>,
+}
+
 /// Reads all documents of a file. The error lists every problem with its line.
 ///
 /// A policy may name key files relative to `directory`.
@@ -95,9 +103,9 @@ pub(crate) fn parse(
     file: &str,
     bytes: &[u8],
     directory: Option<&Path>,
-) -> Result<Vec<Document>, ConfigError> {
+) -> Result<Contents, ConfigError> {
     let report = Report::new(Some(file.to_owned()));
-    let mut documents = Vec::new();
+    let (mut documents, mut policies) = (Vec::new(), Vec::new());
     for tree in trees(bytes, &Origin::Line, &report) {
         let nodes = match &tree.value {
             Value::Null => &[],
@@ -109,11 +117,28 @@ pub(crate) fn parse(
                 Origin::Line(line) => format!("{file}:{line}"),
                 Origin::Whole | Origin::Variable(_) => file.to_owned(),
             };
+            if let Some(sections) = policy_document::without_kind(node) {
+                // A truncated file must not remove every protection.
+                if sections.value == Node::empty_map(Origin::Whole).value {
+                    report.error(
+                        &node.origin,
+                        "the policy has no section; write `retention: []` to remove all rules",
+                    );
+                }
+                policies.push((
+                    origin,
+                    policy_document::read_global(&sections, directory, &report),
+                ));
+                continue;
+            }
             let document = read(node, directory, &report);
             documents.extend(document.map(|it| Document { origin, ..it }));
         }
     }
-    report.close().map(|_| documents)
+    report.close().map(|_| Contents {
+        documents,
+        policies,
+    })
 }
 
 /// Reads one document from a request. It cannot name files.

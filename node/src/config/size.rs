@@ -48,19 +48,34 @@ impl Reserve {
     }
 }
 
-/// Parses an integer with an optional unit. Without a unit, it is in bytes.
+/// Parses a number of bytes, or a number with a unit. A binary unit may lack its `B`, as in
+/// Kubernetes.
 pub(crate) fn bytes(text: &str) -> Option<u64> {
     let digits = text
-        .find(|c: char| !c.is_ascii_digit())
+        .find(|c: char| !c.is_ascii_digit() && c != '.')
         .unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().ok()?;
-    let unit = unit.trim_start();
-    if unit.is_empty() {
-        return Some(number);
+    let (number, unit) = (&text[..digits], text[digits..].trim_start());
+    if matches!(unit, "" | "B") {
+        return number.parse().ok();
     }
-    let (_, factor) = UNITS.iter().find(|(name, _)| *name == unit)?;
-    number.checked_mul(*factor)
+    let (_, factor) = UNITS.iter().find(|(name, _)| {
+        *name == unit || unit.ends_with('i') && name.strip_suffix('B') == Some(unit)
+    })?;
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
+    let scale = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+    let part = u128::from(fraction.parse::<u64>().ok()?) * u128::from(*factor) / scale;
+    whole
+        .parse::<u64>()
+        .ok()?
+        .checked_mul(*factor)?
+        .checked_add(part.try_into().ok()?)
+}
+
+/// Returns a warning if a quota is so small that its unit was probably forgotten.
+pub(crate) fn quota_warning(prefix: &str, bytes: u64) -> Option<String> {
+    (1..=10_000).contains(&bytes).then(|| {
+        format!("the quota of {prefix} is only {bytes} bytes; write a unit, as in {bytes}GiB")
+    })
 }
 
 /// Formats a size exactly, in the largest unit that divides it.
@@ -83,6 +98,11 @@ mod tests {
             ("1048576", Some(Reserve::Bytes(1 << 20))),
             ("512MiB", Some(Reserve::Bytes(512 << 20))),
             ("2 GB", Some(Reserve::Bytes(2_000_000_000))),
+            ("100Gi", Some(Reserve::Bytes(100 << 30))),
+            ("1.5TiB", Some(Reserve::Bytes(3 << 39))),
+            ("1.5", None),
+            ("1.GiB", None),
+            ("1.2.3GiB", None),
             ("7B", Some(Reserve::Bytes(7))),
             ("2%", Some(Reserve::Percent(2))),
             ("0 %", Some(Reserve::Percent(0))),

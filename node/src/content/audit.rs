@@ -7,17 +7,18 @@ mod trimmer;
 use std::ops::Range;
 
 use prost::Message;
-use roadstead_cluster::CommandError;
 use roadstead_cluster::metadata::{Fault, View};
-use roadstead_cluster::{Error, Metadata, events, read};
+use roadstead_cluster::{CommandError, Error, Metadata, events, read};
 use roadstead_proto::rpc::metadata::SetTag;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
-use roadstead_proto::rpc::state::Event;
+use roadstead_proto::rpc::state::event::Kind;
+use roadstead_proto::rpc::state::{Caller, Event};
 use roadstead_proto::{RepositoryGlob, RepositoryName, Tag};
 
 pub(crate) use self::entry::entry;
 pub(crate) use self::trimmer::Trimmer;
+use crate::auth::Principal;
 use crate::base::error::RegistryError;
 use crate::content::registry::WriteAccess;
 
@@ -63,6 +64,9 @@ pub(crate) struct Filter {
     pub(crate) repository: Option<RepositoryGlob>,
     pub(crate) user: Option<String>,
     pub(crate) unix_ms: Range<u64>,
+    /// Text that the action contains, in lower case.
+    pub(crate) action: String,
+    pub(crate) hides_layers: bool,
 }
 
 impl Filter {
@@ -71,6 +75,8 @@ impl Filter {
         let is_in =
             |glob: &RepositoryGlob| !event.repository.is_empty() && glob.matches(&event.repository);
         self.unix_ms.contains(&event.at_unix_ms)
+            && !(self.hides_layers && matches!(event.kind(), Kind::BlobPush | Kind::BlobMount))
+            && (self.action.is_empty() || action(event).to_lowercase().contains(&self.action))
             && self.user.as_ref().is_none_or(|wanted| user == Some(wanted))
             && self.repository.as_ref().is_none_or(is_in)
     }
@@ -85,6 +91,24 @@ pub(crate) struct Page {
 }
 
 impl Page {
+    /// Reduces the history of a tag to what a client without an administrative role may see.
+    pub(crate) fn confine(&mut self, principal: &Principal, repository: &str) {
+        let start = principal.history_start(repository);
+        self.events.retain(|event| event.sequence > start);
+        self.next = self.next.filter(|next| *next > start);
+        let shows_users = principal.may(crate::config::Action::Push, repository);
+        for event in &mut self.events {
+            event.caller = event
+                .caller
+                .take()
+                .filter(|_| shows_users)
+                .map(|it| Caller {
+                    user: it.user,
+                    ..Caller::default()
+                });
+        }
+    }
+
     fn new(mut events: Vec<Event>, limit: usize, mut next: Option<u64>) -> Self {
         let mut bytes = 0;
         let fitting = events.iter().take(limit).take_while(|event| {

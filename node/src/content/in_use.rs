@@ -23,11 +23,12 @@ use roadstead_proto::rpc::metadata::change_in_use::{Begin, Bind, Change, Forget,
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{ChangeInUse, Deletion, ReportBegun};
-use roadstead_proto::rpc::state::InUseSource;
+use roadstead_proto::rpc::state::{InUseImage, InUseSource};
 
 use self::limits::{
     NAME_BYTES_MAX, PATTERNS_MAX, SILENT_AFTER, TRASHED_MAX, UNREAD_BYTES_MAX, UNREAD_MAX,
 };
+use crate::auth::Principal;
 use crate::base::error::OperationError;
 use crate::content::registry::WriteAccess;
 
@@ -279,4 +280,22 @@ impl Report {
             ..response
         })
     }
+}
+
+/// Keeps the workloads that a client may see in a repository. Other projects may run the same digest.
+pub(crate) fn visible(
+    principal: &Principal,
+    repository: &str,
+    mut users: Vec<(String, InUseImage)>,
+) -> Vec<(String, InUseImage)> {
+    let sees_all =
+        principal.role().is_some() || !principal.is_scoped() && principal.standing().is_none();
+    for (_, image) in users.iter_mut().filter(|_| !sees_all) {
+        image.workloads = image
+            .by_repository
+            .remove(repository)
+            .unwrap_or_default()
+            .names;
+    }
+    users
 }

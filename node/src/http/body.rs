@@ -18,6 +18,7 @@ use super::permits;
 use crate::base::error::RegistryError;
 use crate::base::error::limits::MANIFEST_BYTES_MAX;
 use crate::base::integrity::disk_space::Space;
+use crate::content::registry::room::Room;
 use crate::content::registry::upload::{Chunk, Piece};
 
 #[cfg(test)]
@@ -34,7 +35,7 @@ enum End {
     Slow,
     /// The receiver stopped reading.
     Unwanted,
-    /// There is not enough disk space for the rest of the body.
+    /// There is not enough disk space or quota for the rest of the body.
     LowSpace(RegistryError),
 }
 
@@ -83,10 +84,12 @@ impl Pump {
 
     /// Streams a body into a chunk that `work` consumes, and returns the result of `work`.
     ///
-    /// Stops early if disk space runs low. The data received up to that point is kept.
+    /// Stops early if disk space runs low. The data received up to that point is kept. An upload
+    /// that exceeds its `room` is discarded.
     pub(super) async fn run<T, F>(
         &self,
         payload: &mut Payload,
+        mut room: Option<Room<'_>>,
         start: Option<u64>,
         length: Option<u64>,
         work: impl FnOnce(Chunk) -> F,
@@ -94,11 +97,16 @@ impl Pump {
     where
         F: Future<Output = Result<T, RegistryError>>,
     {
+        if let Some(open) = &mut room
+            && let Err(error) = open.check(start, length.unwrap_or(0)).await
+        {
+            return Err(refuse(room, error).await);
+        }
         let permit = self.ahead.try_acquire();
         let pieces = permit.as_ref().map_or(1, |_permit| BODY_PIECES_WAITING);
         let (sender, body) = mpsc::channel(pieces);
         let (end, result) = futures::join!(
-            self.forward(payload, sender),
+            self.forward(payload, sender, room.as_mut().filter(|_| length.is_none())),
             work(Chunk {
                 start,
                 length,
@@ -107,12 +115,20 @@ impl Pump {
         );
         match (end, result) {
             (End::Slow, Err(RegistryError::BodyBroken)) => Err(RegistryError::BodySlow),
-            (End::LowSpace(error), Err(RegistryError::BodyBroken)) => Err(error),
+            (End::LowSpace(error), Err(RegistryError::BodyBroken)) => {
+                Err(refuse(room, error).await)
+            }
             (_, result) => result,
         }
     }
 
-    async fn forward(&self, payload: &mut Payload, sender: mpsc::Sender<Piece>) -> End {
+    async fn forward(
+        &self,
+        payload: &mut Payload,
+        sender: mpsc::Sender<Piece>,
+        mut room: Option<&mut Room<'_>>,
+    ) -> End {
+        let mut received = 0;
         loop {
             // Reserve a channel slot before reading a piece, so that no piece is buffered outside
             // the channel.
@@ -136,6 +152,12 @@ impl Pump {
             if let Err(error) = self.space.check() {
                 return End::LowSpace(error);
             }
+            if let (Some(room), Piece::Data(data)) = (&mut room, &piece) {
+                received += data.len() as u64;
+                if let Err(error) = room.check(None, received).await {
+                    return End::LowSpace(error);
+                }
+            }
             let is_end = matches!(piece, Piece::End);
             permit.send(piece);
             if is_end {
@@ -143,6 +165,13 @@ impl Pump {
             }
         }
     }
+}
+
+async fn refuse(room: Option<Room<'_>>, error: RegistryError) -> RegistryError {
+    if let (Some(room), RegistryError::Denied(_)) = (room, &error) {
+        room.discard().await;
+    }
+    error
 }
 
 /// Memory budgets, in bytes, for manifests that are being received and processed.

@@ -14,6 +14,7 @@ mod format;
 mod heading;
 mod layout;
 mod lists;
+mod password;
 mod project;
 mod projects;
 mod robots;
@@ -104,6 +105,7 @@ async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     match visit.path.split_once('/').unwrap_or((visit.path, "")) {
         ("login", page) => Box::pin(sign_in::serve(visit, page)).await,
         ("logout", "") if visit.is_post() => sign_in::sign_out(visit).await,
+        ("password", "") => Box::pin(password::serve(visit)).await,
         ("tokens", page) => tokens::serve(visit, page).await,
         ("admin", page) => admin::serve(visit, page).await,
         ("projects", "") => Box::pin(projects::serve(visit)).await,

@@ -6,10 +6,13 @@
 mod accounts;
 mod difference;
 mod error;
+pub(crate) mod expiry;
 mod explain;
 pub(crate) mod limits;
 mod operation;
+mod ownership;
 mod plan;
+mod prefixes;
 mod project;
 mod queries;
 mod removal;
@@ -23,7 +26,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use roadstead_cluster::Metadata;
-use roadstead_cluster::resources::{LEVEL, Snapshot};
+use roadstead_cluster::resources::{LEVEL, Snapshot, TEAMS_LEVEL, needs_level_4};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::resources::{
@@ -80,6 +83,8 @@ pub(crate) struct Resources {
     authenticator: Option<Arc<Authenticator>>,
     policies: Policies,
     handlers: BTreeMap<Kind, Arc<dyn Handler>>,
+    /// The repositories and patterns that the configuration names outside its resources.
+    reserved: Arc<[String]>,
     /// Keeps this node's changes from refusing each other.
     changing: Arc<Mutex<()>>,
 }
@@ -102,12 +107,21 @@ impl Resources {
             policies,
             handlers: BTreeMap::new(),
             changing: Arc::default(),
+            reserved: Arc::default(),
         };
         resources
             .with(Kind::Project, project::Projects)
             .with(Kind::User, accounts::Users(authenticator.clone()))
             .with(Kind::Group, accounts::Groups(authenticator))
             .with(Kind::Robot, robots::Robots)
+    }
+
+    /// Keeps creators from claiming these repositories or patterns.
+    pub(crate) fn reserving(self, names: impl IntoIterator<Item = String>) -> Self {
+        Self {
+            reserved: names.into_iter().collect(),
+            ..self
+        }
     }
 
     /// Sets the handler of a kind.
@@ -129,7 +143,8 @@ impl Resources {
     ) -> Result<ResourceResults, ResourceError> {
         let request = Request {
             prune_kinds: request.prune_kinds().collect(),
-            prunes: request.prune || !request.prune_kinds.is_empty(),
+            prunes_teams: request.prune_teams,
+            prunes: request.prune || request.prune_teams || !request.prune_kinds.is_empty(),
             is_dry_run: request.dry_run,
             documents: request.documents,
             ..Request::default()
@@ -176,10 +191,14 @@ impl Resources {
             let (this, planned) = (self.clone(), Arc::clone(&request));
             let planning = move || plan::make(&this, &principal, &snapshot, &planned);
             let Plan { changes, results } = tokio::task::spawn_blocking(planning).await??;
-            if request.is_dry_run || changes.is_empty() {
+            let command = ChangeResources { revision, changes };
+            if needs_level_4(&command) {
+                Box::pin(self.metadata.require_feature_level(TEAMS_LEVEL)).await?;
+            }
+            if request.is_dry_run || command.changes.is_empty() {
                 return Ok(results);
             }
-            let command = Action::ChangeResources(ChangeResources { revision, changes });
+            let command = Action::ChangeResources(command);
             let executed = Box::pin(self.metadata.execute::<()>(command)).await;
             drop(turn);
             match executed {

@@ -22,5 +22,9 @@ pub(super) fn start(
         let handler = SettingsHandler::new(kind, &environment.config, &environment.keyring);
         resources = resources.with(kind, handler);
     }
-    resources
+    environment
+        .runtime
+        .spawn(crate::manage::resources::expiry::watch(metadata.clone()));
+    let databases = environment.config.scanning.databases.iter();
+    resources.reserving(databases.map(|(repository, _)| repository.to_string()))
 }

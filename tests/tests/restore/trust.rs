@@ -153,6 +153,19 @@ fn returning_to_the_newer_state_revokes_only_what_was_revoked() {
 }
 
 #[test]
+fn a_revocation_between_two_restores_stays() {
+    let mut registry = start();
+    back_up(&registry);
+    let robots = ["a", "b"].map(|it| robot(&registry, &format!("create {it} --grant a:pull")));
+    let newer = format!("--from-store --at {}", now());
+    restore(&mut registry, &newer, 0);
+    admin(&registry, "robot revoke b").expect_exit(0);
+    restore(&mut registry, "backup", 0);
+    restore(&mut registry, &newer, 0);
+    assert_eq!(statuses(&registry, &robots), [200, 401]);
+}
+
+#[test]
 fn a_source_stays_with_its_last_report_and_its_robot() {
     let mut registry = start();
     auth::user(&registry, "root")

@@ -175,7 +175,7 @@ fn an_unmounted_destination_takes_no_upload_and_marks_nothing_damaged() {
 fn abort_does_not_need_a_lost_destination() {
     let mut it = Scenario::start();
     it.must("start --wait");
-    fs::remove_dir_all(&it.new).unwrap();
+    fs::rename(&it.new, it.new.with_extension("lost")).unwrap();
     it.app()
         .start_upload()
         .put(digest(b"x").as_str(), b"x")

@@ -79,7 +79,7 @@ pub(super) fn text(response: &Response) -> String {
 }
 
 #[track_caller]
-pub(super) fn page(client: &Client, path: &str) -> String {
+pub(crate) fn page(client: &Client, path: &str) -> String {
     text(&client.get(path).expect(200))
 }
 

@@ -21,6 +21,11 @@ impl Amendment<'_> {
                 ("personal token", &mut account.tokens, &current.tokens),
             ];
             for (kind, own, valid) in lists {
+                for credential in own.iter_mut() {
+                    let renewed = valid.iter().find(|it| it.id == credential.id);
+                    credential.expires_at_unix_ms =
+                        renewed.unwrap_or(credential).expires_at_unix_ms;
+                }
                 let has_ended = |it: &mut Credential| {
                     later.knew(it.created_at_unix_ms) && valid.iter().all(|other| other.id != it.id)
                 };
@@ -74,6 +79,7 @@ impl Amendment<'_> {
                     "revocation of the secret",
                     Some(Robot {
                         secret_hash: "revoked".into(),
+                        previous: None,
                         credential_id: "revoked".to_owned(),
                         expires_at_unix_ms: self.moment.unix_ms,
                         ..own
@@ -113,6 +119,8 @@ impl Amendment<'_> {
             self.state.delete(&key);
             return Ok(());
         };
+        row.previous
+            .take_if(|_| self.level < crate::resources::TEAMS_LEVEL);
         if self.level < accounts::PROVENANCE_LEVEL {
             (row.version, row.last_used_unix_ms) = (0, 0);
             (row.created_by, row.rotated_by) = Default::default();

@@ -21,7 +21,7 @@ impl Amendment<'_> {
             let current = later.view.row(&keys::resources::entry(kind, name))?;
             let carried = match (&mut resource.spec, current.as_ref().and_then(Entry::spec)) {
                 (Some(Spec::User(_)), None) if !later.knew(entry.created_at_unix_ms) => continue,
-                (Some(Spec::User(own)), _) => user(own, &entry, current.as_ref()),
+                (Some(Spec::User(own)), _) => user(own, &entry, current.as_ref(), self.level),
                 (Some(Spec::Project(own)), Some(Spec::Project(current))) => {
                     let rules = current.policy.iter().flat_map(|it| it.blocklist.clone());
                     rules
@@ -124,7 +124,7 @@ impl Amendment<'_> {
     }
 }
 
-fn user(own: &mut User, entry: &Entry, current: Option<&Entry>) -> Vec<String> {
+fn user(own: &mut User, entry: &Entry, current: Option<&Entry>, level: u64) -> Vec<String> {
     let (name, mut carried) = (entry.name(), Vec::new());
     // Another user of the same name must not gain the memberships of this one.
     let is_deleted = current.is_none_or(|it| it.created_at_unix_ms != entry.created_at_unix_ms);
@@ -133,6 +133,9 @@ fn user(own: &mut User, entry: &Entry, current: Option<&Entry>) -> Vec<String> {
         is_disabled |= current.is_disabled;
         if own.password_hash != current.password_hash {
             own.password_hash.clone_from(&current.password_hash);
+            if level >= resources::TEAMS_LEVEL {
+                own.superseded_hash.clone_from(&current.superseded_hash);
+            }
             carried.push(format!("the current password of user {name}"));
         }
     }

@@ -71,3 +71,16 @@ pub fn contents_in(repository: &str) -> Prefix<state::Contents> {
 pub fn pulls_since() -> Key<state::Counter> {
     counter("pulls_since")
 }
+
+/// Like [`counted`], with all fields of the row.
+pub(crate) fn share(digest: &str, repository: &str) -> Key<state::Counted> {
+    Key::new(Table::Counted, counted(digest, repository).bytes().to_vec())
+}
+
+/// Like [`counted_under`], with all fields of the rows.
+pub(crate) fn shares_under(digest: &str, prefix: &str) -> Prefix<state::Counted> {
+    Prefix::new(
+        Table::Counted,
+        counted_under(digest, prefix).bytes().to_vec(),
+    )
+}

@@ -10,7 +10,7 @@ use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{
     Change, ChangeResources, ChangedResources, Entry, Kind, ResourceName,
 };
-use roadstead_proto::rpc::state::{AdminCall, Counter, Event, Robot, event};
+use roadstead_proto::rpc::state::{AdminCall, Counter, Credential, Event, Robot, event};
 
 use super::{cursors, has_content, kind_name, kind_of, policies, project_of, robot_entry};
 use crate::metadata::apply::Moment;
@@ -121,10 +121,23 @@ fn changed_robot(
         row.version = revision;
     }
     if let Some(secret) = &change.secret {
+        let is_rotated = !is_new && row.credential_id != secret.credential_id;
+        if is_rotated {
+            let end = match row.expires_at_unix_ms {
+                0 => u64::MAX,
+                end => end,
+            };
+            row.previous = (secret.overlap_until_unix_ms > 0).then(|| Credential {
+                id: row.credential_id.clone(),
+                secret_hash: row.secret_hash.clone(),
+                expires_at_unix_ms: secret.overlap_until_unix_ms.min(end),
+                ..Credential::default()
+            });
+        }
         row.secret_hash.clone_from(&secret.secret_hash);
         row.credential_id.clone_from(&secret.credential_id);
         row.expires_at_unix_ms = secret.expires_at_unix_ms;
-        if !is_new {
+        if is_rotated {
             user.clone_into(&mut row.rotated_by);
         }
     }
@@ -189,11 +202,22 @@ fn store<V: View + ?Sized>(
             created_at_unix_ms: moment.unix_ms,
             created_by: transaction.user.clone(),
             created_after_event: events::bounds(transaction)?.last,
+            is_self_created: (change.kind() == Kind::Project
+                && crate::read::feature_level(transaction)? >= super::TEAMS_LEVEL)
+                .then_some(change.requires_empty),
             ..Entry::default()
         },
     };
+    let mut resource = change.resource.clone();
+    if let Some(Spec::Project(project)) = resource.as_mut().and_then(|it| it.spec.as_mut()) {
+        let new = project
+            .members
+            .iter_mut()
+            .filter(|it| it.robot_unix_ms == super::CREATED_NOW);
+        new.for_each(|it| it.robot_unix_ms = moment.unix_ms);
+    }
     let entry = Entry {
-        resource: change.resource.clone(),
+        resource,
         version: super::revision(transaction)?,
         updated_at_unix_ms: moment.unix_ms,
         updated_by: transaction.user.clone(),

@@ -121,7 +121,7 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
             let blob = read::linked_blob(view, digest)?;
             if blob.damaged {
                 damaged.push(digest.clone());
-            } else if !view.has(&live::policy::counted(digest, repository))? {
+            } else {
                 added.insert(digest.as_str(), blob.size);
             }
         }

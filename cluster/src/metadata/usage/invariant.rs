@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_proto::rpc::state::{Counter, PrefixUsage};
+use roadstead_proto::rpc::state::{Counter, Manifest, PrefixUsage};
 
 use crate::metadata::keys::{self, Prefix};
 use crate::metadata::view::ViewExt;
@@ -26,10 +26,26 @@ pub(in crate::metadata) fn check<V: View + ?Sized>(
         }
         for prefix in super::prefixes_of(&repository) {
             if row.value > 0 && distinct.insert((prefix.to_owned(), digest.clone())) {
-                prefixes.entry(prefix.into()).or_default().size += row.value;
+                let usage = prefixes.entry(prefix.into()).or_default();
+                usage.size += row.value;
+                if super::share_under(view, &digest, prefix)? == super::Share::Pending {
+                    usage.pending += row.value;
+                    usage.pending_until_ms = super::prefix(view, prefix)?.pending_until_ms;
+                }
             }
         }
         *repositories.entry(repository).or_default() += row.value;
+    }
+    for (key, row) in view.rows(
+        &Prefix::<Manifest>::whole(Table::Manifests),
+        &[],
+        usize::MAX,
+    )? {
+        for prefix in
+            super::prefixes_of(&keys::parts(&key)[0]).filter(|_| row.is_counted && row.size > 0)
+        {
+            prefixes.entry(prefix.into()).or_default().manifest_bytes += row.size;
+        }
     }
     let global = policy::current(view)?.policy.unwrap_or_default().quotas;
     for quota in global.into_iter().chain(resources::policies::quotas(view)?) {
@@ -51,7 +67,9 @@ pub(in crate::metadata) fn check<V: View + ?Sized>(
             let parts = keys::parts(&key);
             let (repository, digest) = (&parts[0], &parts[1]);
             if view.any(&keys::references(repository, digest))?
-                && !view.has(&keys::policy::counted(digest, repository))?
+                && view
+                    .row(&keys::policy::share(digest, repository))?
+                    .is_none_or(|it| it.is_pending)
             {
                 violations.push(format!(
                     "referenced {digest} does not count in {repository}"

@@ -183,6 +183,10 @@ kinds! {
         "A restore has widened access again, or could not check whether it did.",
         "run `roadstead cluster review-restore`, withdraw what is unwanted, and run it again \
          with `--accept`";
+    CREDENTIAL_EXPIRING: "credential_expiring", "access", Warning,
+        "A robot or a personal token that is in use expires within 14 days, or has expired in the \
+         last 7. The project of a token is `user:NAME`.",
+        "run `roadstead robot renew` or `roadstead user renew`, or revoke it";
     REGISTRY_OPEN: "registry_open", "access", Error,
         "Other machines can push without credentials. A warning with `auth: none`.",
         "configure `auth` and `access` (docs/guides/security.md), or bind `http.addr` to \

@@ -30,14 +30,25 @@ pub(super) fn immutable_signature(details: &[String]) -> RegistryError {
 }
 
 /// Builds the error for `Reason::QuotaExceeded`.
-pub(super) fn quota_exceeded(excess: &QuotaExcess) -> RegistryError {
+pub(crate) fn quota_exceeded(excess: &QuotaExcess) -> RegistryError {
     let (prefix, used, limit) = (&excess.prefix, excess.used_bytes, excess.limit_bytes);
+    let (what, remedy) = match excess.pending_for_ms {
+        Some(ms) => (
+            " by layers of unfinished or refused pushes",
+            format!(
+                "they are freed in about {}, or when an administrator runs `roadstead gc run --older-than`",
+                crate::base::format::age(ms)
+            ),
+        ),
+        None if excess.is_for_manifests => (" by manifests", "delete images".to_owned()),
+        None => ("", "delete images or ask for a larger quota".to_owned()),
+    };
     RegistryError::Denied(format!(
-        "quota exceeded for `{prefix}`: {} of {} used ({used} of {limit} bytes), and this push \
-         needs {} more; delete images or ask for a larger quota",
+        "quota exceeded for `{prefix}`: {} of {} used{what} ({used} of {limit} bytes), and this push \
+         needs {} more; {remedy}",
         HumanBytes(used),
         HumanBytes(limit),
-        HumanBytes(excess.added_bytes),
+        HumanBytes(excess.added_bytes)
     ))
 }
 
@@ -51,6 +62,7 @@ pub(super) fn parse_quota(details: &[String]) -> Option<QuotaExcess> {
         used_bytes: used.parse().ok()?,
         limit_bytes: limit.parse().ok()?,
         added_bytes: added.parse().ok()?,
+        ..QuotaExcess::default()
     })
 }
 

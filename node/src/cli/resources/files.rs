@@ -5,21 +5,19 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use roadstead_proto::rpc::resources::Document;
-
 use crate::cli::remote::CliError;
 use crate::config::resources::limits::FILE_BYTES_MAX;
-use crate::config::resources::parse;
+use crate::config::resources::{Contents, parse};
 
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
 /// Reads every document. The error lists the problems of all files.
-pub(in crate::cli) fn load(paths: &[PathBuf]) -> Result<Vec<Document>, CliError> {
+pub(in crate::cli) fn load(paths: &[PathBuf]) -> Result<Contents, CliError> {
     let (mut files, mut seen) = (Vec::new(), BTreeSet::new());
     for path in paths {
         find(path, &mut seen, &mut files)?;
     }
-    let (mut documents, mut problems) = (Vec::new(), Vec::new());
+    let (mut all, mut problems) = (Contents::default(), Vec::new());
     for path in files {
         let (name, input): (_, Box<dyn Read>) = if is_standard_input(&path) {
             ("standard input".to_owned(), Box::new(io::stdin()))
@@ -33,12 +31,20 @@ pub(in crate::cli) fn load(paths: &[PathBuf]) -> Result<Vec<Document>, CliError>
             .read_to_end(&mut bytes);
         read.map_err(|error| unreadable(&path, &error))?;
         match parse(&name, &bytes, Some(path.parent().unwrap_or(Path::new("")))) {
-            Ok(found) => documents.extend(found),
+            Ok(found) => {
+                all.documents.extend(found.documents);
+                all.policies.extend(found.policies);
+            }
             Err(error) => problems.push(error.to_string()),
         }
     }
+    if let [(first, _), (second, _), ..] = &all.policies[..] {
+        problems.push(format!(
+            "{second}: the policy is defined twice; see {first}"
+        ));
+    }
     if problems.is_empty() {
-        Ok(documents)
+        Ok(all)
     } else {
         Err(CliError::config(problems.join("\n")))
     }
@@ -76,7 +82,15 @@ fn find(
         let is_document = entry
             .extension()
             .is_some_and(|found| EXTENSIONS.iter().any(|it| found.eq_ignore_ascii_case(it)));
-        if !is_hidden && (is_document || entry.is_dir()) {
+        if entry
+            .file_name()
+            .is_some_and(|it| it == "kustomization.yaml" || it == "kustomization.yml")
+        {
+            crate::cli::print_error(&format!(
+                "note: skipped {}, which belongs to Kustomize",
+                entry.display()
+            ));
+        } else if !is_hidden && (is_document || entry.is_dir()) {
             find(&entry, seen, files)?;
         }
     }

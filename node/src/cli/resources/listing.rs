@@ -49,6 +49,10 @@ pub(in crate::cli) async fn get(arguments: Get) -> Result<(), CliError> {
             entry.source
         ));
     }
+    entries
+        .iter()
+        .flat_map(|it| &it.problems)
+        .for_each(|it| print_warning(it));
     match arguments.format {
         Format::Table => print(&table(&entries).to_string()),
         Format::Yaml => print(&Vec::from_iter(entries.iter().map(yaml)).join("---\n")),

@@ -12,6 +12,7 @@ use roadstead_proto::rpc::state::Grant;
 use serde_json::{Value as Json, json};
 
 use super::limits::{MEMBER_BYTES_MAX, NAME_BYTES_MAX, PASSWORD_BYTES};
+use super::settings::secrets::STORED;
 use super::{
     Checked, DESCRIPTION, Format, KIND, NAME, VERSION, checked, description, is_unprintable,
     present, project, validate_description,
@@ -41,6 +42,7 @@ pub(super) const USER: Format = Format {
             password_hash: secret(section, "passwordhash"),
             password: secret(section, "password"),
             is_disabled: section.boolean("disabled", false),
+            superseded_hash: String::new(),
         })
     },
     render,
@@ -138,6 +140,7 @@ fn validate(name: &str, spec: &Spec) -> Checked {
             validate_description(&user.description)?;
             match (present(&user.password), present(&user.password_hash)) {
                 (Some(_), Some(_)) => Err("set either `password` or `passwordhash`".to_owned()),
+                (None, Some(STORED)) => Ok(()),
                 (Some(password), None) => validate_password(password),
                 (None, Some(hash)) => validate_hash(hash),
                 (None, None) => Ok(()),

@@ -25,7 +25,7 @@ use crate::config::reader::{Section, expected};
 use crate::config::schema::{Key, Shape};
 use crate::config::sign_in::Namespace;
 use crate::config::tree::Value;
-use crate::config::{duration, policy_document, size};
+use crate::config::{ROBOT_PREFIX, duration, policy_document, size};
 
 pub(super) const FORMAT: Format = Format {
     keys: &[
@@ -35,6 +35,10 @@ pub(super) const FORMAT: Format = Format {
         DESCRIPTION,
         Key::string("visibility", "`private`, `internal` or `public`."),
         Key::size("quota", "The size limit."),
+        Key::boolean(
+            "delegated",
+            "Leave members, visibility and policy to the team.",
+        ),
         Key::list("members", &Shape::Section(MEMBER)),
         Key::section("policy", policy_document::KEYS),
     ],
@@ -44,7 +48,7 @@ pub(super) const FORMAT: Format = Format {
 };
 
 const MEMBER: &[Key] = &[
-    Key::string("user", "A user name."),
+    Key::string("user", "A user name, or that of a robot."),
     Key::string("group", "A group name."),
     Key::string("role", "`guest`, `developer`, `maintainer` or `owner`."),
     Key::strings("repositories", "Patterns that limit the role."),
@@ -94,7 +98,7 @@ fn read(section: &mut Section<'_>, name: &str, directory: Option<&Path>) -> Spec
         .is_ok();
     let wanted = expected("private, internal or public", "private");
     let visibility = section.parsed("visibility", wanted, parse_visibility);
-    let wanted = expected("a whole number with a unit from B to TiB or TB", "500GiB");
+    let wanted = expected("a number with a unit from B to TiB or TB", "500GiB");
     // An unset template variable must not lift the limit.
     if section.entry("quota").is_some_and(|it| it.node.is_null()) {
         invalid(section, "quota", "has no value; set one or remove the key");
@@ -124,6 +128,8 @@ fn read(section: &mut Section<'_>, name: &str, directory: Option<&Path>) -> Spec
     Spec::Project(Project {
         description: description(section),
         visibility: visibility.unwrap_or_default().into(),
+        is_delegated: section.boolean("delegated", false),
+        required_owners: Vec::new(),
         quota,
         members,
         policy: Some(policy).filter(|it| it.encoded_len() > 0),
@@ -148,6 +154,7 @@ fn member(section: &mut Section<'_>) -> Member {
         Namespace::canonical(&name.unwrap_or_default())
     };
     Member {
+        robot_unix_ms: 0,
         user: name("user"),
         group: name("group"),
         role: role.unwrap_or_default().into(),
@@ -174,6 +181,7 @@ fn render(spec: &Spec) -> Json {
         "description": present(&project.description),
         "visibility": visibility_name(project.visibility()),
         "quota": project.quota.map(size::show),
+        "delegated": project.is_delegated.then_some(true),
         "members": Vec::from_iter(members),
         "policy": project.policy.as_ref().map(policy_document::to_json),
     })
@@ -221,6 +229,12 @@ pub(super) fn validate_pattern(project: &str, pattern: &str) -> Checked {
 
 fn validate_member(project: &str, member: &Member) -> Checked {
     match (present(&member.user), present(&member.group)) {
+        (Some(user), None) if let Some(robot) = user.strip_prefix(ROBOT_PREFIX) => {
+            super::validate_owned_name("robot", robot)?;
+            if member.role() == ProjectRole::Owner {
+                return Err("a robot cannot be an owner".to_owned());
+            }
+        }
         (Some(name), None) | (None, Some(name)) => validate_identity(name)?,
         _ => return Err("a member needs either `user` or `group`".to_owned()),
     }

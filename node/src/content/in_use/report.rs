@@ -4,7 +4,7 @@ mod images;
 mod kubernetes;
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::io::{self, BufReader, Cursor, Read};
 
 use roadstead_cluster::metadata::limits::IN_USE_IMAGES_MAX;
 use roadstead_proto::rpc::admin::{ImageUse, ReportInUseRequest};

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use roadstead_cluster::resources::Snapshot;
 use roadstead_cluster::trash::{self, Use};
 use roadstead_cluster::{CommandError, Error, Metadata, RequestContext, events, in_use, read};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -159,7 +160,10 @@ pub(crate) async fn watch(metadata: Metadata, access: Option<WriteAccess>) {
             })?);
             if searched != state {
                 let (_, kept) = rescue(&metadata, access).await?;
-                conditions::raise(NAME, describe(&kept, metadata.feature_level()?));
+                conditions::raise(
+                    NAME,
+                    describe(&kept, metadata.feature_level()?, &*metadata.resources()?),
+                );
                 searched = state;
             }
             Ok::<_, Source>(())
@@ -180,7 +184,7 @@ pub(crate) async fn watch(metadata: Metadata, access: Option<WriteAccess>) {
     }
 }
 
-fn describe(kept: &[Used], level: u64) -> Found {
+fn describe(kept: &[Used], level: u64, resources: &Snapshot) -> Found {
     let mut found = Found::default();
     // Of the entries of one image, the first is listed, and a tag is the better name.
     let (untagged, tagged): (Vec<_>, Vec<_>) = kept.iter().partition(|it| it.entry.tag.is_empty());
@@ -203,6 +207,12 @@ fn describe(kept: &[Used], level: u64) -> Found {
         condition.remedy =
             format!("run `roadstead trash restore {image}`, or stop the workloads that use it");
         condition.key = image;
+        // At a lower level, it holds up the trash of the whole cluster.
+        let project = resources
+            .projects_of(&entry.repository)
+            .next()
+            .filter(|_| level >= in_use::DETAILS_LEVEL);
+        condition.project = project.map_or("", |it| it.0.name()).to_owned();
     }
     found
 }

@@ -89,3 +89,6 @@ pub(crate) const PULLS_PER_COMMAND: usize = 512;
 
 /// Maximum number of an image's manifests and blobs that are searched for damaged blobs.
 pub(super) const DAMAGE_SEARCHED_MAX: usize = 4_096;
+
+/// Links that are searched for a blob that an upload beyond its quota may repeat.
+pub(super) const REPEATED_LINKS_MAX: usize = 5_000;

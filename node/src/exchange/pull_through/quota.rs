@@ -25,9 +25,10 @@ impl CachedRepository {
             let mut quotas = Vec::new();
             for prefix in usage::prefixes_of(self.name.as_str()) {
                 let row = usage::prefix(view, prefix)?;
+                let used = row.size.saturating_sub(row.pending);
                 quotas.extend(
                     row.limit
-                        .map(|it| (it.saturating_sub(row.size), it, prefix, row.size)),
+                        .map(|it| (it.saturating_sub(used), it, prefix, used)),
                 );
             }
             let is_new = read::holders_of_blob(view, digest.as_str(), 1)?.is_empty();
@@ -41,6 +42,7 @@ impl CachedRepository {
                     used_bytes: used,
                     limit_bytes: limit,
                     added_bytes: size,
+                    ..QuotaExcess::default()
                 };
                 Box::pin(self.report_quota(digest, &excess)).await;
                 Err(RegistryError::Denied(format!(

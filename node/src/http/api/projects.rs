@@ -25,6 +25,7 @@ use crate::manage::browse::{Batch, present};
     preview_policy,
     robot_accounts,
     issue_secret,
+    renew_robot,
     deliveries,
     test_webhook
 ))]
@@ -35,6 +36,8 @@ pub(super) struct Operations;
 struct NewSecret {
     /// At most 65,535 days; 0 means no expiry. If absent, the robot's expiry time is unchanged.
     lifetime_ms: Option<u64>,
+    /// How long the previous secret stays valid; at most 65,535 days.
+    overlap_ms: Option<u64>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -51,6 +54,27 @@ struct Secret {
 struct Tested {
     /// The HTTP status with which the endpoint accepted the event.
     status: u16,
+}
+
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct NewLifetime {
+    /// From now, and at most 65,535 days; 0 means no expiry. If absent, 90 days.
+    lifetime_ms: Option<u64>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Renewed {
+    expires_at_unix_ms: Option<u64>,
+}
+
+fn bounded(key: &str, ms: Option<u64>) -> Result<Option<u64>, WebError> {
+    if ms > Some(ROBOT_LIFETIME_MS_MAX) {
+        return Err(WebError::BadRequest(format!(
+            "`{key}` is at most {ROBOT_LIFETIME_MS_MAX}"
+        )));
+    }
+    Ok(ms)
 }
 
 /// Lists the projects that the caller may see.
@@ -74,11 +98,19 @@ pub(super) async fn project_summary(call: &Call<'_>) -> Result<Reply, WebError> 
 /// Lists the audit entries of a project, newest first.
 #[utoipa::path(get, path = "/project-audit", responses((status = OK, body = Batch<AuditEntry>)), params(
     ("project" = String, Query, example = "team"),
+    ("action" = Option<String>, Query, description = "Text that the action contains."),
+    ("user" = Option<String>, Query),
+    ("hide_layers" = Option<bool>, Query, description = "Leave out uploads and mounts of blobs."),
     Paging,
 ))]
 pub(super) async fn project_audit(call: &Call<'_>) -> Result<Reply, WebError> {
-    let (name, paging) = (call.required("project")?, call.query.paging());
-    Reply::json(&call.web.audit(&call.principal, name, &paging).await?)
+    let (name, hides_layers) = (call.required("project")?, call.flag("hide_layers")?);
+    Reply::json(
+        &call
+            .web
+            .audit(&call.principal, name, &call.query, hides_layers)
+            .await?,
+    )
 }
 
 /// Lists what retention would remove from a project now.
@@ -113,7 +145,7 @@ pub(super) async fn robot_accounts(call: &Call<'_>) -> Result<Reply, WebError> {
     Reply::json(&call.web.robots(&call.principal, project, &paging).await?)
 }
 
-/// Issues a new secret for a robot. Its previous secret stops working.
+/// Issues a new secret for a robot. Its previous secret stops working after the overlap, if any.
 #[utoipa::path(post, path = "/robots/{name}/secret", request_body = Option<NewSecret>, responses((status = OK, body = Secret)), params(
     ("name" = String, Path, example = "team+ci"),
 ))]
@@ -123,23 +155,45 @@ pub(super) async fn issue_secret(
     body: &[u8],
 ) -> Result<Reply, WebError> {
     let new: Option<NewSecret> = present(body).map(parse).transpose()?;
-    let lifetime_ms = new.unwrap_or_default().lifetime_ms;
-    if lifetime_ms > Some(ROBOT_LIFETIME_MS_MAX) {
-        return Err(WebError::BadRequest(format!(
-            "`lifetime_ms` is at most {ROBOT_LIFETIME_MS_MAX}; 0 means no expiry"
-        )));
-    }
+    let new = new.unwrap_or_default();
+    let (lifetime_ms, overlap_ms) = (
+        bounded("lifetime_ms", new.lifetime_ms)?,
+        bounded("overlap_ms", new.overlap_ms)?,
+    );
     let request = RotateRobotRequest {
         name: name.to_owned(),
         lifetime_ms,
     };
     let resources = &call.web.resources;
-    let credential = resources.rotate_robot(&call.principal, request).await?;
+    let credential = resources
+        .rotate_robot(&call.principal, request, overlap_ms.unwrap_or(0))
+        .await?;
     Reply::json(&Secret {
         username: credential.username,
         secret: credential.secret,
         expires_at_unix_ms: present(credential.expires_at_unix_ms),
         warning: present(credential.warning),
+    })
+}
+
+/// Gives a robot a new lifetime, and keeps its secret.
+#[utoipa::path(post, path = "/robots/{name}/renew", request_body = Option<NewLifetime>, responses((status = OK, body = Renewed)), params(
+    ("name" = String, Path, example = "team+ci"),
+))]
+pub(super) async fn renew_robot(
+    call: &Call<'_>,
+    name: &str,
+    body: &[u8],
+) -> Result<Reply, WebError> {
+    let new: Option<NewLifetime> = present(body).map(parse).transpose()?;
+    let lifetime_ms = bounded("lifetime_ms", new.unwrap_or_default().lifetime_ms)?;
+    let end = call
+        .web
+        .resources
+        .renew_robot(&call.principal, name, lifetime_ms)
+        .await?;
+    Reply::json(&Renewed {
+        expires_at_unix_ms: present(end),
     })
 }
 

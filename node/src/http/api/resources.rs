@@ -125,6 +125,7 @@ pub(super) async fn delete(call: &Call<'_>, kind: Kind, name: &str) -> Result<Re
 #[utoipa::path(post, path = "/apply", request_body = Apply, responses((status = OK, body = Changes)), params(
     ("dry_run" = Option<bool>, Query, description = "Only report what would change."),
     ("prune" = Option<bool>, Query, description = "Delete resources that have no document, as `roadstead apply --prune` does."),
+    ("prune_teams" = Option<bool>, Query, description = "Also prune what teams manage."),
 ))]
 pub(super) async fn apply(call: &Call<'_>, body: &[u8]) -> Result<Reply, WebError> {
     let Apply { resources } = parse(body)?;
@@ -139,6 +140,7 @@ pub(super) async fn apply(call: &Call<'_>, body: &[u8]) -> Result<Reply, WebErro
         documents: documents.collect::<Result<_, _>>()?,
         dry_run: call.flag("dry_run")?,
         prune: call.flag("prune")?,
+        prune_teams: call.flag("prune_teams")?,
         ..ApplyResourcesRequest::default()
     };
     report(call.web.resources.apply(&call.principal, request).await?)

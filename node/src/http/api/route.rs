@@ -25,6 +25,7 @@ pub(in crate::http) enum Route<'a> {
     RetentionPreview,
     RobotAccounts,
     RobotSecret(&'a str),
+    RobotRenewal(&'a str),
     Deliveries(&'a str),
     WebhookTest(&'a str),
 }
@@ -70,6 +71,7 @@ impl<'a> Route<'a> {
         // Only a project's name has slashes, and the name of a robot or webhook ends after it.
         Some(match (kind, name.rsplit_once('/')) {
             (Kind::Robot, Some((name, "secret"))) => Self::RobotSecret(name),
+            (Kind::Robot, Some((name, "renew"))) => Self::RobotRenewal(name),
             (Kind::Webhook, Some((name, "deliveries"))) => Self::Deliveries(name),
             (Kind::Webhook, Some((name, "test"))) => Self::WebhookTest(name),
             _ => Self::Resource(kind, name),
@@ -90,7 +92,11 @@ impl<'a> Route<'a> {
             Self::Description => "GET, HEAD, PUT",
             Self::Resource(..) => "GET, HEAD, PUT, DELETE",
             Self::RetentionPreview => "GET, HEAD, POST",
-            Self::Restore | Self::Apply | Self::RobotSecret(_) | Self::WebhookTest(_) => "POST",
+            Self::Restore
+            | Self::Apply
+            | Self::RobotSecret(_)
+            | Self::RobotRenewal(_)
+            | Self::WebhookTest(_) => "POST",
             Self::Image => "DELETE",
         }
     }
@@ -132,6 +138,7 @@ impl<'a> Route<'a> {
             }
             Self::Resource(kind, name) => resources::put(call, kind, name, body).await,
             Self::RetentionPreview => projects::preview_policy(call, body).await,
+            Self::RobotRenewal(name) => projects::renew_robot(call, name, body).await,
             Self::RobotSecret(name) => projects::issue_secret(call, name, body).await,
             Self::WebhookTest(name) => projects::test_webhook(call, name).await,
             _ => Err(WebError::NotFound),

@@ -106,7 +106,7 @@ async fn stops_reading_a_manifest_at_the_size_limit() {
 async fn stalled_body_times_out() {
     let began = Instant::now();
     let mut payload = payload(stream::pending());
-    let result = pump(1).run(&mut payload, None, None, consume).await;
+    let result = pump(1).run(&mut payload, None, None, None, consume).await;
     assert!(matches!(result, Err(RegistryError::BodySlow)));
     assert_eq!(began.elapsed(), BODY_IDLE);
 }
@@ -116,7 +116,7 @@ async fn slow_body_that_makes_progress_does_not_time_out() {
     const PIECES: usize = 100;
     let (slow, _) = endless(BODY_IDLE / 2);
     let mut payload = payload(slow.take(PIECES));
-    let result = pump(1).run(&mut payload, None, None, consume).await;
+    let result = pump(1).run(&mut payload, None, None, None, consume).await;
     assert_eq!(result.expect("it came whole"), PIECES * PIECE);
 }
 
@@ -126,7 +126,7 @@ async fn read_ahead_is_bounded_when_the_consumer_stalls() {
     for (permits, waiting) in [(1, BODY_PIECES_WAITING), (0, 1)] {
         let (fast, taken) = endless(Duration::ZERO);
         let (mut payload, pump) = (payload(fast), pump(permits));
-        let result = pump.run(&mut payload, None, None, |chunk| async move {
+        let result = pump.run(&mut payload, None, None, None, |chunk| async move {
             // Wait long enough for the pump to queue as many pieces as it can.
             let _ = timeout(BODY_IDLE / 2, std::future::pending::<()>()).await;
             drop(chunk);

@@ -16,6 +16,8 @@ pub(super) struct Question<'a> {
     pub(super) warnings: Vec<String>,
     /// Whether the user must type the subject.
     pub(super) is_typed: bool,
+    /// The name, label and initial value of a whole number that the action needs.
+    pub(super) number: Option<(&'a str, &'a str, u16)>,
     /// Where Cancel leads, relative to the UI's root.
     pub(super) back: &'a str,
 }

@@ -11,6 +11,7 @@ use super::{Visit, WebError};
 use crate::base::error::with_causes;
 use crate::config::Action;
 use crate::content::image_deletion::Version;
+use crate::content::in_use::visible;
 use crate::content::registry::repositories::Deletion;
 use crate::manage::browse::present;
 
@@ -36,6 +37,7 @@ pub(super) async fn tag(
         .read(|view| image::users(view, name.as_str(), &row.unwrap_or_default().digest))
         .await?;
     let question = Question {
+        number: None,
         action: "Delete tag",
         subject: &format!("{name}:{tag}"),
         consequence: &format!(
@@ -43,7 +45,7 @@ pub(super) async fn tag(
             undo(visit).await?
         ),
         details: Vec::new(),
-        warnings: users
+        warnings: visible(visit.principal()?, name.as_str(), users)
             .iter()
             .map(|user| in_use("This image", user))
             .collect(),
@@ -80,9 +82,11 @@ pub(super) async fn images<'d>(
             present(tags.join(", ")).as_deref().unwrap_or("untagged")
         );
         details.push(format!("{label} frees {}", deletion.size.size()));
-        warnings.extend(image.users.iter().map(|user| in_use(&label, user)));
+        let users = visible(visit.principal()?, name.as_str(), image.users.clone());
+        warnings.extend(users.iter().map(|user| in_use(&label, user)));
     }
     let question = Question {
+        number: None,
         action: if plan.images.len() == 1 {
             "Delete image"
         } else {
@@ -139,6 +143,7 @@ pub(super) async fn repository(
         .await?;
     let sources = visit.web.browser.sources_using(&name).await?;
     let question = Question {
+        number: None,
         action: "Delete repository",
         subject: name.as_str(),
         consequence: &format!(

@@ -98,7 +98,12 @@ pub(super) async fn serve(visit: &Visit<'_>, name: &str) -> Result<HttpResponse,
             frame,
             entries: visit
                 .web
-                .audit(principal, name, &visit.query.paging())
+                .audit(
+                    principal,
+                    name,
+                    &visit.query,
+                    visit.query.text("layers") != "true",
+                )
                 .await?,
         }),
         _ => repositories(frame).await,
@@ -227,7 +232,7 @@ pub(super) fn read_settings(visit: &Visit<'_>, project: &mut Project) -> Result<
         .field("description")
         .clone_into(&mut project.description);
     if visit.form.get("quota").is_some() {
-        let not_a_size = || invalid("the quota must be a whole number with a unit, such as 500GiB");
+        let not_a_size = || invalid("the quota must be a number with a unit, such as 500GiB");
         let size = present(visit.field("quota")).map(|it| parse_size(it).ok_or_else(not_a_size));
         project.quota = size.transpose()?;
     }

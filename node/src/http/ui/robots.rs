@@ -35,9 +35,6 @@ pub(super) fn show_secret(
 
 /// Reads the form of `robot_list.html`.
 pub(super) fn read_form(visit: &Visit<'_>) -> Result<CreateRobotRequest, WebError> {
-    let days: NonZeroU16 = visit.field("days").parse().map_err(|_| {
-        WebError::BadRequest("the lifetime must be from 1 to 65535 days".to_owned())
-    })?;
     // Take one more than each limit, so that the service reports the excess.
     let actions = visit
         .field("actions")
@@ -54,7 +51,7 @@ pub(super) fn read_form(visit: &Visit<'_>) -> Result<CreateRobotRequest, WebErro
         name: visit.field("name").to_owned(),
         description: visit.field("description").to_owned(),
         grants: grants.collect(),
-        lifetime_ms: Some(u64::from(days.get()) * DAY_MS),
+        lifetime_ms: Some(lifetime_ms(visit)?),
     })
 }
 
@@ -66,4 +63,49 @@ pub(super) fn question<'a>(action: &'a str, name: &'a str, back: &'a str) -> Que
         back,
         ..Question::default()
     }
+}
+
+fn lifetime_ms(visit: &Visit<'_>) -> Result<u64, WebError> {
+    let days: NonZeroU16 = visit.field("days").parse().map_err(|_| {
+        WebError::BadRequest("the lifetime must be from 1 to 65535 days".to_owned())
+    })?;
+    Ok(u64::from(days.get()) * DAY_MS)
+}
+
+pub(super) fn rotation<'a>(name: &'a str, back: &'a str) -> Question<'a> {
+    Question {
+        consequence: "The current secret and its tokens stop working after the overlap. With 0, they stop immediately.",
+        number: Some(("overlap", "Overlap in hours", 0)),
+        ..question("Rotate secret", name, back)
+    }
+}
+
+/// Reads the answer to [`rotation`].
+pub(super) fn overlap_ms(visit: &Visit<'_>) -> Result<u64, WebError> {
+    let hours = visit.form.get("overlap").unwrap_or("0").parse::<u16>();
+    let hours = hours.map_err(|_| {
+        WebError::BadRequest("the overlap must be from 0 to 65535 hours".to_owned())
+    })?;
+    Ok(u64::from(hours) * DAY_MS / 24)
+}
+
+pub(super) async fn renew(
+    visit: &Visit<'_>,
+    name: &str,
+    back: &str,
+) -> Result<HttpResponse, WebError> {
+    let question = Question {
+        consequence: "The secret stays the same, so no client needs a change.",
+        number: Some(("days", "Lifetime in days from now", 90)),
+        ..question("Renew account", name, back)
+    };
+    if !question.is_confirmed(visit) {
+        return question.ask(visit);
+    }
+    visit
+        .web
+        .resources
+        .renew_robot(visit.principal()?, name, Some(lifetime_ms(visit)?))
+        .await?;
+    Ok(visit.redirect(back))
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use actix_web::HttpResponse;
 use askama::Template;
+use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::state::{Credential, Grant};
 
 use super::sign_in::current_session;
@@ -13,6 +14,7 @@ use crate::auth::limits::TOKEN_DESCRIPTION_CHARS_MAX;
 use crate::auth::robots::show_grant;
 use crate::http::session;
 use crate::manage::browse::present;
+use crate::manage::resources::expiry::is_expiring;
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 
@@ -27,10 +29,12 @@ struct Page {
     login_command: String,
     lifetimes: Vec<(u64, String)>,
     description_max: usize,
+    has_password: bool,
 }
 
 struct Row {
     is_expired: bool,
+    is_expiring: bool,
     last_used: Option<u64>,
     limits: Vec<String>,
     token: Credential,
@@ -55,6 +59,12 @@ pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse,
                     .await?,
             )
         }
+        ("renew", true) => {
+            accounts
+                .renew_token(&session.user.name, visit.field("id"), None)
+                .await?;
+            return Ok(visit.redirect("tokens"));
+        }
         ("revoke", true) => {
             accounts.revoke_token(&session, visit.field("id")).await?;
             return Ok(visit.redirect("tokens"));
@@ -64,6 +74,7 @@ pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse,
     let tokens = accounts.tokens(&session).await?;
     let rows = tokens.into_iter().map(|token| Row {
         is_expired: is_expired(&token),
+        is_expiring: is_expiring(token.expires_at_unix_ms, token.last_used_unix_ms),
         last_used: present(token.last_used_unix_ms),
         limits: token.limits.iter().map(show_grant).collect(),
         token,
@@ -74,6 +85,12 @@ pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse,
         layout,
         groups: session.user.groups.clone(),
         rows: rows.collect(),
+        has_password: visit
+            .web
+            .metadata
+            .resources()?
+            .get(Kind::User, &session.user.name)
+            .is_some(),
         secret,
         lifetimes: lifetimes(accounts.users.personal_token_lifetime.as_secs()),
         description_max: TOKEN_DESCRIPTION_CHARS_MAX,

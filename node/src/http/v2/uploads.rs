@@ -72,7 +72,8 @@ pub(crate) async fn begin(
         shared.registry.check_before_push(&digest).await?;
         let length = content_length(request);
         let work = |chunk| uploads.commit_monolithic(name, &digest, chunk);
-        shared.pump.run(payload, None, length, work).await?;
+        let room = shared.registry.room(name, None, Some(&digest))?;
+        shared.pump.run(payload, room, None, length, work).await?;
         return Ok(created(shared, request, name, &digest));
     }
     let id = uploads.begin(name, algorithm).await?;
@@ -100,7 +101,8 @@ pub(crate) async fn patch(
     let (start, length) = declared_range(request)?;
     let uploads = push.uploads();
     let work = |chunk| uploads.append(name, id, chunk);
-    let offset = shared.pump.run(payload, start, length, work).await?;
+    let room = shared.registry.room(name, Some(id), None)?;
+    let offset = shared.pump.run(payload, room, start, length, work).await?;
     Ok(progress(
         HttpResponse::Accepted(),
         shared,
@@ -130,7 +132,8 @@ pub(crate) async fn put(
     shared.registry.check_before_push(&digest).await?;
     let uploads = push.uploads();
     let work = |chunk| uploads.commit(name, id, &digest, chunk);
-    shared.pump.run(payload, start, length, work).await?;
+    let room = shared.registry.room(name, Some(id), Some(&digest))?;
+    shared.pump.run(payload, room, start, length, work).await?;
     Ok(created(shared, request, name, &digest))
 }
 

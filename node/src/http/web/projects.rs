@@ -15,6 +15,7 @@ use crate::config::resources::{role_name, visibility_name};
 use crate::content::audit;
 use crate::exchange::notifications::{self, Notifier};
 use crate::http::Shared;
+use crate::http::request::Query;
 use crate::manage::browse::{Batch, Parameters, present};
 use crate::manage::resources::{self, Operation, Summary};
 
@@ -29,12 +30,15 @@ pub(crate) struct ProjectSummary {
     /// Bytes in use. Null unless the caller may read the whole project.
     pub(crate) size: Option<u64>,
     pub(crate) quota: Option<u64>,
+    /// The project's conditions, such as robots that expire soon, each with its remedy.
+    pub(crate) problems: Vec<String>,
 }
 
 impl From<Summary> for ProjectSummary {
     fn from(summary: Summary) -> Self {
         Self {
             name: summary.name,
+            problems: summary.problems,
             description: summary.description,
             visibility: visibility_name(summary.visibility),
             role: summary.role.map(role_name),
@@ -136,10 +140,21 @@ impl Web {
         &self,
         principal: &Principal,
         project: &str,
-        paging: &Parameters<'_>,
+        query: &Query,
+        hides_layers: bool,
     ) -> Result<Batch<AuditEntry>, WebError> {
+        let (paging, action) = (query.paging(), query.text("action").trim().to_lowercase());
+        let filter = audit::Filter {
+            repository: None,
+            user: present(query.text("user").trim().to_owned()),
+            unix_ms: 0..u64::MAX,
+            hides_layers: hides_layers && !action.starts_with("blob"),
+            action,
+        };
         let (before, limit) = (paging.sequence()?, paging.limit()?);
-        let page = self.resources.audit(principal, project, before, limit);
+        let page = self
+            .resources
+            .audit(principal, project, &filter, before, limit);
         let page = page.await?;
         let entries = page.events.into_iter().map(audit::entry);
         Ok(Batch {

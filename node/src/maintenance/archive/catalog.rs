@@ -92,6 +92,11 @@ impl Catalog {
         let chain = self.chain(store).await?;
         Ok(chain.map(|chain| (chain.base.timeline, chain.end())))
     }
+
+    /// The incarnation of each base.
+    pub(crate) fn incarnations(&self) -> impl Iterator<Item = u64> {
+        self.bases.iter().map(|it| it.timeline.incarnation)
+    }
 }
 
 /// A base and the segments that end at or after it, ordered by their first entry.

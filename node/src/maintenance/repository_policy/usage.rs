@@ -8,6 +8,7 @@ use roadstead_cluster::{Metadata, garbage, policy, read, usage};
 use roadstead_proto::rpc::metadata::BackfillUsage;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::{Policy, PrefixSize, RepositorySize, UsagePage};
+use roadstead_proto::rpc::state::PrefixUsage;
 
 use super::limits::{COMMAND_PAUSE, POLL_INTERVAL, REPOSITORIES_PER_PAGE};
 use crate::base::error::Source;
@@ -54,6 +55,8 @@ pub(crate) fn page(view: &dyn View, prefix: &str, last: &str) -> Result<UsagePag
             prefix,
             size: row.size,
             limit: row.limit,
+            pending: row.pending,
+            manifest_bytes: row.manifest_bytes,
         });
     }
     for (name, row) in rows.into_iter().filter(|(_, row)| !row.deleting) {
@@ -71,12 +74,19 @@ pub(crate) fn page(view: &dyn View, prefix: &str, last: &str) -> Result<UsagePag
 pub(crate) fn exceeded(view: &dyn View, document: &Policy) -> Result<Vec<PrefixSize>, Fault> {
     let mut exceeded = Vec::new();
     for quota in &document.quotas {
-        let size = usage::prefix(view, &quota.prefix)?.size;
-        if size > quota.size {
+        let PrefixUsage {
+            size,
+            pending,
+            manifest_bytes,
+            ..
+        } = usage::prefix(view, &quota.prefix)?;
+        if size.saturating_sub(pending) > quota.size {
             exceeded.push(PrefixSize {
                 prefix: quota.prefix.clone(),
                 size,
                 limit: Some(quota.size),
+                pending,
+                manifest_bytes,
             });
         }
     }

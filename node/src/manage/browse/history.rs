@@ -6,7 +6,6 @@ use utoipa::ToSchema;
 
 use super::{Batch, Browser, Error, Parameters, present};
 use crate::auth::Principal;
-use crate::config::Action;
 use crate::content::audit;
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -31,18 +30,12 @@ impl Browser {
         self.repository(principal, name).await?;
         let (before, limit) = (parameters.sequence()?, parameters.limit()?);
         let mut page = audit::tag_history(&self.metadata, name, tag, before, limit).await?;
-        let start = principal.history_start(name.as_str());
-        page.events.retain(|event| event.sequence > start);
-        page.next = page.next.filter(|next| *next > start);
-        let shows_users = principal.may(Action::Push, name.as_str());
+        page.confine(principal, name.as_str());
         let changes = page.events.into_iter().map(|event| TagChange {
             at_unix_ms: event.at_unix_ms,
             digest: present(event.digest),
             previous_digest: present(event.previous_digest),
-            user: event
-                .caller
-                .filter(|_| shows_users)
-                .and_then(|it| present(it.user)),
+            user: event.caller.and_then(|it| present(it.user)),
         });
         Ok(Batch {
             items: changes.collect(),

@@ -112,10 +112,15 @@ impl Browser {
         {
             return Ok(Vec::new());
         }
-        Ok(self
+        let users = self
             .metadata
             .read(|view| image::users(view, name.as_str(), digest))
-            .await?)
+            .await?;
+        Ok(crate::content::in_use::visible(
+            principal,
+            name.as_str(),
+            users,
+        ))
     }
 }
 

@@ -194,6 +194,7 @@ impl Search {
             }
         }
         let users = scans::workloads(view, repository, digest)?;
+        let users = crate::content::in_use::visible(&self.principal, repository, users);
         let may = |action| self.principal.may(action, repository);
         let is_shown = may(Action::Push) || may(Action::Delete);
         let usage = |(source, image): (String, InUseImage)| Usage {

@@ -3,13 +3,17 @@
 use std::mem::take;
 use std::sync::Arc;
 
+use roadstead_proto::rpc::admin::ChangePasswordRequest;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Group, Kind, Resource, User};
 
 use super::limits::{PASSWORD_COST, PASSWORDS_MAX};
-use super::{Context, Handler, ResourceError};
-use crate::auth::{Authenticator, Principal};
+use super::plan::Request;
+use super::{Context, Handler, ResourceError, Resources};
+use crate::auth::{Authenticator, ClientAddress, Principal};
 use crate::base::error::RegistryError;
+use crate::config::Role;
+use crate::config::resources::settings::secrets::STORED;
 use crate::config::sign_in::Namespace;
 
 pub(super) struct Users(pub(super) Option<Arc<Authenticator>>);
@@ -25,17 +29,44 @@ impl Handler for Users {
         let Some(Spec::User(user)) = &mut wanted.spec else {
             return Ok(());
         };
-        let previous = match current.and_then(|it| it.spec.as_ref()) {
-            Some(Spec::User(user)) => user.password_hash.as_str(),
-            _ => "",
+        let (previous, superseded) = match current.and_then(|it| it.spec.as_ref()) {
+            Some(Spec::User(user)) => (user.password_hash.as_str(), user.superseded_hash.as_str()),
+            _ => ("", ""),
         };
-        let password = take(&mut user.password);
+        let mut password = take(&mut user.password);
+        let is_stored = password == STORED || user.password_hash == STORED;
+        if is_stored && previous.is_empty() {
+            return Err(ResourceError::Invalid(format!(
+                "`{STORED}` keeps a password, but none is stored; write the password"
+            )));
+        }
+        // An unchanged file must not undo the user's own change.
+        let is_superseded = !superseded.is_empty()
+            && !context.is_edit(Kind::User, &wanted.name)
+            && (user.password_hash == superseded
+                || !password.is_empty() && bcrypt::verify(&password, superseded).unwrap_or(false));
+        if is_superseded {
+            context.warn(format!("user {} has changed their password, which stays; to reset it, write a different one", wanted.name));
+        }
+        if is_stored || is_superseded {
+            password.clear();
+            user.password_hash.clear();
+        }
         if !password.is_empty() && !bcrypt::verify(&password, previous).unwrap_or(false) {
             let hashed = bcrypt::hash(&password, PASSWORD_COST);
             user.password_hash = hashed.map_err(|it| RegistryError::Internal(it.into()))?;
         } else if user.password_hash.is_empty() {
             previous.clone_into(&mut user.password_hash);
         }
+        user.superseded_hash = match (
+            user.password_hash != previous,
+            context.request.is_own_password,
+        ) {
+            (true, false) => "",
+            (true, true) if superseded.is_empty() => previous,
+            _ => superseded,
+        }
+        .to_owned();
         if user.password_hash != previous {
             refuse_token(context.principal)?;
         } else if previous.is_empty() {
@@ -49,7 +80,10 @@ impl Handler for Users {
 
     fn redact(&self, resource: &mut Resource) -> Vec<u8> {
         match &mut resource.spec {
-            Some(Spec::User(user)) => take(&mut user.password_hash).into_bytes(),
+            Some(Spec::User(user)) => {
+                user.superseded_hash.clear();
+                take(&mut user.password_hash).into_bytes()
+            }
             _ => Vec::new(),
         }
     }
@@ -63,6 +97,60 @@ impl Handler for Users {
         names
             .map(|name| (user(name), "auth.htpasswd".to_owned()))
             .collect()
+    }
+}
+
+impl Resources {
+    /// Changes the password of the principal, who must know the current one. Guesses are limited like
+    /// those at a login.
+    pub(crate) async fn change_password(
+        &self,
+        principal: &Principal,
+        client: ClientAddress,
+        request: ChangePasswordRequest,
+    ) -> Result<(), ResourceError> {
+        refuse_token(principal)?;
+        let (name, (_, snapshot)) = (
+            principal.name().unwrap_or_default(),
+            self.current(principal).await?,
+        );
+        let (entry, accounts) = (
+            snapshot.get(Kind::User, name),
+            self.authenticator.as_ref().and_then(|it| it.accounts()),
+        );
+        let (Some(entry), Some(Spec::User(user)), Some(accounts)) =
+            (entry, entry.and_then(|it| it.spec()), accounts)
+        else {
+            return Err(ResourceError::Conflict("only a local user who is logged in can change their password here; others change it where their account is kept".to_owned()));
+        };
+        if matches!(request.password.as_str(), "" | STORED) {
+            return Err(ResourceError::Invalid("enter a new password".to_owned()));
+        }
+        let checked = Box::pin(accounts.users.by_password(
+            name,
+            request.current.as_bytes(),
+            client,
+        ))
+        .await;
+        checked.map_err(|error| {
+            ResourceError::Forbidden(format!("the current password was not accepted: {error}"))
+        })?;
+        let user = User {
+            password: request.password,
+            password_hash: String::new(),
+            ..user.clone()
+        };
+        let resource = Resource {
+            name: name.to_owned(),
+            spec: Some(Spec::User(user)),
+        };
+        let request = Request {
+            is_own_password: true,
+            ..Request::one(resource, Some(entry.version))
+        };
+        self.change(&Principal::trusted(Role::Admin), request)
+            .await
+            .map(drop)
     }
 }
 

@@ -8,11 +8,11 @@ use roadstead_proto::rpc::resources::{
 
 use super::operation::{Operation, allows, require};
 use super::{ResourceError, Resources};
-use crate::auth::projects::{Standing, covers, role_for};
+use crate::auth::projects::{Standing, covers, robot_memberships, role_for};
 use crate::auth::{Principal, User};
-use crate::config::Action;
 use crate::config::resources::{role_name, visibility_name};
 use crate::config::sign_in::Namespace;
+use crate::config::{Action, ROBOT_PREFIX};
 
 impl Resources {
     /// Reports on the projects of a repository whose access the principal may examine.
@@ -30,6 +30,10 @@ impl Resources {
             projects
                 .filter(|(it, _)| allows(&principal, Operation::ExplainAccess, Some(it.name()))),
         );
+        let nearest = snapshot
+            .projects_of(repository.as_str())
+            .next()
+            .map(|it| it.0.name());
         if projects.is_empty() {
             require(&principal, Operation::ExplainAccess, None)?;
         }
@@ -55,13 +59,33 @@ impl Resources {
                 .push(format!("user {} is disabled and cannot log in", user.name));
             return Ok(access);
         }
+        if principal.role().is_some() {
+            let groups = snapshot.all(Kind::Group).map(|it| it.name().to_owned());
+            access.groups = groups
+                .filter(|it| rules.is_in_group(&user, it, Some(&snapshot)))
+                .collect();
+        }
+        let robot = user.name.strip_prefix(ROBOT_PREFIX);
+        let row = self.metadata.read_local(|view| {
+            robot.map_or(Ok(None), |it| roadstead_cluster::read::robot(view, it))
+        })?;
+        let row = row.filter(|it| !crate::auth::robots::is_expired(it));
         let standing = Standing {
             rules: &rules,
             resources: &snapshot,
-            user: Some(&user).filter(|it| !it.name.is_empty()),
+            user: Some(&user).filter(|it| !it.name.is_empty() && robot.is_none()),
         };
         for (entry, project) in projects {
-            for (is_allowed, reason) in reasons(standing, project, action, repository.as_str()) {
+            let as_robot = row
+                .iter()
+                .flat_map(|it| robot_memberships(project, &user.name, it.created_at_unix_ms));
+            let members = Vec::from_iter(standing.memberships(project).chain(as_robot));
+            let is_seen = standing
+                .sees(project)
+                .then_some(nearest == Some(entry.name()));
+            for (is_allowed, reason) in
+                reasons(project, members, is_seen, action, repository.as_str())
+            {
                 access.is_allowed |= is_allowed;
                 access
                     .reasons
@@ -72,9 +96,11 @@ impl Resources {
     }
 }
 
+/// `is_seen` is `Some(false)` if a nested project overrides a visibility that includes the client.
 fn reasons(
-    standing: Standing<'_>,
     project: &Project,
+    members: Vec<&Member>,
+    is_seen: Option<bool>,
     action: Action,
     repository: &str,
 ) -> Vec<(bool, String)> {
@@ -95,9 +121,14 @@ fn reasons(
             format!("gives the {role} role to {subject}{limit}"),
         )
     };
-    let mut reasons = Vec::from_iter(standing.memberships(project).map(membership));
+    let mut reasons = Vec::from_iter(members.into_iter().map(membership));
     let visibility = visibility_name(project.visibility());
-    if standing.sees(project) {
+    if is_seen == Some(false) {
+        reasons.push((
+            false,
+            format!("is {visibility}, but the visibility of a nested project applies"),
+        ));
+    } else if is_seen.is_some() {
         let only = if action == Action::Pull { "" } else { "only " };
         reasons.push((
             only.is_empty(),

@@ -31,6 +31,11 @@ pub(super) struct Request {
     pub(super) is_dry_run: bool,
     /// A new secret for the robot in `documents`.
     pub(super) secret: Option<RobotSecret>,
+    /// Whether `secret` is the robot's current one, with a new expiry time.
+    pub(super) is_renewal: bool,
+    /// Whether the user in `documents` changes their own password.
+    pub(super) is_own_password: bool,
+    pub(super) prunes_teams: bool,
 }
 
 #[derive(Default)]
@@ -62,6 +67,14 @@ impl Context<'_> {
         let documents = self.documents.range((kind, "")..);
         let documents = documents.take_while(move |((other, _), _)| *other == kind);
         documents.filter_map(|(_, document)| document.resource.as_ref())
+    }
+
+    /// Returns whether a document names the version that it edits, as forms do. Its author has then seen
+    /// all that it replaces.
+    pub(super) fn is_edit(&self, kind: Kind, name: &str) -> bool {
+        self.documents
+            .get(&(kind, name))
+            .is_some_and(|it| it.version.is_some())
     }
 
     /// Adds a remark to the response.

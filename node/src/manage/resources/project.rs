@@ -1,16 +1,18 @@
 //! The rules for creating and changing a project.
 
 use prost::Message;
-use roadstead_cluster::resources::{KINDS, has_content};
+use roadstead_cluster::resources::CREATED_NOW;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Kind, Member, Project, ProjectRole, Resource};
-use roadstead_proto::wildcard;
 
 use super::accounts::warn_if_unknown;
 use super::operation::{Operation, allows, require};
+use super::ownership::{self, is_owner};
+use super::prefixes::{can_match_inside, is_in_use};
 use super::{Context, Handler, ResourceError};
-use crate::config::Rules;
+use crate::config::resources::quota_warning;
 use crate::config::sign_in::Namespace;
+use crate::config::{ROBOT_PREFIX, Rules};
 
 pub(super) struct Projects;
 
@@ -29,11 +31,24 @@ impl Handler for Projects {
         for member in &mut project.members {
             member.user = Namespace::canonical(&member.user);
             member.group = Namespace::canonical(&member.group);
-            if !current.is_some_and(|it| it.members.contains(member)) {
+            member.robot_unix_ms = 0;
+            if let Some(robot) = member.user.strip_prefix(ROBOT_PREFIX) {
+                member.robot_unix_ms = bind_robot(context, name, robot, member)?;
+            } else if !current.is_some_and(|it| it.members.contains(member)) {
                 warn_if_unknown(context, name, Kind::User, &member.user);
                 warn_if_unknown(context, name, Kind::Group, &member.group);
             }
         }
+        check_exclusions(name, current, project)?;
+        let quotas = project
+            .policy
+            .iter()
+            .flat_map(|it| &it.quotas)
+            .map(|it| (&it.prefix, it.size));
+        quotas
+            .chain(project.quota.map(|it| (name, it)))
+            .filter_map(|(prefix, size)| quota_warning(prefix, size))
+            .for_each(|it| context.warn(it));
         if !allows(context.principal, Operation::SetQuota, Some(name)) {
             let quota = current.map_or(rules.projects.quota, |it| it.quota);
             if project.quota.is_some() && project.quota != quota {
@@ -42,8 +57,18 @@ impl Handler for Projects {
             project.quota = quota;
         }
         if allows(context.principal, Operation::Reassign, None) {
-            return Ok(());
+            return ownership::by_administrator(context, name, project);
         }
+        let is_delegated = current.is_some_and(|it| it.is_delegated);
+        if project.is_delegated && !is_delegated {
+            return Err(ResourceError::Forbidden(
+                "setting `delegated` requires the admin role".to_owned(),
+            ));
+        }
+        project.is_delegated = is_delegated;
+        project.required_owners = current
+            .map(|it| it.required_owners.clone())
+            .unwrap_or_default();
         match current {
             Some(current) => change(context, name, current, project),
             None => create(context, &rules, name, project),
@@ -55,8 +80,60 @@ impl Handler for Projects {
     }
 }
 
-fn is_owner(member: &Member) -> bool {
-    member.role() == ProjectRole::Owner
+/// Ties a member to the robot that has its name now. An existing member stays tied to the one that it
+/// was, so that applying the same file again grants nothing to a successor.
+fn bind_robot(
+    context: &Context<'_>,
+    name: &str,
+    robot: &str,
+    member: &Member,
+) -> Result<u64, ResourceError> {
+    let created = context
+        .stored(Kind::Robot, robot)?
+        .map(|it| it.created_at_unix_ms);
+    let mut members = context
+        .snapshot
+        .project(name)
+        .into_iter()
+        .flat_map(|it| &it.members);
+    if let Some(known) = members.find(|it| it.user == member.user) {
+        if created != Some(known.robot_unix_ms) {
+            context.warn(format!("{name}: robot {robot} was revoked and has no access; to admit a new robot of that name, remove the member and then add it again"));
+        }
+        return Ok(known.robot_unix_ms);
+    }
+    let created = created.or(context.knows(Kind::Robot, robot).then_some(CREATED_NOW));
+    created.ok_or_else(|| {
+        ResourceError::Invalid(format!(
+            "there is no robot {robot}; a project's robot is `robot+PROJECT+NAME`"
+        ))
+    })
+}
+
+/// Refuses a new exclusion that excludes nothing, because retention would remove what it was to keep.
+fn check_exclusions(
+    name: &str,
+    current: Option<&Project>,
+    project: &Project,
+) -> Result<(), ResourceError> {
+    let patterns = |it: &Project| {
+        Vec::from_iter(
+            it.policy
+                .iter()
+                .flat_map(|it| &it.retention)
+                .flat_map(|it| it.excluded_repositories.clone()),
+        )
+    };
+    let stored = current.map(patterns).unwrap_or_default();
+    match patterns(project)
+        .iter()
+        .find(|it| !can_match_inside(it, name) && !stored.contains(it))
+    {
+        Some(pattern) => Err(ResourceError::Invalid(format!(
+            "policy: retention: `exclude` has `{pattern}`, which matches nothing in the project; write `{name}/{pattern}`"
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn change(
@@ -69,12 +146,13 @@ fn change(
     if !project.members.iter().any(is_owner) {
         let owners = current.members.iter().filter(|it| is_owner(it));
         project.members.extend(owners.cloned());
-        if project.members != current.members {
+        if project.members != current.members && !current.is_delegated {
             context.warn(format!(
                 "{name}: the document names no owner, so the owners stay"
             ));
         }
     }
+    ownership::by_team(context, name, current, project)?;
     let with_policy = Project {
         policy: project.policy.clone(),
         ..current.clone()
@@ -128,53 +206,4 @@ pub(super) fn in_use() -> ResourceError {
     ResourceError::Forbidden(
         "this prefix is already in use; choose another name, or ask an administrator".to_owned(),
     )
-}
-
-/// Returns whether the owner of a new project would gain access to what others have, or expect, under
-/// its prefix.
-fn is_in_use(context: &Context<'_>, rules: &Rules, name: &str) -> Result<bool, ResourceError> {
-    let mut grants = rules.list.iter().flat_map(|rule| &rule.grant.repositories);
-    if grants.any(|it| reserves(it.as_str(), name)) {
-        return Ok(true);
-    }
-    let mut others = context.pending(Kind::Project).filter(|it| it.name != name);
-    if others.any(|it| overlaps(&it.name, name)) {
-        return Ok(true);
-    }
-    for kind in KINDS.iter().copied() {
-        let handler = context.resources.handler(kind)?;
-        let in_files = handler.in_files();
-        let stored = context
-            .all_stored(kind)?
-            .into_iter()
-            .flat_map(|it| &it.resource);
-        let all = stored.chain(in_files.iter().map(|(resource, _)| resource));
-        if all
-            .flat_map(|it| handler.prefixes(it))
-            .any(|it| overlaps(&it, name))
-        {
-            return Ok(true);
-        }
-    }
-    Ok(context
-        .resources
-        .metadata
-        .read_local(|view| has_content(view, name))?)
-}
-
-/// Returns whether a grant is meant for particular repositories, rather than for all.
-pub(super) fn is_specific(pattern: &str) -> bool {
-    !matches!(pattern.split('/').next(), Some("*" | "**"))
-}
-
-fn reserves(pattern: &str, project: &str) -> bool {
-    is_specific(pattern) && overlaps(pattern, project)
-}
-
-/// Returns whether a prefix or pattern lies above, at or below a project. The empty prefix is the
-/// whole registry.
-fn overlaps(pattern: &str, project: &str) -> bool {
-    let components = pattern.split_terminator('/').take_while(|it| *it != "**");
-    let mut pairs = components.zip(project.split('/'));
-    pairs.all(|(pattern, name)| wildcard::matches(pattern, name))
 }

@@ -25,6 +25,8 @@ pub(crate) struct Summary {
     pub(crate) role: Option<ProjectRole>,
     /// `None` unless the caller may read the whole project.
     pub(crate) usage: Option<PrefixUsage>,
+    /// Empty unless the caller may read the whole project.
+    pub(crate) problems: Vec<String>,
 }
 
 impl Resources {
@@ -118,6 +120,9 @@ impl Resources {
         for resource in entries.values_mut().flat_map(|it| &mut it.resource) {
             handler.redact(resource);
         }
+        for (name, entry) in entries.iter_mut().filter(|_| kind == Kind::Project) {
+            entry.problems = super::expiry::problems(&self.metadata, name)?;
+        }
         Ok(entries.into_values().collect())
     }
 
@@ -168,6 +173,10 @@ impl Resources {
             description: project.description.clone(),
             visibility: project.visibility(),
             role: memberships.map(Member::role).max(),
+            problems: match usage {
+                Some(_) => super::expiry::problems(&self.metadata, name)?,
+                None => Vec::new(),
+            },
             usage: usage.transpose()?,
         })
     }

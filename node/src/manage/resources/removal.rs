@@ -2,13 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_cluster::resources::{KINDS, has_content, has_repositories, kind_name, project_of};
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::policy::{self, Immutability};
+use roadstead_cluster::read;
+use roadstead_cluster::resources::{
+    KINDS, Snapshot, has_content, has_repositories, is_within, kind_name, project_of,
+};
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{DeleteResourceRequest, Kind, Resource};
 
+use super::limits::COUNTED_ROWS;
 use super::operation::{Operation, allows, require_visible};
 use super::plan::{Plan, check_version, place};
-use super::{Context, ResourceError};
+use super::{Context, ResourceError, ownership};
+use crate::base::format::count;
+use crate::config::resources::visibility_name;
 
 type Names<'a> = BTreeSet<(Kind, &'a str)>;
 
@@ -40,6 +48,33 @@ pub(super) fn plan(context: &Context<'_>, plan: &mut Plan) -> Result<(), Resourc
     // The configuration's definition of the same name takes over the memberships.
     deleted.retain(|(kind, name)| !context.in_files.contains_key(&(*kind, (*name).to_owned())));
     check_documents(context, &deleted)?;
+    // The stored members of a delegated project are not in its document.
+    for (index, result) in plan
+        .results
+        .results
+        .clone()
+        .iter()
+        .enumerate()
+        .rev()
+        .filter(|it| it.1.kind() == Kind::Project)
+    {
+        let changed = plan
+            .changes
+            .iter()
+            .position(|it| (it.kind, &it.name) == (result.kind, &result.name));
+        let resource = match changed {
+            Some(at) => plan.changes[at].resource.as_ref(),
+            None => context
+                .stored(Kind::Project, &result.name)?
+                .and_then(|it| it.resource.as_ref()),
+        };
+        if let Some(rest) = resource.and_then(|it| without_members(it, &deleted)) {
+            plan.changes
+                .retain(|it| (it.kind, &it.name) != (result.kind, &result.name));
+            plan.results.results.remove(index);
+            plan.add(context, Kind::Project, &result.name, Some(rest))?;
+        }
+    }
     for kind in [Kind::Group, Kind::Project] {
         for resource in context.snapshot.all(kind).flat_map(|it| &it.resource) {
             let name = (kind, resource.name.as_str());
@@ -88,6 +123,10 @@ fn prune<'a>(context: &'a Context<'_>, deleted: &mut Names<'a>) -> Result<(), Re
     let scopes = BTreeSet::from_iter(names().map(|(kind, name)| (kind, owner(kind, name))));
     let projects = BTreeSet::from_iter(names().filter_map(|(kind, name)| project_of(kind, name)));
     let mut uncovered = Vec::new();
+    let (spares_teams, mut spared) = (
+        context.principal.is_admin() && !context.request.prunes_teams,
+        Vec::new(),
+    );
     for kind in KINDS.iter().copied() {
         let mut kept = 0;
         for entry in context.all_stored(kind)? {
@@ -98,15 +137,29 @@ fn prune<'a>(context: &'a Context<'_>, deleted: &mut Names<'a>) -> Result<(), Re
             {
                 continue;
             }
-            if scopes.contains(&(kind, owner)) || context.request.prune_kinds.contains(&kind) {
-                deleted.insert((kind, name));
-            } else {
-                kept += 1;
+            let is_teams = spares_teams
+                && match owner {
+                    Some(project) => ownership::has_team(context, project)?,
+                    None => kind == Kind::Project && ownership::is_self_created(context, entry)?,
+                };
+            let is_covered =
+                scopes.contains(&(kind, owner)) || context.request.prune_kinds.contains(&kind);
+            match (is_covered, is_teams) {
+                (true, false) => drop(deleted.insert((kind, name))),
+                (true, true) => spared.push(name),
+                (false, false) => kept += 1,
+                (false, true) => {}
             }
         }
         if kept > 0 {
             uncovered.push(format!("{} ({kept})", kind_name(kind)));
         }
+    }
+    if !spared.is_empty() {
+        context.warn(format!(
+            "not pruned, because teams manage them: {:.1000}; see `--prune-teams`",
+            spared.join(", ")
+        ));
     }
     if !uncovered.is_empty() {
         context.warn(format!(
@@ -135,11 +188,68 @@ fn check_repositories(context: &Context<'_>, project: &str) -> Result<(), Resour
             "project {project} still has repositories; delete them first, or ask an administrator"
         )));
     }
+    let (tags, immutable) =
+        metadata.read_local(|view| count_tags(view, context.snapshot, project))?;
     context.warn(format!(
-        "the images of project {project} remain, but its members lose access, and global \
-         retention rules may now remove tags that its policy kept"
+        "the images of project {project} remain, but its members lose access, and its policy stops \
+         protecting {}, including {}; global retention rules may now remove them",
+        count(tags, "tag"),
+        count(immutable, "immutable tag")
     ));
+    if let [(_, own), (outer, around), ..] =
+        Vec::from_iter(context.snapshot.projects_of(project))[..]
+        && around.visibility > own.visibility
+    {
+        context.warn(format!(
+            "the images of project {project} become {}, like those of project {}",
+            visibility_name(around.visibility()),
+            outer.name()
+        ));
+    }
     Ok(())
+}
+
+/// Counts the tags of a project, and those that only its own policy makes immutable.
+fn count_tags(view: &dyn View, snapshot: &Snapshot, project: &str) -> Result<(u64, u64), Fault> {
+    let global = policy::current(view)?
+        .policy
+        .unwrap_or_default()
+        .immutability;
+    let (mut tags, mut immutable, mut last) = (0, 0, format!("{project}/"));
+    let mut names = vec![project.to_owned()];
+    while !names.is_empty() {
+        for name in &names {
+            let others = snapshot
+                .projects_of(name)
+                .filter(|it| it.0.name() != project)
+                .flat_map(|it| &it.1.policy);
+            let rules = global
+                .iter()
+                .chain(others.flat_map(|it| &it.immutability))
+                .cloned()
+                .collect();
+            let (before, after) = (
+                policy::immutability(view, name)?,
+                Immutability::new(rules, name),
+            );
+            let mut from = None;
+            while let Some(mut page) = read::tags(view, name, from.as_deref(), COUNTED_ROWS)?
+                .filter(|it| !it.items.is_empty())
+            {
+                tags += page.items.len() as u64;
+                immutable += page
+                    .items
+                    .iter()
+                    .filter(|it| before.covers(it) && !after.covers(it))
+                    .count() as u64;
+                from = page.items.pop();
+            }
+        }
+        names = read::repositories(view, Some(&last), COUNTED_ROWS)?.items;
+        names.retain(|it| is_within(it, project));
+        last = names.last().cloned().unwrap_or_default();
+    }
+    Ok((tags, immutable))
 }
 
 /// Refuses a document that depends on something that the same request deletes.
@@ -163,9 +273,11 @@ fn without_members(resource: &Resource, deleted: &Names<'_>) -> Option<Resource>
     let stays = |kind, name: &String| !deleted.contains(&(kind, name.as_str()));
     let mut rest = resource.clone();
     match &mut rest.spec {
-        Some(Spec::Project(project)) => project
-            .members
-            .retain(|it| stays(Kind::User, &it.user) && stays(Kind::Group, &it.group)),
+        Some(Spec::Project(project)) => {
+            for list in [&mut project.members, &mut project.required_owners] {
+                list.retain(|it| stays(Kind::User, &it.user) && stays(Kind::Group, &it.group));
+            }
+        }
         Some(Spec::Group(group)) => group.members.retain(|it| stays(Kind::User, it)),
         _ => {}
     }

@@ -36,12 +36,14 @@ impl Resources {
         &self,
         principal: &Principal,
         project: &str,
+        filter: &audit::Filter,
         mut before: Option<u64>,
         limit: usize,
     ) -> Result<Page, ResourceError> {
         let start = self.open(principal, Operation::ReadAudit, project).await?;
         let matches = |event: &Event| {
             event.sequence > start
+                && filter.matches(event)
                 && match &event.admin_call {
                     // The members and robots of a nested project are its own affair.
                     Some(call) if !is_repository_call(call) => event.repository == project,

@@ -20,7 +20,7 @@ use super::accounts::refuse_token;
 use super::limits::{PROJECT_ROBOTS_MAX, ROBOT_PAGE_MAX};
 use super::operation::{Operation, allows, require_visible};
 use super::plan::{Plan, Request};
-use super::project::is_specific;
+use super::prefixes::is_specific;
 use super::{Context, Handler, ResourceError, Resources};
 use crate::auth::Principal;
 use crate::auth::limits::ROBOT_LIFETIME;
@@ -48,17 +48,16 @@ impl Resources {
     ) -> Result<RobotCredential, ResourceError> {
         let resource = resource(&request);
         let lifetime_ms = request.lifetime_ms.unwrap_or(milliseconds(ROBOT_LIFETIME));
-        self.issue(principal, resource, 0, expiry(lifetime_ms))
+        self.issue(principal, resource, 0, expiry(lifetime_ms), 0)
             .await
     }
 
-    /// Replaces a robot's secret, and returns the new one.
-    pub(crate) async fn rotate_robot(
+    /// Returns a robot that the principal manages.
+    async fn managed(
         &self,
         principal: &Principal,
-        request: RotateRobotRequest,
-    ) -> Result<RobotCredential, ResourceError> {
-        let name = account_name(&request.name);
+        name: &str,
+    ) -> Result<state::Robot, ResourceError> {
         let (principal, _) = self.current(principal).await?;
         require_visible(
             &principal,
@@ -66,12 +65,57 @@ impl Resources {
             project_of(Kind::Robot, name),
         )?;
         let row = self.metadata.read_local(|view| read::robot(view, name))?;
-        let row = row.ok_or_else(|| ResourceError::not_found(Kind::Robot, name))?;
+        row.ok_or_else(|| ResourceError::not_found(Kind::Robot, name))
+    }
+
+    /// Gives a robot a new lifetime from now, and returns its end. The secret stays the same.
+    pub(crate) async fn renew_robot(
+        &self,
+        principal: &Principal,
+        name: &str,
+        lifetime_ms: Option<u64>,
+    ) -> Result<u64, ResourceError> {
+        refuse_token(principal)?;
+        let name = account_name(name);
+        let row = self.managed(principal, name).await?;
+        let (entry, expires_at_unix_ms) = (
+            robot_entry(name, &row),
+            expiry(lifetime_ms.unwrap_or(milliseconds(ROBOT_LIFETIME))),
+        );
+        let request = Request {
+            secret: Some(RobotSecret {
+                secret_hash: row.secret_hash,
+                credential_id: row.credential_id,
+                expires_at_unix_ms,
+                overlap_until_unix_ms: 0,
+            }),
+            is_renewal: true,
+            ..Request::one(entry.resource.unwrap_or_default(), Some(entry.version))
+        };
+        self.change(principal, request).await?;
+        Ok(expires_at_unix_ms)
+    }
+
+    /// Replaces a robot's secret, and returns the new one. The previous one works for `overlap_ms`.
+    pub(crate) async fn rotate_robot(
+        &self,
+        principal: &Principal,
+        request: RotateRobotRequest,
+        overlap_ms: u64,
+    ) -> Result<RobotCredential, ResourceError> {
+        let name = account_name(&request.name);
+        let row = self.managed(principal, name).await?;
         let expires_at_unix_ms = rotated_expiry(name, &row, request.lifetime_ms)?;
         let entry = robot_entry(name, &row);
         let resource = entry.resource.unwrap_or_default();
-        self.issue(&principal, resource, entry.version, expires_at_unix_ms)
-            .await
+        self.issue(
+            principal,
+            resource,
+            entry.version,
+            expires_at_unix_ms,
+            expiry(overlap_ms),
+        )
+        .await
     }
 
     pub(crate) async fn revoke_robot(
@@ -147,6 +191,7 @@ impl Resources {
         resource: Resource,
         version: u64,
         expires_at_unix_ms: u64,
+        overlap_until_unix_ms: u64,
     ) -> Result<RobotCredential, ResourceError> {
         refuse_token(principal)?;
         let (name, Secret { text, hash, id }) = (resource.name.clone(), Secret::generate()?);
@@ -155,6 +200,7 @@ impl Resources {
                 secret_hash: hash,
                 credential_id: id,
                 expires_at_unix_ms,
+                overlap_until_unix_ms,
             }),
             ..Request::one(resource, Some(version))
         };
@@ -175,7 +221,23 @@ pub(super) fn add_secret(
             0 => "never".to_owned(),
             at => format!("in {}s", at.saturating_sub(unix_ms()).div_ceil(1_000)),
         };
-        let summary = format!("{}; secret: issued, expires {expiry}", change.summary);
+        if context.request.is_renewal && secret.credential_id != change.previous_credential_id {
+            return Err(ResourceError::Stale(
+                "its secret has just been replaced; try again".to_owned(),
+            ));
+        }
+        let verb = if context.request.is_renewal {
+            "renewed"
+        } else {
+            "issued"
+        };
+        let mut summary = format!("{}; secret: {verb}, expires {expiry}", change.summary);
+        if secret.overlap_until_unix_ms > 0 {
+            summary += &format!(
+                "; previous secret: valid until {}",
+                crate::base::format::time(secret.overlap_until_unix_ms)
+            );
+        }
         change.summary = summary.trim_start_matches("; ").to_owned();
         change.secret = Some(secret.clone());
     } else if effect == Effect::Created {
@@ -184,6 +246,7 @@ pub(super) fn add_secret(
             secret_hash: hash,
             credential_id: id,
             expires_at_unix_ms: expiry(milliseconds(ROBOT_LIFETIME)),
+            overlap_until_unix_ms: 0,
         });
         let name = &change.name;
         context.warn(format!(
@@ -276,8 +339,15 @@ fn describe((name, row): (String, state::Robot)) -> admin::Robot {
         repository: grant.repository,
         actions: grant.actions,
     };
+    let previous = row
+        .previous
+        .clone()
+        .filter(|it| it.expires_at_unix_ms > unix_ms())
+        .unwrap_or_default();
     admin::Robot {
         name,
+        previous_expires_at_unix_ms: previous.expires_at_unix_ms,
+        previous_last_used_unix_ms: previous.last_used_unix_ms,
         is_expired: is_expired(&row),
         last_used_unix_ms: row.last_used_unix_ms,
         description: row.description,

@@ -9,7 +9,7 @@ use roadstead_cluster::resources::{is_within, kind_name, project_of, pushed_in_t
 use roadstead_proto::rpc::resources::{Kind, Resource, Settings};
 
 use super::limits::{PROJECT_WEBHOOKS_MAX, SCAN_ROWS, WEBHOOKS_MAX};
-use super::project::is_specific;
+use super::prefixes::is_specific;
 use super::{Context, Handler, ResourceError};
 use crate::base::net::egress::Guard;
 use crate::base::secrets::{self, Keyring, Owner};
@@ -226,7 +226,9 @@ impl Handler for SettingsHandler {
                 let rule = in_file.or_else(|| settings::rule(name, json).ok());
                 rule.as_ref().map(claimed_by).unwrap_or_default()
             }
-            _ => Vec::new(),
+            // One team's filter must not reserve names against the others.
+            _ if project_of(self.kind, name).is_some() => Vec::new(),
+            _ => super::prefixes::named_in(&serde_json::from_str(json).unwrap_or_default()),
         }
     }
 }

@@ -13,6 +13,7 @@ use roadstead_proto::rpc::metadata::{RestoreTrash, TrashItem, TrashProblem};
 
 use super::limits::PROBLEMS_MAX;
 use super::{expand, finished, not_found, propose_all};
+use crate::auth::Principal;
 use crate::base::error::{OperationError, RegistryError};
 use crate::content::image_deletion::{Target, Version};
 use crate::content::registry::WriteAccess;
@@ -54,7 +55,7 @@ pub(crate) async fn restore(
     };
     let mut restorer = Restorer::new(metadata, progress);
     for selection in &selections {
-        restorer.run(selection).await?;
+        restorer.run(selection, |_| true).await?;
         // An image that a quota kept out is restored by the next attempt on the repository.
         if let (Selection::Deletion(_, at_ms), false) = (selection, restorer.is_incomplete) {
             let record = TrashItem {
@@ -67,17 +68,20 @@ pub(crate) async fn restore(
     restorer.finish().ok_or_else(|| not_found(target))
 }
 
-/// Restores what a retention run or an image deletion removed.
+/// Restores what a retention run or an image deletion removed, where the principal may.
 pub(crate) async fn restore_run(
     _: WriteAccess,
     metadata: &Metadata,
+    principal: &Principal,
     run: u64,
     progress: impl Fn(&TrashProgress),
 ) -> Result<TrashProgress, OperationError> {
     metadata.require_feature_level(trash::LEVEL).await?;
     let mut restorer = Restorer::new(metadata, progress);
     if run > 0 {
-        restorer.run(&Selection::Run(run)).await?;
+        restorer
+            .run(&Selection::Run(run), |it| principal.may_restore(it))
+            .await?;
     }
     restorer
         .finish()
@@ -106,14 +110,19 @@ impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
         }
     }
 
-    async fn run(&mut self, selection: &Selection) -> Result<(), OperationError> {
+    async fn run(
+        &mut self,
+        selection: &Selection,
+        is_allowed: impl Fn(&str) -> bool,
+    ) -> Result<(), OperationError> {
         let mut next = Some(Cursor::default());
         while let Some(cursor) = next {
             let page = self
                 .metadata
                 .read(|view| trash::next_items(view, selection, &cursor));
-            let items;
+            let mut items;
             (items, next) = page.await?;
+            items.retain(|it| is_allowed(&it.0));
             for group in items.chunk_by(|a, b| a.0 == b.0) {
                 let items = Vec::from_iter(group.iter().map(|(_, item)| item.clone()));
                 self.propose(&group[0].0, &items).await?;

@@ -17,7 +17,7 @@ use crate::manage::resources::reversal::Reversal;
 #[derive(Default)]
 pub(super) struct Later {
     /// The latest state comes last. If an earlier restore has separated it from the restored one, the
-    /// end of the restored incarnation precedes it.
+    /// ends of the incarnations since the restored one precede it.
     pub(super) states: Vec<Rebuilt>,
     /// Why some later changes are unknown.
     pub(super) gap: Option<String>,
@@ -75,13 +75,18 @@ impl Later {
         let fork = state
             .replay
             .read(|own| read(&last, |other| carry::fork_unix_ms(own, other)))?;
+        let latest = last.position.incarnation;
         self.states.push(last);
-        if fork.is_some() {
-            match recovery
-                .last_state_in(&catalog, state.position.incarnation)
-                .await
-            {
-                Ok(end) if is_later(&end, state)? => self.states.insert(0, end),
+        if fork.is_none() {
+            return Ok(());
+        }
+        let own = state.position.incarnation;
+        let between = catalog
+            .incarnations()
+            .filter(|it| (own..latest).contains(it));
+        for incarnation in BTreeSet::from_iter(between.chain([own])) {
+            match recovery.last_state_in(&catalog, incarnation).await {
+                Ok(end) if is_later(&end, state)? => self.states.insert(self.states.len() - 1, end),
                 Ok(_) => {}
                 Err(archive::Error::Empty) => {
                     self.gap = Some(

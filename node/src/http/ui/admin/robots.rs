@@ -2,9 +2,10 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
+use roadstead_proto::rpc::admin::RotateRobotRequest;
 
 use crate::http::ui::feedback::Feedback;
-use crate::http::ui::robots::{question, read_form, show_secret};
+use crate::http::ui::robots::{overlap_ms, question, read_form, renew, rotation, show_secret};
 use crate::http::ui::{Layout, Visit, WebError};
 use crate::http::web::console::{Console, Robot};
 use crate::manage::browse::Batch;
@@ -36,6 +37,7 @@ pub(super) async fn serve(
     match path.rsplit_once('/') {
         None if path.is_empty() => list(visit, console).await,
         Some((name, "rotate")) => rotate(visit, console, name).await,
+        Some((name, "renew")) => renew(visit, name, PATH).await,
         Some((name, "revoke")) => revoke(visit, console, name).await,
         _ => Err(WebError::NotFound),
     }
@@ -63,11 +65,27 @@ async fn rotate(
     console: &Console<'_>,
     name: &str,
 ) -> Result<HttpResponse, WebError> {
-    let question = question("Rotate secret", name, PATH);
+    let question = rotation(name, PATH);
     if !question.is_confirmed(visit) {
         return question.ask(visit);
     }
-    let credential = console.rotate_robot(name).await?;
+    let credential = match overlap_ms(visit)? {
+        0 => console.rotate_robot(name).await?,
+        overlap_ms => {
+            visit
+                .web
+                .resources
+                .rotate_robot(
+                    visit.principal()?,
+                    RotateRobotRequest {
+                        name: name.to_owned(),
+                        lifetime_ms: None,
+                    },
+                    overlap_ms,
+                )
+                .await?
+        }
+    };
     show_secret(visit, "Secret rotated", credential, PATH)
 }
 

@@ -5,6 +5,7 @@ use askama::Template;
 use roadstead_proto::rpc::resources::{Member, Project, ProjectRole};
 
 use super::Frame;
+use crate::config::ROBOT_PREFIX;
 use crate::config::resources::{parse_role, role_name};
 use crate::http::ui::feedback::Feedback;
 use crate::http::ui::format::Number;
@@ -34,6 +35,8 @@ struct MembersPage<'a> {
 struct Row {
     name: String,
     is_group: bool,
+    /// Whether it is a robot that no longer exists.
+    is_revoked: bool,
     role: &'static str,
     repositories: Vec<String>,
 }
@@ -60,7 +63,18 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
         return Ok(frame.saved().await);
     }
     let (project, version) = frame.load().await?;
+    let is_revoked = |member: &Member| {
+        member.user.strip_prefix(ROBOT_PREFIX).is_some_and(|name| {
+            let row = frame
+                .visit
+                .web
+                .metadata
+                .read_rows(|view| roadstead_cluster::read::robot(view, name));
+            row.is_ok_and(|it| it.is_none_or(|it| it.created_at_unix_ms != member.robot_unix_ms))
+        })
+    };
     let rows = project.members.into_iter().map(|member| Row {
+        is_revoked: is_revoked(&member),
         is_group: !member.group.is_empty(),
         role: role_name(member.role()),
         name: member.user + &member.group,

@@ -7,7 +7,7 @@ use roadstead_proto::rpc::admin::{RobotCredential, RotateRobotRequest};
 use super::Frame;
 use crate::http::ui::feedback::Feedback;
 use crate::http::ui::format::Number;
-use crate::http::ui::robots::{question, read_form, show_secret};
+use crate::http::ui::robots::{overlap_ms, question, read_form, renew, rotation, show_secret};
 use crate::http::ui::{Layout, WebError};
 use crate::http::web::console::Robot;
 use crate::manage::browse::Batch;
@@ -35,14 +35,19 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
     let (resources, principal, back) = (&visit.web.resources, visit.principal()?, frame.path());
     if let Some(name) = visit.query.given("rotate") {
         let name = frame.qualify(name);
-        let question = question("Rotate secret", &name, &back);
+        let question = rotation(&name, &back);
         if !question.is_confirmed(visit) {
             return question.ask(visit);
         }
         let lifetime_ms = None;
         let request = RotateRobotRequest { name, lifetime_ms };
-        let credential = resources.rotate_robot(principal, request).await?;
+        let credential = resources
+            .rotate_robot(principal, request, overlap_ms(visit)?)
+            .await?;
         return show_secret(visit, "Secret rotated", credential, &back);
+    }
+    if let Some(name) = visit.query.given("renew") {
+        return renew(visit, &frame.qualify(name), &back).await;
     }
     if let Some(name) = visit.query.given("revoke") {
         let name = frame.qualify(name);

@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 
 use super::{Console, WebError};
 use crate::manage::browse::{Batch, Parameters, present};
+use crate::manage::resources::expiry::is_expiring;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Robot {
@@ -25,6 +26,12 @@ pub(crate) struct Robot {
     pub(crate) created_by: Option<String>,
     /// The user who received the current secret, if it was rotated.
     pub(crate) rotated_by: Option<String>,
+    /// Whether it is in use, and expires within 14 days or has just expired.
+    pub(crate) is_expiring: bool,
+    /// Set while the previous secret is valid.
+    pub(crate) previous_expires_at_unix_ms: Option<u64>,
+    /// The last use of that secret since the rotation.
+    pub(crate) previous_last_used_unix_ms: Option<u64>,
 }
 
 impl From<RobotPage> for Batch<Robot> {
@@ -36,6 +43,9 @@ impl From<RobotPage> for Batch<Robot> {
             grants: robot.grants.iter().map(grant).collect(),
             expires_at_unix_ms: present(robot.expires_at_unix_ms),
             is_expired: robot.is_expired,
+            is_expiring: is_expiring(robot.expires_at_unix_ms, robot.last_used_unix_ms),
+            previous_expires_at_unix_ms: present(robot.previous_expires_at_unix_ms),
+            previous_last_used_unix_ms: present(robot.previous_last_used_unix_ms),
             last_used_unix_ms: present(robot.last_used_unix_ms),
             created_by: present(robot.created_by),
             rotated_by: present(robot.rotated_by),

@@ -1,0 +1,46 @@
+//! The page where local users change their own password.
+
+use actix_web::HttpResponse;
+use askama::Template;
+use roadstead_proto::rpc::admin::ChangePasswordRequest;
+
+use super::feedback::Feedback;
+use super::layout::Layout;
+use super::{Visit, WebError};
+
+#[derive(Template)]
+#[template(path = "password.html")]
+struct PasswordPage<'a> {
+    layout: Layout,
+    feedback: &'a Feedback<'a>,
+}
+
+pub(super) async fn serve(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
+    visit.editor()?;
+    let change = async {
+        let [current, password, repeated] = ["current", "password", "repeated"]
+            .map(|it| visit.form.get(it).unwrap_or_default().to_owned());
+        if password != repeated {
+            return Err(WebError::BadRequest("the new passwords differ".to_owned()));
+        }
+        let client = visit.shared.guard.client(visit.request);
+        visit
+            .web
+            .resources
+            .change_password(
+                visit.principal()?,
+                client,
+                ChangePasswordRequest { current, password },
+            )
+            .await?;
+        Ok(Vec::new())
+    };
+    let feedback = Feedback::of(visit, change).await?;
+    if feedback.is_done() {
+        return Ok(visit.redirect("login"));
+    }
+    feedback.render(&PasswordPage {
+        layout: visit.layout("Change password"),
+        feedback: &feedback,
+    })
+}

@@ -1,0 +1,186 @@
+//! Warns of robots and personal tokens that are in use and about to expire.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use roadstead_cluster::metadata::limits::ROBOTS_MAX;
+use roadstead_cluster::metadata::{accounts, notices};
+use roadstead_cluster::resources::{project_of, robots_in};
+use roadstead_cluster::{Error, Metadata, milliseconds, read, unix_ms};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::resources::Kind;
+use roadstead_proto::rpc::state::{Account, Notice, Robot};
+
+use super::limits::{
+    COUNTED_ROWS, EXPIRED_WARNING, EXPIRY_INTERVAL, EXPIRY_INTERVAL_EACH, EXPIRY_REMINDER,
+    EXPIRY_WARNING, IN_USE_FOR,
+};
+use crate::base::conditions::catalog::CREDENTIAL_EXPIRING;
+use crate::base::conditions::{self, CLUSTER, Found, Job};
+use crate::base::format::time;
+
+const NAME: &str = "search for expiring credentials";
+
+/// Returns whether a credential is in use, and expires soon or has just expired.
+pub(crate) fn is_expiring(expires_at_unix_ms: u64, last_used_unix_ms: u64) -> bool {
+    let now = unix_ms();
+    let window =
+        now.saturating_sub(milliseconds(EXPIRED_WARNING))..now + milliseconds(EXPIRY_WARNING);
+    window.contains(&expires_at_unix_ms)
+        && now.saturating_sub(last_used_unix_ms) < milliseconds(IN_USE_FOR)
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Expiring {
+    /// The robot, or the user who has the token.
+    name: String,
+    token: Option<String>,
+    at_unix_ms: u64,
+}
+
+impl Expiring {
+    fn robot((name, row): (String, Robot)) -> Option<Self> {
+        is_expiring(row.expires_at_unix_ms, row.last_used_unix_ms).then_some(Self {
+            name,
+            token: None,
+            at_unix_ms: row.expires_at_unix_ms,
+        })
+    }
+
+    fn tokens((name, account): (String, Account)) -> impl Iterator<Item = Self> {
+        let tokens = account
+            .tokens
+            .into_iter()
+            .filter(|it| is_expiring(it.expires_at_unix_ms, it.last_used_unix_ms));
+        tokens.map(move |it| Self {
+            name: name.clone(),
+            token: Some(it.id),
+            at_unix_ms: it.expires_at_unix_ms,
+        })
+    }
+
+    fn project(&self) -> &str {
+        project_of(Kind::Robot, &self.name)
+            .filter(|_| self.token.is_none())
+            .unwrap_or_default()
+    }
+
+    fn add_to(&self, found: &mut Found) {
+        let name = &self.name;
+        // A user's token, like a team's robot, fails no cluster-wide check.
+        let (what, owner, remedy) = match &self.token {
+            Some(id) => (
+                format!("personal token {id} of {name}"),
+                format!("user:{name}"),
+                format!(
+                    "{name} renews or revokes it on the Tokens page, or runs `roadstead user renew {id}`"
+                ),
+            ),
+            None => (
+                format!("robot {name}"),
+                self.project().to_owned(),
+                format!(
+                    "renew or revoke it on the Robots page, or run `roadstead robot renew {name}`"
+                ),
+            ),
+        };
+        let state = if self.at_unix_ms > unix_ms() {
+            "is in use and expires"
+        } else {
+            "was in use and expired"
+        };
+        let condition = found.add(
+            &CREDENTIAL_EXPIRING,
+            CLUSTER,
+            format!("{what} {state} at {}", time(self.at_unix_ms)),
+        );
+        (condition.key, condition.project, condition.remedy) = (what, owner, remedy);
+    }
+
+    fn notice(&self) -> Notice {
+        let texts = match &self.token {
+            Some(id) => vec![("user", &self.name), ("token", id)],
+            None => vec![("robot", &self.name)],
+        };
+        Notice {
+            action: notices::CREDENTIAL_EXPIRING.to_owned(),
+            repository: self.project().to_owned(),
+            scope: self.project().to_owned(),
+            texts: texts
+                .into_iter()
+                .map(|(key, text)| (key.to_owned(), text.clone()))
+                .collect(),
+            numbers: [("expires_at_unix_ms".to_owned(), self.at_unix_ms)].into(),
+            ..Notice::default()
+        }
+    }
+}
+
+/// Returns the conditions of a project, each with its remedy.
+pub(super) fn problems(metadata: &Metadata, project: &str) -> Result<Vec<String>, Error> {
+    let mut found = Found(conditions::of_project(project));
+    // The cluster's list is bounded, and lags behind a renewal.
+    found.0.retain(|it| it.name != CREDENTIAL_EXPIRING.name);
+    let robots = metadata.read_local(|view| robots_in(view, project))?;
+    robots
+        .into_iter()
+        .filter_map(Expiring::robot)
+        .for_each(|it| it.add_to(&mut found));
+    Ok(found
+        .0
+        .iter()
+        .map(|it| format!("{}; {}", it.cause, it.remedy))
+        .collect())
+}
+
+/// Raises the conditions and records the webhook events while this node is the leader.
+pub(crate) async fn watch(metadata: Metadata) {
+    let mut announced = BTreeMap::new();
+    while metadata.leading().await.is_ok() {
+        let examined = Box::pin(report(&metadata, &mut announced)).await;
+        Job::Leader(NAME).record(&examined);
+        tokio::time::sleep(EXPIRY_INTERVAL + EXPIRY_INTERVAL_EACH * examined.unwrap_or(0)).await;
+        if !metadata.status().is_leader {
+            conditions::raise(NAME, Found::default());
+        }
+    }
+}
+
+/// Returns the number of robots and users that it examined.
+async fn report(
+    metadata: &Metadata,
+    announced: &mut BTreeMap<Expiring, Instant>,
+) -> Result<u32, Error> {
+    let robots = metadata
+        .read_local(|view| read::robots(view, None, ROBOTS_MAX as usize))?
+        .items;
+    let (mut examined, mut next) = (robots.len(), Some(String::new()));
+    let mut all = Vec::from_iter(robots.into_iter().filter_map(Expiring::robot));
+    while let Some(last) = next {
+        tokio::task::yield_now().await;
+        let page = metadata
+            .read_local(|view| accounts::list(view, &last, COUNTED_ROWS))?
+            .items;
+        (examined, next) = (examined + page.len(), page.last().map(|it| it.0.clone()));
+        all.extend(page.into_iter().flat_map(Expiring::tokens));
+    }
+    let mut found = Found::default();
+    all.iter().for_each(|it| it.add_to(&mut found));
+    conditions::raise(NAME, found);
+
+    announced.retain(|_, at| at.elapsed() < EXPIRY_REMINDER);
+    all.retain(|it| !announced.contains_key(it));
+    if !all.is_empty()
+        && crate::base::integrity::ownership::check(metadata)
+            .await
+            .is_ok()
+    {
+        for credential in all {
+            metadata
+                .propose(Action::RecordNotice(credential.notice()))
+                .await?;
+            announced.insert(credential, Instant::now());
+        }
+    }
+    Ok(examined as u32)
+}

@@ -1,0 +1,257 @@
+//! The platform and the teams neither undo nor see what belongs to the other.
+
+use roadstead_tests::{Registry, Setup};
+use serde_json::{Value, json};
+
+use super::fixture::{
+    ACCESS, SHOP_MEMBERS, admin, admin_json, apply, apply_as, apply_policy, documents, login,
+    names, project, robot_header, shop, start, user,
+};
+use crate::auth::fixture::{self as auth, PASSWORD, basic, client, robot, signed_in};
+use crate::policies::scenario::file;
+use crate::upkeep::scenario::{conditions, eventually, findings, wait_until_cleared};
+use crate::web::fixture::page;
+
+const IMMUTABLE: &str = "policy: {immutability: [{repositories: ['shop/**'], tags: ['v*']}]}";
+
+#[test]
+fn the_nearest_project_decides_the_visibility() {
+    let registry = start();
+    let nested = shop("visibility: public")
+        + &project("shop/embargo", "")
+        + &project("bank/open", "visibility: public");
+    apply(&registry, &nested, "").expect_exit(0);
+    for (name, status) in [
+        ("shop/web", 200),
+        ("shop/embargo/web", 401),
+        ("bank/open/web", 200),
+    ] {
+        auth::user(&registry, "root")
+            .repository(name)
+            .push_image("v1", 1);
+        registry.repository(name).get_manifest("v1").expect(status);
+        auth::user(&registry, "gus")
+            .repository(name)
+            .get_manifest("v1")
+            .expect(200);
+    }
+    assert!(
+        admin(&registry, "delete project shop/embargo --dry-run")
+            .stderr
+            .contains("become public")
+    );
+}
+
+#[test]
+fn pruning_spares_what_creators_made_unless_told_otherwise() {
+    for level in ["3", "4"] {
+        let registry = auth::start(
+            Setup::default()
+                .with("access", ACCESS)
+                .variable("ROADSTEAD_FEATURE_LEVEL", level),
+        );
+        apply(&registry, &(documents() + &project("old", "")), "").expect_exit(0);
+        let olga = login(&registry, "olga");
+        apply_as(
+            &olga,
+            &project("lab", &IMMUTABLE.replace("shop", "lab")),
+            "",
+        )
+        .expect_exit(0);
+        let ci = client(
+            &registry,
+            &robot_header(&olga.json("robot create lab+ci --grant lab/**:push")),
+        );
+        apply(&registry, &documents(), "--prune --prune-kind robot").expect_exit(0);
+        assert_eq!(
+            names(&admin_json(&registry, "get projects")),
+            ["bank", "lab", "shop"]
+        );
+        for tag in ["v1", "latest"] {
+            ci.repository("lab/app").push_image(tag, 1);
+        }
+        let output = apply(&registry, &documents(), "--prune-teams").expect_exit(0);
+        assert!(
+            output.stderr.contains("2 tags, including 1 immutable tag"),
+            "{output:?}"
+        );
+        ci.get("/v2/").expect(401);
+    }
+}
+
+#[test]
+fn each_side_of_a_delegated_project_applies_its_own_file() {
+    let registry = start();
+    let platform = |quota: &str| {
+        project(
+            "shop",
+            &format!("delegated: true\nquota: {quota}\nmembers: [{{user: olga, role: owner}}]"),
+        )
+    };
+    let team = project(
+        "shop",
+        &format!("visibility: internal\nmembers: [{{user: gus, role: owner}}]\n{IMMUTABLE}"),
+    );
+    let olga = login(&registry, "olga");
+    apply_as(&olga, &shop("delegated: true"), "").expect_failure(7, &["admin role"]);
+    apply(&registry, &platform("100Gi"), "").expect_exit(0);
+    apply_as(&olga, &team, "").expect_exit(0);
+    olga.run("robot create shop+ci --grant shop/**:pull")
+        .expect_exit(0);
+    apply(&registry, &platform("1.5TiB"), "--prune-kind robot").expect_exit(0);
+    for output in [
+        apply_as(&olga, &team, ""),
+        apply(&registry, &platform("1.5TiB"), ""),
+    ] {
+        assert!(
+            output.stdout.contains("1 unchanged") && output.stderr.is_empty(),
+            "{output:?}"
+        );
+    }
+    let stored = admin_json(&registry, "get project shop");
+    assert_eq!(
+        [
+            &stored["quota"],
+            &stored["visibility"],
+            &stored["members"][1]["user"]
+        ],
+        ["1536GiB", "internal", "olga"]
+    );
+    assert_eq!(names(&admin_json(&registry, "get robots")), ["shop+ci"]);
+
+    let version = auth::user(&registry, "root")
+        .get("/api/v1/projects/shop")
+        .json()["version"]
+        .take();
+    apply(
+        &registry,
+        &format!("{}version: {version}\n{IMMUTABLE}", platform("1Gi")),
+        "",
+    )
+    .expect_exit(0);
+    assert_eq!(
+        admin_json(&registry, "get project shop")["members"],
+        json!([{ "user": "olga", "role": "owner" }])
+    );
+}
+
+#[test]
+fn replacing_what_a_member_set_is_pointed_out() {
+    let registry = start();
+    apply_as(&login(&registry, "olga"), &shop(IMMUTABLE), "").expect_exit(0);
+    let warnings = apply(&registry, &shop("quota: 100"), "")
+        .expect_exit(0)
+        .stderr;
+    assert!(
+        warnings.contains("its team had set: the policy") && warnings.contains("only 100 bytes"),
+        "{warnings}"
+    );
+}
+
+#[test]
+fn a_project_sees_only_the_workloads_of_its_own_repositories() {
+    let registry = start();
+    let root = auth::user(&registry, "root");
+    let [digest, ..] = ["shop/web", "bank/web", "bank/shop/web"]
+        .map(|it| root.repository(it).push_image("v1", 1).manifest.digest());
+    let pod = |name: &str, image: String| json!({ "kind": "Pod", "metadata": { "name": name }, "spec": { "containers": [{ "image": image }] } });
+    let pods = format!(
+        "{}{}",
+        pod("cart", "r.example/shop/web:v1".into()),
+        pod("vault", format!("r.example/bank/web@{digest}"))
+    );
+    admin(
+        &registry,
+        &format!("in-use report --source prod {}", file(&registry, pods)),
+    )
+    .expect_exit(0);
+    for (user, name, seen) in [
+        ("olga", "shop/web", [true, false]),
+        ("boris", "bank/web", [false, true]),
+        ("boris", "bank/shop/web", [false; 2]),
+        ("root", "shop/web", [true; 2]),
+    ] {
+        let pages = ["r", "delete"]
+            .map(|it| page(&auth::user(&registry, user), &format!("/ui/{it}/{name}:v1")));
+        let inspected = login(&registry, user)
+            .json(&format!("image inspect {name}:v1"))
+            .to_string();
+        for text in pages.iter().chain([&inspected]) {
+            assert_eq!(
+                ["pod/cart", "pod/vault"].map(|it| text.replace("&#47;", "/").contains(it)),
+                seen,
+                "{user} {name}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_prefix_that_a_setting_names_is_in_use() {
+    let registry = auth::start(
+        Setup::default()
+            .with("access", ACCESS)
+            .with("scanning", "databases: ['mirror/trivy-db:2']"),
+    );
+    apply(&registry, &(documents() + "---\nkind: Webhook\nname: cd\nurl: http://127.0.0.1:1/\nrepositories: ['deployed/**']"), "").expect_exit(0);
+    apply_policy(
+        &registry,
+        "immutability: [{repositories: ['release/**', 'team-*/**'], tags: ['*']}]",
+    );
+    admin(&registry, "in-use bind prod --repository running/**").expect_exit(0);
+    let olga = login(&registry, "olga");
+    for name in ["mirror", "deployed", "release", "running"] {
+        apply_as(&olga, &project(name, ""), "").expect_failure(7, &["already in use"]);
+    }
+    apply_as(&olga, &project("team-a", ""), "").expect_exit(0);
+}
+
+#[test]
+fn an_exclusion_must_be_able_to_match() {
+    let registry = start();
+    for (pattern, code) in [
+        ("base", 3),
+        ("bank/**", 3),
+        ("shop/base", 0),
+        ("**/base", 0),
+        ("*/base", 0),
+    ] {
+        let policy = format!(
+            "policy: {{retention: [{{repositories: ['shop/**'], exclude: ['{pattern}'], keep: {{last: 1}}}}]}}"
+        );
+        apply(&registry, &shop(&policy), "").expect_exit(code);
+    }
+}
+
+#[test]
+fn a_directory_carries_the_policy_and_only_a_kustomization_is_skipped() {
+    let (registry, directory) = (start(), tempfile::tempdir().unwrap());
+    let write = |name: &str, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
+    let run = || {
+        admin(
+            &registry,
+            &format!("apply -f {}", directory.path().display()),
+        )
+    };
+    write(
+        "policy.yaml",
+        "kind: Policy\nquotas: [{prefix: a, size: 1Gi}]",
+    );
+    write("kustomization.yaml", "resources: [policy.yaml]");
+    for bad in [
+        "kind: ConfigMap",
+        "kind: Policy\nretention: []",
+        "kind: User\nname: new\npassword: (stored)",
+    ] {
+        write("other.yaml", bad);
+        run().expect_exit(3);
+    }
+    write("other.yaml", &shop(""));
+    let output = run().expect_exit(0);
+    assert!(
+        output.stdout.contains("Policy global updated") && output.stderr.contains("skipped"),
+        "{output:?}"
+    );
+    assert!(run().stdout.contains("2 unchanged"));
+    assert!(admin(&registry, "policy show").stdout.contains("1GiB"));
+}
