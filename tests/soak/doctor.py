@@ -8,6 +8,7 @@ from servers import PROBLEMS_FOUND, UNREACHABLE, text
 # These describe how the test configures its sites.
 CONFIGURED = {
     "anonymous_writes",
+    "credential_expiring",
     "feature_level_low",
     "peer_port_open",
     "plaintext_credentials",

@@ -226,12 +226,12 @@ class Site(Registry):
             node.end(signal.SIGTERM)
             self.start()
 
-    def run(self, *arguments, allow=(), stdin=""):
+    def run(self, *arguments, allow=(), stdin="", **variables):
         """Runs a command. An exit code other than 0 and those in `allow` fails the seed."""
         command = [self._world.binary, *map(str, arguments)]
         options = {"input": stdin, "capture_output": True, "text": True, "timeout": DEADLINE}
         try:
-            result = subprocess.run(command, env=self.environment, check=False, **options)
+            result = subprocess.run(command, env={**self.environment, **variables}, check=False, **options)
         except subprocess.TimeoutExpired:
             raise Failure(f"{self.name}: `{' '.join(command[1:])}` timed out after {DEADLINE} s") from None
         result.output = (result.stdout + result.stderr).strip()

@@ -28,6 +28,8 @@ CACHE_PREFIX = "cache"
 TRASH_LEVEL = 3
 # A second user, whose personal tokens are revoked.
 DEVELOPER = "bob"
+# A local user who may create projects.
+CREATOR = "olga"
 
 
 def plan_flows(rng):
@@ -62,7 +64,7 @@ class World:
 
         self.bucket = Bucket()
         self.ledger = Ledger(plan_flows(rng) if "replication" in features else [])
-        has_users = {"access", "administration", "jsonapi", "projects"} & set(features)
+        has_users = {"access", "administration", "jsonapi", "projects", "teams"} & set(features)
         self.authorization = credentials.BASIC if has_users else None
         self.validates = rng.random() < 0.7
         self.cluster, self.single = self.sites = [Site(self, "A", 3), Site(self, "B", 1)]
@@ -149,6 +151,8 @@ class World:
                 {"repositories": ["local/**"], "actions": ["push"], "users": [DEVELOPER]},
             ]
             config["access"] = {"rules": rules}
+            if "teams" in self.features and self.supports("robot", "renew"):
+                config["access"]["projects"] = {"creators": {"users": [CREATOR]}}
             if self.has_remote_admin:
                 config["access"]["roles"] = {"viewer": {"users": [DEVELOPER]}}
         return config

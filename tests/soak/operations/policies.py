@@ -39,9 +39,11 @@ def random_policy(rng, prefixes, has_selectors):
 def apply(world, site, policy):
     world.settle()
     path = world.directory / "policy.yml"
-    path.write_text(json.dumps(policy))
+    is_resource = len(world.history) % 2 and world.ledger.books[site.name].has_trash
+    is_resource = is_resource and world.supports("apply", "--prune-teams")
+    path.write_text(json.dumps({"kind": "Policy", **policy} if is_resource else policy))
     world.log(f"  {site.name} policy {json.dumps({name: rules for name, rules in policy.items() if rules})}")
-    site.admin("policy", "apply", path)
+    site.admin(*(("apply", "-f") if is_resource else ("policy", "apply")), path)
     world.ledger.spread()
     world.ledger.books[site.name].policy = policy
 

@@ -1,7 +1,5 @@
 """Trust that is withdrawn after a backup must stay withdrawn after its restore."""
 
-import base64
-
 import credentials
 import restores
 from failure import require
@@ -11,15 +9,12 @@ from operations.backups import back_up, return_to
 from operations.gate import set_rules
 from operations.in_use import sites
 from servers import NOT_FOUND
+from team import basic, has_teams, robot_header
 
 # Outside the ledger, because later restores can carry the block and the source forward again.
 REPOSITORY = "withdrawn/app"
 NEW_PASSWORD = "another password"
 REFUSALS = (401, 429)
-
-
-def basic(user, password):
-    return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
 
 
 def expect(site, what, header, statuses):
@@ -39,6 +34,20 @@ def robots(world, rng, site, prefix):
     expect(site, "a rotated robot", valid(world, site)[rotated][0], (200,))
     for name, header in former.items():
         expect(site, f"the former secret of {name}", header, REFUSALS)
+
+
+def overlap(world, rng, site, prefix):
+    def issue(verb, *arguments):
+        return robot_header(site.admin("robot", verb, f"{prefix}-overlap", *arguments, "--output=json"))
+
+    first = issue("create", "--grant", "local/**:pull")
+    issue("rotate", "--overlap=1h")
+    yield
+    current = [issue("rotate"), issue("rotate", "--overlap=1h")]
+    yield
+    for header in current:
+        expect(site, "a secret during an overlap", header, (200,))
+    expect(site, "a secret whose overlap was ended", first, REFUSALS)
 
 
 def users(world, rng, site, prefix):
@@ -84,6 +93,7 @@ def restore_to_before_withdrawal(world, rng):
         return SKIPPED
     site, prefix = rng.choice(world.sites), f"trust{len(world.history)}"
     kinds = [robots, users, block, source] if site in sites(world) else [robots]
+    kinds += [overlap] if has_teams(world, site) else []
     cases = [kind(world, rng, site, prefix) for kind in kinds]
 
     def advance():

@@ -1,0 +1,145 @@
+"""Teams and the platform do not undo each other, and credentials change without an interruption."""
+
+import functools
+import json
+import time
+
+import credentials
+from failure import require
+from operations import SKIPPED, operation
+from operations.settings import kill_leader
+from servers import REFUSED
+from team import ALLOWED, FORBIDDEN, UNKNOWN, Team, basic, has_teams
+from world import CREATOR, DEVELOPER
+
+DAY = 86400
+
+
+def team_operation(case):
+    """Registers a generator that takes a new team. Where it pauses, the leader may be killed."""
+
+    @operation("teams")
+    @functools.wraps(case)
+    def run(world, rng):
+        if not has_teams(world, site := rng.choice(world.sites)):
+            return SKIPPED
+        world.settle()
+        team = Team(world, rng, site)
+        world.log(f"  {site.name} {team.name}")
+        team.log_in()
+        for _ in case(team):
+            if rng.random() < 0.25:
+                site.wait_for_archive()
+                kill_leader(world, site)
+        return team.remove()
+
+    return run
+
+
+@team_operation
+def nest_private_project(team):
+    team.apply_as_administrator(team.project(visibility="public"), team.project("/embargo"))
+    public, private = team.push("/app"), team.push("/embargo/app")
+    yield
+    team.expect("an anonymous client", None, public, ALLOWED)
+    team.expect("an anonymous client", None, private, UNKNOWN)
+    team.expect("a stranger", basic(DEVELOPER, credentials.PASSWORD), private, FORBIDDEN)
+    team.expect("the owner", basic(CREATOR, credentials.PASSWORD), private, ALLOWED)
+
+
+@team_operation
+def raise_delegated_quota(team):
+    team.apply_as_administrator(team.project(delegated=True, quota="1Gi"))
+    policy = {"immutability": [{"repositories": [f"{team.name}/**"], "tags": ["v*"]}]}
+    team.apply(team.project(members=[team.owner, {"user": DEVELOPER, "role": "guest"}], policy=policy))
+    path = team.push("/app")
+    yield
+    team.apply_as_administrator(team.project(delegated=True, quota="2Gi"))
+    stored = team.site.json("get", "project", team.name)
+    require(stored["quota"] == "2GiB", f"the quota was not raised: {stored}")
+    team.expect("the team's guest", basic(DEVELOPER, credentials.PASSWORD), path, ALLOWED)
+    team.push("/app", status=403)
+
+
+@team_operation
+def prune_beside_team(team):
+    team.apply_as_administrator(team.project("-kept"))
+    platform = team.world.directory / "platform.json"
+    platform.write_text(json.dumps(team.site.json("get", "projects")))
+    team.apply_as_administrator(team.project("-pruned"))
+    team.apply(team.project())
+    robot, path = team.robot("create"), team.push("/app")
+    yield
+    team.site.admin("apply", "-f", platform, "--prune")
+    left = team.site.admin("get", "projects").stdout
+    require(f"{team.name}-pruned" not in left, f"the platform's own project was not pruned: {left}")
+    team.expect("the team's robot", robot, path, ALLOWED)
+
+
+@team_operation
+def renew_and_overlap(team):
+    team.apply(team.project())
+    first, path = team.robot("create", "--expires=24h"), team.push("/app")
+    second = team.robot("rotate", "--overlap=1h")
+    team.run("robot", "renew", f"{team.name}+ci", "--expires=30d")
+    yield
+    (robot,) = [it for it in team.site.json("robot", "list")["robots"] if it["name"] == f"{team.name}+ci"]
+    require(robot["expires_at_unix_ms"] / 1000 > time.time() + 29 * DAY, f"the renewal is lost: {robot}")
+    for header in (first, second):
+        team.expect("a secret during an overlap", header, path, ALLOWED)
+    team.expect("the newest secret", team.robot("rotate"), path, ALLOWED)
+    for header in (first, second):
+        team.expect("a replaced secret", header, path, UNKNOWN)
+
+
+@team_operation
+def add_robot_as_member(team):
+    team.apply(team.project(), team.project("-base"))
+    robot, path = team.robot("create"), team.push("-base/app")
+    team.expect("another project's robot", robot, path, FORBIDDEN)
+    base = team.project("-base", members=[team.owner, {"user": f"robot+{team.name}+ci", "role": "guest"}])
+    team.apply(base)
+    yield
+    team.expect("a robot that is a member", robot, path, ALLOWED)
+    team.run("robot", "revoke", f"{team.name}+ci")
+    successor = team.robot("create")
+    team.apply(base)
+    team.expect("a new robot of a member's name", successor, path, FORBIDDEN)
+
+
+@team_operation
+def change_own_password(team):
+    password = f"the password of {team.name}"
+    team.run("user", "password", stdin=f"{credentials.PASSWORD}\n{password}\n")
+    yield
+    team.apply_as_administrator(team.user)
+    team.expect("the user's own password", basic(CREATOR, password), "/v2/", ALLOWED)
+    team.expect("the former password", basic(CREATOR, credentials.PASSWORD), "/v2/", UNKNOWN)
+
+
+@team_operation
+def push_after_quota_refusal(team):
+    images, quota = team.world.ledger.images, 4096
+    team.apply_as_administrator(team.project(quota=quota))
+    # Each blob fits, but their sum does not.
+    team.push("/app", images.image(team.rng, quota - 1), status=403)
+    yield
+    team.push("/app", small := images.image(team.rng, quota // 2))
+    require(team.site.client.pull(f"{team.name}/app", "v1") == small.digest, "the image that fits is not served")
+
+
+@team_operation
+def use_cli_as_member(team):
+    roles = {"": "maintainer", "-other": "guest"}
+    team.apply_as_administrator(*(team.project(it, members=[{"user": CREATOR, "role": roles[it]}]) for it in roles))
+    paths, repository = [team.push(f"{it}/app") for it in roles], f"{team.name}/app"
+    for noun in ("tag", "image"):
+        require("v1" in team.run(noun, "list", repository).stdout, f"a member's `{noun} list` lacks the tag")
+    team.run("tag", "history", f"{repository}:v1")
+    team.run("image", "delete", f"{team.name}-other/app:v1", "--yes", allow=(REFUSED,))
+    team.run("image", "delete", f"{repository}:v1", "--yes")
+    team.expect("a pull of a deleted image", credentials.BASIC, paths[0], (404,))
+    yield
+    team.run("trash", "restore", f"{repository}:v1")
+    for path in paths:
+        team.expect("the administrator", credentials.BASIC, path, ALLOWED)
