@@ -21,7 +21,8 @@ def with_local_urls(value):
 @schemathesis.hook
 def before_call(_context, case, _options):
     # An empty `limit` has selected the default since the first release of the API.
-    if case.query and case.query.get("limit") in ("", {}, [""]):
+    limit = (case.query or {}).get("limit")
+    if limit in ("", {}) or (isinstance(limit, (dict, list)) and "" in limit):
         case.query = {**case.query, "limit": "empty"}
     if case.operation.path in OUTBOUND:
         case.body = with_local_urls(case.body)
