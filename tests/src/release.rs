@@ -52,7 +52,7 @@ pub const RELEASES: [Release; 3] = [
 ];
 
 /// The highest feature level that this build supports.
-pub const CURRENT_LEVEL: u64 = 3;
+pub const CURRENT_LEVEL: u64 = 4;
 
 impl Release {
     /// Returns the path of its fixture.

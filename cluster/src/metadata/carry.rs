@@ -105,6 +105,7 @@ impl<'a> Amendment<'a> {
             self.resources(later)?;
             self.global_blocklist(view)?;
             self.sources(view)?;
+            self.blocking_projects(view)?;
         }
         Ok(std::mem::take(&mut self.carried))
     }

@@ -22,7 +22,7 @@ use super::apply::Moment;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{hold, keys, manifest, read, retention, store_move};
+use super::{hold, keys, manifest, read, retention, store_move, usage};
 
 /// The feature level that importing requires.
 pub const LEVEL: u64 = 2;
@@ -206,6 +206,7 @@ fn add_content<V: View + ?Sized>(
             return Ok(false);
         }
         hold::link(transaction, moment, repository, &blob.digest)?;
+        usage::count_imported(transaction, repository, &blob.digest)?;
         let key = keys::import::mark(repository, Kind::Blob, &blob.digest);
         transaction.put(&key, &mark_of(&blob.digest, None));
     }

@@ -110,12 +110,31 @@ pub(super) fn count<V: View + ?Sized>(
     repository: &str,
     digest: &str,
 ) -> Result<(), Fault> {
+    count_as(transaction, repository, digest, true)
+}
+
+/// Like [`count`], but never as pending, so that a quota does not refuse what is already stored.
+pub(super) fn count_imported<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    repository: &str,
+    digest: &str,
+) -> Result<(), Fault> {
+    count_as(transaction, repository, digest, false)
+}
+
+fn count_as<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    repository: &str,
+    digest: &str,
+    may_be_pending: bool,
+) -> Result<(), Fault> {
     let key = keys::policy::share(digest, repository);
     let before = Share::of(transaction.row(&key)?);
     if before == Share::Referenced || !policy::is_enabled(transaction)? {
         return Ok(());
     }
-    let is_pending = is_detailed(transaction, repository)?
+    let is_pending = may_be_pending
+        && is_detailed(transaction, repository)?
         && !transaction.any(&keys::references(repository, digest))?;
     let row = Counted {
         size: linked_blob(transaction, digest)?.size,

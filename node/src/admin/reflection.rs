@@ -1,9 +1,10 @@
 //! gRPC reflection for the admin port.
 
 use roadstead_proto::rpc::admin::{
-    DESCRIPTOR, browse_server, cache_server, descriptions_server, diagnostics_server,
-    images_server, in_use_server, migration_server, probe_server, robots_server, sessions_server,
-    space_server, store_moves_server, trash_server, users_server,
+    DESCRIPTOR, browse_server, cache_server, credentials_server, descriptions_server,
+    diagnostics_server, images_server, in_use_server, migration_server, probe_server,
+    recovery_server, robots_server, sessions_server, space_server, store_moves_server,
+    trash_server, users_server,
 };
 use roadstead_proto::rpc::events::events_server;
 use roadstead_proto::rpc::policy::policies_server;
@@ -21,6 +22,8 @@ pub(super) fn reflection() -> tonic_reflection::server::Builder<'static> {
         .with_service_name(SERVICE)
         .with_service_name(browse_server::SERVICE_NAME)
         .with_service_name(cache_server::SERVICE_NAME)
+        .with_service_name(credentials_server::SERVICE_NAME)
+        .with_service_name(recovery_server::SERVICE_NAME)
         .with_service_name(diagnostics_server::SERVICE_NAME)
         .with_service_name(descriptions_server::SERVICE_NAME)
         .with_service_name(events_server::SERVICE_NAME)

@@ -34,6 +34,7 @@ cluster log-level info,roadstead_cluster=debug
 cluster backup metadata.backup
 cluster hash
 cluster restore metadata.backup --config /etc/roadstead/config.yml
+cluster review-restore --accept
 cluster repair-marker --config /etc/roadstead/config.yml
 cluster certs node1.example.com node2.example.com node3.example.com operator
 cluster certs node4.example.com --ca setup/ca/cluster-ca.pem
@@ -60,6 +61,7 @@ in-use list
 in-use forget production
 cache warm team/app:1.4 --platform linux/amd64
 cache status
+store prefixes
 store move start --wait --bandwidth 50MiB
 store move status
 store move pause
@@ -90,9 +92,12 @@ upload cancel 0b7c1e52-6f0d-4a3b-9c58-2d41e7a6f913
 robot create ci --grant 'team/**:pull,push' --expires 30d
 robot list
 robot rotate ci --expires 90d
+robot renew ci --expires 90d
 robot revoke ci
 user list
 user show alice
+user renew 3f2a9c1e --expires 30d
+user password
 user revoke alice
 user forget alice
 access test alice push team/app --config /etc/roadstead/config.yml

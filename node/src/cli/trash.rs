@@ -164,7 +164,11 @@ async fn list(
                     .map(|run| run.to_string())
                     .unwrap_or_default(),
             ),
-            age(item.expires_in_ms),
+            if item.is_in_use {
+                "in use".to_owned()
+            } else {
+                age(item.expires_in_ms)
+            },
         ]);
         items.push(json!({
             "kind": item.kind,
@@ -177,6 +181,7 @@ async fn list(
             "user": present(item.user.as_str()),
             "run": present(item.run),
             "expires_in_ms": item.expires_in_ms,
+            "in_use": item.is_in_use,
         }));
     }
     browse::print(output, "items", &items, total, &table)

@@ -97,6 +97,7 @@ fn tables(usage: &UsagePage) -> String {
         right("QUOTA"),
         right("USED"),
         right("PENDING"),
+        right("MANIFESTS"),
     ]);
     let dash = || "-".to_owned();
     for row in &usage.prefixes {
@@ -111,11 +112,13 @@ fn tables(usage: &UsagePage) -> String {
             row.limit.map_or_else(dash, size),
             percent.map_or_else(dash, |it| format!("{it}%")),
             size(row.pending),
+            row.limit.map_or_else(dash, |_| size(row.manifest_bytes)),
         ]);
     }
     prefixes.row([
         "(total)".to_owned(),
         size(usage.size),
+        dash(),
         dash(),
         dash(),
         dash(),

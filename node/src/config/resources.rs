@@ -215,7 +215,7 @@ fn read(node: &Node, directory: Option<&Path>, report: &Report) -> Option<Docume
     });
     let Some(format) = kind.and_then(format) else {
         let found = written.map_or("missing".to_owned(), Node::describe);
-        let message = format!("kind is {found}; expected one of {}", kind_names());
+        let message = format!("kind is {found}; expected one of {}, Policy", kind_names());
         report.error(&written.unwrap_or(node).origin, message);
         return None;
     };

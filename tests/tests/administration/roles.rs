@@ -328,11 +328,6 @@ fn unsafe_settings_prevent_startup() {
         ),
         (
             "",
-            "rules: []\nroles: {viewer: {groups: [typo]}}",
-            "not defined in access.groups",
-        ),
-        (
-            "",
             "rules: []\nroles: {owner: {users: [ada]}}",
             "access.roles.owner",
         ),

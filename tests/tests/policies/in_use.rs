@@ -227,3 +227,25 @@ fn any_kind_of_workload_counts_and_unreadable_objects_are_reported() {
     report(&registry, list(&items)).expect_exit(0);
     wait_until_cleared(&registry, "in_use_incomplete");
 }
+
+#[test]
+fn a_reference_may_be_spread_over_several_keys() {
+    let registry = start(KEEP_NOTHING);
+    let app = registry.repository("app");
+    for seed in 1..=4 {
+        push(&app, &format!("v{seed}"), seed);
+    }
+    let spec = json!([
+        { "image": "example.com:5000/app", "tag": "v1" },
+        { "repository": "example.com", "image": "app", "version": "v2" },
+        { "image": { "repository": "example.com", "name": "app", "tag": "v3" } },
+    ]);
+    let item = json!({ "apiVersion": "example.com/v1", "kind": "App", "spec": { "parts": spec } });
+    report(
+        &registry,
+        json!({ "kind": "List", "items": [item] }).to_string(),
+    )
+    .expect_exit(0);
+    cli(&registry, "retention run").expect_exit(0);
+    assert_eq!(tags(&app), json!(["v1", "v2", "v3"]));
+}

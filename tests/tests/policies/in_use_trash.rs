@@ -151,3 +151,16 @@ fn a_cached_image_keeps_its_attachments_after_the_upstream_deletes_it() {
     pull();
     pull();
 }
+
+#[test]
+fn a_reported_tag_outlasts_the_trash_without_another_report() {
+    let registry = start("{}");
+    let app = registry.repository("app");
+    for tag in ["v1", "v2"] {
+        push(&app, tag, 1);
+    }
+    report(&registry, "app:v1").expect_exit(0);
+    app.delete_manifest("v1").expect(202);
+    cli(&registry, FORCE).expect_exit(0);
+    assert_eq!(json(&registry, "trash list")["items"][0]["in_use"], true);
+}

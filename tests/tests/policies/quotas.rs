@@ -172,6 +172,9 @@ fn manifests_have_a_limit_of_their_own() {
         .expect_error(403, "DENIED")
         .mentions("by manifests");
     app.delete_manifest(first.digest()).expect(202);
+    app.put_manifest("b", &second).expect(403);
+    run_cli(&registry, &["gc", "run", "--older-than", "0s", "--yes"]).expect_exit(0);
+    upload(&app, 1).expect(201);
     app.put_manifest("b", &second).expect(201);
     assert_eq!(used(&registry, "team"), 1000);
 }

@@ -1,13 +1,10 @@
 //! Credentials are renewed, rotated and changed without an interruption.
 
+use roadstead_tests::Setup;
 use roadstead_tests::receiver::Receiver;
-use roadstead_tests::{Registry, Setup};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::fixture::{
-    ACCESS, SHOP_MEMBERS, admin, admin_json, apply, apply_as, apply_policy, documents, login,
-    names, project, robot_header, shop, start, user,
-};
+use super::fixture::{admin, admin_json, apply, apply_as, documents, login, project, start};
 use crate::auth::fixture::{self as auth, PASSWORD, basic, client, robot, signed_in};
 use crate::policies::scenario::file;
 use crate::upkeep::scenario::{conditions, eventually, findings, wait_until_cleared};
@@ -225,4 +222,17 @@ fn rules_and_roles_can_name_a_group_resource() {
     apply(&registry, "kind: Group\nname: shop-devs", "").expect_exit(0);
     dev.get("/v2/base/manifests/v1").expect(403);
     operator.run("cluster status").expect_exit(7);
+}
+
+#[test]
+fn no_secret_ends_earlier_than_expected() {
+    let registry = start();
+    robot(&registry, "create a --grant a:pull --expires never");
+    assert_eq!(
+        admin_json(&registry, "robot renew a")["expires_at_unix_ms"],
+        0
+    );
+    admin(&registry, "robot renew a --expires 1h").expect_exit(0);
+    let output = admin(&registry, "robot rotate a --overlap 24h --expires 9d").expect_exit(0);
+    assert!(output.stderr.contains("before the overlap"), "{output:?}");
 }

@@ -1,15 +1,9 @@
 //! The CLI, the JSON API and the UI give a member the same permissions.
 
-use roadstead_tests::{Registry, Setup};
-use serde_json::{Value, json};
+use roadstead_tests::Setup;
 
-use super::fixture::{
-    ACCESS, SHOP_MEMBERS, admin, admin_json, apply, apply_as, apply_policy, documents, login,
-    names, project, robot_header, shop, start, user,
-};
-use crate::auth::fixture::{self as auth, PASSWORD, basic, client, robot, signed_in};
-use crate::policies::scenario::file;
-use crate::upkeep::scenario::{conditions, eventually, findings, wait_until_cleared};
+use super::fixture::{ACCESS, admin_json, apply, apply_policy, documents, login, start};
+use crate::auth::fixture::{self as auth, robot, signed_in};
 use crate::web::fixture::page;
 
 /// A stranger, and then the roles of `shop` from guest to owner.

@@ -1,15 +1,14 @@
 //! The platform and the teams neither undo nor see what belongs to the other.
 
-use roadstead_tests::{Registry, Setup};
-use serde_json::{Value, json};
+use roadstead_tests::Setup;
+use serde_json::json;
 
 use super::fixture::{
-    ACCESS, SHOP_MEMBERS, admin, admin_json, apply, apply_as, apply_policy, documents, login,
-    names, project, robot_header, shop, start, user,
+    ACCESS, admin, admin_json, apply, apply_as, apply_policy, documents, login, names, project,
+    robot_header, shop, start,
 };
-use crate::auth::fixture::{self as auth, PASSWORD, basic, client, robot, signed_in};
+use crate::auth::fixture::{self as auth, client};
 use crate::policies::scenario::file;
-use crate::upkeep::scenario::{conditions, eventually, findings, wait_until_cleared};
 use crate::web::fixture::page;
 
 const IMMUTABLE: &str = "policy: {immutability: [{repositories: ['shop/**'], tags: ['v*']}]}";
@@ -35,6 +34,15 @@ fn the_nearest_project_decides_the_visibility() {
             .get_manifest("v1")
             .expect(200);
     }
+    let pruned = apply(&registry, &shop("visibility: public"), "--prune");
+    assert!(
+        pruned.code != Some(0) && pruned.stderr.contains("become public"),
+        "{pruned:?}"
+    );
+    registry
+        .repository("shop/embargo/web")
+        .get_manifest("v1")
+        .expect(401);
     assert!(
         admin(&registry, "delete project shop/embargo --dry-run")
             .stderr
@@ -107,6 +115,21 @@ fn each_side_of_a_delegated_project_applies_its_own_file() {
             output.stdout.contains("1 unchanged") && output.stderr.is_empty(),
             "{output:?}"
         );
+    }
+    olga.run("delete project shop").expect_exit(7);
+    for (document, warning) in [
+        (
+            platform("1Gi") + "visibility: private",
+            "not applied: visibility private",
+        ),
+        (
+            platform("1Gi").replace("olga", "mia"),
+            "olga stays an owner",
+        ),
+        (team, "ends the delegation"),
+    ] {
+        let output = apply(&registry, &document, "--dry-run").expect_exit(0);
+        assert!(output.stderr.contains(warning), "{output:?}");
     }
     let stored = admin_json(&registry, "get project shop");
     assert_eq!(

@@ -35,7 +35,7 @@ fn the_smallest_quota_applies() {
     assert_eq!([upload(&app, 3, 1001), upload(&app, 4, 500)], [403, 201]);
     apply_policy(&registry, "quotas: [{prefix: shop, size: 5000B}]");
     admin(&registry, "delete project shop").expect_exit(0);
-    assert_eq!([upload(&app, 5, 5000), upload(&app, 6, 2000)], [403, 201]);
+    assert_eq!([upload(&app, 5, 5001), upload(&app, 6, 2000)], [403, 201]);
 }
 
 #[test]

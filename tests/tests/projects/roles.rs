@@ -34,7 +34,7 @@ const OPERATIONS: &[(&str, Attempt)] = &[
     ("root", |it| it.run("robot create global --grant shop/**:pull")),
     ("root", |it| it.run("audit list")),
     ("root", |it| it.run("usage")),
-    ("root", |it| it.run("repository list")),
+    ("gus dev mia olga sid boris root", |it| it.run("repository list")),
 ];
 
 #[test]

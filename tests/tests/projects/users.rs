@@ -103,7 +103,7 @@ fn an_unknown_member_is_a_warning() {
 }
 
 #[test]
-fn a_restore_warns_that_it_brings_back_a_deleted_user() {
+fn a_restore_says_that_a_deleted_user_stays_disabled() {
     let mut registry = start();
     let backup = registry.directory().join("metadata.backup");
     admin(&registry, &format!("cluster backup {}", backup.display())).expect_exit(0);
@@ -114,5 +114,5 @@ fn a_restore_warns_that_it_brings_back_a_deleted_user() {
     command.args(["cluster", "restore", "--dry-run", "--config"]);
     let output = CliOutput::from(command.arg(registry.config()).arg(backup).output().unwrap());
     let text = format!("{}{}", output.stdout, output.stderr);
-    assert!(text.contains("deleted users, old passwords"), "{output:?}");
+    assert!(text.contains("the deletion of user dev"), "{output:?}");
 }

@@ -230,3 +230,72 @@ fn without_an_archive_the_restore_says_what_it_could_not_check() {
     );
     assert_eq!(report["awaits_review"], true);
 }
+
+#[test]
+fn undoing_a_rewind_keeps_the_newer_secrets() {
+    let mut registry = start();
+    let old = [
+        robot(&registry, "create ci --grant a:pull"),
+        basic("gus", PASSWORD),
+    ];
+    back_up(&registry);
+    apply(&registry, &user("gus", "another password"), "").expect_exit(0);
+    let new = [
+        robot(&registry, "rotate ci"),
+        basic("gus", "another password"),
+    ];
+    let newer = format!("--from-store --at {}", now());
+    restore(&mut registry, "backup --rewind-all", 0);
+    assert_eq!(statuses(&registry, &old), [200; 2]);
+    restore(&mut registry, &newer, 0);
+    assert_eq!(statuses(&registry, &old), [401; 2]);
+    assert_eq!(statuses(&registry, &new), [200; 2]);
+}
+
+#[test]
+fn a_later_project_keeps_only_its_block_list() {
+    let mut registry = start();
+    let image = auth::user(&registry, "root")
+        .repository("new/web")
+        .push_image("v1", 1);
+    back_up(&registry);
+    let digest = image.manifest.digest();
+    let settings = format!("visibility: public\npolicy: {{blocklist: [{{digest: '{digest}'}}]}}");
+    apply(&registry, &project("new", &settings), "").expect_exit(0);
+    assert_eq!(restore(&mut registry, "backup", 0)["widened"], json!([]));
+    apply_policy(&registry, "{}");
+    let pull = || auth::user(&registry, "root").get("/v2/new/web/manifests/v1");
+    pull().expect(403);
+    assert_ne!(
+        admin_json(&registry, "get project new")["visibility"],
+        "public"
+    );
+    apply(&registry, &project("new", ""), "").expect_exit(0);
+    pull().expect(200);
+}
+
+#[test]
+fn a_running_image_or_a_reporter_that_is_lost_is_named() {
+    let mut registry = start();
+    back_up(&registry);
+    auth::user(&registry, "root")
+        .repository("app")
+        .push_image("v1", 1);
+    apply(&registry, &user("rep", PASSWORD), "").expect_exit(0);
+    admin(
+        &registry,
+        "in-use bind prod --identity rep --repository app",
+    )
+    .expect_exit(0);
+    admin(
+        &registry,
+        &format!("in-use report --source prod {}", file(&registry, "app:v1")),
+    )
+    .expect_exit(0);
+    let report = restore(&mut registry, "backup", 0);
+    assert_lists(
+        &report["warnings"],
+        &["is in use by prod", "create rep again"],
+    );
+    assert_eq!(report["awaits_review"], true);
+}

@@ -1,5 +1,7 @@
 //! Keeps sessions, tokens and robot secrets from working again.
 
+use std::collections::BTreeSet;
+
 use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::state::{Counter, Credential, Robot};
 
@@ -7,7 +9,7 @@ use super::{Amendment, Later};
 use crate::metadata::limits::{ACCOUNTS_MAX, ROBOTS_MAX};
 use crate::metadata::resources::project_of;
 use crate::metadata::view::{Fault, View, ViewExt};
-use crate::metadata::{accounts, keys, read};
+use crate::metadata::{accounts, events, keys, read};
 
 impl Amendment<'_> {
     pub(super) fn accounts(&mut self, later: Later<'_>) -> Result<(), Fault> {
@@ -50,8 +52,12 @@ impl Amendment<'_> {
     }
 
     pub(super) fn robots(&mut self, later: Later<'_>) -> Result<(), Fault> {
+        // After `--rewind-all`, the later state can hold the older secret.
+        let changed_only_here =
+            &named_since_fork(&self.state, later)? - &named_since_fork(later.view, later)?;
         for (name, own) in read::robots(&self.state, None, ROBOTS_MAX as usize)?.items {
             let (change, row) = match read::robot(later.view, &name)? {
+                Some(_) if changed_only_here.contains(&name) => continue,
                 // Another robot of the same name must not gain the grants of this one.
                 Some(other) if other.created_at_unix_ms != own.created_at_unix_ms => {
                     ("replacement", Some(other))
@@ -135,4 +141,28 @@ fn has_owner(view: &dyn View, robot: &str) -> Result<bool, Fault> {
     project_of(Kind::Robot, robot).map_or(Ok(true), |it| {
         view.has(&keys::resources::entry(Kind::Project, it))
     })
+}
+
+/// Returns the words of the administrative calls that a state has recorded since the fork.
+fn named_since_fork(view: &dyn View, later: Later<'_>) -> Result<BTreeSet<String>, Fault> {
+    let (bounds, mut words) = (events::bounds(view)?, BTreeSet::new());
+    // Without a common event, either log may be incomplete.
+    let Some(fork @ 1..) = later.fork_unix_ms else {
+        return Ok(words);
+    };
+    for sequence in (bounds.trimmed + 1..=bounds.last).rev() {
+        let Some(event) = view.row(&keys::event(sequence))? else {
+            continue;
+        };
+        if event.at_unix_ms <= fork {
+            break;
+        }
+        let arguments = event.admin_call.unwrap_or_default().arguments;
+        words.extend(
+            arguments
+                .split(|it: char| !it.is_alphanumeric() && !"+/._-".contains(it))
+                .map(str::to_owned),
+        );
+    }
+    Ok(words)
 }

@@ -2,7 +2,9 @@
 
 use roadstead_proto::rpc::policy::{BlockRule, Policy};
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{Change, ChangeResources, Entry, Kind, User};
+use roadstead_proto::rpc::resources::{
+    Change, ChangeResources, Entry, Kind, Project, Resource, User,
+};
 use roadstead_proto::rpc::state::Presence;
 
 use super::{Amendment, Later};
@@ -19,6 +21,16 @@ impl Amendment<'_> {
             let mut resource = entry.resource.clone().unwrap_or_default();
             let (kind, name) = (resources::kind_of(&resource), entry.name());
             let current = later.view.row(&keys::resources::entry(kind, name))?;
+            // After `--rewind-all`, the later state can hold the older secret.
+            if !later.knew(entry.updated_at_unix_ms)
+                && entry.updated_by != self.state.user
+                && current
+                    .as_ref()
+                    .is_some_and(|it| later.knew(it.updated_at_unix_ms))
+                && kind != Kind::Project
+            {
+                continue;
+            }
             let carried = match (&mut resource.spec, current.as_ref().and_then(Entry::spec)) {
                 (Some(Spec::User(_)), None) if !later.knew(entry.created_at_unix_ms) => continue,
                 (Some(Spec::User(own)), _) => user(own, &entry, current.as_ref(), self.level),
@@ -42,41 +54,61 @@ impl Amendment<'_> {
                 }
                 _ => continue,
             };
-            if !carried.is_empty() {
-                let change = Change {
-                    kind: kind.into(),
-                    name: name.to_owned(),
-                    resource: Some(resource),
-                    ..Change::default()
-                };
-                let command = ChangeResources {
-                    revision: resources::revision(&self.state)?,
-                    changes: vec![change],
-                };
-                // A block list that has become too large is reported with what goes back.
-                if resources::change::apply(&mut self.state, self.moment, &command)? == done() {
-                    self.carried.extend(carried);
-                }
+            self.put_resource(resource, carried)?;
+        }
+        Ok(())
+    }
+
+    /// Keeps a project that the restored state lacks if it blocks images, with only that list. The
+    /// global policy cannot take the entries, because a policy file would replace them.
+    pub(super) fn blocking_projects(&mut self, later: &dyn View) -> Result<(), Fault> {
+        for (_, entry) in later.rows(&keys::resources::entries(), &[], usize::MAX)? {
+            let (name, Some(Spec::Project(project))) = (entry.name(), entry.spec()) else {
+                continue;
+            };
+            let mut policy = Policy::default();
+            let rules = project.policy.iter().flat_map(|it| it.blocklist.clone());
+            let carried = Vec::from_iter(rules.filter_map(|it| block(&mut policy, it, name)));
+            if !self
+                .state
+                .has(&keys::resources::entry(Kind::Project, name))?
+            {
+                let mut resource = entry.resource.clone().unwrap_or_default();
+                resource.spec = Some(Spec::Project(Project {
+                    policy: Some(policy),
+                    ..Project::default()
+                }));
+                self.put_resource(resource, carried)?;
             }
         }
         Ok(())
     }
 
-    /// Also takes over the entries of the projects that the restored state lacks.
-    pub(super) fn global_blocklist(&mut self, later: &dyn View) -> Result<(), Fault> {
-        let mut rules = policy::current(later)?.policy.unwrap_or_default().blocklist;
-        for (key, row) in later.rows(&keys::resources::policies(), &[], usize::MAX)? {
-            let project = keys::last_part(&key);
-            if !self
-                .state
-                .has(&keys::resources::entry(Kind::Project, &project))?
-            {
-                for mut rule in row.policy.unwrap_or_default().blocklist {
-                    rule.repositories = vec![project.clone(), format!("{project}/**")];
-                    rules.push(rule);
-                }
-            }
+    /// Stores a resource, if anything was carried into it.
+    fn put_resource(&mut self, resource: Resource, carried: Vec<String>) -> Result<(), Fault> {
+        if carried.is_empty() {
+            return Ok(());
         }
+        let change = Change {
+            kind: resources::kind_of(&resource).into(),
+            name: resource.name.clone(),
+            resource: Some(resource),
+            ..Change::default()
+        };
+        let command = ChangeResources {
+            revision: resources::revision(&self.state)?,
+            changes: vec![change],
+        };
+        // A block list that has become too large is reported with what goes back.
+        if resources::change::apply(&mut self.state, self.moment, &command)? == done() {
+            self.carried.extend(carried);
+        }
+        Ok(())
+    }
+
+    pub(super) fn global_blocklist(&mut self, later: &dyn View) -> Result<(), Fault> {
+        let rules = policy::current(later)?.policy.unwrap_or_default().blocklist;
+
         let mut document = policy::current(&self.state)?.policy.unwrap_or_default();
         let carried = Vec::from_iter(
             rules

@@ -10,7 +10,7 @@ use crate::metadata::hold::release_blob;
 use crate::metadata::keys::{self as live, trash as keys};
 use crate::metadata::read::linked_blob;
 use crate::metadata::view::ViewExt;
-use crate::metadata::{Fault, Transaction, View, activity};
+use crate::metadata::{Fault, Transaction, View, activity, usage};
 
 /// Returns the blobs that a removed manifest pins.
 pub(super) fn blobs(row: &TrashedManifest) -> impl Iterator<Item = &String> {
@@ -169,6 +169,8 @@ pub(in crate::metadata) fn add_manifest<V: View + ?Sized>(
     enqueue(transaction, &entry(&record, repository, "", digest));
     row.record = Some(record);
     transaction.put(&keys::manifest(repository, digest), &row);
+    // Every node still stores it.
+    usage::count_manifest(transaction, repository, manifest, u64::saturating_add)?;
     Ok(())
 }
 
@@ -185,6 +187,9 @@ pub(in crate::metadata) fn drop_manifest<V: View + ?Sized>(
     };
     transaction.delete(&key);
     transaction.delete(&keys::body(repository, digest));
+    if let Some(manifest) = &row.manifest {
+        usage::count_manifest(transaction, repository, manifest, u64::saturating_sub)?;
+    }
     transaction.delete(&keys::entry(
         at_ms(row.record.as_ref()),
         repository,

@@ -49,7 +49,7 @@ pub fn use_of(view: &dyn View, entry: &TrashEntry) -> Result<Option<Use>, Fault>
     let roots = indexes.iter().chain([digest]).cloned().collect();
     for part in reachable(roots, |it| children(view, repository, it))? {
         for (source, image) in in_use::users(view, repository, &part)? {
-            if !needs_name || image.removed_tags.contains(&name) {
+            if !needs_name || image.tags.contains(&name) {
                 found.sources.insert(source);
             }
         }

@@ -47,6 +47,14 @@ pub(in crate::metadata) fn check<V: View + ?Sized>(
             prefixes.entry(prefix.into()).or_default().manifest_bytes += row.size;
         }
     }
+    for (key, row) in view.rows(&keys::trash::manifests_beginning(""), &[], usize::MAX)? {
+        let Some(row) = row.manifest.filter(|it| it.is_counted && it.size > 0) else {
+            continue;
+        };
+        for prefix in super::prefixes_of(&keys::parts(&key)[1]) {
+            prefixes.entry(prefix.into()).or_default().manifest_bytes += row.size;
+        }
+    }
     let global = policy::current(view)?.policy.unwrap_or_default().quotas;
     for quota in global.into_iter().chain(resources::policies::quotas(view)?) {
         let limit = &mut prefixes.entry(quota.prefix.into()).or_default().limit;

@@ -40,7 +40,10 @@ pub(crate) fn quota_exceeded(excess: &QuotaExcess) -> RegistryError {
                 crate::base::format::age(ms)
             ),
         ),
-        None if excess.is_for_manifests => (" by manifests", "delete images".to_owned()),
+        None if excess.is_for_manifests => (
+            " by manifests",
+            "deleted images count until they leave the trash".to_owned(),
+        ),
         None => ("", "delete images or ask for a larger quota".to_owned()),
     };
     RegistryError::Denied(format!(

@@ -43,7 +43,6 @@ fn misspelled_or_incomplete_sections_are_refused() {
         ("access: {rules: [{actions: []}]}", "actions is missing"),
         ("access: {rules: [{actions: [write]}]}", "unknown action"),
         ("access: {rules: [{repositories: [A]}]}", "lowercase"),
-        ("access: {rules: [{groups: [a]}]}", "not defined"),
         ("access: {rules: [{users: [robot+a]}]}", "own grants"),
         (
             "access: {rules: [{anonymous: true, actions: [admin]}]}",

@@ -125,10 +125,12 @@ fn read(section: &mut Section<'_>, name: &str, directory: Option<&Path>) -> Spec
             }
         },
     );
+    let is_delegated = section.boolean("delegated", false);
     Spec::Project(Project {
         description: description(section),
         visibility: visibility.unwrap_or_default().into(),
-        is_delegated: section.boolean("delegated", false),
+        is_delegated,
+        names_private: is_delegated && visibility == Some(Visibility::Private),
         required_owners: Vec::new(),
         quota,
         members,

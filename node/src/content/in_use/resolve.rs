@@ -75,20 +75,19 @@ pub(super) fn digests(
             is_found = true;
         }
         for name in repositories.like(&names) {
-            let (digest, removed) = match &version {
-                Version::Digest(digest) => (Some(digest.to_string()), None),
+            let digest = match &version {
+                Version::Digest(digest) => Some(digest.to_string()),
                 Version::Tag(tag) => match read::tag(view, name, tag.as_str())? {
-                    Some(row) => (Some(row.digest), None),
-                    None => (
-                        trash::removed_tag(view, name, tag.as_str())?,
-                        Some(format!("{name}:{tag}")),
-                    ),
+                    Some(row) => Some(row.digest),
+                    None => trash::removed_tag(view, name, tag.as_str())?,
                 },
             };
             let Some(digest) = digest else { continue };
             is_found = true;
             let image = add(&mut images, &digest, &used);
-            merge(&mut image.removed_tags, removed.as_slice());
+            if let Version::Tag(tag) = &version {
+                merge(&mut image.tags, &[format!("{name}:{tag}")]);
+            }
             // A project must not learn another's workloads by choosing a similar name.
             let is_pulled_here = names.contains(name)
                 || read::manifest(view, name, &digest)?.is_some_and(|it| it.is_cached);

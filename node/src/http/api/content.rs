@@ -64,6 +64,8 @@ struct Trashed {
     cause: String,
     user: Option<String>,
     expires_in_ms: u64,
+    /// An item does not expire while it is in use.
+    in_use: bool,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -150,6 +152,7 @@ pub(super) async fn trash(call: &Call<'_>) -> Result<Reply, WebError> {
         cause: item.cause,
         user: present(item.user),
         expires_in_ms: item.expires_in_ms,
+        in_use: item.is_in_use,
     };
     Reply::json(&Page {
         items: page.items.into_iter().map(describe).collect(),

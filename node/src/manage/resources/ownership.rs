@@ -28,6 +28,7 @@ pub(super) fn by_administrator(
     context: &Context<'_>,
     name: &str,
     project: &mut Project,
+    names_private: bool,
 ) -> Result<(), ResourceError> {
     let owners = project
         .members
@@ -40,12 +41,27 @@ pub(super) fn by_administrator(
     ) else {
         return Ok(());
     };
+    if current.is_delegated && !project.is_delegated {
+        context.warn(format!("{name}: this ends the delegation and replaces the quota; to keep them, apply the team's document as a member, or add `delegated: true`"));
+    }
     if context.is_edit(Kind::Project, name) {
         project
             .required_owners
             .retain(|it| !current.is_delegated || current.required_owners.contains(it));
     } else if project.is_delegated {
-        let document = std::mem::replace(project, current.clone());
+        let document = Project {
+            names_private,
+            ..std::mem::replace(project, current.clone())
+        };
+        for Member { user, group, .. } in current
+            .required_owners
+            .iter()
+            .filter(|it| !document.members.contains(it))
+        {
+            context.warn(format!(
+                "{name}: {user}{group} stays an owner until you or the team remove that member"
+            ));
+        }
         (project.quota, project.is_delegated) = (document.quota, true);
         project
             .required_owners
@@ -108,9 +124,9 @@ fn only_in(one: &Project, other: &Project) -> Option<String> {
     let mut parts = Vec::from_iter(
         members.map(|it| format!("{} {}{}", role_name(it.role()), it.user, it.group)),
     );
-    // A document without the key cannot be told from one that says `private`.
+
     if one.visibility != other.visibility
-        && !(other.is_delegated && one.visibility() == Visibility::Private)
+        && !(other.is_delegated && one.visibility() == Visibility::Private && !one.names_private)
     {
         parts.push(format!("visibility {}", visibility_name(one.visibility())));
     }

@@ -28,6 +28,7 @@ impl Handler for Projects {
         };
         let (rules, current) = (context.rules()?, context.snapshot.project(name));
         project.policy.take_if(|it| it.encoded_len() == 0);
+        let names_private = std::mem::take(&mut project.names_private);
         for member in &mut project.members {
             member.user = Namespace::canonical(&member.user);
             member.group = Namespace::canonical(&member.group);
@@ -57,7 +58,7 @@ impl Handler for Projects {
             project.quota = quota;
         }
         if allows(context.principal, Operation::Reassign, None) {
-            return ownership::by_administrator(context, name, project);
+            return ownership::by_administrator(context, name, project, names_private);
         }
         let is_delegated = current.is_some_and(|it| it.is_delegated);
         if project.is_delegated && !is_delegated {

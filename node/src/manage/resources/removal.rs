@@ -41,7 +41,7 @@ pub(super) fn plan(context: &Context<'_>, plan: &mut Plan) -> Result<(), Resourc
     }
     for (kind, name) in deleted.iter().copied() {
         if kind == Kind::Project {
-            check_repositories(context, name)?;
+            check_repositories(context, name, &deleted)?;
         }
         plan.add(context, kind, name, None)?;
     }
@@ -172,7 +172,21 @@ fn prune<'a>(context: &'a Context<'_>, deleted: &mut Names<'a>) -> Result<(), Re
 
 /// Only an administrator may leave repositories without their project, which also lifts its quota
 /// and policy.
-fn check_repositories(context: &Context<'_>, project: &str) -> Result<(), ResourceError> {
+fn check_repositories(
+    context: &Context<'_>,
+    project: &str,
+    deleted: &Names<'_>,
+) -> Result<(), ResourceError> {
+    if context
+        .snapshot
+        .project(project)
+        .is_some_and(|it| it.is_delegated)
+        && !allows(context.principal, Operation::Reassign, None)
+    {
+        return Err(ResourceError::Forbidden(
+            "deleting a delegated project requires the admin role".to_owned(),
+        ));
+    }
     let metadata = &context.resources.metadata;
     if !metadata.read_local(|view| has_repositories(view, project))? {
         if metadata.read_local(|view| has_content(view, project))? {
@@ -196,15 +210,23 @@ fn check_repositories(context: &Context<'_>, project: &str) -> Result<(), Resour
         count(tags, "tag"),
         count(immutable, "immutable tag")
     ));
-    if let [(_, own), (outer, around), ..] =
-        Vec::from_iter(context.snapshot.projects_of(project))[..]
+    let mut projects = context.snapshot.projects_of(project);
+    if let Some((_, own)) = projects.next()
+        && let Some((outer, around)) =
+            projects.find(|it| !deleted.contains(&(Kind::Project, it.0.name())))
         && around.visibility > own.visibility
     {
-        context.warn(format!(
+        let effect = format!(
             "the images of project {project} become {}, like those of project {}",
             visibility_name(around.visibility()),
             outer.name()
-        ));
+        );
+        if context.request.prunes {
+            return Err(ResourceError::Conflict(format!(
+                "if it is pruned, {effect}; to allow that, run `roadstead delete project {project}`"
+            )));
+        }
+        context.warn(effect);
     }
     Ok(())
 }

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_cluster::metadata::limits::{ACCOUNTS_MAX, ROBOTS_MAX};
-use roadstead_cluster::metadata::{Fault, View, accounts};
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, accounts, keys};
 use roadstead_cluster::resources::{KINDS, Snapshot, kind_name, kind_of, robot_entry};
 use roadstead_cluster::{in_use, policy, read};
 use roadstead_proto::rpc::policy::{Policy, SignatureRule};
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Kind, Member, Project, Resource, Visibility};
+use roadstead_proto::rpc::state::InUseSource;
 use serde_json::Value;
 
 use super::difference;
@@ -23,6 +25,8 @@ pub(crate) struct Reversal {
     pub(crate) reverted: Vec<String>,
     /// What gives access that the latest state did not.
     pub(crate) widened: Vec<String>,
+    /// What puts running workloads at risk.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Returns all resources of a state, including robots.
@@ -65,6 +69,7 @@ impl Reversal {
                 this.resource(&format!("{} {}", kind_name(key.0), key.1), before, after);
             }
         }
+        let removed = BTreeSet::from_iter(before.into_keys().filter(|it| !after.contains_key(it)));
         this.nested_projects(latest, restored)?;
         let document = |view| Ok::<_, Fault>(policy::current(view)?.policy.unwrap_or_default());
         let (before, after) = (document(latest)?, document(restored)?);
@@ -75,6 +80,19 @@ impl Reversal {
             this.policy("the global policy", &before, &after);
         }
         this.sources(latest, restored)?;
+        for (name, source) in in_use::sources(latest)? {
+            let identity = &source.identity;
+            let key = match identity.strip_prefix("robot+") {
+                Some(robot) => (Kind::Robot, robot.to_owned()),
+                None => (Kind::User, identity.clone()),
+            };
+            if removed.contains(&key) {
+                this.warnings.push(format!(
+                    "in-use source {name} cannot report until you create {identity} again"
+                ));
+            }
+            this.lost_images(latest, restored, &name, &source)?;
+        }
         for (user, account) in accounts::list(latest, "", ACCOUNTS_MAX as usize)?.items {
             let kept = accounts::get(restored, &user)?.unwrap_or_default().tokens;
             let lost = account
@@ -229,6 +247,31 @@ impl Reversal {
                     self.widened.push(format!(
                         "in-use source {name}: {} can report",
                         source.identity
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn lost_images(
+        &mut self,
+        latest: &dyn View,
+        restored: &dyn View,
+        name: &str,
+        source: &InUseSource,
+    ) -> Result<(), Fault> {
+        let mut digests = Vec::new();
+        in_use::for_each_image(latest, name, |digest, _| digests.push(digest))?;
+        for digest in digests {
+            for key in latest.keys(&keys::holders_of_manifest(&digest), &[], usize::MAX)? {
+                let repository = keys::last_part(&key);
+                if in_use::covers(source, &repository)
+                    && read::manifest(restored, &repository, &digest)?.is_none()
+                {
+                    self.warnings.push(format!(
+                        "{repository}@{digest} is in use by {name}, but this state lacks it; \
+                         push it again, or restore a later state"
                     ));
                 }
             }

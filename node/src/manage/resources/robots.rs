@@ -78,10 +78,13 @@ impl Resources {
         refuse_token(principal)?;
         let name = account_name(name);
         let row = self.managed(principal, name).await?;
-        let (entry, expires_at_unix_ms) = (
-            robot_entry(name, &row),
-            expiry(lifetime_ms.unwrap_or(milliseconds(ROBOT_LIFETIME))),
-        );
+        let entry = robot_entry(name, &row);
+        // Only an explicit lifetime can bring the expiry forward.
+        let expires_at_unix_ms = match (lifetime_ms, row.expires_at_unix_ms) {
+            (Some(lifetime_ms), _) => expiry(lifetime_ms),
+            (None, 0) => 0,
+            (None, current) => current.max(expiry(milliseconds(ROBOT_LIFETIME))),
+        };
         let request = Request {
             secret: Some(RobotSecret {
                 secret_hash: row.secret_hash,
@@ -108,14 +111,20 @@ impl Resources {
         let expires_at_unix_ms = rotated_expiry(name, &row, request.lifetime_ms)?;
         let entry = robot_entry(name, &row);
         let resource = entry.resource.unwrap_or_default();
-        self.issue(
-            principal,
-            resource,
-            entry.version,
-            expires_at_unix_ms,
-            expiry(overlap_ms),
-        )
-        .await
+        let mut issued = self
+            .issue(
+                principal,
+                resource,
+                entry.version,
+                expires_at_unix_ms,
+                expiry(overlap_ms),
+            )
+            .await?;
+        if (1..expiry(overlap_ms)).contains(&row.expires_at_unix_ms) && issued.warning.is_empty() {
+            issued.warning +=
+                "the previous secret expires before the overlap ends; see `robot list`";
+        }
+        Ok(issued)
     }
 
     pub(crate) async fn revoke_robot(

@@ -91,6 +91,7 @@ impl Filter {
 }
 
 fn describe(view: &dyn View, entry: TrashEntry, now_ms: u64) -> Result<TrashedItem, Fault> {
+    let is_in_use = trash::use_of(view, &entry)?.is_some();
     let record = entry.record.unwrap_or_default();
     let period_ms = trash::period_ms(&read::settings(view)?.unwrap_or_default());
     let (kind, size) = match (entry.deleted, entry.tag.is_empty()) {
@@ -116,6 +117,7 @@ fn describe(view: &dyn View, entry: TrashEntry, now_ms: u64) -> Result<TrashedIt
             .at_ms
             .saturating_add(period_ms)
             .saturating_sub(now_ms),
+        is_in_use,
         run: record.run,
         user: record.user,
     })

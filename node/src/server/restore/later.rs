@@ -136,12 +136,19 @@ impl Later {
         Ok((carried.into_iter().collect(), reversal))
     }
 
-    /// Stores `widened` for review, with what an earlier restore has left. Returns whether anything
+    /// Stores the risks for review, with what an earlier restore has left. Returns whether anything
     /// was stored.
-    pub(super) fn request_review(&self, state: &Replay, widened: &[String]) -> io::Result<bool> {
+    pub(super) fn request_review(&self, state: &Replay, reversal: &Reversal) -> io::Result<bool> {
         let latest = self.states.last().map_or(state, |it| &it.replay);
         let mut items = BTreeSet::from_iter(latest.read(carry::review)?.items);
-        items.extend(widened.iter().cloned().chain(self.warning()));
+        items.extend(
+            reversal
+                .widened
+                .iter()
+                .chain(&reversal.warnings)
+                .cloned()
+                .chain(self.warning()),
+        );
         let omitted = items.len().saturating_sub(REVIEW_ITEMS_MAX);
         let mut items = Vec::from_iter(items.into_iter().take(REVIEW_ITEMS_MAX));
         items.extend(

@@ -110,10 +110,11 @@ impl Preview {
             warnings: state
                 .warnings
                 .iter()
+                .chain(&reversal.warnings)
                 .cloned()
                 .chain(later.warning())
                 .collect(),
-            awaits_review: later.request_review(&state.replay, &reversal.widened)?,
+            awaits_review: later.request_review(&state.replay, &reversal)?,
             carried,
             reversal,
         };

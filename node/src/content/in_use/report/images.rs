@@ -41,7 +41,7 @@ impl Walk<'_> {
         ) || self.key.ends_with("Image")
     }
 
-    fn add<E: Error>(self, image: &str) -> Result<(), E> {
+    fn add<E: Error>(&mut self, image: &str) -> Result<(), E> {
         if self.images.found.len() >= OBJECT_IMAGES_MAX {
             return Err(E::custom(format!(
                 "an object has more than {OBJECT_IMAGES_MAX} images"
@@ -69,7 +69,7 @@ impl<'de> Visitor<'de> for Walk<'_> {
         formatter.write_str("any value")
     }
 
-    fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
+    fn visit_str<E: Error>(mut self, text: &str) -> Result<Self::Value, E> {
         // What is cut off stays too long for a reference.
         let text = &text[..text.ceil_char_boundary(REFERENCE_BYTES_MAX + 1)];
         if self.is_image() && !text.is_empty() {
@@ -84,8 +84,15 @@ impl<'de> Visitor<'de> for Walk<'_> {
         Ok(None)
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let [mut registry, mut name, mut tag, mut digest] = [const { None }; 4];
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self::Value, A::Error> {
+        let [
+            mut registry,
+            mut repository,
+            mut name,
+            mut image,
+            mut tag,
+            mut digest,
+        ]: [Option<String>; 6] = Default::default();
         while let Some(key) = map.next_key::<String>()? {
             self.images.refers_to_workload |= matches!(&*key, "workloadRef" | "scaleTargetRef");
             // These have keys that users choose, or an `image` that is a disk.
@@ -102,22 +109,36 @@ impl<'de> Visitor<'de> for Walk<'_> {
             })?;
             match &*key {
                 "registry" => registry = text,
-                "reference" | "repository" | "newName" => name = text,
-                "name" => name = name.or(text),
-                "tag" | "newTag" => tag = text,
+                "reference" | "repository" | "newName" => repository = text,
+                "name" => name = text,
+                "image" | "baseImage" => image = text,
+                "tag" | "newTag" | "imageTag" => tag = text.or(tag),
+                "version" => tag = tag.or(text),
                 "digest" => digest = text,
                 _ => {}
             }
         }
         // Image volumes, and the values of charts and operators, spell out the parts of a reference.
-        if let Some(name) = name.filter(|_| self.is_image()) {
-            let parts = [
-                registry.map(|it| it + "/"),
-                Some(name),
-                tag.map(|it| format!(":{it}")),
-                digest.map(|it| format!("@{it}")),
-            ];
-            self.add(&String::from_iter(parts.into_iter().flatten()))?;
+        // They disagree on which key holds the name, so each candidate counts.
+        let version = [
+            tag.map(|it| format!(":{it}")),
+            digest.map(|it| format!("@{it}")),
+        ];
+        let version = String::from_iter(version.into_iter().flatten());
+        let registry = registry.map(|it| it + "/").unwrap_or_default();
+        let is_bare = |it: &String| !it.rsplit('/').take(1).any(|last| last.contains(':'));
+        let names = [
+            repository.filter(|_| self.is_image()),
+            name.filter(|_| self.is_image()),
+            image.filter(|it| !version.is_empty() && is_bare(it)),
+        ];
+        for name in names.into_iter().flatten() {
+            let version = if is_bare(&name) || version.starts_with('@') {
+                &*version
+            } else {
+                ""
+            };
+            self.add(&format!("{registry}{name}{version}"))?;
         }
         Ok(None)
     }
