@@ -61,7 +61,8 @@ fn only_the_bound_identity_reports() {
     let result = report(&robot, "prod", "team/app:1.0").expect(200).json();
     assert_eq!(
         result,
-        json!({ "images": 1, "added": 1, "removed": 0, "unresolved": 0, "trashed": [] })
+        json!({ "images": 1, "added": 1, "removed": 0, "unresolved": 0, "trashed": [],
+            "restored": [], "unread": [] })
     );
     report(&robot, "prod", "").expect(400);
     assert_eq!(

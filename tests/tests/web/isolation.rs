@@ -162,7 +162,10 @@ fn a_mount_does_not_reveal_its_source() {
     let mount = format!("blobs/uploads/?mount={digest}&from=hidden/app");
     let path = format!("/v2/shop/app/{mount}");
     admin.request("POST", &path).send().expect(201);
-    for path in ["/api/v1/project-audit?project=shop", "/ui/p/shop?tab=audit"] {
+    for path in [
+        "/api/v1/project-audit?project=shop",
+        "/ui/p/shop?tab=audit&layers=true",
+    ] {
         let shown = text(&owner.get(path).expect(200));
         assert!(
             shown.contains("blob.mount") && !shown.contains("hidden/app"),
