@@ -49,7 +49,7 @@ The table shows medians of alternating rounds; the deployment runs once. Clients
 LIMITS_METHOD = """\
 - **TLS blob GET**: 100 MiB, with the same cipher suite on both servers.
 - **Slow disk**: the small images of the previous section, while `strace` adds 5 ms to each fsync.
-- **Growth**: 100,000 repositories plus one with 100,000 tags, compared with 101 of each. Both registries restart after seeding, and requests pick random targets. 10,000 tags are pushed before each timed start so that there is a log to replay. The client and the server are pinned to one core each. A first GET reads and decompresses [one block](design/decisions/0013-manifests-next-to-tags.md), and a tag page two or three.
+- **Growth**: 100,000 repositories plus one with 100,000 tags, compared with 101 of each. Both registries restart after seeding, and requests pick random targets. 10,000 tags are pushed before each timed start so that there is a log to replay. The client and the server are pinned to one core each. A first GET reads and decompresses one block, and a tag page two or three.
 - **Uploads**: 64 concurrent 100 MB uploads to a new server.
 - **Authentication**: the manifest GET of the previous section, with each kind of credential.
 - **Metadata size**: a backup of 5,000 images in 50 repositories. Each has a tag, a config, three new layers and seven shared ones.
