@@ -1,5 +1,6 @@
 //! A half-kilobyte histogram for openraft. It replaces the `base2histogram` crate, whose lookup
-//! tables use 22 MB on every node. See `docs/design/decisions/0012-a-small-histogram.md`.
+//! tables use 22 MB on every node. openraft reads them only under a feature that is disabled.
+//! Remove this patch once `base2histogram` builds its tables lazily, or openraft builds none.
 //!
 //! It implements only the API that openraft compiles against, and its percentiles are coarser.
 //! Roadstead's own metrics use `prometheus-client` instead.

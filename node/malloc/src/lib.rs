@@ -1,4 +1,9 @@
-//! Limits how much freed memory glibc retains for the process. See decision 0016.
+//! Limits how much freed memory glibc retains for the process.
+//!
+//! After glibc frees a large buffer, it keeps buffers of that size, up to 32 MiB, in every arena,
+//! so a node would retain the memory of a burst of large manifests. jemalloc returns memory only
+//! while the process keeps allocating, and is another library to build. The fixed thresholds
+//! override `MALLOC_MMAP_THRESHOLD_` and `MALLOC_TRIM_THRESHOLD_`.
 //!
 //! This crate is not an allocator: Rust and RocksDB still use the system allocator. Its only unsafe
 //! code is the call to `mallopt`. The only other unsafe code in the project is in `proto/sha256`.

@@ -61,8 +61,9 @@ pub struct Validation {
 /// The URLs allowed in a layer's `urls`, as regular expressions in Go's syntax.
 ///
 /// They are kept as text, and the code that compiles them reports invalid ones. If both lists are
-/// empty, any layer may have `urls`, whereas Distribution rejects them in that case (decision
-/// 0006).
+/// empty, any layer may have `urls`, whereas Distribution rejects them in that case. The OCI
+/// specification allows them, clients set them on non-distributable layers, and the registry never
+/// fetches them. `deny: [".*"]` gives Distribution's default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Urls {
     /// `allow`: one of these must match, if there are any.

@@ -3,7 +3,7 @@
 //! A *timeline* is an unbroken stretch of the Raft log. It consists of *bases* (backups), *segments*
 //! (applied entries) and a *head* (how far it reaches, and whether its writer is running). A leader
 //! continues the newest timeline if its own log does, and starts another otherwise.
-//! `docs/design/decisions/0034-metadata-archive.md` explains why this needs no conditional writes.
+//! `docs/design/restore.md` explains why this needs no conditional writes.
 
 mod archiver;
 pub(crate) mod backup_file;

@@ -4,7 +4,7 @@
 //! state. The leader's `worker` runs one `pass` after another over the objects, and `ending` makes
 //! the destination the only store. A `label` in each store stands in for the replicated state when
 //! a node starts or the metadata is lost; `settings` reads it.
-//! `docs/design/decisions/0150-moving-between-stores.md` explains why no interleaving loses an object.
+//! `docs/design/stores.md` explains why no interleaving loses an object.
 
 mod ending;
 mod handover;

@@ -1,7 +1,12 @@
 //! Listings, search and artifact details for the web UI, the JSON API and the CLI.
 //!
 //! Every query takes a principal and omits what it cannot pull, from counts too. Queries scan the
-//! existing tables on blocking threads; there is no search index (decision 0071).
+//! existing tables on blocking threads; each keeps only the rows nearest to its cursor, so memory
+//! use is constant and time grows with the number of repositories and tags.
+//!
+//! There is no search index. An ordered one helps with neither substrings nor per-user counts, a
+//! replicated one would cost every push a write and need a backfill, and one in memory would grow
+//! with the registry.
 
 mod artifact;
 mod attachments;

@@ -1,5 +1,5 @@
 //! The components that run while a node serves. They start from the lowest layer up and stop in the
-//! reverse order.
+//! reverse order. They have no supervisor, because a panic aborts the process.
 
 use std::path::Path;
 use std::sync::Arc;

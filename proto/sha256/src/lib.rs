@@ -1,8 +1,9 @@
 //! SHA-256 for large inputs, using the state of `sha2` and the speed of AWS-LC.
 //!
 //! `sha2` can serialize its state, which an upload needs between requests, but it is slow on CPUs
-//! without SHA instructions. AWS-LC is fast on all CPUs; see decision 0014. This crate is not a
-//! separate hasher: `sha2` still initializes, finalizes and serializes the state.
+//! without SHA instructions. AWS-LC is fast on all CPUs and is already linked for TLS, but its safe
+//! API cannot save the state. This crate is not a separate hasher: `sha2` still initializes,
+//! finalizes and serializes the state. Remove the crate once `sha2` is fast on those CPUs.
 //!
 //! It contains one unsafe call into C. The only other one is in `node/malloc`.
 

@@ -8,7 +8,7 @@ use super::source::{assert_none, root};
 
 /// Each package, with the workspace packages that it may depend on.
 const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 11] = [
-    // This replaces a dependency of openraft; see decision 0012.
+    // This replaces a dependency of openraft.
     ("base2histogram", &[]),
     ("roadstead-crash", &[]),
     ("roadstead-fuzz", &["roadstead"]),

@@ -1,5 +1,6 @@
 //! A FUSE file system for tests that simulates power failures by discarding data that was not
-//! fsynced.
+//! fsynced. `kill -9` does not reveal a missing fsync, because the kernel keeps the written data,
+//! and device mapper is not available on all test machines.
 //!
 //! ```text
 //! roadstead-volatile FOLDER      mounts on FOLDER and serves until standard input is closed

@@ -14,8 +14,13 @@ pub enum Table {
     Manifests,
     ManifestIn,
     ManifestBodies,
+    // The digests that each manifest references, as given in the command. `References` is ordered
+    // by target, and parsing the body in `apply` would tie old log entries to the current parser.
     Contents,
+    // Manifests whose deletion takes several steps, so that it resumes after a crash.
     Deletions,
+    // A record counts its links, because a search of `LinkedIn` for each collected link would read
+    // a filter block from disk.
     Blobs,
     Committed,
     Links,
@@ -136,7 +141,9 @@ impl Table {
     /// Returns the table whose column family stores this table's rows. Most tables have their own.
     ///
     /// A pull by tag reads a tag and then a manifest body. In a small repository both are in the
-    /// same block, so a pull with a cold cache needs one disk read instead of two.
+    /// same block, so a pull with a cold cache needs one disk read instead of two. In exchange, a
+    /// body is stored once per repository. Memory-mapped files would also be faster, but would turn
+    /// a disk error into a crash.
     pub fn home(self) -> Self {
         match self {
             Self::ManifestBodies => Self::Tags,

@@ -178,7 +178,8 @@ fn spool(style: &Arc<Style>, stream: Box<dyn Write + Send>) -> io::Result<Arc<Sp
 
 /// Logs a panic and aborts the process, because only a restart can repair a broken invariant.
 ///
-/// It bypasses `tracing`, since the panic may have originated there.
+/// It bypasses `tracing`, since the panic may have originated there. Setting `panic = "abort"` in
+/// the profile instead would compile every dependency a second time for tests.
 fn abort(panic: &PanicHookInfo<'_>, style: &Style, spool: &Spool) -> ! {
     let mut fields = Fields::default();
     let thread = thread::current();

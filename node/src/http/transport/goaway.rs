@@ -1,4 +1,8 @@
 //! Tells HTTP/2 clients that the server is stopping, which actix-http does not do.
+//!
+//! A busy client would otherwise send requests until the drain timeout. actix-http does not expose
+//! its h2 connection, so the frame is written when h2 next flushes. This relies on h2 flushing only
+//! between frames.
 
 use std::io;
 use std::pin::Pin;
