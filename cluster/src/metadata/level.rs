@@ -19,6 +19,9 @@ pub(crate) fn required_by(action: &Action) -> u64 {
         Action::RenewTrash(_) | Action::AcceptRestore(_) => 4,
         Action::ExpireTrash(expire) if expire.checked_ms.is_some() => 4,
         Action::ChangeResources(command) if super::resources::needs_level_4(command) => 4,
+        Action::SetPolicy(policy) if super::policy::names_sources(policy) => 4,
+        Action::RequestScans(request) if request.sweeps || !request.retired_scanner.is_empty() => 4,
+        Action::FinishScan(finish) if super::scans::commands::has_details(finish) => 4,
         Action::EvictEvents(_)
         | Action::RecordNotice(_)
         | Action::RecordDeliveries(_)

@@ -148,6 +148,27 @@ pub const SCANNER_SEEN_MS: u64 = 2 * 60 * 1_000;
 /// Bytes of the encoded findings of one image. A scan with more fails.
 pub const SCAN_FINDINGS_BYTES_MAX: usize = 256 << 10;
 
+/// Bytes of the encoded aliases and package names of one image. A scan with more fails.
+pub(crate) const SCAN_DETAILS_BYTES_MAX: usize = 512 << 10;
+
+/// Repositories that get the changed verdict of a digest immediately. Others get it by their own scan.
+pub(crate) const SCAN_COPIES_MAX: usize = 256;
+
+/// Bytes of verdicts that one command reads from, or writes to, the other repositories of a digest.
+pub(crate) const SCAN_COPIES_BYTES_MAX: usize = 8 << 20;
+
+/// Repositories that are examined for the verdicts of a digest that arrives in another one.
+pub(crate) const SCAN_DONORS_MAX: usize = 8;
+
+/// Digests whose verdicts are kept after the last repository has removed them.
+pub(crate) const SCAN_KEPT_MAX: u64 = 100_000;
+
+/// Tags that the notice of a scan names, and platforms that one push announces.
+pub(crate) const SCAN_NOTICE_ITEMS_MAX: usize = 32;
+
+/// The longest delay before a postponed scan is tried again, in milliseconds.
+pub(crate) const SCAN_POSTPONED_MAX_MS: u64 = 15 * 60 * 1_000;
+
 /// Bytes of manifests after which a step of the scan queue's sweep ends.
 pub const SCAN_SWEEP_BYTES: u64 = 4 << 20;
 

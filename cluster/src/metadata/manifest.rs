@@ -119,6 +119,9 @@ pub(super) fn put<V: View + ?Sized>(
     if row.unheld_since_ms != since_ms {
         set_unheld(transaction, repository, digest, row, since_ms);
     }
+    if is_new || !put.tags.is_empty() {
+        scans::notice::pushed(transaction, put)?;
+    }
     Ok(done())
 }
 

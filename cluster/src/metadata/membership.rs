@@ -258,7 +258,10 @@ pub(super) fn raise_feature_level<V: View + ?Sized>(
     if settings.feature_level < policy::LEVEL && raise.level >= policy::LEVEL {
         usage::backfill::begin(transaction, moment)?;
     }
-    settings.feature_level = raise.level;
+    let former = std::mem::replace(&mut settings.feature_level, raise.level);
     transaction.put(&keys::settings(), &settings);
+    if former < super::scans::SHARED_LEVEL && raise.level >= super::scans::SHARED_LEVEL {
+        super::scans::queue::raised(transaction, moment)?;
+    }
     Ok(done())
 }

@@ -31,6 +31,13 @@ pub fn has_gate_rules(policy: &Policy) -> bool {
         || !policy.minimum_age.is_empty()
 }
 
+/// Returns whether a rule names in-use sources, which requires feature level 4.
+pub fn names_sources(policy: &Policy) -> bool {
+    let vulnerabilities = policy.vulnerabilities.iter().map(|it| &it.in_use_sources);
+    let minimum_age = policy.minimum_age.iter().map(|it| &it.in_use_sources);
+    vulnerabilities.chain(minimum_age).any(|it| !it.is_empty())
+}
+
 /// Returns the revision of the document, or 0 if none was ever applied.
 pub fn revision<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
     Ok(view.row(&keys::revision())?.unwrap_or_default().value)

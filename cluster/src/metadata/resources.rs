@@ -145,7 +145,9 @@ pub fn needs_level_4(command: &rpc::ChangeResources) -> bool {
     command.changes.iter().any(|change| {
         match change.resource.as_ref().and_then(|it| it.spec.as_ref()) {
             Some(Spec::Project(it)) => {
-                it.is_delegated || it.members.iter().any(|it| it.robot_unix_ms > 0)
+                it.is_delegated
+                    || it.members.iter().any(|it| it.robot_unix_ms > 0)
+                    || it.policy.as_ref().is_some_and(super::policy::names_sources)
             }
             Some(Spec::User(it)) => !it.superseded_hash.is_empty(),
             _ => change.secret.as_ref().is_some_and(|it| {

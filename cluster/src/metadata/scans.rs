@@ -2,13 +2,19 @@
 //!
 //! Nothing is written until the first worker or request creates the queue. From then on, storing a
 //! manifest queues it and removing it drops its row, whichever feature does so.
+//!
+//! From [`SHARED_LEVEL`], a row has one verdict for each scanner (`verdicts`), and the rows of one
+//! digest share their verdicts (`sharing`).
 
 pub(super) mod attachments;
 pub(super) mod commands;
 mod findings;
 pub(super) mod invariant;
+pub(super) mod notice;
 pub(super) mod queue;
 mod scannable;
+mod sharing;
+mod verdicts;
 
 use std::collections::BTreeSet;
 
@@ -17,10 +23,12 @@ use roadstead_proto::rpc::state::InUseImage;
 
 pub use self::attachments::{ANNOTATION, is_own};
 pub use self::commands::{Offer, offer};
-pub use self::findings::{Finding, Query, encode, findings};
+pub use self::findings::{Details, Finding, Match, Query, aliases, encode, findings};
+pub use self::findings::{Id, for_each_finding};
 pub use self::queue::{running, waiting};
 use self::scannable::is_index;
-pub use self::scannable::is_layer_type;
+pub use self::scannable::{Class, classify, is_layer_type};
+pub use self::verdicts::{SCANNERS, is_outdated, job_scanner, newest_unix_ms, union, verdicts};
 use super::keys::{self as all, scans as keys};
 use super::limits::{SCAN_INDEXES_MAX, SCAN_PLATFORMS_MAX};
 use super::view::{Fault, View, ViewExt, for_each};
@@ -29,6 +37,9 @@ use super::{in_use, read};
 /// The feature level of scanning.
 pub const LEVEL: u64 = 3;
 
+/// The feature level from which a verdict belongs to a digest and a scanner, and has [`Details`].
+pub const SHARED_LEVEL: u64 = 4;
+
 /// What is known about the vulnerabilities of a manifest.
 #[derive(Debug, Clone, PartialEq)]
 pub enum State {
@@ -36,18 +47,18 @@ pub enum State {
     NotScannable,
     /// The image has no verdict yet.
     Waiting,
-    /// No scan of the image has succeeded, for this reason.
+    /// No scan of the image has succeeded, or none can, for this reason.
     Failed(String),
-    /// The last verdict, which stays in effect while a later scan waits or fails.
+    /// The union of the last verdicts, which stays in effect while a later scan waits or fails.
     Scanned(Summary),
 }
 
 impl From<Scan> for State {
     fn from(row: Scan) -> Self {
-        match row.summary {
+        match union(&row) {
             Some(summary) if summary.is_not_image => Self::NotScannable,
-            Some(summary) => Self::Scanned(summary),
-            None if row.error.is_empty() => Self::Waiting,
+            Some(summary) => Self::Scanned(summary.into_owned()),
+            None if row.error.is_empty() || row.is_postponed => Self::Waiting,
             None => Self::Failed(row.error),
         }
     }
@@ -55,10 +66,13 @@ impl From<Scan> for State {
 
 /// Returns the state of a manifest.
 pub fn state<V: View + ?Sized>(view: &V, repository: &str, digest: &str) -> Result<State, Fault> {
-    Ok(match scan(view, repository, digest)? {
-        Some(row) => row.into(),
-        None if scannable::is_stored_image(view, repository, digest)? => State::Waiting,
-        None => State::NotScannable,
+    if let Some(row) = scan(view, repository, digest)? {
+        return Ok(row.into());
+    }
+    Ok(match scannable::classify_stored(view, repository, digest)? {
+        Class::Image | Class::Ambiguous => State::Waiting,
+        Class::Unscannable(reason) => State::Failed(reason.to_owned()),
+        Class::Inert => State::NotScannable,
     })
 }
 

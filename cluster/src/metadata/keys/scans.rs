@@ -1,6 +1,6 @@
 //! Keys of scans and their queue, which share the table of counters.
 
-use roadstead_proto::rpc::scans::{Queue, Scan};
+use roadstead_proto::rpc::scans::{KeptSlot, KeptVerdicts, Queue, Scan};
 use roadstead_proto::rpc::state::{Counter, Presence};
 
 use super::{Key, Prefix, Table, join, join_prefix, split};
@@ -29,6 +29,21 @@ pub(crate) fn scan(repository: &str, digest: &str) -> Key<Scan> {
 /// Returns the prefix of all scans, which are ordered by repository and digest.
 pub(crate) fn scans() -> Prefix<Scan> {
     Prefix::new(TABLE, join_prefix(["scan"]))
+}
+
+/// Returns the key of the verdicts on a digest that no repository contains.
+pub(crate) fn kept(digest: &str) -> Key<KeptVerdicts> {
+    Key::new(TABLE, join(["scan_kept", digest]))
+}
+
+/// Returns the key of a position in the ring of kept verdicts.
+pub(crate) fn kept_slot(slot: u64) -> Key<KeptSlot> {
+    Key::new(TABLE, join(["scan_kept_slot", &format!("{slot:08x}")]))
+}
+
+/// Returns the key of the number of verdicts that have ever been kept.
+pub(crate) fn kept_total() -> Key<Counter> {
+    super::counter("scan_kept_total")
 }
 
 /// Returns the key of a job. The jobs of a lane are ordered by the time at which they are due.

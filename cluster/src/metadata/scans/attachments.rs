@@ -65,14 +65,15 @@ pub(super) fn replace<V: View + ?Sized>(
     Ok(Some(put.digest))
 }
 
-/// Returns the digests of an image's verified report and SBOM.
+/// Returns the digests of an image's verified reports and SBOM.
 pub(in crate::metadata) fn of<V: View + ?Sized>(
     view: &V,
     repository: &str,
     digest: &str,
 ) -> Result<Vec<String>, Fault> {
-    let summary = super::scan(view, repository, digest)?.and_then(|row| row.summary);
-    Ok(summary.map_or_else(Vec::new, |it| vec![it.report, it.sbom]))
+    let row = super::scan(view, repository, digest)?.unwrap_or_default();
+    let verdicts = row.summary.into_iter().chain(row.further);
+    Ok(verdicts.flat_map(|it| [it.report, it.sbom]).collect())
 }
 
 /// Removes a marked referrer, unless a tag or an index holds it.

@@ -8,18 +8,16 @@ use roadstead_proto::rpc::scans::{
     Database, Job, Lease, LeaseScan, Leased, Priority, Queue, RenewScan, RequestScans, Scan,
     Summary,
 };
-use roadstead_proto::rpc::state::Notice;
 
-use super::queue::{Change, LEASED, begin_generation, first};
-use super::scannable::is_stored_image;
-use super::{attachments, leased, scan, status};
+use super::queue::{Change, LEASED, begin_generation, first, lane_of};
+use super::{attachments, leased, newest_unix_ms, notice, scan, status, verdicts};
 use crate::metadata::apply::Moment;
 use crate::metadata::limits::{
-    SCAN_EXPIRIES_PER_LEASE, SCAN_LOST_LEASES_MAX, SCAN_PLATFORMS_MAX, SCAN_RETRY_MAX_MS,
-    SCAN_RETRY_MIN_MS, SCANNER_SEEN_MS, SCANNERS_MAX,
+    SCAN_EXPIRIES_PER_LEASE, SCAN_LOST_LEASES_MAX, SCAN_PLATFORMS_MAX, SCAN_POSTPONED_MAX_MS,
+    SCAN_RETRY_MAX_MS, SCAN_RETRY_MIN_MS, SCANNER_SEEN_MS, SCANNERS_MAX,
 };
 use crate::metadata::refusal::{done, refuse, respond};
-use crate::metadata::{Fault, Transaction, View, notices};
+use crate::metadata::{Fault, Transaction, View};
 
 /// What a request for a job would achieve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +43,7 @@ pub fn offer<V: View + ?Sized>(view: &V, request: &LeaseScan, now_ms: u64) -> Re
     if !is_known || queue.sweep.is_some() {
         return Ok(Offer::Change);
     }
-    for lane in lanes(request).chain([LEASED]) {
+    for lane in lanes(request, LEASED).chain([LEASED]) {
         if first(view, &queue, lane)?.is_some_and(|(due_ms, ..)| due_ms <= now_ms) {
             return Ok(Offer::Change);
         }
@@ -54,15 +52,25 @@ pub fn offer<V: View + ?Sized>(view: &V, request: &LeaseScan, now_ms: u64) -> Re
 }
 
 /// Returns when the database of a more recent worker was built. Once no worker has it any more, an
-/// older one takes over, so that a bad database can be rolled back.
+/// older one takes over, so that new images are still scanned.
 fn newer_database(queue: &Queue, request: &LeaseScan, now_ms: u64) -> Option<u64> {
     let known = queue.databases.get(&request.scanner)?;
     let is_active = now_ms.saturating_sub(known.seen_ms) < SCANNER_SEEN_MS;
     (is_active && known.built_unix_ms > request.database_unix_ms).then_some(known.built_unix_ms)
 }
 
-fn lanes(request: &LeaseScan) -> impl Iterator<Item = usize> {
-    (0..LEASED).filter(|lane| request.accepts_retry || *lane != Priority::Retry as usize)
+/// Returns the lanes from which a worker takes jobs, in order, for the first `priorities`.
+fn lanes(request: &LeaseScan, priorities: usize) -> impl Iterator<Item = usize> {
+    let own = verdicts::number(&request.scanner);
+    (0..priorities)
+        .filter(|priority| request.accepts_retry || *priority != Priority::Retry as usize)
+        .flat_map(move |priority| [lane_of(0, priority), lane_of(own, priority)])
+}
+
+/// Returns whether a result has fields of [`super::SHARED_LEVEL`].
+pub(in crate::metadata) fn has_details(finish: &FinishScan) -> bool {
+    finish.is_postponed
+        || matches!(&finish.verdict, Some(Verdict::Summary(it)) if !it.kind.is_empty())
 }
 
 pub(in crate::metadata) fn lease<V: View + ?Sized>(
@@ -71,25 +79,37 @@ pub(in crate::metadata) fn lease<V: View + ?Sized>(
     request: &LeaseScan,
 ) -> Result<Response, Fault> {
     let mut change = Change::create(transaction, moment)?;
-    let queue = &mut change.queue;
-    let known = queue.databases.get(&request.scanner).copied();
+    let (is_shared, queue) = (change.is_shared(), &mut change.queue);
+    let (known, built) = (queue.databases.get(&request.scanner).copied(), request.database_unix_ms);
     if known.is_none() && queue.databases.len() >= SCANNERS_MAX {
         return Ok(refuse(Reason::LimitExceeded));
+    }
+    if is_shared && verdicts::number(&request.scanner) == 0 {
+        return Ok(refuse(Reason::Invalid));
     }
     if newer_database(queue, request, moment.now_ms).is_some() {
         return Ok(respond(Outcome::Leased(Leased::default())));
     }
-    if known.is_none_or(|it| it.built_unix_ms != request.database_unix_ms) {
+    if known.is_none_or(|it| it.built_unix_ms != built) {
         begin_generation(queue);
     }
-    let database = seen(request.database_unix_ms, moment);
+    let newest = known.as_ref().map_or(0, newest_unix_ms);
+    let database = Database {
+        built_unix_ms: built,
+        seen_ms: moment.now_ms,
+        seen_unix_ms: moment.unix_ms,
+        lost_unix_ms: if is_shared && newest > built { newest } else { 0 },
+    };
     queue.databases.insert(request.scanner.clone(), database);
     change.sweep()?;
     change.expire_leases()?;
     // Until the sweep ends, images in use may be missing from the queue.
-    let is_sweeping = change.queue.sweep.is_some();
+    let priorities = match change.queue.sweep {
+        Some(_) => Priority::Retry as usize,
+        None => LEASED,
+    };
     let mut lease = None;
-    for lane in lanes(request).filter(|lane| !is_sweeping || *lane < Priority::Retry as usize) {
+    for lane in lanes(request, priorities) {
         if let Some((repository, digest, row)) = change.next_due(lane)? {
             lease = Some(change.grant(repository, digest, row, request)?);
             break;
@@ -97,14 +117,6 @@ pub(in crate::metadata) fn lease<V: View + ?Sized>(
     }
     change.save();
     Ok(respond(Outcome::Leased(Leased { lease })))
-}
-
-fn seen(built_unix_ms: u64, moment: Moment) -> Database {
-    Database {
-        built_unix_ms,
-        seen_ms: moment.now_ms,
-        seen_unix_ms: moment.unix_ms,
-    }
 }
 
 pub(in crate::metadata) fn renew<V: View + ?Sized>(
@@ -119,7 +131,7 @@ pub(in crate::metadata) fn renew<V: View + ?Sized>(
     let mut change = Change::create(transaction, moment)?;
     let job = row.job.unwrap_or_default();
     row.job = match renew.lease_ms {
-        0 => change.job(job.priority(), 0),
+        0 => change.job(&row, job.priority(), 0),
         lease_ms => Some(Job {
             due_ms: moment.now_ms.saturating_add(lease_ms),
             ..job
@@ -128,7 +140,7 @@ pub(in crate::metadata) fn renew<V: View + ?Sized>(
     if let Some(database) = change.queue.databases.get_mut(&renew.scanner)
         && database.built_unix_ms == job.database_unix_ms
     {
-        *database = seen(job.database_unix_ms, moment);
+        (database.seen_ms, database.seen_unix_ms) = (moment.now_ms, moment.unix_ms);
     }
     change.write(&lease.repository, &lease.digest, Some(&row))?;
     change.save();
@@ -141,7 +153,7 @@ pub(in crate::metadata) fn finish<V: View + ?Sized>(
     finish: &FinishScan,
 ) -> Result<Response, Fault> {
     let lease = finish.lease.clone().unwrap_or_default();
-    let Some(row) = leased(transaction, &lease)? else {
+    let Some(mut row) = leased(transaction, &lease)? else {
         return Ok(refuse(Reason::LeaseEnded));
     };
     let (repository, digest) = (lease.repository.as_str(), lease.digest.as_str());
@@ -149,44 +161,69 @@ pub(in crate::metadata) fn finish<V: View + ?Sized>(
         Some(Verdict::Summary(summary)) => summary,
         Some(Verdict::Error(error)) if !error.is_empty() => {
             let mut change = Change::create(transaction, moment)?;
-            change.fail(repository, digest, row, error)?;
+            change.fail(repository, digest, row, error, finish.is_postponed)?;
             change.save();
             return Ok(done());
         }
         _ => return Ok(refuse(Reason::Invalid)),
     };
-    let (job, former) = (row.job.unwrap_or_default(), row.summary.as_ref());
+    let job = row.job.unwrap_or_default();
+    // Only a lease that was granted at `SHARED_LEVEL` names its scanner.
+    let scanner = verdicts::job_scanner(&job);
+    let former = match scanner {
+        Some(scanner) => verdicts::of(&row, scanner),
+        None => row.summary.as_ref(),
+    };
     let is_same = former.is_some_and(|it| it.fingerprint == summary.fingerprint);
-    let [report, sbom] = former.map_or(["", ""], |it| [&*it.report, &*it.sbom]);
+    let is_first = former.is_some_and(|it| it.generation == 0);
+    let queue = status(transaction)?.unwrap_or_default();
+    let is_older = |it| !verdicts::is_replaceable(&queue, it, job.database_unix_ms);
+    if scanner.is_some() && !summary.is_not_image && former.is_some_and(is_older) {
+        let mut change = Change::create(transaction, moment)?;
+        let row = change.complete(repository, digest, row)?;
+        if is_first {
+            notice::finished(change.transaction, repository, digest, &row)?;
+        }
+        change.save();
+        return Ok(done());
+    }
+    let report = former.map(|it| it.report.clone()).unwrap_or_default();
+    let mut sboms = row.summary.iter().chain(&row.further).map(|it| &it.sbom);
+    let sbom = sboms.find(|it| !it.is_empty()).cloned().unwrap_or_default();
     let mut replace = |former: &str, new| {
         attachments::replace(transaction, moment, (repository, digest), former, new)
     };
-    let report = match replace(report, finish.report.as_ref())? {
+    let report = match replace(&report, finish.report.as_ref())? {
         Some(stored) => stored,
-        None if is_same => report.to_owned(),
+        None if is_same => report,
         // The former report no longer describes the verdict.
         None => String::new(),
     };
-    let sbom = replace(sbom, finish.sbom.as_ref())?.unwrap_or_else(|| sbom.to_owned());
-    let mut change = Change::create(transaction, moment)?;
-    let mut next = Scan {
-        summary: Some(Summary {
-            database_unix_ms: job.database_unix_ms,
-            scanned_unix_ms: moment.unix_ms,
-            generation: job.generation,
-            report,
-            sbom,
-            ..summary.clone()
-        }),
-        ..Scan::default()
+    let verdict = Summary {
+        database_unix_ms: job.database_unix_ms,
+        scanned_unix_ms: moment.unix_ms,
+        generation: job.generation,
+        report,
+        sbom: replace(&sbom, finish.sbom.as_ref())?.unwrap_or(sbom),
+        ..summary.clone()
     };
-    if job.generation != change.queue.generation && !summary.is_not_image {
-        next.job = change.job(change.priority(repository, digest, Priority::Rescan)?, 0);
+    let is_news = !is_same
+        || is_first
+        || !row.error.is_empty() && !row.is_postponed
+        || job.priority() == Priority::Requested;
+    let mut change = Change::create(transaction, moment)?;
+    if change.is_shared() && !verdict.is_not_image {
+        if !is_same {
+            change.share(repository, digest, &verdict)?;
+        }
+        verdicts::set(&mut row, verdict);
+        verdicts::prune(&change.queue, &mut row);
+    } else {
+        (row.summary, row.further) = (Some(verdict), Vec::new());
     }
-    change.write(repository, digest, Some(&next))?;
-    let is_news = !is_same || !row.error.is_empty() || job.priority() == Priority::Requested;
+    let row = change.complete(repository, digest, row)?;
     if is_news && !summary.is_not_image {
-        change.announce(repository, digest, &next)?;
+        notice::finished(change.transaction, repository, digest, &row)?;
     }
     change.save();
     Ok(done())
@@ -202,18 +239,31 @@ pub(in crate::metadata) fn request<V: View + ?Sized>(
     }
     let mut change = Change::create(transaction, moment)?;
     if request.all {
+        change.rescan_all();
+    }
+    if !request.retired_scanner.is_empty() {
+        change.queue.databases.remove(&request.retired_scanner);
         begin_generation(&mut change.queue);
+    }
+    if request.sweeps {
+        change.sweep()?;
     }
     let repository = request.repository.as_str();
     for digest in &request.digests {
-        let row = match scan(change.transaction, repository, digest)? {
-            Some(row) => row,
-            None if is_stored_image(change.transaction, repository, digest)? => Scan::default(),
-            None => continue,
+        let Some(mut row) = change.load(repository, digest)? else {
+            continue;
         };
-        if !request.only_waiting || row.summary.is_none() && row.error.is_empty() {
-            change.enqueue(repository, digest, row, Priority::Requested)?;
+        let is_waiting = row.summary.is_none() && (row.error.is_empty() || row.is_postponed);
+        if request.only_waiting && !is_waiting {
+            continue;
         }
+        if change.is_shared() {
+            // This makes every scanner due.
+            for verdict in row.summary.iter_mut().chain(&mut row.further) {
+                verdict.generation = 0;
+            }
+        }
+        change.enqueue(repository, digest, row, Priority::Requested)?;
     }
     change.save();
     Ok(done())
@@ -252,6 +302,11 @@ impl<V: View + ?Sized> Change<'_, '_, V> {
             lease: id,
             generation: self.queue.generation,
             database_unix_ms: request.database_unix_ms,
+            scanner: if self.is_shared() {
+                verdicts::number(&request.scanner)
+            } else {
+                0
+            },
         });
         self.write(&repository, &digest, Some(&row))?;
         Ok(Lease {
@@ -269,14 +324,40 @@ impl<V: View + ?Sized> Change<'_, '_, V> {
                 break;
             };
             if row.failures + 1 >= SCAN_LOST_LEASES_MAX {
-                self.fail(&repository, &digest, row, "the scanner stopped responding")?;
+                let error = "the scanner stopped responding";
+                self.fail(&repository, &digest, row, error, false)?;
             } else {
                 row.failures += 1;
-                row.job = self.job(row.job.unwrap_or_default().priority(), 0);
+                row.job = self.job(&row, row.job.unwrap_or_default().priority(), 0);
                 self.write(&repository, &digest, Some(&row))?;
             }
         }
         Ok(())
+    }
+
+    /// Ends the lease of a successful scan, and queues the next one if a scanner is due.
+    fn complete(&mut self, repository: &str, digest: &str, row: Scan) -> Result<Scan, Fault> {
+        let job = row.job.unwrap_or_default();
+        let mut next = Scan {
+            summary: row.summary,
+            further: row.further,
+            ..Scan::default()
+        };
+        let (is_due, priority) = if self.is_shared() {
+            // The second scanner continues the work of the first.
+            let is_urgent = job.priority() < Priority::Retry;
+            let priority = is_urgent.then_some(job.priority());
+            (verdicts::due(&self.queue, &next).next().is_some(), priority)
+        } else {
+            let is_image = verdicts::verdicts(&next).next().is_some();
+            (job.generation != self.queue.generation && is_image, None)
+        };
+        if is_due {
+            let routine = self.priority(repository, digest, Priority::Rescan)?;
+            next.job = self.job(&next, priority.unwrap_or(routine).min(routine), 0);
+        }
+        self.write(repository, digest, Some(&next))?;
+        Ok(next)
     }
 
     /// Records a failure, and queues a retry with a delay that doubles each time.
@@ -286,39 +367,23 @@ impl<V: View + ?Sized> Change<'_, '_, V> {
         digest: &str,
         mut row: Scan,
         error: &str,
+        is_postponed: bool,
     ) -> Result<(), Fault> {
         let is_requested = row.job.unwrap_or_default().priority() == Priority::Requested;
-        let is_news = row.error.is_empty() || is_requested;
+        let is_news = row.error.is_empty() || row.is_postponed || is_requested;
         let delay_ms = SCAN_RETRY_MIN_MS.saturating_mul(2_u64.saturating_pow(row.failures));
-        row.job = self.job(Priority::Retry, delay_ms.min(SCAN_RETRY_MAX_MS));
+        let longest_ms = if is_postponed {
+            SCAN_POSTPONED_MAX_MS
+        } else {
+            SCAN_RETRY_MAX_MS
+        };
+        row.job = self.job(&row, Priority::Retry, delay_ms.min(longest_ms));
         row.failures = row.failures.saturating_add(1);
         error.clone_into(&mut row.error);
-        if is_news {
-            self.announce(repository, digest, &row)?;
+        row.is_postponed = is_postponed;
+        if is_news && !is_postponed {
+            notice::finished(self.transaction, repository, digest, &row)?;
         }
         self.write(repository, digest, Some(&row))
-    }
-
-    /// Reports the last attempt in a row to webhooks.
-    fn announce(&mut self, repository: &str, digest: &str, row: &Scan) -> Result<(), Fault> {
-        let mut notice = Notice {
-            action: notices::SCAN_FINISHED.to_owned(),
-            repository: repository.to_owned(),
-            digest: digest.to_owned(),
-            scope: repository.to_owned(),
-            ..Notice::default()
-        };
-        let texts = match row.summary.as_ref().filter(|_| row.error.is_empty()) {
-            Some(summary) => {
-                let names = ["fixable", "unknown", "low", "medium", "high", "critical"];
-                let counts = [&summary.fixable].into_iter().chain(&summary.counts);
-                let numbers = names.map(str::to_owned).into_iter().zip(counts);
-                notice.numbers = numbers.map(|(name, it)| (name, (*it).into())).collect();
-                [("status", "scanned"), ("scanner", &summary.scanner)]
-            }
-            None => [("status", "failed"), ("error", &row.error)],
-        };
-        notice.texts = texts.map(|(name, it)| (name.into(), it.into())).into();
-        notices::emit(self.transaction, notice)
     }
 }

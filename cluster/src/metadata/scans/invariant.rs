@@ -12,6 +12,7 @@ pub(in crate::metadata) fn check<V: View + ?Sized>(
     violations: &mut Vec<String>,
 ) -> Result<(), Fault> {
     let (stored, mut counted) = (status(view)?.unwrap_or_else(queue::new), queue::new());
+    counted.lanes.resize(stored.lanes.len(), Default::default());
     for_each_scan(view, |repository, digest, row| {
         queue::count(&mut counted, &row, 1);
         if !view.has(&all::manifest(repository, digest))? {
@@ -23,7 +24,7 @@ pub(in crate::metadata) fn check<V: View + ?Sized>(
                 view.has(&keys::job(lane, job.due_ms, repository, digest))?
                     && stored.lanes[lane].head_ms <= job.due_ms
             }
-            None => row.summary.is_some(),
+            None => row.summary.is_some() || row.is_unscannable,
         };
         if !is_reachable {
             violations.push(format!("the scan of {repository}@{digest} is not queued"));
@@ -31,7 +32,7 @@ pub(in crate::metadata) fn check<V: View + ?Sized>(
         Ok(())
     })?;
     let mut entries = Vec::new();
-    for lane in 0..=queue::LEASED {
+    for lane in 0..stored.lanes.len() {
         entries.push(view.keys(&keys::jobs(lane), &[], usize::MAX)?.len() as u64);
     }
     let jobs = |queue: &Queue| Vec::from_iter(queue.lanes.iter().map(|lane| lane.jobs));

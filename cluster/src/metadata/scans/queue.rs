@@ -4,27 +4,38 @@ use roadstead_proto::rpc::metadata::PutManifest;
 use roadstead_proto::rpc::scans::{Job, Lane, Priority, Queue, Scan};
 use roadstead_proto::rpc::state::{Counter, Manifest, Presence};
 
-use super::scannable::{is_image, is_stored_image};
-use super::{State, revision, scan, status, workloads};
+use super::scannable::{Class, classify_at, classify_stored_at};
+use super::{SCANNERS, SHARED_LEVEL, State, revision, scan, status, verdicts, workloads};
 use crate::metadata::apply::Moment;
 use crate::metadata::keys::{self as all, Prefix, Table, scans as keys};
 use crate::metadata::limits::{ROWS_PER_SCAN, SCAN_SWEEP_BYTES};
 use crate::metadata::view::ViewExt;
-use crate::metadata::{Fault, Transaction, View};
+use crate::metadata::{Fault, Transaction, View, read};
 
 /// The lane of leased jobs, which follows those of the priorities.
 pub(super) const LEASED: usize = Priority::Rescan as usize + 1;
 
+/// The number of lanes from [`SHARED_LEVEL`].
+const LANES: usize = LEASED + 1 + SCANNERS.len() * LEASED;
+
 pub(super) fn lane(job: &Job) -> usize {
     match job.lease {
-        0 => job.priority() as usize,
+        0 => lane_of(job.scanner, job.priority() as usize),
         _ => LEASED,
+    }
+}
+
+/// Returns the lane of the waiting jobs of a priority that are for one scanner, or for any if 0.
+pub(super) fn lane_of(scanner: u32, priority: usize) -> usize {
+    match scanner as usize {
+        0 => priority,
+        scanner => scanner * LEASED + 1 + priority,
     }
 }
 
 /// Returns the number of jobs that wait, including the retries of failed scans.
 pub fn waiting(queue: &Queue) -> u64 {
-    queue.lanes.iter().take(LEASED).map(|lane| lane.jobs).sum()
+    queue.lanes.iter().map(|lane| lane.jobs).sum::<u64>() - running(queue)
 }
 
 /// Returns the number of leased jobs.
@@ -42,7 +53,7 @@ pub(super) fn new() -> Queue {
     queue
 }
 
-/// Makes every verdict outdated.
+/// Starts a sweep, which queues the images whose verdicts are outdated.
 pub(super) fn begin_generation(queue: &mut Queue) {
     queue.generation += 1;
     queue.sweep = Some(Default::default());
@@ -70,7 +81,7 @@ pub(super) fn count(queue: &mut Queue, row: &Scan, change: i64) {
     if row.summary.as_ref().is_some_and(|it| !it.is_not_image) {
         add(&mut queue.scanned);
     }
-    if !row.error.is_empty() {
+    if !row.error.is_empty() && !row.is_unscannable {
         add(&mut queue.failed);
     }
     if let Some(lane) = row.job.and_then(|job| queue.lanes.get_mut(lane(&job))) {
@@ -83,19 +94,34 @@ pub(super) struct Change<'a, 'b, V: View + ?Sized> {
     pub(super) transaction: &'a mut Transaction<'b, V>,
     pub(super) moment: Moment,
     pub(super) queue: Queue,
+    level: u64,
 }
 
 impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
+    fn new(
+        transaction: &'a mut Transaction<'b, V>,
+        moment: Moment,
+        mut queue: Queue,
+    ) -> Result<Self, Fault> {
+        let level = read::feature_level(transaction)?;
+        if level >= SHARED_LEVEL {
+            queue.lanes.resize(LANES, Lane::default());
+        }
+        Ok(Self {
+            transaction,
+            moment,
+            queue,
+            level,
+        })
+    }
+
     /// Returns `None` if scanning has never begun.
     pub(super) fn open(
         transaction: &'a mut Transaction<'b, V>,
         moment: Moment,
     ) -> Result<Option<Self>, Fault> {
-        Ok(status(transaction)?.map(|queue| Self {
-            transaction,
-            moment,
-            queue,
-        }))
+        let queue = status(transaction)?;
+        queue.map(|it| Self::new(transaction, moment, it)).transpose()
     }
 
     /// Creates the queue if it does not exist.
@@ -103,11 +129,21 @@ impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
         transaction: &'a mut Transaction<'b, V>,
         moment: Moment,
     ) -> Result<Self, Fault> {
-        Ok(Self {
-            queue: status(transaction)?.unwrap_or_else(new),
-            transaction,
-            moment,
-        })
+        let queue = status(transaction)?.unwrap_or_else(new);
+        Self::new(transaction, moment, queue)
+    }
+
+    /// Returns whether the cluster has reached [`SHARED_LEVEL`].
+    pub(super) fn is_shared(&self) -> bool {
+        self.level >= SHARED_LEVEL
+    }
+
+    /// Makes every image due, whatever the database of its verdict.
+    pub(super) fn rescan_all(&mut self) {
+        begin_generation(&mut self.queue);
+        if self.is_shared() {
+            self.queue.required_generation = self.queue.generation;
+        }
     }
 
     pub(super) fn save(self) {
@@ -124,6 +160,9 @@ impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
         let key = keys::scan(repository, digest);
         let entry = |job: Job| keys::job(lane(&job), job.due_ms, repository, digest);
         let former = self.transaction.row(&key)?;
+        if former.as_ref() == row {
+            return Ok(());
+        }
         let state = |row: Option<&Scan>| row.cloned().map_or(State::Waiting, State::from);
         if state(former.as_ref()) != state(row) {
             let value = revision(self.transaction)? + 1;
@@ -146,12 +185,52 @@ impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
         Ok(())
     }
 
-    /// Returns a job that is due after a delay.
-    pub(super) fn job(&self, priority: Priority, delay_ms: u64) -> Option<Job> {
+    /// Returns a job for a row that is due after a delay.
+    pub(super) fn job(&self, row: &Scan, priority: Priority, delay_ms: u64) -> Option<Job> {
         Some(Job {
             priority: priority.into(),
             due_ms: self.moment.now_ms.saturating_add(delay_ms),
+            scanner: self.assignee(row),
             ..Job::default()
+        })
+    }
+
+    fn assignee(&self, row: &Scan) -> u32 {
+        if self.is_shared() {
+            verdicts::assignee(&self.queue, row)
+        } else {
+            0
+        }
+    }
+
+    /// Returns the row of a manifest, which is new if it has none yet, or `None` if it needs none.
+    pub(super) fn load(&mut self, repository: &str, digest: &str) -> Result<Option<Scan>, Fault> {
+        let row = scan(self.transaction, repository, digest)?;
+        if row.as_ref().is_some_and(|it| it.summary.is_some() || !self.is_shared()) {
+            return Ok(row);
+        }
+        let class = classify_stored_at(self.level, self.transaction, repository, digest)?;
+        match (class, row) {
+            (Class::Unscannable(_), _) | (_, None) => self.first_row(class, repository, digest),
+            (_, row) => Ok(row),
+        }
+    }
+
+    fn first_row(
+        &mut self,
+        class: Class,
+        repository: &str,
+        digest: &str,
+    ) -> Result<Option<Scan>, Fault> {
+        Ok(match class {
+            Class::Inert => None,
+            Class::Unscannable(reason) => Some(Scan {
+                error: reason.to_owned(),
+                is_unscannable: true,
+                ..Scan::default()
+            }),
+            _ if self.is_shared() => Some(self.inherit(repository, digest)?),
+            _ => Some(Scan::default()),
         })
     }
 
@@ -179,14 +258,25 @@ impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
         mut row: Scan,
         priority: Priority,
     ) -> Result<(), Fault> {
-        match &mut row.job {
-            Some(job) if job.lease != 0 => job.set_priority(priority.min(job.priority())),
-            Some(job) if job.priority() <= priority && job.due_ms <= self.moment.now_ms => {
-                return Ok(());
+        let assignee = self.assignee(&row);
+        row.job = match row.job {
+            _ if row.is_unscannable => None,
+            Some(mut job) if job.lease != 0 => {
+                job.set_priority(priority.min(job.priority()));
+                Some(job)
             }
-            Some(job) => row.job = self.job(priority.min(job.priority()), 0),
-            None => row.job = self.job(priority, 0),
-        }
+            // A job that has waited for a silent scanner does not pass its priority on to another.
+            Some(job) if job.scanner != assignee && job.scanner != 0 => self.job(&row, priority, 0),
+            Some(job) if job.priority() <= priority && job.due_ms <= self.moment.now_ms => {
+                if job.scanner == assignee {
+                    Some(job)
+                } else {
+                    self.job(&row, job.priority(), 0)
+                }
+            }
+            Some(job) => self.job(&row, priority.min(job.priority()), 0),
+            None => self.job(&row, priority, 0),
+        };
         self.write(repository, digest, Some(&row))
     }
 
@@ -212,18 +302,45 @@ impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
     }
 
     fn refresh(&mut self, repository: &str, digest: &str) -> Result<(), Fault> {
-        let row = match scan(self.transaction, repository, digest)? {
-            Some(row) => row,
-            None if is_stored_image(self.transaction, repository, digest)? => Scan::default(),
-            None => return Ok(()),
-        };
-        let summary = row.summary.as_ref();
-        if summary.is_some_and(|it| it.is_not_image || it.generation == self.queue.generation) {
+        let Some(mut row) = self.load(repository, digest)? else {
             return Ok(());
+        };
+        let is_current = match &row.summary {
+            None => false,
+            Some(summary) if !self.is_shared() => {
+                summary.is_not_image || summary.generation == self.queue.generation
+            }
+            Some(_) => {
+                verdicts::prune(&self.queue, &mut row);
+                verdicts::due(&self.queue, &row).next().is_none()
+            }
+        };
+        if !is_current {
+            let priority = self.priority(repository, digest, Priority::Rescan)?;
+            return self.enqueue(repository, digest, row, priority);
         }
-        let priority = self.priority(repository, digest, Priority::Rescan)?;
-        self.enqueue(repository, digest, row, priority)
+        if row.job.is_some_and(|it| it.lease == 0 && it.scanner != 0) {
+            // The job was for a scanner that has been retired.
+            row = Scan {
+                summary: row.summary,
+                further: row.further,
+                ..Scan::default()
+            };
+        }
+        self.write(repository, digest, Some(&row))
     }
+}
+
+/// Has every image scanned again, because its verdict lacks what [`SHARED_LEVEL`] records.
+pub(in crate::metadata) fn raised<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+) -> Result<(), Fault> {
+    if let Some(mut change) = Change::open(transaction, moment)? {
+        change.rescan_all();
+        change.save();
+    }
+    Ok(())
 }
 
 /// Queues a manifest that is new to its repository.
@@ -232,11 +349,13 @@ pub(in crate::metadata) fn stored<V: View + ?Sized>(
     moment: Moment,
     put: &PutManifest,
 ) -> Result<(), Fault> {
-    if let Some(mut change) = Change::open(transaction, moment)?
-        && is_image(&put.media_type, &put.body)
-    {
+    let Some(mut change) = Change::open(transaction, moment)? else {
+        return Ok(());
+    };
+    let class = classify_at(change.level, &put.media_type, &put.body);
+    if let Some(row) = change.first_row(class, &put.repository, &put.digest)? {
         let priority = change.priority(&put.repository, &put.digest, Priority::New)?;
-        change.enqueue(&put.repository, &put.digest, Scan::default(), priority)?;
+        change.enqueue(&put.repository, &put.digest, row, priority)?;
         change.save();
     }
     Ok(())
@@ -249,9 +368,12 @@ pub(in crate::metadata) fn removed<V: View + ?Sized>(
     repository: &str,
     digest: &str,
 ) -> Result<(), Fault> {
-    if transaction.has(&keys::scan(repository, digest))?
+    if let Some(row) = scan(transaction, repository, digest)?
         && let Some(mut change) = Change::open(transaction, moment)?
     {
+        if change.is_shared() {
+            change.keep(repository, digest, &row)?;
+        }
         change.write(repository, digest, None)?;
         change.save();
     }

@@ -1,14 +1,15 @@
-//! Decides from a manifest alone whether it needs a scan.
+//! Decides from a manifest alone whether it can run, and whether a scanner can read it.
 //!
 //! The pusher chooses tags, the subject, annotations and `artifactType`, and runtimes ignore them.
-//! A manifest is therefore exempt only if its descriptors make runtimes refuse it. Every other one
-//! is queued, and the worker decides by content. `apply` depends on these rules, so changing them
+//! A manifest is therefore exempt only if its descriptors make runtimes refuse it. Where they are
+//! ambiguous, the worker decides by content. `apply` depends on these rules, so changing them
 //! requires a new feature level.
 
 use roadstead_proto::Manifest;
 use roadstead_proto::manifest::Content;
 use roadstead_proto::media_type::{DOCKER_MANIFEST, DOCKER_MANIFEST_LIST, OCI_IMAGE_INDEX};
 
+use super::SHARED_LEVEL;
 use crate::metadata::{Fault, View, read};
 
 /// The config types that Docker accepts for an image.
@@ -20,6 +21,35 @@ const IMAGE_CONFIGS: [&str; 6] = [
     "text/html",
     "",
 ];
+
+const SIF: &str = "scanners cannot read an Apptainer or Singularity image";
+const WASM: &str = "scanners cannot read a WebAssembly module";
+const BLOCK_IMAGE: &str = "scanners cannot read an EROFS or SquashFS layer";
+
+/// Parts of the layer types that other runtimes start, whatever the config says.
+const UNSCANNABLE_LAYERS: [(&str, &str); 7] = [
+    ("vnd.sylabs.sif.", SIF),
+    ("vnd.sylabs.image.", SIF),
+    ("application/wasm", WASM),
+    ("+wasm", WASM),
+    ("vnd.wasm.content.", WASM),
+    ("erofs", BLOCK_IMAGE),
+    ("squashfs", BLOCK_IMAGE),
+];
+
+/// What the descriptors of a manifest say about running and scanning it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Class {
+    /// Docker accepts the descriptors, so it runs if a layer is a file system.
+    Image,
+    /// Only containerd accepts the descriptors, so it runs only if its config lists the layers.
+    Ambiguous,
+    /// It runs, but cannot be scanned for this reason.
+    Unscannable(&'static str),
+    /// It is an index, or every runtime refuses it.
+    Inert,
+}
 
 /// The digest of `{}`.
 const EMPTY_CONFIG: &str =
@@ -35,35 +65,54 @@ pub fn is_layer_type(media_type: &str) -> bool {
         || media_type.starts_with("application/vnd.docker.image.rootfs.")
 }
 
-/// Returns whether a container runtime might start the manifest.
-pub(super) fn is_image(media_type: &str, body: &[u8]) -> bool {
+/// Sorts a manifest by its descriptors.
+pub fn classify(media_type: &str, body: &[u8]) -> Class {
+    classify_at(SHARED_LEVEL, media_type, body)
+}
+
+/// Like [`classify`], by the rules that `apply` follows at a feature level.
+pub(super) fn classify_at(level: u64, media_type: &str, body: &[u8]) -> Class {
     if is_index(media_type) {
-        return false;
+        return Class::Inert;
     }
     let parsed = Manifest::parse(body, None).map(|manifest| manifest.content);
     let Ok(Content::Image { config, layers }) = parsed else {
-        return true;
+        return Class::Image;
     };
-    // containerd ignores the config's type, but needs a config that lists the layers.
-    let has_layers = layers
-        .iter()
-        .any(|it| is_layer_type(it.media_type.as_str()));
-    media_type == DOCKER_MANIFEST
-        || IMAGE_CONFIGS.contains(&config.media_type.as_str())
-        || has_layers && config.digest.as_str() != EMPTY_CONFIG
+    let types = || layers.iter().map(|it| it.media_type.as_str());
+    let is_present = |part: &str| types().any(|it| it.contains(part));
+    let unscannable = UNSCANNABLE_LAYERS.iter().find(|it| is_present(it.0));
+    if let Some((_, reason)) = unscannable.filter(|_| level >= SHARED_LEVEL) {
+        Class::Unscannable(reason)
+    } else if media_type == DOCKER_MANIFEST || IMAGE_CONFIGS.contains(&config.media_type.as_str()) {
+        Class::Image
+    } else if types().any(is_layer_type) && config.digest.as_str() != EMPTY_CONFIG {
+        Class::Ambiguous
+    } else {
+        Class::Inert
+    }
 }
 
-/// Like [`is_image`], for a manifest of a repository. Returns false if it is absent.
-pub(super) fn is_stored_image<V: View + ?Sized>(
+/// Like [`classify`], for a manifest of a repository. An absent one is inert.
+pub(super) fn classify_stored<V: View + ?Sized>(
     view: &V,
     repository: &str,
     digest: &str,
-) -> Result<bool, Fault> {
+) -> Result<Class, Fault> {
+    classify_stored_at(SHARED_LEVEL, view, repository, digest)
+}
+
+pub(super) fn classify_stored_at<V: View + ?Sized>(
+    level: u64,
+    view: &V,
+    repository: &str,
+    digest: &str,
+) -> Result<Class, Fault> {
     match read::manifest(view, repository, digest)? {
         Some(row) if !is_index(&row.media_type) => {
             let body = read::manifest_body(view, repository, digest)?;
-            Ok(is_image(&row.media_type, &body))
+            Ok(classify_at(level, &row.media_type, &body))
         }
-        _ => Ok(false),
+        _ => Ok(Class::Inert),
     }
 }
