@@ -15,17 +15,22 @@ from stage import Stage
 
 
 class SecureRegistry(Registry):
-    """A registry with TLS and one of `credentials.MODES`."""
+    """A registry with one of `credentials.MODES`, and by default with TLS."""
 
-    def __init__(self, binary: Path, folder: Path, mode: str) -> None:
+    def __init__(self, binary: Path, folder: Path, mode: str, has_tls: bool = True) -> None:
         super().__init__(binary, folder)
         self.mode = mode
-        self.settings = credentials.tls_settings(folder) + credentials.auth_settings(folder, mode)
+        self.settings = credentials.auth_settings(folder, mode)
         self.headers["Authorization"] = credentials.BASIC
-        self.client_variables = {"SSL_CERT_FILE": str(credentials.certificate(folder))}
-        self._context = ssl.create_default_context(cafile=credentials.certificate(folder))
+        self._context = None
+        if has_tls:
+            self.settings = credentials.tls_settings(folder) + self.settings
+            self.client_variables = {"SSL_CERT_FILE": str(credentials.certificate(folder))}
+            self._context = ssl.create_default_context(cafile=credentials.certificate(folder))
 
     def connect(self) -> http.client.HTTPConnection:
+        if self._context is None:
+            return super().connect()
         return http.client.HTTPSConnection("127.0.0.1", self.port, timeout=ANSWERED_WITHIN, context=self._context)
 
 

@@ -8,10 +8,11 @@ import unittest
 from pathlib import Path
 
 import content
+import credentials
 import gotools
 import programs
 from logins import SecureRegistry, log_in
-from registry import free_port
+from registry import MANIFEST_TYPES, free_port
 from stage import Stage
 
 REPOSITORY = "public/app"
@@ -20,14 +21,14 @@ REPOSITORY = "public/app"
 class PolicyCase(unittest.TestCase):
     """Clients run as a user who may push. Pulls are checked anonymously."""
 
-    def start(self, *tools: str, settings: str = "") -> None:
+    def start(self, *tools: str, settings: str = "", has_tls: bool = True) -> None:
         stack = contextlib.ExitStack()
         self.addCleanup(stack.close)
         self.directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         target = os.environ.get("CARGO_TARGET_DIR") or gotools.cache() / "target"
         self.binary = os.environ.get("ROADSTEAD") or Path(target, "debug", "roadstead")
         self.admin = f"127.0.0.1:{free_port()}"
-        self.registry = SecureRegistry(self.binary, self.directory, "access")
+        self.registry = SecureRegistry(self.binary, self.directory, "access", has_tls)
         self.registry.settings += f"cluster:\n  admin:\n    addr: {self.admin}\n{settings}"
         del self.registry.headers["Authorization"]
         stack.enter_context(self.registry)
@@ -38,10 +39,12 @@ class PolicyCase(unittest.TestCase):
         self.pushes = 0
         log_in(self.stage, "crane", "auth", validates=False)
 
-    def require(self, **rule) -> None:
-        policy = {"signatures": [{"repositories": ["public/**"], **rule}]}
+    def apply(self, **policy) -> None:
         (self.directory / "policy.yml").write_text(json.dumps(policy))
         self.stage.run(self.binary, "policy", "apply", "policy.yml", "--address", self.admin)
+
+    def require(self, **rule) -> None:
+        self.apply(signatures=[{"repositories": ["public/**"], **rule}])
 
     def reference(self, digest: str) -> str:
         return f"{self.registry.address}/{REPOSITORY}@{digest}"
@@ -56,6 +59,22 @@ class PolicyCase(unittest.TestCase):
         digest = layout.tag(layout.index(images) if platforms else images[0], tag)
         self.stage.run("crane", "push", tag, f"{self.registry.address}/{REPOSITORY}:{tag}")
         return digest
+
+    def upload(self, manifest: bytes, media_type: str, *blobs: bytes, tag: str = "") -> str:
+        """Pushes content exactly as given, which clients might refuse to do. Returns the digest of the manifest."""
+        digest, headers = content.sha256(manifest), {"Authorization": credentials.BASIC, "Content-Type": media_type}
+        requests = [("POST", f"blobs/uploads/?digest={content.sha256(blob)}", blob) for blob in blobs]
+        for method, path, body in [*requests, ("PUT", f"manifests/{tag or digest}", manifest)]:
+            status, _, answer = self.registry.ask(method, f"/v2/{REPOSITORY}/{path}", headers=headers, body=body)
+            self.assertEqual(status, 201, answer)
+        return digest
+
+    def pull(self, reference: str) -> tuple[int, str]:
+        """Returns the status and body for a client without exemptions. Without a token, any refusal would be 401."""
+        token = json.loads(self.registry.get(f"/v2/token?scope=repository:{REPOSITORY}:pull")[1])["token"]
+        path, headers = f"/v2/{REPOSITORY}/manifests/{reference}", {"Authorization": f"Bearer {token}"}
+        status, _, body = self.registry.ask("GET", path, MANIFEST_TYPES, headers)
+        return status, body.decode()
 
     def referrers(self, digest: str) -> list[dict]:
         return json.loads(self.registry.get(f"/v2/{REPOSITORY}/referrers/{digest}")[1])["manifests"]

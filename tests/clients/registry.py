@@ -193,16 +193,17 @@ class Registry:
     def connect(self) -> http.client.HTTPConnection:
         return http.client.HTTPConnection("127.0.0.1", self.port, timeout=ANSWERED_WITHIN)
 
-    def ask(self, method, path, accept=()):
+    def ask(self, method, path, accept=(), headers=None, body=None):
         """Status, headers and body."""
         connection = self.connect()
         with contextlib.closing(connection):
             connection.putrequest(method, path, skip_accept_encoding=True)
-            for name, value in self.headers.items():
+            length = {} if body is None else {"Content-Length": len(body)}
+            for name, value in {**self.headers, **length, **(headers or {})}.items():
                 connection.putheader(name, value)
             for media_type in accept:
                 connection.putheader("Accept", media_type)
-            connection.endheaders()
+            connection.endheaders(body)
             response = connection.getresponse()
             return response.status, response.headers, response.read()
 

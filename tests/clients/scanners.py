@@ -1,4 +1,4 @@
-"""Offline databases for Trivy and Grype with one invented vulnerability, and an image that has it.
+"""Offline databases for Trivy and Grype with invented vulnerabilities, and the files of images that have them.
 
 The database formats are internal to the scanners, so their versions are pinned in deploy/tools.txt.
 """
@@ -8,15 +8,56 @@ import json
 import sqlite3
 import struct
 import subprocess
+from dataclasses import dataclass
 from pathlib import Path
 
 VULNERABILITY = "CVE-2099-0001"
-FILES = {
-    "etc/os-release": b'ID=debian\nVERSION_ID="12"\n',
-    "etc/debian_version": b"12.0\n",
-    "var/lib/dpkg/status": b"Package: demo\nStatus: install ok installed\nArchitecture: amd64\nVersion: 1.0-1\n\n",
-}
 PAGE_BYTES = 4096
+
+
+@dataclass(frozen=True)
+class Advisory:
+    """Versions of a package before 1.1 are vulnerable."""
+
+    package: str
+    cves: tuple[str, ...] = (VULNERABILITY,)
+    # The publisher's own ID, such as that of a GHSA.
+    id: str = ""
+    provider: str = "debian"
+    severity: str = "high"
+
+
+def debian(*packages: str, release: str = "12") -> dict[str, bytes]:
+    entry = "Package: {}\nStatus: install ok installed\nArchitecture: amd64\nVersion: 1.0-1\n\n"
+    return {
+        "etc/os-release": f'ID=debian\nVERSION_ID="{release}"\n'.encode(),
+        "etc/debian_version": f"{release}.0\n".encode(),
+        "var/lib/dpkg/status": "".join(map(entry.format, packages)).encode(),
+    }
+
+
+def amazon(package: str) -> dict[str, bytes]:
+    """Lists the package in an RPM manifest, which is text and which Grype reads on any distribution."""
+    fields = (package, "1.0-1", "0", "0", "Amazon", "(none)", "1", "x86_64", "0", f"{package}-1.0-1.src.rpm")
+    return {
+        "etc/os-release": b'ID=amzn\nVERSION_ID="2"\n',
+        "var/lib/rpmmanifest/container-manifest-2": "\t".join(fields).encode() + b"\n",
+    }
+
+
+def alpine(package: str, files: list[str]) -> dict[str, bytes]:
+    listed = "".join(f"R:{name}\n" for name in files)
+    return {
+        "etc/os-release": b"ID=alpine\nVERSION_ID=3.22.0\n",
+        "lib/apk/db/installed": f"P:{package}\nV:1.0-r1\nA:x86_64\nF:usr\n{listed}\n".encode(),
+    }
+
+
+def npm(package: str) -> dict[str, bytes]:
+    return {f"app/node_modules/{package}/package.json": json.dumps({"name": package, "version": "1.0.0"}).encode()}
+
+
+FILES = debian("demo")
 
 
 def bolt_leaf(bucket: dict, page: int = 0) -> bytes:
@@ -39,16 +80,27 @@ def bolt_database(buckets: dict) -> bytes:
         checksum = (checksum ^ byte) * 0x100000001B3 % 2**64
     pages = [struct.pack("<QHHI", page, 0x04, 0, 0) + meta + struct.pack("<Q", checksum) for page in (0, 1)]
     pages += [struct.pack("<QHHI", 2, 0x10, 0, 0), bolt_leaf(buckets, 3)]
+    assert len(pages[-1]) <= PAGE_BYTES, "the advisories do not fit into one page"
     return b"".join(page.ljust(PAGE_BYTES, b"\0") for page in pages)
 
 
-def trivy(built: str, package: str) -> dict[str, bytes]:
-    """Returns the files of a database in which a package is vulnerable."""
+TRIVY_BUCKETS = {
+    "debian": ("debian 12", {"FixedVersion": "1.1-1"}),
+    "github": ("npm::GitHub Security Advisory npm", {"VulnerableVersions": ["<1.1.0"], "PatchedVersions": ["1.1.0"]}),
+}
+
+
+def trivy(built: str, advisories: tuple[Advisory, ...]) -> dict[str, bytes]:
+    """Returns the files of a database."""
     metadata = {"Version": 2, "UpdatedAt": built, "NextUpdate": "2099-01-01T00:00:00Z"}
-    buckets = {
-        "debian 12": {package: {VULNERABILITY: '{"FixedVersion":"1.1-1"}'}},
-        "vulnerability": {VULNERABILITY: '{"Title":"An invented vulnerability","Severity":"HIGH"}'},
-    }
+    buckets = {"vulnerability": {}}
+    for advisory in advisories:
+        bucket, versions = TRIVY_BUCKETS[advisory.provider]
+        entry = json.dumps({**versions, "VendorIDs": [advisory.id] if advisory.id else []})
+        details = json.dumps({"Title": "An invented vulnerability", "Severity": advisory.severity.upper()})
+        for cve in advisory.cves:
+            buckets.setdefault(bucket, {}).setdefault(advisory.package, {})[cve] = entry
+            buckets["vulnerability"][cve] = details
     return {"metadata.json": json.dumps(metadata).encode(), "trivy.db": bolt_database(buckets)}
 
 
@@ -57,34 +109,62 @@ create table db_metadata (build_timestamp datetime not null, model integer not n
   revision integer not null, addition integer not null);
 insert into db_metadata values ('BUILT', 6, 1, 4);
 """
-GRYPE_ROWS = """
-insert into providers (id) values ('debian');
-insert into blobs (id, value) values
-  (1, '{"id":"CVE-2099-0001","severities":[{"scheme":"CHMLN","value":"high","rank":1}]}'),
-  (2, '{"ranges":[{"version":{"type":"dpkg","constraint":"< 1.1-1"},"fix":{"version":"1.1-1","state":"fixed"}}]}');
-insert into vulnerability_handles (id, name, status, provider_id, blob_id)
-  values (1, 'CVE-2099-0001', 'active', 'debian', 1);
-insert into operating_systems (id, name, release_id, major_version, minor_version, channel)
-  values (1, 'debian', 'debian', '12', '', '');
-insert into packages (id, ecosystem, name) values (1, 'deb', 'PACKAGE');
-insert into affected_package_handles (vulnerability_id, operating_system_id, package_id, blob_id) values (1, 1, 1, 2);
+GRYPE_SYSTEMS = """
+insert into providers (id) values ('debian'), ('amazon'), ('alpine'), ('github');
+insert into operating_systems (id, name, release_id, major_version, minor_version, channel, eol_date) values
+  (1, 'debian', 'debian', '12', '', '', null),
+  (2, 'amazonlinux', 'amzn', '2', '', '', null),
+  (3, 'alpine', 'alpine', '3', '22', '', null),
+  (4, 'debian', 'debian', '9', '', '', '2022-06-30 00:00:00+00:00');
 """
+# The operating system, the package type, the version format and the fixed version of each provider.
+GRYPE_PROVIDERS = {
+    "debian": (1, "deb", "dpkg", "1.1-1"),
+    "amazon": (2, "rpm", "rpm", "0:1.1-1"),
+    "alpine": (3, "apk", "apk", "1.1-r1"),
+    "github": (None, "npm", "semver", "1.1.0"),
+}
 
 
-def execute(path: Path, script: str) -> None:
-    with contextlib.closing(sqlite3.connect(path)) as database:
-        database.executescript(script)
+def add_to_grype(database: sqlite3.Connection, advisory: Advisory) -> None:
+    """GitHub and Amazon have one record for an advisory. The others have one for each CVE."""
+
+    def insert(table: str, **row) -> int:
+        statement = f"insert into {table} ({', '.join(row)}) values ({', '.join('?' * len(row))})"
+        return database.execute(statement, tuple(row.values())).lastrowid
+
+    system, ecosystem, version_format, fixed = GRYPE_PROVIDERS[advisory.provider]
+    fix = {"version": fixed, "state": "fixed"}
+    if advisory.provider in ("github", "amazon"):
+        records = {advisory.id: advisory.cves}
+    else:
+        records = dict.fromkeys(advisory.cves, ())
+        if advisory.id:
+            fix["detail"] = {"references": [{"id": advisory.id, "url": f"https://example.test/{advisory.id}"}]}
+    ranges = [{"version": {"type": version_format, "constraint": f"< {fixed}"}, "fix": fix}]
+    severities = [{"scheme": "CHMLN", "value": advisory.severity, "rank": 1}]
+    package = insert("packages", ecosystem=ecosystem, name=advisory.package)
+    for name, cves in records.items():
+        blob = insert("blobs", value=json.dumps({"id": name, "aliases": cves, "severities": severities}))
+        row = {"name": name, "status": "active", "provider_id": advisory.provider, "blob_id": blob}
+        record = insert("vulnerability_handles", **row)
+        blob = insert("blobs", value=json.dumps({"cves": cves, "ranges": ranges}))
+        links = {"vulnerability_id": record, "operating_system_id": system, "package_id": package, "blob_id": blob}
+        insert("affected_package_handles", **links)
 
 
-def grype(directory: Path, program: Path, built: str, package: str) -> dict[str, bytes]:
+def grype(directory: Path, program: Path, built: str, advisories: tuple[Advisory, ...]) -> dict[str, bytes]:
     """Like `trivy`. The database is assembled in `directory`."""
     directory.mkdir()
     switches = ("CHECK_FOR_APP_UPDATE", "DB_AUTO_UPDATE", "DB_VALIDATE_AGE", "DB_VALIDATE_BY_HASH_ON_START")
     variables = {"GRYPE_DB_CACHE_DIR": str(directory), **{f"GRYPE_{name}": "false" for name in switches}}
-    seed = directory / "vulnerability.db"
-    execute(seed, GRYPE_METADATA.replace("BUILT", built))
+    seed, path = directory / "vulnerability.db", directory / "6" / "vulnerability.db"
+    with contextlib.closing(sqlite3.connect(seed)) as database:
+        database.executescript(GRYPE_METADATA.replace("BUILT", built))
     # The import creates the other tables.
     subprocess.run([program, "db", "import", "--quiet", seed], env={"HOME": str(directory), **variables}, check=True)
-    database = directory / "6" / "vulnerability.db"
-    execute(database, GRYPE_ROWS.replace("PACKAGE", package))
-    return {database.name: database.read_bytes()}
+    with contextlib.closing(sqlite3.connect(path)) as database, database:
+        database.executescript(GRYPE_SYSTEMS)
+        for advisory in advisories:
+            add_to_grype(database, advisory)
+    return {path.name: path.read_bytes()}

@@ -168,9 +168,9 @@ class Stage:
         text = text.replace(self.address, "localhost:5000").replace(f"{self.folder}/", "")
         return DIGEST.sub(r"sha256\1<hex>", text)
 
-    def daemon(self, ready, *arguments):
-        """Starts a process that ends with the stage, and waits until `ready()` is true."""
-        log = self.folder / f"{Path(arguments[0]).name}.log"
+    def daemon(self, ready, *arguments, log=None):
+        """Starts a process that ends with the stage, waits until `ready()` is true, and returns the process."""
+        log = log or self.folder / f"{Path(arguments[0]).name}.log"
         with open(log, "wb") as out:
             process = subprocess.Popen(
                 [str(argument) for argument in arguments],
@@ -187,6 +187,7 @@ class Stage:
             if process.poll() is not None or time.monotonic() > deadline:
                 raise Problem(f"{arguments[0]} did not start:\n{log.read_text()[-3000:]}")
             time.sleep(0.1)
+        return process
 
     def close(self):
         """Ends what was started, newest first."""

@@ -1,0 +1,69 @@
+"""A test case with workers that run the real Trivy and Grype, with databases that are mirrored in the registry."""
+
+import gzip
+import json
+import os
+import secrets
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable
+
+import condatools
+import content
+import scanners
+from policy_case import REPOSITORY, PolicyCase
+from scanners import Advisory
+
+DATABASES = {"trivy": "mirror/trivy:latest", "grype": "mirror/grype:latest"}
+
+
+class ScanningCase(PolicyCase):
+    def serve(self, *names: str, tools: tuple[str, ...] = (), is_mirrored: bool = True, has_tls: bool = True) -> None:
+        """Starts a registry that is configured for these scanners, but no worker."""
+        descriptor, self.secret = tempfile.mkstemp()
+        self.addCleanup(os.remove, self.secret)
+        with open(descriptor, "w") as file:
+            file.write(secrets.token_hex(32))
+        settings = {"secretfile": self.secret, "databases": [DATABASES[name] for name in names if is_mirrored]}
+        self.start("oras", *tools, settings=f"scanning: {json.dumps(settings)}\n", has_tls=has_tls)
+        # Trivy would otherwise download its database from its publisher.
+        self.registry.client_variables["TRIVY_DB_REPOSITORY"] = f"{self.registry.address}/{DATABASES['trivy']}"
+
+    def publish(self, scanner: str, *advisories: Advisory, day: int = 1) -> None:
+        """Pushes the database of a day."""
+        built = f"2026-01-{day:02}T00:00:00Z"
+        if scanner == "trivy":
+            files, media_type = scanners.trivy(built, advisories), "application/vnd.aquasec.trivy.db.layer.v1.tar+gzip"
+        else:
+            directory, media_type = self.directory / f"database-{day}", "application/gzip"
+            files = scanners.grype(directory, condatools.installed("grype"), built, advisories)
+        (self.directory / "db.tar.gz").write_bytes(gzip.compress(content.tar(files)))
+        options = ("--plain-http=false", "--artifact-type=application/vnd.aquasec.trivy.config.v1+json")
+        target = f"{self.registry.address}/{DATABASES[scanner]}"
+        self.stage.run("oras", "push", *options, target, f"db.tar.gz:{media_type}")
+
+    def start_worker(self, scanner: str, *advisories: Advisory) -> subprocess.Popen:
+        """Publishes the database of the first day, and waits until a new worker has it."""
+        self.publish(scanner, *advisories)
+        program, log = condatools.installed(scanner), self.directory / f"worker-{scanner}.log"
+        options = ("--scanner", scanner, "--program", program, "--secret-file", self.secret, "--update-interval=2s")
+        command = (self.binary, "scanner", f"--registry=https://{self.registry.address}", *options)
+        return self.stage.daemon(lambda: "database ready" in log.read_text(), *command, log=log)
+
+    def command(self, *arguments: str) -> dict:
+        return json.loads(self.stage.run(self.binary, *arguments, "--address", self.admin, "--output=json").stdout)
+
+    def scans(self, digest: str, holds: Callable[[dict], bool] = lambda scan: not scan["is_pending"]) -> list[dict]:
+        """Waits until a condition holds for the scan of each platform."""
+        deadline, image = time.monotonic() + 180, f"{REPOSITORY}@{digest}"
+        while not all(map(holds, scans := self.command("vulnerabilities", "status", image)["scans"])):
+            if time.monotonic() > deadline:
+                self.fail((scans, [log.read_text() for log in self.directory.glob("worker-*.log")]))
+            time.sleep(0.3)
+        return scans
+
+    def deny(self, *, allow: tuple[str, ...] = ()) -> None:
+        """Denies unscanned images, and findings of high severity whose IDs are not in `allow`."""
+        entries = [{"id": name, "until": "2099-01-01", "reason": "not reachable"} for name in allow]
+        self.apply(vulnerabilities=[{"repositories": ["**"], "deny": "high", "unscanned": "deny", "allow": entries}])
