@@ -136,6 +136,7 @@ needs_browser() {
     afterwards install_schemathesis
 }
 needs_supply_chain() {
+    need "has skopeo" "skopeo, a test client" skopeo
     need "has npm" "npm, to install Sigstore's mock services" npm
     afterwards "install_npm sigstore-mock @sigstore/mock 0.13.0"
     need "has openssl" "OpenSSL, to create test certificates" openssl
