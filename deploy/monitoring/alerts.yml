@@ -239,6 +239,42 @@ groups:
           summary: A source has stopped reporting its images in use.
           runbook_url: docs/runbook.md#roadsteadinusesourcesilent
 
+      # Each failed scan has a retry in the queue, which is not a backlog. A rescan that progresses does not alert.
+      - alert: RoadsteadScanBacklog
+        expr: |
+          min_over_time(
+            min by (job) (
+              roadstead_scan_jobs{state="waiting"} - ignoring (state, result) roadstead_scan_images{result="failed"}
+            )[1h:1m]
+          ) > 10
+            and min by (job) (roadstead_scan_jobs{state="waiting"} - roadstead_scan_jobs{state="waiting"} offset 1h) >= 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: More than 10 scans are waiting, and the queue has not shrunk in an hour.
+          runbook_url: docs/runbook.md#roadsteadscanbacklog
+
+      # Some images never scan, so a few constant failures do not alert.
+      - alert: RoadsteadScansFailing
+        expr: |
+          min by (job) (roadstead_scan_images{result="failed"} - roadstead_scan_images{result="failed"} offset 1h) >= 5
+            or min by (job) (roadstead_scan_images{result="failed"})
+              > 0.1 * max by (job) (roadstead_scan_images{result="scanned"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Scans of 5 more images failed in the last hour, or failures exceed 10% of the scanned images.
+          runbook_url: docs/runbook.md#roadsteadscansfailing
+
+      # Unlike the conditions, this also fires while the queue is empty. The condition scan_database_old covers old databases.
+      - alert: RoadsteadScannerSilent
+        expr: min by (job, scanner) (roadstead_scan_worker_silence_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: No worker of a scanner has contacted the registry for 15 minutes.
+          runbook_url: docs/runbook.md#roadsteadscannersilent
+
       # These two cover every condition, including those of later releases, except settings that can be deliberate.
       - alert: RoadsteadConditionError
         expr: |

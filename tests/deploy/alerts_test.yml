@@ -427,6 +427,76 @@ tests:
               summary: A source has stopped reporting its images in use.
               runbook_url: docs/runbook.md#roadsteadinusesourcesilent
 
+  # A rescan that progresses or has just begun, retries, and the stale values of a node that is cut off do not alert.
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_scan_jobs{job="roadstead-rescan",instance="a",state="waiting"}', values: '5000-10x120'}
+      - {series: 'roadstead_scan_images{job="roadstead-rescan",instance="a",result="failed"}', values: '0x120'}
+      - {series: 'roadstead_scan_jobs{job="roadstead-begun",instance="a",state="waiting"}', values: '0x80 5000-10x39'}
+      - {series: 'roadstead_scan_images{job="roadstead-begun",instance="a",result="failed"}', values: '0x120'}
+      - {series: 'roadstead_scan_jobs{job="roadstead-retries",instance="a",state="waiting"}', values: '50x120'}
+      - {series: 'roadstead_scan_images{job="roadstead-retries",instance="a",result="failed"}', values: '45x120'}
+      - {series: 'roadstead_scan_jobs{job="roadstead-ok",instance="a",state="waiting"}', values: '0x120'}
+      - {series: 'roadstead_scan_images{job="roadstead-ok",instance="a",result="failed"}', values: '0x120'}
+      - {series: 'roadstead_scan_jobs{job="roadstead-ok",instance="cut-off",state="waiting"}', values: '500x120'}
+      - {series: 'roadstead_scan_images{job="roadstead-ok",instance="cut-off",result="failed"}', values: '0x120'}
+      - {series: 'roadstead_scan_jobs{job="roadstead-bad",instance="a",state="waiting"}', values: '100+1x120'}
+      - {series: 'roadstead_scan_images{job="roadstead-bad",instance="a",result="failed"}', values: '2x120'}
+      - {series: 'roadstead_scan_jobs{job="roadstead-stuck",instance="a",state="waiting"}', values: '100x120'}
+      - {series: 'roadstead_scan_images{job="roadstead-stuck",instance="a",result="failed"}', values: '0x120'}
+    alert_rule_test:
+      - alertname: RoadsteadScanBacklog
+        eval_time: 2h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: warning}
+            exp_annotations:
+              summary: More than 10 scans are waiting, and the queue has not shrunk in an hour.
+              runbook_url: docs/runbook.md#roadsteadscanbacklog
+          - exp_labels: {job: roadstead-stuck, severity: warning}
+            exp_annotations:
+              summary: More than 10 scans are waiting, and the queue has not shrunk in an hour.
+              runbook_url: docs/runbook.md#roadsteadscanbacklog
+
+  # A few constant failures, and failures that a retry resolves, do not alert.
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_scan_images{job="roadstead-ok",instance="a",result="failed"}', values: '20x120'}
+      - {series: 'roadstead_scan_images{job="roadstead-ok",instance="a",result="scanned"}', values: '1000x120'}
+      - {series: 'roadstead_scan_images{job="roadstead-brief",instance="a",result="failed"}', values: '0x110 50x5 0x4'}
+      - {series: 'roadstead_scan_images{job="roadstead-brief",instance="a",result="scanned"}', values: '1000x120'}
+      - {series: 'roadstead_scan_images{job="roadstead-bad",instance="a",result="failed"}', values: '0x90 8x29'}
+      - {series: 'roadstead_scan_images{job="roadstead-bad",instance="a",result="scanned"}', values: '1000x120'}
+      - {series: 'roadstead_scan_images{job="roadstead-many",instance="a",result="failed"}', values: '30x120'}
+      - {series: 'roadstead_scan_images{job="roadstead-many",instance="a",result="scanned"}', values: '100x120'}
+    alert_rule_test:
+      - alertname: RoadsteadScansFailing
+        eval_time: 2h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: warning}
+            exp_annotations:
+              summary: Scans of 5 more images failed in the last hour, or failures exceed 10% of the scanned images.
+              runbook_url: docs/runbook.md#roadsteadscansfailing
+          - exp_labels: {job: roadstead-many, severity: warning}
+            exp_annotations:
+              summary: Scans of 5 more images failed in the last hour, or failures exceed 10% of the scanned images.
+              runbook_url: docs/runbook.md#roadsteadscansfailing
+
+  # A node that is cut off from the leader does not see the workers.
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_scan_worker_silence_seconds{job="roadstead-ok",instance="a",scanner="trivy"}', values: '30x90'}
+      - {series: 'roadstead_scan_worker_silence_seconds{job="roadstead-ok",instance="cut-off",scanner="trivy"}', values: '0+60x90'}
+      - {series: 'roadstead_scan_worker_silence_seconds{job="roadstead-bad",instance="a",scanner="trivy"}', values: '30x90'}
+      - {series: 'roadstead_scan_worker_silence_seconds{job="roadstead-bad",instance="a",scanner="grype"}', values: '0+60x90'}
+    alert_rule_test:
+      - alertname: RoadsteadScannerSilent
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, scanner: grype, severity: warning}
+            exp_annotations:
+              summary: No worker of a scanner has contacted the registry for 15 minutes.
+              runbook_url: docs/runbook.md#roadsteadscannersilent
+
   # An error alerts once, however many nodes report it. Brief, deliberate and project errors do not alert.
   - interval: 1m
     input_series:
@@ -466,6 +536,7 @@ tests:
       - {series: 'roadstead_condition{job="roadstead-ok",instance="a",name="registry_open",severity="warning"}', values: '1x90'}
       - {series: 'roadstead_condition{job="roadstead-bad",instance="a",name="clock_skew",severity="warning",node="2"}', values: '1x90'}
       - {series: 'roadstead_condition{job="roadstead-bad",instance="a",name="settings_differ",severity="warning"}', values: '1x90'}
+      - {series: 'roadstead_condition{job="roadstead-bad",instance="a",name="scan_database_old",severity="warning"}', values: '1x90'}
     alert_rule_test:
       - alertname: RoadsteadConditionWarning
         eval_time: 1h
@@ -477,4 +548,8 @@ tests:
           - exp_labels: {job: roadstead-bad, name: settings_differ, severity: warning}
             exp_annotations:
               summary: The cluster reports the warning settings_differ.
+              runbook_url: docs/runbook.md#roadsteadconditionwarning
+          - exp_labels: {job: roadstead-bad, name: scan_database_old, severity: warning}
+            exp_annotations:
+              summary: The cluster reports the warning scan_database_old.
               runbook_url: docs/runbook.md#roadsteadconditionwarning
