@@ -1,6 +1,8 @@
 //! The scan queue, with a clock that the tests control. Every command is followed by a check of the
 //! invariants.
 
+mod verdicts;
+
 use std::collections::BTreeSet;
 
 use roadstead_cluster::metadata::limits::{ROWS_PER_SCAN, SCAN_RETRY_MIN_MS, SCANNER_SEEN_MS};
@@ -133,7 +135,7 @@ fn request(digest: &str, only_waiting: bool) -> Action {
         repository: "a".into(),
         digests: vec![digest.into()],
         only_waiting,
-        all: false,
+        ..RequestScans::default()
     })
 }
 

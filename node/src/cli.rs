@@ -133,7 +133,7 @@ enum Command {
     Vulnerabilities(vulnerabilities::Arguments),
     /// Run a worker that scans the registry's images with Trivy or Grype.
     Scanner(scanner::Arguments),
-    /// Apply or show the repository policy: immutability, retention, quotas and signatures.
+    /// Apply or show the policy: immutability, retention, quotas and the rules of the pull gate.
     Policy(policy::Arguments),
     /// Preview or run the retention rules.
     Retention(retention::Arguments),

@@ -6,4 +6,5 @@ mod clients;
 mod document;
 mod fixture;
 mod projects;
+mod verdicts;
 mod vulnerabilities;

@@ -3,6 +3,7 @@
 
 mod failures;
 mod features;
+mod overview;
 mod queue;
 pub(crate) mod scenario;
 mod search;

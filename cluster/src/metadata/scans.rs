@@ -69,11 +69,13 @@ pub fn state<V: View + ?Sized>(view: &V, repository: &str, digest: &str) -> Resu
     if let Some(row) = scan(view, repository, digest)? {
         return Ok(row.into());
     }
-    Ok(match scannable::classify_stored(view, repository, digest)? {
-        Class::Image | Class::Ambiguous => State::Waiting,
-        Class::Unscannable(reason) => State::Failed(reason.to_owned()),
-        Class::Inert => State::NotScannable,
-    })
+    Ok(
+        match scannable::classify_stored(view, repository, digest)? {
+            Class::Image | Class::Ambiguous => State::Waiting,
+            Class::Unscannable(reason) => State::Failed(reason.to_owned()),
+            Class::Inert => State::NotScannable,
+        },
+    )
 }
 
 /// Returns a number that changes whenever the [`State`] of a stored manifest does.

@@ -31,6 +31,7 @@ fn documents() -> [Policy; 3] {
         audit: true,
         exempt: vec!["e".into()],
         allows_in_use: true,
+        in_use_sources: Vec::new(),
         deny: "low".into(),
         only_fixable: true,
         allows_unscanned: true,
@@ -51,6 +52,7 @@ fn documents() -> [Policy; 3] {
         audit: true,
         exempt: vec!["e".into()],
         allows_in_use: true,
+        in_use_sources: Vec::new(),
         age_ms: 3,
     });
     documents

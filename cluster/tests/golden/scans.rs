@@ -3,7 +3,7 @@
 use expect_test::expect;
 use roadstead_cluster::metadata::view::Memory;
 use roadstead_cluster::metadata::{Table, Transaction, View, apply};
-use roadstead_cluster::scans::{Finding, encode};
+use roadstead_cluster::scans::{Details, Finding, encode};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::finish_scan::Verdict;
 use roadstead_proto::rpc::metadata::{self as rpc, Command};
@@ -57,6 +57,7 @@ fn finish(lease: Option<Lease>, verdict: Verdict) -> Action {
         verdict: Some(verdict),
         report: file("r"),
         sbom: file("s"),
+        is_postponed: false,
     }))
 }
 
@@ -78,14 +79,38 @@ pub(crate) fn actions() -> Vec<Action> {
             verdict: Some(Verdict::Summary(summary())),
             report: Some(manifest("r", "m", "")),
             sbom: Some(manifest("s", "m", "")),
+            is_postponed: false,
         })),
         Action::RequestScans(RequestScans {
             repository: "a".into(),
             digests: vec!["o".into()],
             only_waiting: true,
             all: true,
+            ..RequestScans::default()
         }),
     ]
+}
+
+/// Returns the response to each action, followed by the rows of scanning.
+fn run(actions: impl IntoIterator<Item = Action>) -> String {
+    let (mut state, mut lines) = (Memory::default(), String::new());
+    for (now_ms, action) in (1..).zip(actions) {
+        let command = Command {
+            now_ms,
+            unix_ms: now_ms,
+            action: Some(action),
+            ..Command::default()
+        };
+        let mut transaction = Transaction::new(&state);
+        let response = apply(&mut transaction, &command).expect("no fault");
+        lines += &format!("{}\n", encoded(&response));
+        state.write(transaction.into_changes());
+    }
+    let rows = state.scan(Table::Counters, b"scan", &[], usize::MAX);
+    for (key, row) in rows.expect("no fault") {
+        lines += &format!("{} = {}\n", key.escape_ascii(), hex(&row)).replace(" \n", "\n");
+    }
+    lines
 }
 
 #[test]
@@ -109,24 +134,7 @@ fn the_rows_and_responses_of_scans_keep_their_encoding() {
         lease_scan,
         request,
     ];
-    let (mut state, mut lines) = (Memory::default(), String::new());
-    for (now_ms, action) in (1..).zip(actions) {
-        let command = Command {
-            now_ms,
-            unix_ms: now_ms,
-            action: Some(action),
-            ..Command::default()
-        };
-        let mut transaction = Transaction::new(&state);
-        lines += &format!("{}\n", encoded(&apply(&mut transaction, &command).unwrap()));
-        state.write(transaction.into_changes());
-    }
-    for (key, row) in state
-        .scan(Table::Counters, b"scan", &[], usize::MAX)
-        .unwrap()
-    {
-        lines += &format!("{} = {}\n", key.escape_ascii(), hex(&row)).replace(" \n", "\n");
-    }
+    let lines = run(actions);
     expect![[r#"
         1200
         1200
@@ -153,4 +161,63 @@ fn the_rows_and_responses_of_scans_keep_their_encoding() {
         scan_revision = 0802
     "#]]
     .assert_eq(&lines);
+}
+
+#[test]
+fn the_verdicts_of_level_4_keep_their_encoding() {
+    let lease_for = |scanner: &str| {
+        Action::LeaseScan(LeaseScan {
+            scanner: scanner.into(),
+            database_unix_ms: 7,
+            lease_ms: 100,
+            accepts_retry: true,
+        })
+    };
+    let verdict = |kind: &str| {
+        let mut details = Details::default();
+        let finding = roadstead_cluster::scans::findings(&summary())
+            .next()
+            .unwrap();
+        details.add(&finding, "p", &["DSA-1".into()]);
+        Verdict::Summary(Summary {
+            kind: kind.into(),
+            unsupported_os: "o".into(),
+            ..details.encode(summary()).unwrap()
+        })
+    };
+    let copy = rpc::PutManifest {
+        repository: "b".into(),
+        ..manifest("m", "", "{}")
+    };
+    let delete = |repository: &str| {
+        Action::DeleteRepository(rpc::DeleteRepository {
+            repository: repository.into(),
+            purge: true,
+        })
+    };
+    let actions = [
+        Action::FoundCluster(rpc::FoundCluster {
+            cluster_id: "c".into(),
+            grace_ms: 100,
+            feature_level: 4,
+        }),
+        Action::PutManifest(manifest("m", "", "{}")),
+        lease_for("trivy"),
+        finish(lease("m", 3), verdict("trivy")),
+        lease_for("grype"),
+        finish(lease("m", 5), verdict("grype")),
+        delete("a"),
+        Action::PutManifest(copy),
+        lease_for("trivy"),
+        Action::FinishScan(Box::new(rpc::FinishScan {
+            lease: lease("m", 9).map(|it| Lease {
+                repository: "b".into(),
+                ..it
+            }),
+            verdict: Some(Verdict::Error("e".into())),
+            is_postponed: true,
+            ..Default::default()
+        })),
+    ];
+    expect![[""]].assert_eq(&run(actions));
 }

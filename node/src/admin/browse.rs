@@ -162,6 +162,7 @@ fn summary(item: Summary) -> TagSummary {
         pulled_at_unix_ms: item.pulled_at_unix_ms,
         signature: item.signature.to_owned(),
         is_immutable: item.is_immutable,
+        pull: item.pull.result.to_owned(),
         arrived_at_unix_ms: item.arrived_at_unix_ms,
     }
 }

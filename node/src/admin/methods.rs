@@ -198,6 +198,8 @@ const SERVICES: &[(&str, Methods)] = &[
         ("GetImageScans", or_member(VIEWER), Any),
         ("ScanImage", OPERATOR, Any),
         ("ScanAllImages", OPERATOR, Any),
+        ("GetOverview", or_member(VIEWER), Any),
+        ("RetireScanner", ADMIN, Any),
     ]),
     ("roadstead.resources.v1.Resources", &[
         ("ApplyResources", or_member(ADMIN), Any),

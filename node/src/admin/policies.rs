@@ -18,6 +18,7 @@ use crate::maintenance::repository_policy::retention::Pass;
 use crate::maintenance::repository_policy::{Policies, changes, usage};
 use crate::manage::resources::Resources;
 use crate::supply_chain::gate::Preview;
+use crate::supply_chain::scan_queue::health;
 
 #[derive(Debug)]
 pub(super) struct Service {
@@ -72,6 +73,7 @@ impl policies_server::Policies for Service {
             revision: stored.revision,
             is_changed: current != document,
             exceeded: exceeded.map_err(status::of_metadata)?,
+            warnings: Vec::from_iter(health::warning(&self.tools.metadata, &document)),
         };
         if response.is_changed && !dry_run {
             let replaced = self.policies.replace(document).await;

@@ -6,8 +6,9 @@ use roadstead_cluster::Metadata;
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::scans::vulnerabilities_server::Vulnerabilities;
 use roadstead_proto::rpc::scans::{
-    AffectedImage, AffectedPage, GetScanStatusRequest, ImageName, ImageScans,
-    ListAffectedImagesRequest, ScanAllImagesRequest, ScanAllImagesResponse, ScanStatus, Usage,
+    AffectedImage, AffectedPage, GetOverviewRequest, GetScanStatusRequest, ImageName, ImageScans,
+    ListAffectedImagesRequest, Overview, RetireScannerRequest, RetireScannerResponse,
+    ScanAllImagesRequest, ScanAllImagesResponse, ScanStatus, Usage,
 };
 use tonic::{Request, Response, Status};
 
@@ -15,7 +16,7 @@ use super::browse::failed;
 use super::{RpcResult, audit};
 use crate::admin::members;
 use crate::content::image_deletion::Target;
-use crate::manage::browse::{self, Browser, Parameters, Sort, present};
+use crate::manage::browse::{self, Browser, OverviewQuery, Parameters, Sort, present};
 use crate::supply_chain::scan_queue;
 
 #[derive(Debug)]
@@ -51,13 +52,41 @@ impl Vulnerabilities for Service {
         let found = self
             .0
             .affected(&principal, listing, pattern, request.only_in_use);
-        let browse::Affected { images, unscanned } = found.await.map_err(failed)?;
+        let found = found.await.map_err(failed)?;
+        let images = found.images;
         Ok(Response::new(AffectedPage {
             images: images.items.into_iter().map(affected).collect(),
             total: images.total,
             next: images.next,
-            unscanned,
+            unscanned: found.unscanned,
+            outdated: found.coverage.outdated,
+            unsupported: found.coverage.unsupported,
+            database_unix_ms: found.database_unix_ms,
         }))
+    }
+
+    async fn get_overview(&self, request: Request<GetOverviewRequest>) -> RpcResult<Overview> {
+        let (principal, request) = (members::reader(&request), request.into_inner());
+        let query = OverviewQuery {
+            repository: &request.repository,
+            only_in_use: request.only_in_use,
+            severity: &request.severity,
+            limit: present(request.limit as usize),
+        };
+        let overview = self.0.vulnerability_overview(&principal, &query).await;
+        let json = serde_json::to_string(&overview.map_err(failed)?);
+        let json = json.map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Response::new(Overview { json }))
+    }
+
+    async fn retire_scanner(
+        &self,
+        request: Request<RetireScannerRequest>,
+    ) -> RpcResult<RetireScannerResponse> {
+        let scanner = &request.get_ref().scanner;
+        audit::arguments(format!("scanner={scanner:.64}"));
+        scan_queue::retire(&self.1, scanner).await?;
+        Ok(Response::new(RetireScannerResponse {}))
     }
 
     async fn get_scan_status(&self, _: Request<GetScanStatusRequest>) -> RpcResult<ScanStatus> {
@@ -100,5 +129,6 @@ fn affected(image: browse::AffectedImage) -> AffectedImage {
         is_fixable: image.is_fixable,
         scanned_at_unix_ms: image.scanned_at_unix_ms,
         used_by: used_by.collect(),
+        packages: image.packages,
     }
 }

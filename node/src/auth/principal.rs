@@ -177,6 +177,11 @@ impl Principal {
             && (self.rules.is_some() || self.is_in_scope(Action::Push, repository))
     }
 
+    /// Whether the client presented a registry token for deleting from the repository.
+    pub(crate) fn has_token_to_delete(&self, repository: &str) -> bool {
+        self.token.is_some() && self.may(Action::Delete, repository)
+    }
+
     /// The client's administrative role. A registry token has none, because it grants only its
     /// scopes.
     pub(crate) fn role(&self) -> Option<Role> {

@@ -3,7 +3,7 @@
 use clap::Args;
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::admin::browse_client::BrowseClient;
-use roadstead_proto::rpc::admin::{ListSearchResultsRequest, ListTagsRequest};
+use roadstead_proto::rpc::admin::{ListSearchResultsRequest, ListTagsRequest, TagSummary};
 use serde_json::{Value, json};
 use tonic::Status;
 
@@ -12,7 +12,7 @@ use super::format::{size, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left, right};
 use crate::manage::browse::limits::PAGE_MAX;
-use crate::manage::browse::short_digest;
+use crate::manage::browse::{present, short_digest};
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -164,7 +164,7 @@ pub(super) async fn list_tags(node: Node, output: Output, list: TagList) -> Resu
             or_dash(&tag.size.map(size).unwrap_or_default()),
             time(tag.pushed_at_unix_ms),
             time(tag.pulled_at_unix_ms()),
-            tag.signature.clone() + if tag.is_immutable { ",immutable" } else { "" },
+            status(tag).join(","),
         ]);
         items.push(json!({
             "tag": tag.tag,
@@ -177,9 +177,24 @@ pub(super) async fn list_tags(node: Node, output: Output, list: TagList) -> Resu
             "pulled_at_unix_ms": tag.pulled_at_unix_ms,
             "signature": tag.signature,
             "is_immutable": tag.is_immutable,
+            "pull": present(tag.pull.as_str()),
         }));
     }
     print(output, "tags", &items, total, &table)
+}
+
+/// Returns the words of the column `STATUS`. What stops a pull comes first.
+pub(super) fn status(summary: &TagSummary) -> Vec<&str> {
+    let pull = match summary.pull.as_str() {
+        "" | "allowed" => None,
+        "unknown" => Some("unchecked"),
+        result => Some(result),
+    };
+    let immutable = summary.is_immutable.then_some("immutable");
+    [pull, Some(summary.signature.as_str()), immutable]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 pub(super) fn print(

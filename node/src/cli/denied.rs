@@ -68,8 +68,9 @@ pub(super) fn lines(images: &[DeniedImage]) -> Vec<String> {
 
 pub(super) fn to_json(image: &DeniedImage) -> Value {
     let violations = image.violations.iter();
-    let violations =
-        violations.map(|it| json!({ "check": it.check, "result": it.result, "reason": it.reason }));
+    let violations = violations.map(|it| {
+        json!({ "check": it.check, "result": it.result, "reason": it.reason, "remedy": it.remedy })
+    });
     json!({
         "repository": image.repository,
         "digest": image.digest,

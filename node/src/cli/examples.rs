@@ -68,9 +68,11 @@ store move pause
 store move abort --wait
 store move finish
 search nginx
+vulnerabilities overview --severity high
 vulnerabilities search CVE-2021-44228 --in-use
 vulnerabilities status team/app:1.4
 vulnerabilities scan team/app:1.4 --wait
+vulnerabilities retire grype
 scanner --registry https://registry.example.com --secret-file scanner.secret
 policy apply policy.yml
 policy show

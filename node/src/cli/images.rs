@@ -16,7 +16,7 @@ use super::format::{count, size, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left, right};
 use super::{prompt, write_line};
-use crate::manage::browse::short_digest;
+use crate::manage::browse::{present, short_digest};
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -126,11 +126,8 @@ async fn list(
     let mut items = Vec::new();
     for image in images {
         let summary = image.summary.unwrap_or_default();
-        let status = [
-            (true, summary.signature.as_str()),
-            (summary.is_immutable, "immutable"),
-            (image.is_in_use, "in-use"),
-        ];
+        let mut status = browse::status(&summary);
+        status.extend(image.is_in_use.then_some("in-use"));
         table.row([
             short_digest(&summary.digest).to_owned(),
             tag_list(&image.tags, image.tag_count),
@@ -138,7 +135,7 @@ async fn list(
             or_dash(&summary.size.map(size).unwrap_or_default()),
             time(summary.pushed_at_unix_ms),
             time(summary.pulled_at_unix_ms()),
-            Vec::from_iter(status.iter().filter(|it| it.0).map(|it| it.1)).join(","),
+            status.join(","),
         ]);
         items.push(json!({
             "digest": summary.digest,
@@ -150,6 +147,7 @@ async fn list(
             "pushed_at_unix_ms": summary.pushed_at_unix_ms,
             "pulled_at_unix_ms": summary.pulled_at_unix_ms,
             "signature": summary.signature,
+            "pull": present(summary.pull.as_str()),
             "is_in_use": image.is_in_use,
         }));
     }
@@ -187,7 +185,14 @@ async fn inspect(node: &Node, output: Output, image: String) -> Result<(), CliEr
         ("signature", text(&summary["signature"])),
         ("part of", joined(&document["indexes"])),
         ("attached to", text(&document["subject"])),
+        ("unsupported", text(&summary["scan"]["unsupported_os"])),
+        ("pull", text(&summary["pull"]["result"])),
     ];
+    for violation in all(&summary["pull"]["violations"]) {
+        let [result, check, reason] = ["result", "check", "reason"].map(|it| text(&violation[it]));
+        fields.push(("rule", format!("{check} ({result}): the manifest {reason}")));
+        fields.push(("what to do", text(&violation["remedy"])));
+    }
     fields.extend(all(&document["used_by"]).iter().map(|it| {
         (
             "in use by",

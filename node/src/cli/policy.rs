@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use roadstead_cluster::policy::names_sources;
 use roadstead_cluster::retention::needs_level_3;
 use roadstead_proto::rpc::admin::ListSourcesRequest;
 use roadstead_proto::rpc::admin::in_use_client::InUseClient;
@@ -10,6 +11,8 @@ use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
 use roadstead_proto::rpc::policy::{
     ApplyPolicyRequest, GetPolicyRequest, ListExpiredTagsRequest, Policy,
 };
+use roadstead_proto::rpc::scans::GetOverviewRequest;
+use roadstead_proto::rpc::scans::vulnerabilities_client::VulnerabilitiesClient;
 use serde_json::json;
 
 use super::format::{size, time};
@@ -72,6 +75,20 @@ pub(super) async fn check_support(node: &Node, policy: &Policy) -> Result<(), Cl
             return Err(node.failed(&status));
         }
     }
+    if names_sources(policy) {
+        // Likewise. The limit is invalid, so that the node computes nothing.
+        let probe = VulnerabilitiesClient::new(node.channel.clone())
+            .get_overview(GetOverviewRequest {
+                limit: u32::MAX,
+                ..GetOverviewRequest::default()
+            })
+            .await;
+        if let Err(status) = probe
+            && status.code() == tonic::Code::Unimplemented
+        {
+            return Err(node.failed(&status));
+        }
+    }
     Ok(())
 }
 
@@ -100,7 +117,9 @@ async fn apply(options: &Options, policy: Policy, dry_run: bool) -> Result<(), C
             "{prefix} already exceeds its quota: {used} of {limit}"
         ));
     }
+    lines.extend(response.warnings.iter().map(|it| format!("warning: {it}")));
     let mut document = json!({
+        "warnings": response.warnings,
         "revision": revision,
         "is_changed": response.is_changed,
         "is_dry_run": dry_run,

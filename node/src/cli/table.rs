@@ -45,9 +45,9 @@ impl Table {
     }
 
     /// Adds a row, with a cell for each column.
-    pub(super) fn row<const N: usize>(&mut self, cells: [String; N]) {
+    pub(super) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         self.rows
-            .push(cells.iter().map(|cell| escape(cell)).collect());
+            .push(cells.into_iter().map(|cell| escape(&cell)).collect());
     }
 
     /// Adds a name and its value.

@@ -1,21 +1,24 @@
 //! `roadstead vulnerabilities`: searches the verdicts of scans, shows their status and requests them.
 
+mod overview;
+
 use clap::{Args, Subcommand};
+use roadstead_cluster::scans::SCANNERS;
 use roadstead_proto::rpc::scans::vulnerabilities_client::VulnerabilitiesClient;
 use roadstead_proto::rpc::scans::{
     AffectedImage, AffectedPage, GetScanStatusRequest, ImageName, ImageScan, ImageScans,
-    ListAffectedImagesRequest, ScanAllImagesRequest, ScanStatus,
+    ListAffectedImagesRequest, RetireScannerRequest, ScanAllImagesRequest, ScanStatus,
 };
 use serde_json::{Value, json};
 use tonic::Status;
 
 use super::audit::or_dash;
-use super::format::{count, time};
+use super::format::time;
 use super::limits::SCAN_POLL_INTERVAL;
 use super::remote::{Channel, CliError, EXIT_CODES, Node, Options, print_either};
 use super::table::{Table, left, right};
 use crate::manage::browse::limits::PAGE_MAX;
-use crate::manage::browse::{present, short_digest};
+use crate::manage::browse::{Coverage, present, short_digest};
 use crate::supply_chain::vulnerabilities::Counts;
 
 type Client = VulnerabilitiesClient<Channel>;
@@ -31,9 +34,11 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Show the most widespread findings, the worst repositories and what is not scanned.
+    Overview(overview::Arguments),
     /// List the scanned images that have a vulnerability, and where they run.
     Search {
-        /// ID of the vulnerability, such as CVE-2021-44228.
+        /// ID of a vulnerability or an advisory, such as CVE-2021-44228, or part of a package name.
         id: String,
         /// Search only the repositories that match this pattern.
         #[arg(long, value_name = "PATTERN")]
@@ -62,6 +67,12 @@ enum Command {
         #[arg(long)]
         wait: bool,
     },
+    /// Stop counting the findings of a scanner that has been replaced. Stop its workers first.
+    Retire {
+        /// The scanner.
+        #[arg(value_parser = SCANNERS)]
+        scanner: String,
+    },
 }
 
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
@@ -70,6 +81,17 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     let failed = |status: Status| node.failed(&status);
     let mut has_failed = false;
     let (document, text) = match command {
+        Command::Overview(arguments) => {
+            return overview::run(&node, options.output, arguments).await;
+        }
+        Command::Retire { scanner } => {
+            let text = format!("{scanner} is retired, until one of its workers connects again");
+            let retired = client
+                .retire_scanner(RetireScannerRequest { scanner })
+                .await;
+            retired.map_err(failed)?;
+            (json!({}), text)
+        }
         Command::Search {
             id,
             repository,
@@ -154,14 +176,17 @@ fn affected_json(image: &AffectedImage) -> Value {
         "tags": image.tags,
         "severity": image.severity,
         "is_fixable": image.is_fixable,
+        "packages": image.packages,
         "scanned_at_unix_ms": image.scanned_at_unix_ms,
         "used_by": Vec::from_iter(used_by),
     })
 }
 
 fn show_affected(page: &AffectedPage) -> (Value, String) {
-    let columns = ["IMAGE", "TAGS", "SEVERITY", "FIX", "IN USE"].map(left);
-    let mut table = Table::new(&columns);
+    let columns = ["IMAGE", "TAGS", "SEVERITY", "FIX", "IN USE", "PACKAGES"].map(left);
+    let has_packages = page.images.iter().any(|it| !it.packages.is_empty());
+    let width = columns.len() - usize::from(!has_packages);
+    let mut table = Table::new(&columns[..width]);
     for image in &page.images {
         let users = image
             .used_by
@@ -170,31 +195,51 @@ fn show_affected(page: &AffectedPage) -> (Value, String) {
                 workloads if workloads.is_empty() => it.source.clone(),
                 workloads => format!("{} ({workloads})", it.source),
             });
-        table.row([
-            format!("{}@{}", image.repository, short_digest(&image.digest)),
-            or_dash(&image.tags.join(",")),
-            image.severity.clone(),
-            if image.is_fixable { "yes" } else { "no" }.to_owned(),
-            or_dash(&Vec::from_iter(users).join(", ")),
-        ]);
+        table.row(
+            [
+                format!("{}@{}", image.repository, short_digest(&image.digest)),
+                or_dash(&image.tags.join(",")),
+                image.severity.clone(),
+                if image.is_fixable { "yes" } else { "no" }.to_owned(),
+                or_dash(&Vec::from_iter(users).join(", ")),
+                or_dash(&image.packages.join(",")),
+            ]
+            .into_iter()
+            .take(width),
+        );
     }
+    let coverage = Coverage {
+        unscanned: page.unscanned,
+        outdated: page.outdated,
+        unsupported: page.unsupported,
+        ..Coverage::default()
+    };
     let mut text = match page.total {
-        0 => "no scanned image is affected".to_owned(),
+        0 if coverage.doubts().is_empty() => "no scanned image is affected".to_owned(),
+        0 => "none found so far".to_owned(),
         _ => table.to_string().trim_end().to_owned(),
     };
     if page.total > page.images.len() as u64 {
         let (listed, total) = (page.images.len(), page.total);
         text += &format!("\n{listed} of {total} images are listed; raise --limit to see more");
     }
-    if page.unscanned > 0 {
-        text += &format!(
-            "\nnot scanned, and possibly affected: {}",
-            count(page.unscanned, "image")
-        );
-    }
-    let images = Vec::from_iter(page.images.iter().map(affected_json));
-    let document = json!({ "images": images, "total": page.total, "unscanned": page.unscanned });
+    text = [text, trust(&coverage, page.database_unix_ms)].join("\n");
+    let document = json!({
+        "images": Vec::from_iter(page.images.iter().map(affected_json)),
+        "total": page.total,
+        "unscanned": page.unscanned,
+        "outdated": page.outdated,
+        "unsupported": page.unsupported,
+        "database_unix_ms": page.database_unix_ms,
+    });
     (document, text)
+}
+
+/// Says how far an answer can be trusted.
+fn trust(coverage: &Coverage, database_unix_ms: Option<u64>) -> String {
+    let mut lines = coverage.doubts();
+    lines.extend(database_unix_ms.map(|it| format!("database built: {}", time(it))));
+    lines.join("\n")
 }
 
 fn scan_json(scan: &ImageScan) -> Value {
@@ -204,6 +249,8 @@ fn scan_json(scan: &ImageScan) -> Value {
         "digest": scan.digest,
         "status": scan.status,
         "is_pending": scan.is_pending,
+        "is_outdated": scan.is_outdated,
+        "unsupported_os": summary.and_then(|it| present(it.unsupported_os.as_str())),
         "error": present(scan.error.as_str()),
         "counts": summary.map(Counts::from),
         "fixable": summary.map(|it| it.fixable),
@@ -224,12 +271,16 @@ fn show_scans(scans: &[ImageScan]) -> (Value, String) {
             let counts = Counts::from(summary).by_severity().into_iter();
             let counts = counts.filter(|(_, count)| *count > 0);
             let counts = counts.map(|(severity, count)| format!("{count} {}", severity.as_str()));
+            let system = present(summary.unsupported_os.as_str());
+            let counts = counts.chain(system.map(|it| format!("unsupported system ({it})")));
             present(Vec::from_iter(counts).join(", ")).unwrap_or_else(|| "none".to_owned())
         });
         let is_queued = scan.is_pending && scan.status != "waiting";
         table.row([
             format!("{}@{}", scan.repository, short_digest(&scan.digest)),
-            scan.status.replace('_', " ") + if is_queued { ", queued" } else { "" },
+            scan.status.replace('_', " ")
+                + if scan.is_outdated { ", outdated" } else { "" }
+                + if is_queued { ", queued" } else { "" },
             or_dash(&findings.unwrap_or_default()),
             time(summary.map_or(0, |it| it.scanned_unix_ms)),
             or_dash(&scan.error),

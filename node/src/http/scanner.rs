@@ -11,6 +11,7 @@ use actix_web::{HttpMessage, HttpRequest, HttpResponse};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use roadstead_cluster::milliseconds;
+use roadstead_cluster::scans::SCANNERS;
 use roadstead_proto::rpc::scans::{Lease, LeaseScan, RenewScan};
 use roadstead_proto::{Digest, RepositoryName};
 use tokio::time::timeout;
@@ -22,9 +23,8 @@ use super::web::WebError;
 use super::{Shared, api};
 use crate::auth::Principal;
 use crate::base::error::RegistryError;
-use crate::supply_chain::scan_queue::Jobs;
 use crate::supply_chain::scan_queue::limits::{LEASE_MAX, LEASE_MIN, SUBMISSION_TIMEOUT};
-use crate::supply_chain::scan_queue::protocol::SCANNERS;
+use crate::supply_chain::scan_queue::{Jobs, health};
 use crate::supply_chain::vulnerabilities::REPORT_BYTES_MAX;
 
 pub(super) async fn serve(
@@ -88,7 +88,9 @@ impl Call<'_> {
                     lease_ms: self.lease_ms()?.max(milliseconds(LEASE_MIN)),
                     accepts_retry: self.parsed("accepts_retry")?,
                 };
-                let offer = jobs.lease(request, || shared.is_draining()).await?;
+                let is_immediate = self.query.text("immediate") == "true";
+                let must_return = || is_immediate || shared.is_draining();
+                let offer = jobs.lease(request, must_return).await?;
                 return Ok(HttpResponse::Ok().json(offer));
             }
             ("GET", "databases") => {
@@ -120,7 +122,12 @@ impl Call<'_> {
                 jobs.renew(renew).await?;
             }
             ("PUT", "report") => self.report(payload).await?,
-            ("PUT", "failure") => jobs.fail(self.lease()?, self.query.text("reason")).await?,
+            ("PUT", "failure") => {
+                let is_postponed = self.query.text("postponed") == "true";
+                jobs.fail(self.lease()?, self.query.text("reason"), is_postponed)
+                    .await?;
+            }
+            ("PUT", "fault") => health::report_fault(&self.scanner()?, self.query.text("reason")),
             ("PUT", "not-image") => jobs.skip(self.lease()?).await?,
             _ => return Err(WebError::NotFound),
         }

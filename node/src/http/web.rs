@@ -3,6 +3,7 @@
 pub(super) mod console;
 pub(super) mod content;
 mod failure;
+pub(super) mod overview;
 pub(super) mod projects;
 
 use std::sync::Arc;

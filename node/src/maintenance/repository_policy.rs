@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use roadstead_cluster::retention::{PUSH_TIME_LEVEL, needs_level_3};
-use roadstead_cluster::{Metadata, RequestContext, policy};
+use roadstead_cluster::{Metadata, RequestContext, in_use, policy};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::{Policy, StoredPolicy};
 use roadstead_proto::rpc::state::Caller;
@@ -66,6 +66,13 @@ impl Policies {
     pub(crate) async fn replace(&self, document: Policy) -> Result<u64, RegistryError> {
         if needs_level_3(&document) {
             let level = self.metadata.require_feature_level(PUSH_TIME_LEVEL).await;
+            level.map_err(RegistryError::metadata)?;
+        }
+        if policy::names_sources(&document) {
+            let level = self
+                .metadata
+                .require_feature_level(in_use::DETAILS_LEVEL)
+                .await;
             level.map_err(RegistryError::metadata)?;
         }
         self.metadata

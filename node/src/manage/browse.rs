@@ -16,10 +16,12 @@ mod history;
 mod images;
 mod kind;
 pub(crate) mod limits;
+mod overview;
 mod paging;
 mod repositories;
 mod sboms;
 mod scans;
+mod scope;
 mod search;
 mod summary;
 mod tags;
@@ -39,10 +41,12 @@ pub(crate) use self::history::TagChange;
 pub(crate) use self::images::{Image, Images};
 pub(crate) use self::kind::Kind;
 use self::limits::{PLATFORMS_CACHED, QUERIES_MAX, QUEUE_TIMEOUT, REPORTS_CACHED, SCAN_ROWS};
+pub(crate) use self::overview::{Overview, OverviewQuery};
 pub(crate) use self::paging::{Batch, Listing, Page, Parameters, Selection, Sort};
 pub(crate) use self::repositories::Repository;
 pub(crate) use self::sboms::Sbom;
 pub(crate) use self::scans::Scan;
+pub(crate) use self::scope::Coverage;
 pub(crate) use self::search::Hit;
 pub(crate) use self::summary::Summary;
 pub(crate) use self::text::{Pair, present, short_digest};
@@ -73,18 +77,18 @@ type Cache<T> = Mutex<LruCache<(String, String), T>>;
 pub(crate) struct Browser {
     metadata: Metadata,
     registry: Registry,
-    signatures: Gate,
+    gate: Gate,
     slots: Arc<Semaphore>,
     platforms: Cache<Option<String>>,
     reports: Cache<Report>,
 }
 
 impl Browser {
-    pub(crate) fn new(metadata: Metadata, registry: Registry, signatures: Gate) -> Self {
+    pub(crate) fn new(metadata: Metadata, registry: Registry, gate: Gate) -> Self {
         Self {
             metadata,
             registry,
-            signatures,
+            gate,
             slots: Arc::new(Semaphore::new(QUERIES_MAX)),
             platforms: Mutex::new(LruCache::sparse(PLATFORMS_CACHED)),
             reports: Mutex::new(LruCache::sparse(REPORTS_CACHED)),

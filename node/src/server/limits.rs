@@ -46,9 +46,6 @@ pub(super) const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the leader checks its queues.
 pub(super) const BACKLOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long scans may wait without a sign of any worker.
-pub(super) const SCAN_SILENCE_MAX: Duration = Duration::from_mins(15);
-
 /// How often a cluster member tests its disk and the store, and any node after a failure.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 

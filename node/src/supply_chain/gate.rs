@@ -4,6 +4,7 @@
 //! lists the requests that a rule admits regardless.
 
 mod age;
+mod decision;
 mod exemptions;
 mod image;
 mod limits;
@@ -17,6 +18,7 @@ use roadstead_cluster::unix_ms;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 use tokio::sync::Semaphore;
 
+pub(crate) use self::decision::{Breach, Decision};
 pub(crate) use self::exemptions::Pull;
 use self::limits::SIGHTINGS_IN_FLIGHT_MAX;
 pub(crate) use self::preview::Preview;
@@ -46,8 +48,8 @@ pub(crate) enum PullError {
 #[derive(Debug)]
 enum Violation {
     Signature(Rejection),
-    /// These manifests of the image wait for their first scan.
-    Waiting(Vec<String>),
+    /// These manifests of the image wait for their first scan, perhaps after a fault of a worker.
+    Waiting(Vec<String>, Option<String>),
     /// The image has no scan, and none is expected.
     Unscanned(String),
     Other(String),
@@ -57,7 +59,13 @@ impl Violation {
     fn reason(&self) -> String {
         match self {
             Self::Signature(rejection) => format!("requires a valid signature: {rejection}"),
-            Self::Waiting(_) => "is waiting for its vulnerability scan; try again later".to_owned(),
+            Self::Waiting(_, fault) => {
+                let fault = fault
+                    .iter()
+                    .map(|it| format!(" (the last attempt was postponed: {it})"));
+                let fault = String::from_iter(fault);
+                format!("is waiting for its vulnerability scan; try again later{fault}")
+            }
             Self::Unscanned(reason) | Self::Other(reason) => reason.clone(),
         }
     }
@@ -80,10 +88,10 @@ impl Gate {
     pub(crate) fn new(registry: Registry, metrics: &Metrics) -> Self {
         let counters = registry.pull_rules().counters.clone();
         counters.register(metrics);
-        Self::with(registry, &counters, SIGHTINGS_IN_FLIGHT_MAX)
+        Self::with(registry, &counters)
     }
 
-    fn with(registry: Registry, counters: &Counters, sightings: usize) -> Self {
+    fn with(registry: Registry, counters: &Counters) -> Self {
         let verifier = Verifier::new(registry.clone(), counters.verifications.clone());
         Self {
             registry,
@@ -92,7 +100,7 @@ impl Gate {
             inspector: Arc::new(Inspector::new()),
             pushes: Arc::new(RecentPushes::new()),
             fetcher: Arc::new(Fetcher::new()),
-            sightings: Arc::new(Semaphore::new(sightings)),
+            sightings: Arc::new(Semaphore::new(SIGHTINGS_IN_FLIGHT_MAX)),
         }
     }
 
@@ -103,7 +111,7 @@ impl Gate {
         if matching.is_empty() {
             return Ok(false);
         }
-        let subject = Subject::new(pull.repository, pull.digest);
+        let subject = Subject::pulled(pull.repository, pull.digest);
         let mut refusal = None;
         for rules_of_check in matching.chunk_by(|a, b| a.check() == b.check()) {
             let mut overall = Outcome::Passed;
@@ -159,13 +167,23 @@ impl Gate {
         if self.is_exempt_client(rule, pull)? {
             return Ok(Ok(Outcome::Exempt));
         }
+        Ok(match self.decide(rule, subject, pull.reference).await? {
+            Err(violation) if self.is_read_back(rule, pull, &violation)? => Ok(Outcome::Exempt),
+            decided => decided,
+        })
+    }
+
+    /// Decides one rule for an ordinary client. Pulls, dry runs and listings all rely on it.
+    async fn decide(
+        &self,
+        rule: &Rule,
+        subject: &Subject<'_>,
+        reference: &Reference,
+    ) -> Result<Result<Outcome, Violation>, RegistryError> {
         let Err(violation) = self.judge(rule, subject).await? else {
             return Ok(Ok(Outcome::Passed));
         };
-        if self.is_read_back(rule, pull)? {
-            return Ok(Ok(Outcome::Exempt));
-        }
-        let exemption = self.exempt_content(rule, subject, pull.reference, &violation);
+        let exemption = self.exempt_content(rule, subject, reference, &violation);
         Ok(Box::pin(exemption).await?.ok_or(violation))
     }
 
@@ -202,7 +220,7 @@ impl Gate {
 
     async fn refuse(&self, pull: &Pull<'_>, violation: Violation) -> PullError {
         let message = describe(pull.repository, pull.digest, &violation.reason());
-        let Violation::Waiting(manifests) = violation else {
+        let Violation::Waiting(manifests, _) = violation else {
             return RegistryError::Denied(message).into();
         };
         for digest in &manifests {
@@ -283,7 +301,7 @@ impl Gate {
 fn outcome_of(rule: &Rule, violation: &Violation) -> Outcome {
     match violation {
         _ if rule.is_audit => Outcome::Audited,
-        Violation::Waiting(_) => Outcome::Waiting,
+        Violation::Waiting(..) => Outcome::Waiting,
         _ => Outcome::Denied,
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! `roadstead_cluster::scans` keeps the queue and the verdicts. [`crate::supply_chain::scan_worker`] is the worker.
 
+pub(crate) mod health;
 mod jobs;
 pub(crate) mod limits;
 pub(crate) mod metrics;
@@ -32,7 +33,7 @@ pub(crate) async fn prioritize(metadata: &Metadata, repository: &str, digest: &s
         repository: repository.to_owned(),
         digests: vec![digest.to_owned()],
         only_waiting: true,
-        all: false,
+        ..RequestScans::default()
     };
     if let Err(error) = metadata.propose(Action::RequestScans(request)).await {
         let error = with_causes(&error);
@@ -70,6 +71,32 @@ pub(crate) async fn request_all(metadata: &Metadata) -> Result<(), OperationErro
     Ok(metadata.execute(Action::RequestScans(request)).await?)
 }
 
+/// Stops counting a scanner's findings, and returns once no row has them any more.
+pub(crate) async fn retire(metadata: &Metadata, scanner: &str) -> Result<(), OperationError> {
+    if !scans::SCANNERS.contains(&scanner) {
+        let names = scans::SCANNERS.join(" or ");
+        return Err(OperationError::Invalid(format!(
+            "the scanner must be {names}"
+        )));
+    }
+    metadata.require_feature_level(scans::SHARED_LEVEL).await?;
+    let mut request = RequestScans {
+        retired_scanner: scanner.to_owned(),
+        sweeps: true,
+        ..RequestScans::default()
+    };
+    let is_sweeping = |view: &dyn View| Ok(scans::status(view)?.map(|it| it.sweep.is_some()));
+    let mut continues = metadata.read(is_sweeping).await?.is_some();
+    while continues {
+        metadata
+            .execute::<()>(Action::RequestScans(request.clone()))
+            .await?;
+        request.retired_scanner.clear();
+        continues = metadata.read(is_sweeping).await? == Some(true);
+    }
+    Ok(())
+}
+
 /// Returns the scan of an image, or of each platform of an index.
 pub(crate) async fn describe(
     metadata: &Metadata,
@@ -91,22 +118,34 @@ const NOT_SCANNABLE: &str = "not_scannable";
 
 fn describe_one(view: &dyn View, repository: &str, digest: &str) -> Result<ImageScan, Fault> {
     let row = scans::scan(view, repository, digest)?.unwrap_or_default();
+    let mut error = row.error.clone();
     let (status, summary) = match scans::state(view, repository, digest)? {
         State::NotScannable => (NOT_SCANNABLE, None),
         State::Waiting => ("waiting", None),
-        State::Failed(_) => ("failed", None),
+        State::Failed(reason) => {
+            error = reason;
+            ("failed", None)
+        }
         State::Scanned(summary) => ("scanned", Some(summary)),
     };
-    let is_queued = row.job.is_some_and(|job| job.priority() != Priority::Retry);
+    let queue = scans::status(view)?.unwrap_or_default();
+    // Nobody should wait for a second scanner that has no worker.
+    let is_queued = row.job.is_some_and(|job| {
+        let scanner = scans::job_scanner(&job).and_then(|it| queue.databases.get(it));
+        job.priority() != Priority::Retry && scanner.is_none_or(health::is_active)
+    });
     Ok(ImageScan {
         repository: repository.to_owned(),
         digest: digest.to_owned(),
         status: status.to_owned(),
-        is_pending: is_queued || status == "waiting",
-        error: row.error,
+        is_pending: is_queued || status == "waiting" && row.error.is_empty(),
+        is_outdated: scans::is_outdated(&queue, &row),
+        error,
         summary: summary.map(|summary| Summary {
             cves: Default::default(),
             others: Default::default(),
+            aliases: Default::default(),
+            packages: Default::default(),
             ..summary
         }),
     })
@@ -119,7 +158,7 @@ pub(crate) async fn status(metadata: &Metadata) -> Result<ScanStatus, OperationE
     let list = |view: &dyn View| {
         let mut failures = Vec::new();
         scans::for_each_scan(view, |repository, digest, row| {
-            if !row.error.is_empty() && failures.len() < FAILURES_LISTED {
+            if !row.error.is_empty() && !row.is_unscannable && failures.len() < FAILURES_LISTED {
                 failures.push(describe_one(view, repository, digest)?);
             }
             Ok(())

@@ -9,21 +9,24 @@ mod image;
 pub(crate) mod limits;
 mod process;
 mod program;
+mod reduce;
 mod workspace;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::join_all;
 use roadstead_storage::Backoff;
 use tokio::sync::{Mutex, Notify, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
 use self::client::{Client, Error, Outcome};
-use self::limits::{OUTDATED_DELAY, RELEASE_TIMEOUT, RETRY_MAX, RETRY_MIN};
+use self::limits::{
+    BUSY_DELAY, OUTDATED_DELAY, RELEASE_TIMEOUT, RETRY_MAX, RETRY_MIN, SELF_TEST_TIMEOUT,
+};
 pub(crate) use self::program::Kind;
 use self::program::Program;
 use self::workspace::Workspace;
@@ -59,6 +62,9 @@ pub(crate) struct Worker {
     requesting: Mutex<()>,
     /// Running jobs that have failed before. They may hang again, so they get only one slot.
     retries: Cell<usize>,
+    retry_ended: Notify,
+    /// Why the scanner failed on the test image. No job is leased until it passes again.
+    fault: RefCell<Option<String>>,
     stopping: CancellationToken,
 }
 
@@ -76,6 +82,8 @@ impl Worker {
             outdated: Notify::new(),
             requesting: Mutex::new(()),
             retries: Cell::new(0),
+            retry_ended: Notify::new(),
+            fault: RefCell::new(None),
             stopping: CancellationToken::new(),
         })
     }
@@ -102,19 +110,59 @@ impl Worker {
             tokio::select! {
                 () = Box::pin(self.finish(&job)) => {}
                 () = self.keep_lease(&job) => tracing::warn!(repository, digest, "lease ended"),
-                () = self.stopping.cancelled() => {
-                    // If this fails, the lease expires.
-                    let _ = timeout(RELEASE_TIMEOUT, self.client.renew(&job, Duration::ZERO)).await;
-                }
+                () = self.stopping.cancelled() => self.release(&job).await,
             }
-            self.retries.update(|it| it - usize::from(job.is_retry));
+            if job.is_retry {
+                self.retries.update(|it| it - 1);
+                self.retry_ended.notify_one();
+            }
         }
+    }
+
+    /// Returns a job to the queue. If this fails, its lease expires.
+    async fn release(&self, job: &Job) {
+        let _ = timeout(RELEASE_TIMEOUT, self.client.renew(job, Duration::ZERO)).await;
+    }
+
+    /// Scans the built-in image, which shows whether a failure was the worker's own.
+    async fn test(&self) -> Result<(), String> {
+        let directory = self.workspace.directory()?;
+        let written = image::write_test_image(&directory.path().join(image::NAME)).await;
+        written.map_err(workspace::failed)?;
+        let limit = SELF_TEST_TIMEOUT.min(self.settings.timeout);
+        let scanned = timeout(limit, self.program.scan(directory.path(), None)).await;
+        scanned
+            .map_err(|_| "the scanner does not respond")?
+            .map(drop)
+    }
+
+    /// Reports the scanner's fault, if it has one, until it works again.
+    async fn wait_for_repair(&self) {
+        let (Some(mut reason), mut failures) = (self.fault.take(), 0_u32) else {
+            return;
+        };
+        tracing::error!(reason, "the scanner fails on a test image; pausing");
+        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        loop {
+            let _ = self
+                .client
+                .report_fault(&format!("{} {reason}", host.replace('\n', ":")))
+                .await;
+            sleep(BACKOFF.delay(failures)).await;
+            match Box::pin(self.test()).await {
+                Ok(()) => break,
+                Err(error) => (reason, failures) = (error, failures.saturating_add(1)),
+            }
+        }
+        self.fault.take();
+        tracing::info!("the scanner works again");
     }
 
     async fn next_job(&self) -> Job {
         let _turn = self.requesting.lock().await;
         let (mut database, mut failures, mut was_outdated) = (self.database.subscribe(), 0, false);
         loop {
+            self.wait_for_repair().await;
             let Some(built) = *database.borrow_and_update() else {
                 let _ = database.changed().await;
                 continue;
@@ -150,6 +198,10 @@ impl Worker {
                 let _ = timeout(OUTDATED_DELAY, database.changed()).await;
             } else {
                 was_outdated = false;
+                // The registry has not waited, because the next retry could not be asked for then.
+                if !accepts_retry {
+                    let _ = timeout(BUSY_DELAY, self.retry_ended.notified()).await;
+                }
             }
         }
     }
@@ -170,31 +222,46 @@ impl Worker {
 
     async fn finish(&self, job: &Job) {
         let (repository, digest) = (&job.repository, job.digest.as_str());
-        let limit = self.settings.timeout;
-        let scanned = timeout(limit, self.scan(job)).await.unwrap_or_else(|_| {
-            let limit = humantime::format_duration(limit);
-            Err(format!("the scan did not finish within {limit}"))
-        });
-        let outcome = scanned.unwrap_or_else(Outcome::Failed);
+        let outcome = self.scan(job).await.unwrap_or_else(|outcome| outcome);
+        if matches!(outcome, Outcome::Failed(_) | Outcome::Postponed(_))
+            && let Err(reason) = Box::pin(self.test()).await
+        {
+            self.fault.replace(Some(reason));
+            return self.release(job).await;
+        }
         match (self.client.submit(job, &outcome).await, outcome) {
             (Err(error), _) => tracing::warn!(repository, digest, %error, "result not accepted"),
             (Ok(()), Outcome::Failed(reason)) => {
                 tracing::warn!(repository, digest, reason, "scan failed");
+            }
+            (Ok(()), Outcome::Postponed(reason)) => {
+                tracing::warn!(repository, digest, reason, "scan postponed");
             }
             (Ok(()), Outcome::NotImage) => tracing::info!(repository, digest, "not an image"),
             (Ok(()), Outcome::Report { .. }) => tracing::info!(repository, digest, "image scanned"),
         }
     }
 
-    async fn scan(&self, job: &Job) -> Result<Outcome, String> {
-        let directory = self.workspace.directory()?;
-        if !image::download(&self.client, job, &directory.path().join(image::NAME)).await? {
-            return Ok(Outcome::NotImage);
+    /// Returns the report, or the outcome of a job that has none.
+    async fn scan(&self, job: &Job) -> Result<Outcome, Outcome> {
+        let deadline = Instant::now() + self.settings.timeout;
+        let limit = humantime::format_duration(self.settings.timeout);
+        let late = |step: &str| format!("the {step} did not finish within {limit}");
+        let directory = self.workspace.directory().map_err(Outcome::Postponed)?;
+        let layout = directory.path().join(image::NAME);
+        let downloaded = timeout_at(deadline, image::download(&self.client, job, &layout)).await;
+        downloaded.map_err(|_| Outcome::Postponed(late("download")))??;
+        let sbom_of = job
+            .needs_sbom
+            .then(|| format!("{}@{}", job.repository, job.digest));
+        let scanned = timeout_at(deadline, self.program.scan(directory.path(), sbom_of)).await;
+        match scanned.unwrap_or_else(|_| Err(late("scan"))) {
+            Ok((report, sbom)) => Ok(Outcome::Report {
+                report_bytes: report.len(),
+                body: [report, sbom].concat().into(),
+            }),
+            Err(reason) if program::lacks_database(&reason) => Err(Outcome::Postponed(reason)),
+            Err(reason) => Err(Outcome::Failed(reason)),
         }
-        let (report, sbom) = self.program.scan(directory.path(), job).await?;
-        Ok(Outcome::Report {
-            report_bytes: report.len(),
-            body: [report, sbom].concat().into(),
-        })
     }
 }

@@ -21,7 +21,7 @@ mod verifier;
 
 pub(crate) use self::attachment::{Inspector, is_attached};
 pub(crate) use self::discovery::Candidates;
-pub(crate) use self::document::is_document;
+pub(crate) use self::document::{TAR_HEADER_BYTES, is_archive};
 pub(crate) use self::recent::RecentPushes;
 pub(crate) use self::rejection::Rejection;
 pub(crate) use self::status::Status;

@@ -62,7 +62,7 @@ pub(crate) async fn load(
     referrer: &Digest,
 ) -> Result<Report, Notice> {
     let mut report = load_with(registry, repository, referrer, parse).await?;
-    report.distinct.clear();
+    (report.distinct, report.details) = Default::default();
     Ok(report)
 }
 

@@ -10,7 +10,7 @@ use crate::scanning::scenario::{CVE, Lab, image, push, put, scan_when, settled};
 use crate::signatures::fixture::{attach, blob, key, sign_by_tag};
 
 /// A document with one rule for all repositories, which denies critical findings by default.
-fn denying(mut rule: Value) -> Value {
+pub(super) fn denying(mut rule: Value) -> Value {
     rule["repositories"] = json!(["**"]);
     if rule["deny"].is_null() {
         rule["deny"] = json!("critical");
@@ -19,7 +19,7 @@ fn denying(mut rule: Value) -> Value {
 }
 
 #[track_caller]
-fn waits(repository: &Repository, reference: impl std::fmt::Display) {
+pub(super) fn waits(repository: &Repository, reference: impl std::fmt::Display) {
     let response = repository.get_manifest(reference);
     assert_eq!(response.header("retry-after"), "5", "{response}");
     let error = response.expect_error(429, "TOOMANYREQUESTS");

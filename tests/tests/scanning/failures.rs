@@ -6,7 +6,7 @@ use roadstead_tests::visitor::text;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup, process};
 
-use super::scenario::{Lab, PROGRAM, SECRET, cli, json, push, referrers, scan, settled};
+use super::scenario::{Lab, PROGRAM, SECRET, cli, json, push, referrers, scan, scan_when, settled};
 
 #[test]
 fn a_bad_run_fails_its_job_with_a_reason_and_never_counts_as_clean() {
@@ -16,7 +16,7 @@ fn a_bad_run_fails_its_job_with_a_reason_and_never_counts_as_clean() {
     let _worker = lab.worker(&registry, &[]);
     for (package, reason) in [
         ("crash", "SIGKILL)): out of <memory>"),
-        ("huge", "larger than 32 MiB"),
+        ("huge", "larger than 40 MiB"),
         ("malformed", "malformed at line 1"),
         ("silent", "malformed"),
         ("unfinished", "exit status: 1"),
@@ -128,4 +128,86 @@ fn wrong_settings_are_explained() {
             .contains("set `scanning.secretfile`")
             .then_some(())
     });
+}
+
+/// Waits until `doctor` has a condition, or no longer has it.
+#[track_caller]
+fn wait_for_condition(registry: &Registry, name: &str, is_raised: bool) {
+    until(&format!("{name} is raised: {is_raised}"), LONG, || {
+        (cli(registry, "doctor --output json").stdout.contains(name) == is_raised).then_some(())
+    });
+}
+
+#[test]
+fn a_broken_worker_pauses_and_fails_no_image() {
+    let (lab, broken) = (Lab::new(), Lab::new());
+    let registry = lab.registry();
+    broken.write("broken", "");
+    let images = Vec::from_iter((0..6).map(|number| format!("clean{number}")));
+    for package in &images {
+        push(&registry.repository("app"), package);
+    }
+    let _paused = broken.worker(&registry, &[]);
+    wait_for_condition(&registry, "scanner_broken", true);
+    assert!(
+        cli(&registry, "doctor")
+            .stdout
+            .contains("the database is corrupt")
+    );
+    let healthy = lab.worker(&registry, &[]);
+    for package in &images {
+        let scan = settled(&registry, &format!("app:{package}"));
+        assert_eq!(scan["status"], "scanned", "{scan}");
+    }
+    drop(healthy);
+    std::fs::remove_file(broken.path("broken")).unwrap();
+    push(&registry.repository("app"), "later");
+    assert_eq!(settled(&registry, "app:later")["status"], "scanned");
+}
+
+#[test]
+fn an_unreachable_upstream_postpones_the_scan() {
+    let (lab, mut upstream) = (Lab::new(), Registry::start(Setup::default()));
+    push(&upstream.repository("app"), "clean");
+    let proxy = format!("remoteurl: http://{}", upstream.address());
+    let cache = Registry::start(lab.setup().with("proxy", &proxy));
+    cache.repository("app").get_manifest("clean").expect(200);
+    upstream.stop();
+    let _worker = lab.worker(&cache, &["--timeout=2s"]);
+    let scan = scan_when(&cache, "app:clean", |it| it["error"].is_string());
+    assert_eq!(scan["status"], "waiting", "{scan}");
+    upstream.run();
+    until("the scan succeeds", LONG, || {
+        let waited = cli(&cache, "vulnerabilities scan app:clean --wait");
+        waited.stdout.contains("scanned").then_some(())
+    });
+}
+
+#[test]
+fn a_report_that_is_too_large_loses_only_its_files() {
+    let lab = Lab::new();
+    lab.publish(1, "large");
+    let registry = lab.registry();
+    push(&registry.repository("app"), "large");
+    let _worker = lab.worker(&registry, &[]);
+    let scan = settled(&registry, "app:large");
+    assert_eq!(scan["counts"]["critical"], 1, "{scan}");
+    assert!(scan["report"].is_string());
+}
+
+#[test]
+fn a_rule_without_a_scanner_and_an_old_database_are_conditions() {
+    let lab = Lab::new();
+    let registry = Registry::start(lab.setup().variable("ROADSTEAD_SCAN_DATABASE_AGE_MS", "1"));
+    let policy = lab.write(
+        "policy.yml",
+        "vulnerabilities: [{repositories: ['**'], deny: high}]",
+    );
+    let warnings = || json(&registry, &format!("policy apply {policy}"))["warnings"].to_string();
+    assert!(warnings().contains("no scanner is running, so new images cannot be pulled"));
+    wait_for_condition(&registry, "scanner_missing", true);
+    let _worker = lab.worker(&registry, &[]);
+    wait_for_condition(&registry, "scan_database_old", true);
+    wait_for_condition(&registry, "scanner_missing", false);
+    assert_eq!(warnings(), "[]");
 }

@@ -1,12 +1,12 @@
 //! Scanning together with the cache, replication, quotas, retention, webhooks and read-only mode.
 
-use roadstead_tests::fixture::digest;
+use roadstead_tests::fixture::{self, digest};
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup};
 use serde_json::{Value, json};
 
-use super::scenario::{Lab, cli, files, json, push, referrers, settled};
+use super::scenario::{Lab, cli, files, json, push, put, referrers, settled};
 
 #[test]
 fn a_cache_scans_what_it_fetches_and_keeps_the_report_with_the_image() {
@@ -131,10 +131,11 @@ fn webhooks_report_new_results_and_not_the_stored_files() {
     assert_eq!(scanned["action"], "scan.finished");
     assert_eq!(scanned["target"]["digest"], image.digest().as_str());
     let details = json!({
-        "status": "scanned", "scanner": "Trivy",
+        "status": "scanned", "scanner": "Trivy", "tags": "vulnerable",
         "critical": 1, "high": 0, "medium": 0, "low": 0, "unknown": 0, "fixable": 1,
     });
     assert_eq!(scanned["details"], details);
+    assert_eq!(scanned["target"]["tag"], "vulnerable");
 
     cli(&registry, "vulnerabilities scan --all").expect_exit(0);
     lab.wait_for_scans(2);
@@ -144,6 +145,15 @@ fn webhooks_report_new_results_and_not_the_stored_files() {
         [&events[2]["action"], &events[3]["details"]["status"]],
         ["push", "failed"]
     );
+
+    let index = put(&app, "multi", fixture::index(&[image.descriptor()]));
+    let events = receiver.wait_for(6);
+    let again = events[4..]
+        .iter()
+        .find(|it| it["action"] == "scan.finished")
+        .unwrap();
+    assert_eq!(again["target"]["tag"], "multi");
+    assert_eq!(again["details"]["index"], index.digest().as_str());
 }
 
 #[test]
@@ -168,4 +178,22 @@ fn only_a_leased_job_reads_a_blocked_layer() {
         assert_eq!(settled(site, "app:vulnerable")["counts"]["critical"], 1);
         site.repository("app").get_blob(&layer).expect(403);
     }
+}
+
+#[test]
+fn reports_on_platforms_are_hidden_from_the_oras_that_would_then_skip_the_index() {
+    let lab = Lab::new();
+    let registry = lab.registry();
+    let app = registry.repository("app");
+    let platform = push(&app, "clean");
+    let _worker = lab.worker(&registry, &[]);
+    settled(&registry, "app:clean");
+    let listed = |agent: &str| {
+        let request = app.request("GET", &format!("referrers/{}", platform.digest()));
+        let list = request.header("user-agent", agent).send().json();
+        list["manifests"].as_array().unwrap().len()
+    };
+    assert_eq!(listed("oras/1.2.3"), 2);
+    put(&app, "multi", fixture::index(&[platform.descriptor()]));
+    assert_eq!([listed("oras/1.2.3"), listed("oras/1.3.0")], [0, 2]);
 }

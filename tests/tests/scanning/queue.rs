@@ -6,7 +6,8 @@ use roadstead_tests::wait::{LONG, until};
 use serde_json::json;
 
 use super::scenario::{
-    Lab, SECRET_FILE, cli, files, image, json, push, put, referrers, scan, scan_when, settled,
+    Lab, SECRET_FILE, archive, cli, files, image, json, push, put, referrers, scan, scan_when,
+    settled,
 };
 
 #[test]
@@ -79,8 +80,10 @@ fn a_disguise_does_not_avoid_the_scan() {
     let plain = push(&app, "vulnerable");
     let typed = |config: &str, layer: &str| {
         let mut manifest = plain.clone();
-        manifest.value["config"]["mediaType"] = json!(config);
-        manifest.value["layers"][0]["mediaType"] = json!(layer);
+        let content = br#"{"RootFS":{}}"#;
+        app.push_blob(content);
+        manifest.value["config"] = descriptor(config, content);
+        manifest.value["layers"][0] = archive(&app, "vulnerable", layer);
         manifest
     };
     let helm = "application/vnd.cncf.helm.config.v1+json";
@@ -88,6 +91,7 @@ fn a_disguise_does_not_avoid_the_scan() {
     for (tag, manifest) in [
         ("config", typed(helm, fixture::LAYER)),
         ("layer", typed(CONFIG, "application/vnd.in-toto+json")),
+        ("prefix", typed("application/vnd.docker.x", "text/plain")),
         ("untyped", typed("application/octet-stream", "text/plain")),
         (
             "type",
@@ -114,11 +118,19 @@ fn a_disguise_does_not_avoid_the_scan() {
     cli(&registry, "vulnerabilities scan app:chart").expect_failure(7, &["no container image"]);
     let mut attestation = image(&app, "{}");
     attestation.value["layers"][0] = descriptor("application/vnd.in-toto+json", b"{}\n");
-    put(&app, "attestation", attestation);
-    assert_eq!(
-        settled(&registry, "app:attestation")["status"],
-        "not_scannable"
-    );
+    let mut model = image(&app, "GGUF");
+    model.value["layers"][0]["mediaType"] = json!("application/vnd.ollama.image.model");
+    let mut cache = plain.clone();
+    cache.value["config"]["mediaType"] = json!("application/vnd.buildkit.cacheconfig.v0");
+    for (tag, manifest) in [
+        ("attestation", attestation),
+        ("model", model),
+        ("cache", cache),
+    ] {
+        put(&app, tag, manifest);
+        let scan = settled(&registry, &format!("app:{tag}"));
+        assert_eq!(scan["status"], "not_scannable", "{tag}");
+    }
 }
 
 #[test]

@@ -63,6 +63,7 @@ impl Lab {
 
     pub(crate) fn setup(&self) -> Setup {
         let setup = Setup::default().with_debug();
+        let setup = setup.variable("ROADSTEAD_SCAN_DATABASE_AGE_MS", &u64::MAX.to_string());
         setup.variable(SECRET_FILE, &self.path("secret"))
     }
 
@@ -85,6 +86,7 @@ impl Lab {
             .arg(format!("--registry=http://{}", registry.address()))
             .args(options)
             .env("ROADSTEAD_SCANNER_SECRET_FILE", self.path("secret"))
+            .env("ROADSTEAD_SCANNER_OUTPUT_BYTES", (40 << 20).to_string())
             .env("FAKE_TRIVY", self.0.path())
             .env("TMPDIR", self.0.path())
             .env("PATH", std::env::var_os("PATH").expect("a PATH"))
@@ -122,6 +124,15 @@ pub(crate) fn image(repository: &Repository, package: &str) -> Document {
         &descriptor(CONFIG, config),
         &[descriptor(LAYER, layer.as_bytes())],
     )
+}
+
+/// Uploads a real archive in which the fake finds `package`, and returns its descriptor.
+pub(crate) fn archive(repository: &Repository, package: &str, media_type: &str) -> Value {
+    let mut header = format!("{:\0<148}{:8}{:\0<356}", format!("{package}\n"), "", "");
+    let sum: u32 = header.bytes().map(u32::from).sum();
+    header.replace_range(148..155, &format!("{sum:06o}\0"));
+    repository.push_blob(header.as_bytes());
+    descriptor(media_type, header.as_bytes())
 }
 
 pub(crate) fn put(repository: &Repository, tag: &str, manifest: Document) -> Document {

@@ -79,6 +79,15 @@ fn a_search_lists_affected_images_and_their_workloads_by_access() {
         let page = get(user, &format!("/ui/vulnerabilities?q={CVE}")).expect(200);
         assert!(text(&page).contains("team/app") && !text(&page).contains("secret/app"));
         assert_eq!(text(&page).contains("shop/pod/web"), user == "dev");
+        let overview = get(user, "/api/v1/vulnerabilities/overview").json();
+        assert_eq!(
+            [
+                &overview["coverage"]["images"],
+                &overview["findings"][0]["images"]
+            ],
+            [2, 1]
+        );
+        assert!(!overview.to_string().contains("secret/app"));
     }
     let sbom = settled(&registry, "secret/app:vulnerable")["sbom"].take();
     get(

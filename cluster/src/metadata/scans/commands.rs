@@ -80,7 +80,10 @@ pub(in crate::metadata) fn lease<V: View + ?Sized>(
 ) -> Result<Response, Fault> {
     let mut change = Change::create(transaction, moment)?;
     let (is_shared, queue) = (change.is_shared(), &mut change.queue);
-    let (known, built) = (queue.databases.get(&request.scanner).copied(), request.database_unix_ms);
+    let (known, built) = (
+        queue.databases.get(&request.scanner).copied(),
+        request.database_unix_ms,
+    );
     if known.is_none() && queue.databases.len() >= SCANNERS_MAX {
         return Ok(refuse(Reason::LimitExceeded));
     }
@@ -98,7 +101,11 @@ pub(in crate::metadata) fn lease<V: View + ?Sized>(
         built_unix_ms: built,
         seen_ms: moment.now_ms,
         seen_unix_ms: moment.unix_ms,
-        lost_unix_ms: if is_shared && newest > built { newest } else { 0 },
+        lost_unix_ms: if is_shared && newest > built {
+            newest
+        } else {
+            0
+        },
     };
     queue.databases.insert(request.scanner.clone(), database);
     change.sweep()?;

@@ -200,8 +200,7 @@ pub fn findings(summary: &Summary) -> impl Iterator<Item = Finding> {
 }
 
 /// The ID of a finding, in the form in which it is stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Id<'a> {
     /// The year and the sequence number of a CVE.
     Cve(u64),

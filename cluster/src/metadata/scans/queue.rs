@@ -121,7 +121,9 @@ impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
         moment: Moment,
     ) -> Result<Option<Self>, Fault> {
         let queue = status(transaction)?;
-        queue.map(|it| Self::new(transaction, moment, it)).transpose()
+        queue
+            .map(|it| Self::new(transaction, moment, it))
+            .transpose()
     }
 
     /// Creates the queue if it does not exist.
@@ -206,7 +208,10 @@ impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
     /// Returns the row of a manifest, which is new if it has none yet, or `None` if it needs none.
     pub(super) fn load(&mut self, repository: &str, digest: &str) -> Result<Option<Scan>, Fault> {
         let row = scan(self.transaction, repository, digest)?;
-        if row.as_ref().is_some_and(|it| it.summary.is_some() || !self.is_shared()) {
+        if row
+            .as_ref()
+            .is_some_and(|it| it.summary.is_some() || !self.is_shared())
+        {
             return Ok(row);
         }
         let class = classify_stored_at(self.level, self.transaction, repository, digest)?;

@@ -12,7 +12,17 @@ use roadstead_proto::media_type::{DOCKER_MANIFEST, DOCKER_MANIFEST_LIST, OCI_IMA
 use super::SHARED_LEVEL;
 use crate::metadata::{Fault, View, read};
 
-/// The config types that Docker accepts for an image.
+/// Docker accepts these config types in any letter case, also when a dot and more text follow.
+const DOCKER_PREFIXES: [&str; 6] = [
+    "application/vnd.oci.image",
+    "application/vnd.docker",
+    "application/octet-stream",
+    "application/json",
+    "text/html",
+    "",
+];
+
+/// The config types that `apply` takes for those of an image below [`SHARED_LEVEL`].
 const IMAGE_CONFIGS: [&str; 6] = [
     "application/vnd.oci.image.config.v1+json",
     "application/vnd.docker.container.image.v1+json",
@@ -65,6 +75,18 @@ pub fn is_layer_type(media_type: &str) -> bool {
         || media_type.starts_with("application/vnd.docker.image.rootfs.")
 }
 
+fn is_image_config(level: u64, media_type: &str) -> bool {
+    if level < SHARED_LEVEL {
+        return IMAGE_CONFIGS.contains(&media_type);
+    }
+    let lower = media_type.to_ascii_lowercase();
+    let mut rests = DOCKER_PREFIXES
+        .iter()
+        .filter_map(|it| lower.strip_prefix(it));
+    // Go turns some other letters into ASCII when it lowers their case.
+    !media_type.is_ascii() || rests.any(|it| it.is_empty() || it.starts_with('.'))
+}
+
 /// Sorts a manifest by its descriptors.
 pub fn classify(media_type: &str, body: &[u8]) -> Class {
     classify_at(SHARED_LEVEL, media_type, body)
@@ -84,7 +106,7 @@ pub(super) fn classify_at(level: u64, media_type: &str, body: &[u8]) -> Class {
     let unscannable = UNSCANNABLE_LAYERS.iter().find(|it| is_present(it.0));
     if let Some((_, reason)) = unscannable.filter(|_| level >= SHARED_LEVEL) {
         Class::Unscannable(reason)
-    } else if media_type == DOCKER_MANIFEST || IMAGE_CONFIGS.contains(&config.media_type.as_str()) {
+    } else if media_type == DOCKER_MANIFEST || is_image_config(level, config.media_type.as_str()) {
         Class::Image
     } else if types().any(is_layer_type) && config.digest.as_str() != EMPTY_CONFIG {
         Class::Ambiguous

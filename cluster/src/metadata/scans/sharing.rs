@@ -68,7 +68,7 @@ impl<V: View + ?Sized> Change<'_, '_, V> {
             let Some(mut row) = scan(self.transaction, &holder, digest)? else {
                 continue;
             };
-            let former = verdicts::of(&row, &verdict.kind);
+            let former = verdicts::of(&row, verdicts::kind(verdict));
             let is_news = former.is_none_or(|it| {
                 it.fingerprint != verdict.fingerprint
                     && verdicts::is_replaceable(&self.queue, it, verdict.database_unix_ms)

@@ -173,6 +173,15 @@ kinds! {
         "A background job has failed for a minute, hangs, or waits for a silent scan worker or \
          in-use source.",
         "resolve the cause; the job retries by itself";
+    SCANNER_MISSING: "scanner_missing", "backlogs", Warning,
+        "A vulnerability rule applies, but no scanner is running.",
+        "start `roadstead scanner` (docs/guides/scanning.md), or remove the rule";
+    SCANNER_BROKEN: "scanner_broken", "backlogs", Warning,
+        "A scan worker has paused, because its scanner fails on a built-in test image.",
+        "repair the scanner, its database or its temporary directory; the worker resumes by itself";
+    SCAN_DATABASE_OLD: "scan_database_old", "backlogs", Warning,
+        "A scanner's database is more than 14 days old, or older than one that it had before.",
+        "read the log of `roadstead scanner`, or push a newer database to `scanning.databases`";
     NOT_CHECKED: "not_checked", "backlogs", Warning,
         "A check could not run, so its result is unknown.",
         "resolve that, and run `roadstead doctor` again";

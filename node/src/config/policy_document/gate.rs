@@ -20,7 +20,8 @@ const DAY_MS: u64 = 86_400_000;
 
 const MODE: Key = Key::string("mode", "`enforce` denies pulls; `audit` only logs them.");
 const EXEMPT: Key = Key::strings("exempt", "Accounts to which the rule does not apply.");
-const IN_USE: Key = Key::string("inuse", "`allow` exempts images in use from the rule.");
+const IN_USE: Key = Key::string("inuse", "`allow` exempts images that have started.");
+const SOURCES: Key = Key::strings("sources", "The in-use sources for `inuse`; all by default.");
 const REASON: Key = Key::string("reason", "Why the entry exists.");
 
 pub(super) const VULNERABILITIES: &[Key] = &[
@@ -28,6 +29,7 @@ pub(super) const VULNERABILITIES: &[Key] = &[
     MODE,
     EXEMPT,
     IN_USE,
+    SOURCES,
     Key::string("deny", "The lowest denied severity."),
     Key::boolean("fixable", "Count only findings that have a fix."),
     Key::string("unscanned", "`allow` serves images that have no scan."),
@@ -35,7 +37,7 @@ pub(super) const VULNERABILITIES: &[Key] = &[
 ];
 
 const ALLOWANCE: &[Key] = &[
-    Key::string("id", "The ID of a vulnerability."),
+    Key::string("id", "The ID of a vulnerability or an advisory."),
     Key::string("until", "The last day on which it is ignored, or a time."),
     REASON,
 ];
@@ -52,6 +54,7 @@ pub(super) const MINIMUM_AGE: &[Key] = &[
     MODE,
     EXEMPT,
     IN_USE,
+    SOURCES,
     Key::duration("age", "How long the registry must have known a digest."),
 ];
 
@@ -61,11 +64,13 @@ pub(super) fn read_vulnerabilities(rule: &mut Section<'_>) -> VulnerabilityRule 
     let deny = rule.parsed("deny", severity, |text| {
         Some(text.to_ascii_lowercase()).filter(|it| SEVERITIES.contains(&it.as_str()))
     });
+    let allows_in_use = allows(rule, "inuse");
     VulnerabilityRule {
         repositories: repositories(rule),
         audit: is_audit(rule),
         exempt: exempt(rule),
-        allows_in_use: allows(rule, "inuse"),
+        allows_in_use,
+        in_use_sources: sources(rule, allows_in_use),
         deny: deny.unwrap_or_default(),
         only_fixable: rule.boolean("fixable", false),
         allows_unscanned: allows(rule, "unscanned"),
@@ -100,11 +105,13 @@ pub(super) fn read_block(rule: &mut Section<'_>) -> BlockRule {
 
 pub(super) fn read_minimum_age(section: &mut Section<'_>) -> MinimumAgeRule {
     require(section, "age", "72h");
+    let allows_in_use = allows(section, "inuse");
     let rule = MinimumAgeRule {
         repositories: repositories(section),
         audit: is_audit(section),
         exempt: exempt(section),
-        allows_in_use: allows(section, "inuse"),
+        allows_in_use,
+        in_use_sources: sources(section, allows_in_use),
         age_ms: window_ms(section, "age"),
     };
     if rule.age_ms == 0 && !section.report().has_problems() {
@@ -131,6 +138,21 @@ fn exempt(rule: &mut Section<'_>) -> Vec<String> {
     let names = rule.strings("exempt", expected("a list of accounts", "[robot+mirror]"));
     if let Err(reason) = check_accounts(&names) {
         invalid(rule, "exempt", &reason);
+    }
+    names
+}
+
+fn sources(rule: &mut Section<'_>, allows_in_use: bool) -> Vec<String> {
+    // An unset template variable must not widen the exemption to every source.
+    if rule.entry("sources").is_some() {
+        require(rule, "sources", "[production]");
+    }
+    let names = rule.strings(
+        "sources",
+        expected("a list of in-use sources", "[production]"),
+    );
+    if let Err(reason) = check_sources(&names, allows_in_use) {
+        invalid(rule, "sources", &reason);
     }
     names
 }
@@ -181,6 +203,7 @@ fn show_expiry(unix_ms: u64) -> Option<String> {
 pub(super) fn check_vulnerabilities(rule: &VulnerabilityRule) -> Checked {
     validate::repositories(&rule.repositories)?;
     check_accounts(&rule.exempt)?;
+    check_sources(&rule.in_use_sources, rule.allows_in_use)?;
     if !SEVERITIES.contains(&rule.deny.as_str()) {
         return Err(format!("deny must be one of {}", SEVERITIES.join(", ")));
     }
@@ -201,6 +224,7 @@ pub(super) fn check_block(rule: &BlockRule) -> Checked {
 pub(super) fn check_minimum_age(rule: &MinimumAgeRule) -> Checked {
     validate::repositories(&rule.repositories)?;
     check_accounts(&rule.exempt)?;
+    check_sources(&rule.in_use_sources, rule.allows_in_use)?;
     if rule.age_ms == 0 {
         return Err("age must be more than zero".to_owned());
     }
@@ -212,6 +236,25 @@ fn check_accounts(names: &[String]) -> Checked {
         return Err(format!("at most {POLICY_RULES_MAX} accounts can be exempt"));
     }
     names.iter().try_for_each(|name| account(name).map(drop))
+}
+
+fn check_sources(names: &[String], allows_in_use: bool) -> Checked {
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+    if !names.is_empty() && !allows_in_use {
+        return Err("sources have no effect without `inuse: allow`".to_owned());
+    }
+    if names.len() > POLICY_RULES_MAX {
+        return Err(format!(
+            "a rule can name at most {POLICY_RULES_MAX} sources"
+        ));
+    }
+    if names
+        .iter()
+        .any(|it| it.is_empty() || !it.chars().all(is_allowed))
+    {
+        return Err("expected the names of in-use sources, without wildcards".to_owned());
+    }
+    names.iter().try_for_each(|name| check_text(name))
 }
 
 fn check_digest(text: &str) -> Checked {
@@ -245,6 +288,7 @@ pub(super) fn show_vulnerabilities(rule: &VulnerabilityRule) -> Value {
         "mode": rule.audit.then_some("audit"),
         "exempt": rule.exempt,
         "inuse": rule.allows_in_use.then_some("allow"),
+        "sources": Some(&rule.in_use_sources).filter(|it| !it.is_empty()),
         "deny": rule.deny,
         "fixable": rule.only_fixable.then_some(true),
         "unscanned": if rule.allows_unscanned { "allow" } else { "deny" },
@@ -267,6 +311,7 @@ pub(super) fn show_minimum_age(rule: &MinimumAgeRule) -> Value {
         "mode": rule.audit.then_some("audit"),
         "exempt": rule.exempt,
         "inuse": rule.allows_in_use.then_some("allow"),
+        "sources": Some(&rule.in_use_sources).filter(|it| !it.is_empty()),
         "age": window(rule.age_ms),
     })
 }

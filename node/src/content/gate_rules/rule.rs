@@ -95,7 +95,8 @@ pub(crate) struct Rule {
     repositories: Vec<String>,
     pub(crate) is_audit: bool,
     pub(crate) exempt: Vec<String>,
-    pub(crate) allows_in_use: bool,
+    /// The sources whose started images are exempt. Empty for all, and `None` for none.
+    pub(crate) in_use_sources: Option<Vec<String>>,
     pub(crate) condition: Condition,
 }
 
@@ -110,15 +111,15 @@ impl Rule {
             repositories: repositories.to_vec(),
             is_audit,
             exempt: Vec::new(),
-            allows_in_use: false,
+            in_use_sources: None,
             condition,
         }
     }
 
-    fn exempting(self, accounts: &[String], allows_in_use: bool) -> Self {
+    fn exempting(self, accounts: &[String], in_use_sources: Option<&[String]>) -> Self {
         Self {
             exempt: accounts.to_vec(),
-            allows_in_use,
+            in_use_sources: in_use_sources.map(<[_]>::to_vec),
             ..self
         }
     }
@@ -169,17 +170,19 @@ pub(crate) fn parse(policy: &Policy) -> Result<Rules, RegistryError> {
         let signers = signatures::Rule::try_from(rule).map_err(RegistryError::internal)?;
         let condition = Condition::Signatures(Arc::new(signers));
         let parsed = Rule::new(&rule.repositories, rule.audit, condition);
-        rules.push(parsed.exempting(&rule.exempt, false));
+        rules.push(parsed.exempting(&rule.exempt, None));
     }
     for rule in &policy.minimum_age {
         let condition = Condition::MinimumAge(rule.age_ms);
         let parsed = Rule::new(&rule.repositories, rule.audit, condition);
-        rules.push(parsed.exempting(&rule.exempt, rule.allows_in_use));
+        let sources = rule.allows_in_use.then_some(&*rule.in_use_sources);
+        rules.push(parsed.exempting(&rule.exempt, sources));
     }
     for rule in &policy.vulnerabilities {
         let condition = Condition::Vulnerabilities(Vulnerabilities::parse(rule)?);
         let parsed = Rule::new(&rule.repositories, rule.audit, condition);
-        rules.push(parsed.exempting(&rule.exempt, rule.allows_in_use));
+        let sources = rule.allows_in_use.then_some(&*rule.in_use_sources);
+        rules.push(parsed.exempting(&rule.exempt, sources));
     }
     Ok(rules.into_iter().map(Arc::new).collect())
 }

@@ -5,15 +5,18 @@ use roadstead_proto::{Reference, RepositoryName};
 use serde::Serialize;
 use utoipa::OpenApi;
 
+use super::Reply;
 use super::description::{Paging, Problems};
 use crate::auth::Principal;
 use crate::base::error::RegistryError;
 use crate::http::Shared;
 use crate::http::request::Query;
 use crate::http::web::console::{AuditEntry, Cluster, Collection, Console, Queue, Quota, Robot};
+use crate::http::web::overview;
 use crate::http::web::{Web, WebError};
 use crate::manage::browse::{
-    Affected, Artifact, Batch, Hit, Page, Repository, Sbom, Scan, Sort, Summary, TagChange, present,
+    Affected, Artifact, Batch, Hit, Overview, Page, Repository, Sbom, Scan, Sort, Summary,
+    TagChange, present,
 };
 use crate::supply_chain::vulnerabilities::Packages;
 
@@ -26,6 +29,7 @@ use crate::supply_chain::vulnerabilities::Packages;
         artifact,
         vulnerabilities,
         affected,
+        vulnerability_overview,
         sboms,
         packages,
         history,
@@ -184,7 +188,7 @@ async fn vulnerabilities(call: &Call<'_>) -> Result<Vec<Scan>, WebError> {
 
 /// Lists the scanned images that have a vulnerability, and where they run.
 #[utoipa::path(get, path = "/vulnerabilities/search", responses((status = OK, body = Affected)), params(
-    ("q" = String, Query, description = "The ID of the vulnerability.", example = "CVE-2021-44228"),
+    ("q" = String, Query, description = "The ID of a vulnerability or an advisory, or part of a package name.", example = "CVE-2021-44228"),
     ("repository" = Option<String>, Query, description = "A name or pattern."),
     ("in_use" = Option<bool>, Query, description = "`true` lists only images in use."),
     Paging,
@@ -196,6 +200,24 @@ async fn affected(call: &Call<'_>) -> Result<Affected, WebError> {
     Ok(browser
         .affected(&call.principal, listing, pattern, only_in_use)
         .await?)
+}
+
+/// Returns the most widespread findings, the worst repositories and the coverage of the scans.
+#[utoipa::path(get, path = "/vulnerabilities/overview", responses((status = OK, content(
+    (Overview = "application/json"), (String = "text/csv"),
+))), params(
+    ("repository" = Option<String>, Query, description = "A name or pattern."),
+    ("in_use" = Option<bool>, Query, description = "`true` counts only images in use."),
+    ("severity" = Option<String>, Query, description = "The lowest severity of the listed findings."),
+    ("limit" = Option<u32>, Query, description = "Rows of each list. The default is 20, or all for CSV."),
+    ("format" = Option<String>, Query, description = "`json` or `csv`."),
+))]
+pub(super) async fn vulnerability_overview(call: &Call<'_>) -> Result<Reply, WebError> {
+    let found = overview::read(call.web, &call.principal, &call.query).await?;
+    if overview::wants_csv(&call.query)? {
+        return Ok(Reply::csv(found.to_csv()));
+    }
+    Reply::json(&found)
 }
 
 /// Lists the SBOMs of an image, or of the images in an index.

@@ -14,6 +14,7 @@ use crate::http::web::WebError;
 pub(super) struct Reply {
     status: StatusCode,
     version: Option<u64>,
+    content_type: &'static str,
     body: Vec<u8>,
 }
 
@@ -22,7 +23,15 @@ impl Reply {
         Self {
             status: StatusCode::OK,
             version: None,
+            content_type: "application/json",
             body,
+        }
+    }
+
+    pub(super) fn csv(text: String) -> Self {
+        Self {
+            content_type: "text/csv; charset=utf-8",
+            ..Self::encoded(text.into())
         }
     }
 
@@ -48,7 +57,7 @@ impl From<Reply> for HttpResponse {
             response.insert_header((ETAG, format!("\"{version}\"")));
         }
         response
-            .content_type("application/json")
+            .content_type(reply.content_type)
             .insert_header((CACHE_CONTROL, "no-store"))
             .insert_header((X_CONTENT_TYPE_OPTIONS, "nosniff"))
             .body(reply.body)

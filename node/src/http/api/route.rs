@@ -4,7 +4,7 @@ use actix_web::http::Method;
 use roadstead_cluster::resources::{KINDS, kind_name};
 use roadstead_proto::rpc::resources::Kind;
 
-use super::{Call, Reply, content, projects, resources};
+use super::{Call, Reply, content, operations, projects, resources};
 use crate::http::web::WebError;
 use crate::http::web::content::Editor;
 
@@ -107,6 +107,9 @@ impl<'a> Route<'a> {
 
     pub(super) async fn read(self, call: &Call<'_>) -> Result<Reply, WebError> {
         match self {
+            Self::Query("vulnerabilities/overview") => {
+                operations::vulnerability_overview(call).await
+            }
             Self::Query(path) => call.dispatch(path).await.map(Reply::encoded),
             Self::Description => content::description(call).await,
             Self::Trash => content::trash(call).await,

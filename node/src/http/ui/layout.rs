@@ -12,7 +12,7 @@ use crate::http::session;
 use crate::manage::browse::{Kind, Listing, Summary};
 
 /// The parameters that links to the same page keep. A cursor is never kept.
-const KEPT: [&str; 11] = [
+const KEPT: [&str; 12] = [
     "q",
     "sort",
     "order",
@@ -20,6 +20,7 @@ const KEPT: [&str; 11] = [
     "attachments",
     "untagged",
     "in_use",
+    "severity",
     "namespace",
     "tab",
     "repository",
@@ -109,6 +110,11 @@ impl Layout {
             Some(_) => "desc",
         };
         self.link_with(&[("sort", column), ("order", order)])
+    }
+
+    /// Like [`Self::link`], for a target in which the limit of this page has another meaning.
+    pub(super) fn unlimited_link(&self, name: &str, value: &str) -> String {
+        self.link_with(&[(name, value), ("limit", "")])
     }
 
     fn link_with(&self, changes: &[(&str, &str)]) -> String {

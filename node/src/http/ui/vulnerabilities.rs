@@ -1,4 +1,4 @@
-//! The search for a vulnerability, and the download of an SBOM.
+//! The overview of vulnerabilities, the search for one, and the download of an SBOM.
 
 use actix_web::HttpResponse;
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, HeaderValue};
@@ -9,7 +9,8 @@ use super::format::{DigestText, Number};
 use super::{Layout, Visit, WebError, render};
 use crate::base::error::RegistryError;
 use crate::http::scanner;
-use crate::manage::browse::{Affected, Sort};
+use crate::http::web::overview;
+use crate::manage::browse::{Affected, Overview, Sort};
 
 #[derive(Template)]
 #[template(path = "vulnerabilities.html")]
@@ -17,20 +18,39 @@ struct SearchPage {
     layout: Layout,
     /// `None` before a search.
     affected: Option<Affected>,
+    /// `None` after a search.
+    overview: Option<Overview>,
 }
 
 pub(super) async fn search(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     let (query, principal) = (&visit.query, visit.principal()?);
-    let listing = query.paging().listing(Sort::SEARCH)?;
-    let mut affected = None;
-    if !listing.text.is_empty() {
+    let mut page = SearchPage {
+        layout: visit.layout("Vulnerabilities"),
+        affected: None,
+        overview: None,
+    };
+    if query.text("q").trim().is_empty() {
+        let found = overview::read(visit.web, principal, query).await?;
+        if overview::wants_csv(query)? {
+            return Ok(HttpResponse::Ok()
+                .content_type("text/csv; charset=utf-8")
+                .insert_header((
+                    CONTENT_DISPOSITION,
+                    "attachment; filename=\"vulnerabilities.csv\"",
+                ))
+                .body(found.to_csv()));
+        }
+        page.overview = Some(found);
+    } else {
+        let listing = query.paging().listing(Sort::SEARCH)?;
         let (pattern, only_in_use) = (query.text("repository"), query.text("in_use") == "true");
-        let browser = &visit.web.browser;
-        let found = browser.affected(principal, listing, pattern, only_in_use);
-        affected = Some(found.await?);
+        let found = visit
+            .web
+            .browser
+            .affected(principal, listing, pattern, only_in_use);
+        page.affected = Some(found.await?);
     }
-    let layout = visit.layout("Vulnerabilities");
-    render(&SearchPage { layout, affected })
+    render(&page)
 }
 
 /// Serves the file of the SBOM whose manifest is `reference`.

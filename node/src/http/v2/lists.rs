@@ -3,11 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use actix_web::http::header::{CONTENT_TYPE, LINK};
+use actix_web::http::header::{CONTENT_TYPE, LINK, USER_AGENT};
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
 use futures::stream;
+use roadstead_cluster::metadata::keys;
+use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::read::{NamedManifest, Page};
+use roadstead_cluster::scans;
 use roadstead_proto::media_type::OCI_IMAGE_INDEX;
 use roadstead_proto::{Digest, RepositoryName, Tag};
 use serde_json::{Value, json};
@@ -187,8 +190,10 @@ pub(crate) async fn referrers(
             .registry
             .referrers(name, subject, last.as_deref(), REFERRERS_PER_READ);
         let page = page.await?;
+        let hides_scans = wanted.is_none() && would_break_oras(shared, request, name, subject)?;
         let is_wanted = |found: &NamedManifest| {
             wanted.is_none_or(|wanted| found.manifest.artifact_type == wanted)
+                && !(hides_scans && scans::is_own(&found.manifest))
         };
         for found in page.items {
             let digest = found.digest.clone();
@@ -236,6 +241,29 @@ pub(crate) async fn referrers(
         "manifests": manifests,
     });
     Ok(response.body(index.to_string()))
+}
+
+/// Before 1.3, `oras cp -r` does not copy an index if only its platforms have referrers. The
+/// registry's own reports and SBOMs must not cause that.
+fn would_break_oras(
+    shared: &Shared,
+    request: &HttpRequest,
+    name: &RepositoryName,
+    subject: &Digest,
+) -> Result<bool, RegistryError> {
+    let agent = request.headers().get(USER_AGENT);
+    let is_from = |prefix: &[u8]| agent.is_some_and(|it| it.as_bytes().starts_with(prefix));
+    if !is_from(b"oras/1.1.") && !is_from(b"oras/1.2.") {
+        return Ok(false);
+    }
+    shared.registry.read_local(|view| {
+        for index in &scans::with_indexes(view, name.as_str(), subject.as_str())?[1..] {
+            if !view.any(&keys::referrers(name.as_str(), index))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    })
 }
 
 /// Builds the descriptor of a referrer.

@@ -55,3 +55,7 @@ pub(super) const REPORTS_CACHED: NonZeroUsize = NonZeroUsize::new(REPORTS_MAX).u
 
 /// Tags shown for one image in a listing.
 pub(super) const IMAGE_TAGS_MAX: usize = 10;
+
+/// Rows of each list in the overview of vulnerabilities, by default and at most.
+pub(super) const OVERVIEW_DEFAULT: usize = 20;
+pub(crate) const OVERVIEW_MAX: usize = 100_000;

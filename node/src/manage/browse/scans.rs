@@ -65,16 +65,23 @@ impl Browser {
     }
 }
 
-/// Returns the report of a manifest's verdict, if it is stored.
-fn verified(view: &dyn View, repository: &str, subject: &str) -> Result<Option<Scan>, Fault> {
-    let summary = scans::scan(view, repository, subject)?.and_then(|row| row.summary);
-    let digest = summary.unwrap_or_default().report;
-    Ok(read::manifest(view, repository, &digest)?.map(|row| Scan {
-        digest,
-        pushed_at_unix_ms: row.pushed_at_unix_ms,
-        is_verified: true,
-        ..Scan::default()
-    }))
+/// Returns the stored reports of a manifest's verdicts.
+fn verified(view: &dyn View, repository: &str, subject: &str) -> Result<Vec<Scan>, Fault> {
+    let (row, mut reports) = (
+        scans::scan(view, repository, subject)?.unwrap_or_default(),
+        Vec::new(),
+    );
+    for verdict in scans::verdicts(&row) {
+        reports.extend(
+            read::manifest(view, repository, &verdict.report)?.map(|row| Scan {
+                digest: verdict.report.clone(),
+                pushed_at_unix_ms: row.pushed_at_unix_ms,
+                is_verified: true,
+                ..Scan::default()
+            }),
+        );
+    }
+    Ok(reports)
 }
 
 fn find(view: &dyn View, repository: &str, summary: Summary) -> Result<Vec<Scan>, Fault> {
@@ -90,7 +97,8 @@ fn find(view: &dyn View, repository: &str, summary: Summary) -> Result<Vec<Scan>
             .subject;
         return Ok(vec![Scan {
             is_verified: verified(view, repository, &subject)?
-                .is_some_and(|it| it.digest == digest),
+                .iter()
+                .any(|it| it.digest == digest),
             digest,
             pushed_at_unix_ms,
             ..Scan::default()
@@ -103,15 +111,15 @@ fn find(view: &dyn View, repository: &str, summary: Summary) -> Result<Vec<Scan>
     let mut scans = Vec::new();
     for (subject, platform) in [(digest.as_str(), None)].into_iter().chain(children) {
         let verified = verified(view, repository, subject)?;
-        let own = verified.as_ref().map(|it| it.digest.clone());
-        scans.extend(verified.map(|scan| Scan {
+        let own = Vec::from_iter(verified.iter().map(|it| it.digest.clone()));
+        scans.extend(verified.into_iter().map(|scan| Scan {
             platform: platform.clone(),
             ..scan
         }));
         let mut scanners = BTreeSet::new();
         for attachment in attachments.of(subject, 0, BTreeSet::new())? {
             if attachment.kind == Kind::Report
-                && own.as_ref() != Some(&attachment.digest)
+                && !own.contains(&attachment.digest)
                 && scanners.insert(attachment.artifact_type)
             {
                 scans.push(Scan {

@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 use super::document::{self, Document, Entry, Platform};
 use super::limits::{ENTRIES_MAX, STORE_READS, STORE_TIMEOUT};
 use super::{Browser, Kind, Verdict, present};
+use crate::supply_chain::gate::Decision;
 use crate::supply_chain::signatures::Status;
 
 /// A tag, or a manifest that was requested by digest.
@@ -35,6 +36,7 @@ pub(crate) struct Summary {
     /// Why the policy rejects the signatures.
     pub(crate) signature_error: Option<String>,
     pub(crate) is_immutable: bool,
+    pub(crate) pull: Decision,
     /// Null unless the built-in scanner has connected and the manifest has an image.
     pub(crate) scan: Option<Verdict>,
     #[serde(skip)]
@@ -111,6 +113,7 @@ impl Summary {
             signature: "unknown",
             signature_error: None,
             is_immutable: false,
+            pull: Decision::UNKNOWN,
             scan: Verdict::of(view, repository, digest)?,
             config: document
                 .config
@@ -142,11 +145,17 @@ impl Browser {
     async fn complete_one(&self, name: &RepositoryName, summary: &mut Summary) {
         // The signature lookup reads metadata inline, so let other requests run in between.
         tokio::task::yield_now().await;
-        if let Ok(status) = self.signatures.status(name, &summary.digest).await {
+        if let Ok(status) = self.gate.status(name, &summary.digest).await {
             summary.signature = status.as_str();
             if let Status::Rejected(reason) = status {
                 summary.signature_error = Some(reason);
             }
+        }
+        let reference = summary.tag.as_ref().unwrap_or(&summary.digest);
+        if let Ok(reference) = reference.parse()
+            && let Ok(decision) = self.gate.decision(name, &reference, &summary.digest).await
+        {
+            summary.pull = decision;
         }
         if let Some(config) = &summary.config {
             summary.platforms.extend(self.platform(name, config).await);

@@ -1,16 +1,15 @@
 //! The verdicts of built-in scans: an overview of one image, and the search for a vulnerability.
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, Table, View, keys};
-use roadstead_cluster::scans::State;
-use roadstead_cluster::{read, scans};
-use roadstead_proto::RepositoryGlob;
+use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::scans::{self, State};
 use roadstead_proto::rpc::state::InUseImage;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::limits::IMAGE_TAGS_MAX;
-use super::{Browser, Error, Listing, Page, Selection, present, walk};
+use super::scope::Scope;
+use super::{Browser, Coverage, Error, Listing, Page, Selection, present};
 use crate::auth::Principal;
 use crate::config::Action;
 use crate::supply_chain::vulnerabilities::{Counts, Severity};
@@ -26,6 +25,10 @@ pub(crate) struct Verdict {
     pub(crate) scanned_at_unix_ms: Option<u64>,
     /// Why the last attempt failed. An earlier verdict still applies.
     pub(crate) error: Option<String>,
+    /// Whether a scanner has not checked an image against its current database.
+    pub(crate) is_outdated: bool,
+    /// The operating system, if it is past its end of life or the scanner has no data for it.
+    pub(crate) unsupported_os: Option<String>,
 }
 
 impl Verdict {
@@ -35,14 +38,17 @@ impl Verdict {
         repository: &str,
         digest: &str,
     ) -> Result<Option<Self>, Fault> {
-        if scans::status(view)?.is_none() {
+        let Some(queue) = scans::status(view)? else {
             return Ok(None);
-        }
+        };
         let mut verdict = Self::default();
         for digest in scans::platforms(view, repository, digest)? {
             let row = scans::scan(view, repository, &digest)?;
             let error = row.as_ref().and_then(|row| present(row.error.clone()));
             verdict.error = verdict.error.or(error);
+            verdict.is_outdated |= row
+                .as_ref()
+                .is_some_and(|it| scans::is_outdated(&queue, it));
             let state = match row {
                 Some(row) => row.into(),
                 None => scans::state(view, repository, &digest)?,
@@ -50,11 +56,16 @@ impl Verdict {
             verdict.status = match (state, verdict.status) {
                 (State::NotScannable, status) | (State::Waiting, status @ "failed") => status,
                 (State::Waiting, _) => "waiting",
-                (State::Failed(_), _) => "failed",
+                (State::Failed(reason), _) => {
+                    verdict.error.get_or_insert(reason);
+                    "failed"
+                }
                 (State::Scanned(summary), status) => {
                     verdict.counts.raise_to(&Counts::from(&summary));
                     let oldest = verdict.scanned_at_unix_ms.unwrap_or(u64::MAX);
                     verdict.scanned_at_unix_ms = Some(oldest.min(summary.scanned_unix_ms));
+                    verdict.unsupported_os =
+                        verdict.unsupported_os.or(present(summary.unsupported_os));
                     present(status).unwrap_or("scanned")
                 }
             };
@@ -75,6 +86,10 @@ pub(crate) struct Affected {
     pub(crate) images: Page<AffectedImage>,
     /// The number of images that have no verdict, and may be affected too.
     pub(crate) unscanned: u64,
+    /// All searched images, and those for which the answer may be wrong.
+    pub(crate) coverage: Coverage,
+    /// When the oldest of the scanners' current databases was built.
+    pub(crate) database_unix_ms: Option<u64>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -85,6 +100,8 @@ pub(crate) struct AffectedImage {
     pub(crate) tags: Vec<String>,
     pub(crate) severity: Severity,
     pub(crate) is_fixable: bool,
+    /// The packages with findings whose names contain the text of the search.
+    pub(crate) packages: Vec<String>,
     pub(crate) scanned_at_unix_ms: u64,
     pub(crate) is_in_use: bool,
     /// Empty unless the caller may push to or delete from the repository.
@@ -99,15 +116,13 @@ pub(crate) struct Usage {
 }
 
 struct Search {
-    principal: Principal,
+    scope: Scope,
     query: scans::Query,
-    pattern: Option<RepositoryGlob>,
-    only_in_use: bool,
 }
 
 impl Browser {
-    /// Lists the images that have the vulnerability `listing.text`, in the repositories that match
-    /// `pattern`, or in all if it is empty.
+    /// Lists the images that have the vulnerability, advisory or vulnerable package `listing.text`,
+    /// in the repositories that match `pattern`, or in all if it is empty.
     pub(crate) async fn affected(
         &self,
         principal: &Principal,
@@ -115,62 +130,54 @@ impl Browser {
         pattern: &str,
         only_in_use: bool,
     ) -> Result<Affected, Error> {
-        if listing.text.is_empty() {
-            let message = "specify the ID of a vulnerability, such as CVE-2021-44228";
-            return Err(Error::Invalid(message.to_owned()));
-        }
-        let pattern = present(pattern)
-            .map(str::parse::<RepositoryGlob>)
-            .transpose();
         let search = Search {
-            principal: principal.clone(),
-            query: scans::Query::new(&listing.text),
-            pattern: pattern.map_err(|error| Error::Invalid(error.to_string()))?,
-            only_in_use,
+            query: parse_query(&listing.text)?,
+            scope: Scope::new(principal, pattern, only_in_use)?,
         };
         self.read(move |view| search.run(view, &listing)).await
     }
 }
 
+/// Refuses what can only be a mistyped ID, because finding nothing would read as an all-clear.
+fn parse_query(text: &str) -> Result<scans::Query, Error> {
+    // Advisories and word processors use typographic dashes.
+    let text = text.replace(|it| matches!(it, '\u{2010}'..='\u{2015}' | '\u{2212}'), "-");
+    let query = scans::Query::new(&text);
+    let rest = text
+        .strip_prefix("cve")
+        .map(|it| it.trim_start_matches(['-', '_', ' ']));
+    let is_like_cve = rest.is_some_and(|it| !it.starts_with(char::is_alphabetic));
+    let is_word = !text.is_empty() && text.chars().all(|it| it.is_ascii_graphic() && it != ',');
+    if !is_word || is_like_cve && !query.is_cve() {
+        let message = "specify the ID of a vulnerability, such as CVE-2021-44228, or part of one package name";
+        return Err(Error::Invalid(message.to_owned()));
+    }
+    Ok(query)
+}
+
 impl Search {
     fn run(&self, view: &dyn View, listing: &Listing) -> Result<Affected, Fault> {
-        let (mut selection, mut unscanned) = (Selection::new(listing), 0);
-        let (mut current, mut is_visible) = (String::new(), false);
-        let mut is_searched = |repository: &str, digest: &str| -> Result<bool, Fault> {
-            if repository != current {
-                repository.clone_into(&mut current);
-                let pattern = self.pattern.as_ref();
-                is_visible = pattern.is_none_or(|it| it.matches(repository))
-                    && self.principal.may(Action::Pull, repository)
-                    && read::repository(view, repository)?.is_some();
+        let (mut selection, mut coverage) = (Selection::new(listing), Coverage::default());
+        let database_unix_ms = self.scope.for_each(view, false, |mut image| {
+            if let Some(verdict) = image.verdict {
+                if self.query.search(verdict).is_some() {
+                    selection.offer(0, &[image.repository, image.digest].join(" "));
+                }
+                // Verdicts from below feature level 4 know neither aliases nor packages.
+                image.is_outdated |= verdict.kind.is_empty() && !self.query.is_cve();
             }
-            Ok(is_visible
-                && !(self.only_in_use && scans::workloads(view, repository, digest)?.is_empty()))
-        };
-        scans::for_each_scan(view, |repository, digest, row| {
-            match &row.summary {
-                Some(summary) if self.query.find(summary).is_none() => {}
-                _ if !is_searched(repository, digest)? => {}
-                Some(_) => selection.offer(0, &[repository, digest].join(" ")),
-                None => unscanned += 1,
-            }
-            Ok(())
+            coverage.add(&image);
         })?;
-        // Images have no row until the first sweep reaches them.
-        if scans::status(view)?.is_none_or(|queue| queue.sweep.is_some()) {
-            walk(view, Table::Manifests, &[], |[repository, digest], _| {
-                let is_unscanned = is_searched(repository, digest)?
-                    && scans::scan(view, repository, digest)?.is_none()
-                    && scans::state(view, repository, digest)? == State::Waiting;
-                unscanned += u64::from(is_unscanned);
-                Ok(())
-            })?;
-        }
         let images = selection.finish(|_, name| {
             let (repository, digest) = name.split_once(' ').unwrap_or_default();
             self.load(view, repository, digest)
         })?;
-        Ok(Affected { images, unscanned })
+        Ok(Affected {
+            images,
+            unscanned: coverage.unscanned,
+            coverage,
+            database_unix_ms,
+        })
     }
 
     fn load(
@@ -179,9 +186,12 @@ impl Search {
         repository: &str,
         digest: &str,
     ) -> Result<Option<AffectedImage>, Fault> {
-        let summary = scans::scan(view, repository, digest)?.and_then(|row| row.summary);
-        let summary = summary.unwrap_or_default();
-        let Some(finding) = self.query.find(&summary) else {
+        let row = scans::scan(view, repository, digest)?.unwrap_or_default();
+        let (summary, principal) = (
+            scans::union(&row).unwrap_or_default(),
+            &self.scope.principal,
+        );
+        let Some(finding) = self.query.search(&summary) else {
             return Ok(None);
         };
         let mut tags = Vec::new();
@@ -194,8 +204,8 @@ impl Search {
             }
         }
         let users = scans::workloads(view, repository, digest)?;
-        let users = crate::content::in_use::visible(&self.principal, repository, users);
-        let may = |action| self.principal.may(action, repository);
+        let users = crate::content::in_use::visible(principal, repository, users);
+        let may = |action| principal.may(action, repository);
         let is_shown = may(Action::Push) || may(Action::Delete);
         let usage = |(source, image): (String, InUseImage)| Usage {
             source,
@@ -207,6 +217,7 @@ impl Search {
             tags,
             severity: finding.severity.into(),
             is_fixable: finding.is_fixable,
+            packages: finding.packages.into_iter().collect(),
             scanned_at_unix_ms: summary.scanned_unix_ms,
             is_in_use: !users.is_empty(),
             used_by: users.into_iter().filter(|_| is_shown).map(usage).collect(),

@@ -13,6 +13,7 @@ use super::{Context, Handler, ResourceError};
 use crate::config::resources::quota_warning;
 use crate::config::sign_in::Namespace;
 use crate::config::{ROBOT_PREFIX, Rules};
+use crate::supply_chain::scan_queue::health;
 
 pub(super) struct Projects;
 
@@ -50,6 +51,10 @@ impl Handler for Projects {
             .chain(project.quota.map(|it| (name, it)))
             .filter_map(|(prefix, size)| quota_warning(prefix, size))
             .for_each(|it| context.warn(it));
+        let (metadata, policy) = (&context.resources.metadata, project.policy.as_ref());
+        if let Some(warning) = policy.and_then(|it| health::warning(metadata, it)) {
+            context.warn(format!("{name}: {warning}"));
+        }
         if !allows(context.principal, Operation::SetQuota, Some(name)) {
             let quota = current.map_or(rules.projects.quota, |it| it.quota);
             if project.quota.is_some() && project.quota != quota {

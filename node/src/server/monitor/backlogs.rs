@@ -1,19 +1,20 @@
 //! Raises the conditions of the cluster's queues while this node is the leader.
 
 use roadstead_cluster::metadata::carry;
-use roadstead_cluster::{Metadata, in_use, milliseconds, scans, unix_ms};
+use roadstead_cluster::{Metadata, in_use, scans};
 use tokio::time::{sleep, timeout};
 use tonic::service::Routes;
 
 use crate::admin::backlogs::fetch;
 use crate::base::conditions::catalog::{IN_USE_INCOMPLETE, JOB_STUCK, RESTORE_UNREVIEWED};
 use crate::base::conditions::content::{self, Backlogs};
-use crate::base::conditions::{self, CLUSTER, Found, Job};
+use crate::base::conditions::{self, CLUSTER, Found};
 use crate::base::format::{age, count};
 use crate::base::integrity::ownership::{self, Refusal};
 use crate::content::in_use::silence_ms;
 use crate::maintenance::verify::scrub::Scrub;
-use crate::server::limits::{BACKLOG_INTERVAL, SCAN_SILENCE_MAX};
+use crate::server::limits::BACKLOG_INTERVAL;
+use crate::supply_chain::scan_queue;
 
 /// Runs until Raft stops. `admin` is this node's admin API.
 pub(in crate::server) async fn watch_backlogs(
@@ -38,8 +39,8 @@ pub(in crate::server) async fn watch_backlogs(
         let backlogs = timeout(BACKLOG_INTERVAL, Box::pin(fetch(admin.clone(), level))).await;
         let backlogs = backlogs.unwrap_or_else(|_| Backlogs::unavailable("the request timed out"));
         backlogs.check(&mut found);
-        if is_scanning && level >= scans::LEVEL {
-            check_scans(&metadata, &mut found);
+        if level >= scans::LEVEL {
+            scan_queue::health::check(&metadata, is_scanning, &mut found);
         }
         check_sources(&metadata, &mut found);
         check_restore(&metadata, &mut found);
@@ -48,29 +49,6 @@ pub(in crate::server) async fn watch_backlogs(
         if !metadata.status().is_leader {
             conditions::raise("backlogs", Found::default());
         }
-    }
-}
-
-fn check_scans(metadata: &Metadata, found: &mut Found) {
-    let queue = metadata.read_rows(|view| scans::status(view));
-    let (queue, job) = (
-        queue.ok().flatten().unwrap_or_default(),
-        Job::Leader("scanning"),
-    );
-    // Nothing is queued before the first worker connects.
-    let Some(seen) = queue.databases.values().map(|it| it.seen_unix_ms).max() else {
-        return job.failed("no worker has been seen; start `roadstead scanner`, or read its log");
-    };
-    job.succeeded();
-    let silence = unix_ms().saturating_sub(seen);
-    let jobs = scans::waiting(&queue) + scans::running(&queue);
-    if jobs > 0 && silence > milliseconds(SCAN_SILENCE_MAX) {
-        let time = age(silence);
-        let jobs = count(jobs, "job");
-        let cause = format!("the scan queue has {jobs}, and no worker has been seen for {time}");
-        let condition = found.add(&JOB_STUCK, CLUSTER, cause);
-        condition.key = "scanning".to_owned();
-        condition.remedy = "start `roadstead scanner`, or read its log".to_owned();
     }
 }
 

@@ -33,7 +33,7 @@ impl Gate {
             }
             Ok((first, sightings::recorded(view, subject.digest)?.is_some()))
         })?;
-        if !is_recorded {
+        if !is_recorded && subject.is_pulled {
             self.record_sighting(subject);
         }
         if now_unix_ms - first >= age_ms {

@@ -1,7 +1,10 @@
-//! The requests and manifests to which a rule does not apply. The block list has no exemption.
+//! The requests and manifests to which a rule does not apply. Only a deletion is exempt from the
+//! block list.
 //!
 //! A user agent grants nothing by itself. It only keeps a rule in force for the container runtime
 //! of an account that may push.
+
+use std::collections::BTreeMap;
 
 use roadstead_cluster::{image, read, scans};
 use roadstead_proto::{Reference, RepositoryName};
@@ -48,6 +51,16 @@ impl Pull<'_> {
         self.is_head || is_copier || self.is_from(&SIGNERS)
     }
 
+    /// Buildx reads manifests with containerd's library, which then has no version.
+    fn is_from_buildx(&self) -> bool {
+        self.is_from(&["containerd/"]) && self.user_agent.ends_with("+unknown")
+    }
+
+    /// `skopeo delete` reads the manifest first. Only its token tells it from `skopeo copy`.
+    fn is_step_of_deletion(&self) -> bool {
+        self.is_from(&["skopeo/"]) && self.principal.has_token_to_delete(self.repository.as_str())
+    }
+
     fn is_pusher(&self) -> bool {
         self.principal.is_pusher(self.repository.as_str())
     }
@@ -64,7 +77,7 @@ impl Gate {
                 .iter()
                 .any(|it| Namespace::canonical(it) == name)
         };
-        if pull.principal.name().is_some_and(is_listed) {
+        if pull.principal.name().is_some_and(is_listed) || pull.is_step_of_deletion() {
             return Ok(true);
         }
         Ok(match rule.check() {
@@ -89,11 +102,22 @@ impl Gate {
     }
 
     /// Whether the client's account has just pushed this manifest, and may read it back.
-    pub(super) fn is_read_back(&self, rule: &Rule, pull: &Pull<'_>) -> Result<bool, RegistryError> {
+    pub(super) fn is_read_back(
+        &self,
+        rule: &Rule,
+        pull: &Pull<'_>,
+        violation: &Violation,
+    ) -> Result<bool, RegistryError> {
+        let is_waiting = matches!(violation, Violation::Waiting(..));
+        let is_by_digest = matches!(pull.reference, Reference::Digest(_));
         let may_be_anonymous = match rule.check() {
             // Anonymous clients include the runtimes that the rule is for. Helm is not one.
             Check::Signatures => pull.is_from(&["Helm/"]),
             Check::MinimumAge | Check::Vulnerabilities if pull.is_from(&PUBLISHERS) => true,
+            Check::MinimumAge if pull.is_from_buildx() => false,
+            Check::Vulnerabilities if is_waiting && (is_by_digest || pull.is_from_buildx()) => {
+                false
+            }
             _ => return Ok(false),
         };
         let user = match pull.principal.name() {
@@ -115,8 +139,13 @@ impl Gate {
         violation: &Violation,
     ) -> Result<Option<Outcome>, RegistryError> {
         let (registry, repository) = (&self.registry, subject.repository);
-        if rule.allows_in_use && !self.sources(subject)?.is_empty() {
-            return Ok(Some(Outcome::Exempt));
+        if let Some(sources) = &rule.in_use_sources {
+            let counts = |(source, has_started): (String, bool)| {
+                has_started && (sources.is_empty() || sources.contains(&source))
+            };
+            if self.users(subject)?.into_iter().any(counts) {
+                return Ok(Some(Outcome::Exempt));
+            }
         }
         let may_be_documents = match rule.check() {
             Check::Blocklist => false,
@@ -125,7 +154,7 @@ impl Gate {
             }
             // BuildKit's attestations are not attached, but need no scan either.
             Check::Vulnerabilities => {
-                matches!(violation, Violation::Waiting(_) | Violation::Unscanned(_))
+                matches!(violation, Violation::Waiting(..) | Violation::Unscanned(_))
             }
         };
         if !may_be_documents {
@@ -137,15 +166,20 @@ impl Gate {
         Ok(is_inert.await?.then_some(Outcome::Attachment))
     }
 
-    /// The sources that report the manifest, an index that lists it, or one of its platforms.
-    pub(super) fn sources(&self, subject: &Subject<'_>) -> Result<Vec<String>, RegistryError> {
+    /// The sources that report the manifest, an index that lists it, or one of its platforms, and
+    /// whether a container of theirs has started from it.
+    pub(super) fn users(
+        &self,
+        subject: &Subject<'_>,
+    ) -> Result<BTreeMap<String, bool>, RegistryError> {
         let (repository, digest) = (subject.repository.as_str(), subject.digest);
         self.registry.read_local(|view| {
             let mut users = scans::workloads(view, repository, digest)?;
             users.extend(image::users(view, repository, digest)?);
-            let mut sources = Vec::from_iter(users.into_iter().map(|(source, _)| source));
-            sources.sort_unstable();
-            sources.dedup();
+            let mut sources = BTreeMap::new();
+            for (source, image) in users {
+                *sources.entry(source).or_default() |= !image.is_pending;
+            }
             Ok(sources)
         })
     }

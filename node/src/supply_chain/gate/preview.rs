@@ -8,7 +8,7 @@ use tokio::task::yield_now;
 
 use super::limits::{PREVIEW_PAGE, PREVIEW_TAGS_MAX};
 use super::results::Subject;
-use super::{Gate, outcome_of};
+use super::{Breach, Gate};
 use crate::base::error::RegistryError;
 use crate::content::gate_rules::metrics::Counters;
 use crate::content::gate_rules::{Rules, parse};
@@ -30,7 +30,7 @@ impl Preview {
     pub(crate) fn new(registry: Registry, policy: &Policy) -> Result<Self, RegistryError> {
         let rules = parse(policy)?;
         Ok(Self {
-            gate: Gate::with(registry, &Counters::default(), 0),
+            gate: Gate::with(registry, &Counters::default()),
             repositories: Vec::new(),
             next_page: (!rules.is_empty()).then_some(None),
             last_digest: String::new(),
@@ -95,26 +95,19 @@ impl Preview {
             Subject::new(repository, &digest),
             Reference::Digest(digest.parse()?),
         );
-        let sources = gate.sources(&subject)?;
+        let sources = Vec::from_iter(gate.users(&subject)?.into_keys());
         // Its index stands for a platform, unless a workload may depend on that platform.
         if is_listed && tags.is_empty() && sources.is_empty() {
             return Ok(None);
         }
-        let mut violations = Vec::new();
-        for rule in self.rules.iter().filter(|rule| rule.covers(name)) {
-            if let Err(violation) = gate.judge(rule, &subject).await?
-                && gate
-                    .exempt_content(rule, &subject, &reference, &violation)
-                    .await?
-                    .is_none()
-            {
-                violations.push(rpc::Violation {
-                    check: rule.check().as_str().to_owned(),
-                    result: outcome_of(rule, &violation).as_str().to_owned(),
-                    reason: violation.reason(),
-                });
-            }
-        }
+        let violation = |breach: Breach| rpc::Violation {
+            check: breach.check.to_owned(),
+            result: breach.result.to_owned(),
+            reason: breach.reason,
+            remedy: breach.remedy.to_owned(),
+        };
+        let breaches = gate.breaches(&self.rules, &subject, &reference).await?;
+        let violations = Vec::from_iter(breaches.into_iter().map(violation));
         Ok((!violations.is_empty()).then(|| DeniedImage {
             repository: name.to_owned(),
             digest: digest.clone(),

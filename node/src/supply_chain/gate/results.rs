@@ -18,6 +18,8 @@ use crate::supply_chain::signatures::ValidSignature;
 pub(super) struct Subject<'a> {
     pub(super) repository: &'a RepositoryName,
     pub(super) digest: &'a str,
+    /// Whether a client has asked for it. Only then is its sighting recorded.
+    pub(super) is_pulled: bool,
     /// Shared by the cache entries of all rules.
     key: Arc<str>,
 }
@@ -27,7 +29,15 @@ impl<'a> Subject<'a> {
         Self {
             repository,
             digest,
+            is_pulled: false,
             key: [repository.as_str(), digest].join("@").into(),
+        }
+    }
+
+    pub(super) fn pulled(repository: &'a RepositoryName, digest: &'a str) -> Self {
+        Self {
+            is_pulled: true,
+            ..Self::new(repository, digest)
         }
     }
 }

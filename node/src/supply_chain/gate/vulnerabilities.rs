@@ -1,7 +1,7 @@
 //! Judges an image by the summaries of the built-in scanner. Attached reports never count.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::read;
@@ -36,10 +36,12 @@ pub(super) fn judge(
             State::Waiting => waiting.push(platform.clone()),
             State::Failed(reason) => failure = failure.or(Some(reason)),
             State::Scanned(summary) => {
-                let denied = denied_findings(rule, &summary, now_unix_ms, &mut proof);
+                let allowances = Allowances::of(rule, &summary);
+                let denied = denied_findings(rule, &allowances, &summary, now_unix_ms, &mut proof);
                 if !denied.is_empty() {
                     let platform = Some(platform.as_str()).filter(|it| *it != digest);
-                    return Ok(Err(Violation::Other(describe(rule, &denied, platform))));
+                    let reason = describe(rule, &allowances, &denied, platform);
+                    return Ok(Err(Violation::Other(reason)));
                 }
                 has_scan = true;
             }
@@ -60,7 +62,13 @@ pub(super) fn judge(
     }
     waiting.truncate(PRIORITIZED_MAX);
     Ok(match failure {
-        _ if !waiting.is_empty() => Err(Violation::Waiting(waiting)),
+        _ if !waiting.is_empty() => {
+            let fault = scans::scan(view, repository, &waiting[0])?.map(|it| it.error);
+            Err(Violation::Waiting(
+                waiting,
+                fault.filter(|it| !it.is_empty()),
+            ))
+        }
         Some(reason) => Err(Violation::Unscanned(format!(
             "requires a vulnerability scan, which failed: {reason}"
         ))),
@@ -72,6 +80,7 @@ pub(super) fn judge(
 /// allowance that it needs.
 fn denied_findings(
     rule: &Vulnerabilities,
+    allowances: &Allowances<'_>,
     summary: &Summary,
     now_unix_ms: u64,
     proof: &mut Proof,
@@ -81,7 +90,7 @@ fn denied_findings(
         if finding.severity < rule.deny || (rule.only_fixable && !finding.is_fixable) {
             continue;
         }
-        match allowed_until(rule, &finding) {
+        match allowances.until(&finding) {
             Some(until) if now_unix_ms < until => proof.expire_by(until),
             _ => denied.push(finding),
         }
@@ -92,15 +101,45 @@ fn denied_findings(
     denied
 }
 
-fn allowed_until(rule: &Vulnerabilities, finding: &Finding) -> Option<u64> {
-    let id = finding.id.to_ascii_uppercase();
-    rule.allowed_until_unix_ms.get(&id).copied()
+/// The allow entries of a rule, as they apply to the findings of one verdict.
+struct Allowances<'a> {
+    rule: &'a Vulnerabilities,
+    /// The findings whose advisory has an entry, and when the last of those expires.
+    by_alias: BTreeMap<&'a str, u64>,
 }
 
-fn describe(rule: &Vulnerabilities, denied: &[Finding], platform: Option<&str>) -> String {
+impl<'a> Allowances<'a> {
+    fn of(rule: &'a Vulnerabilities, summary: &'a Summary) -> Self {
+        let mut by_alias = BTreeMap::<_, u64>::new();
+        for (alias, id) in scans::aliases(summary) {
+            if let Some(until) = rule.allowed_until_unix_ms.get(&alias.to_ascii_uppercase()) {
+                let latest = by_alias.entry(id).or_default();
+                *latest = (*until).max(*latest);
+            }
+        }
+        Self { rule, by_alias }
+    }
+
+    fn until(&self, finding: &Finding) -> Option<u64> {
+        let own = self
+            .rule
+            .allowed_until_unix_ms
+            .get(&finding.id.to_ascii_uppercase());
+        own.max(self.by_alias.get(finding.id.as_str())).copied()
+    }
+}
+
+fn describe(
+    rule: &Vulnerabilities,
+    allowances: &Allowances<'_>,
+    denied: &[Finding],
+    platform: Option<&str>,
+) -> String {
     let name = |severity: Severity| severity.as_str_name().to_ascii_lowercase();
     let named = denied.iter().take(FINDINGS_NAMED_MAX).map(|finding| {
-        let note = allowed_until(rule, finding).map_or("", |_| "; its allow entry has expired");
+        let note = allowances
+            .until(finding)
+            .map_or("", |_| "; its allow entry has expired");
         format!("{} ({}{note})", finding.id, name(finding.severity))
     });
     let mut list = Vec::from_iter(named).join(", ");

@@ -6,7 +6,9 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use bytes::Bytes;
 use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::scans::Class;
 use roadstead_cluster::{CommandError, Metadata, milliseconds, read, scans};
+use roadstead_proto::manifest::Content;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::finish_scan::Verdict;
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -24,6 +26,12 @@ use crate::config::Scanning;
 use crate::content::registry::Transfers;
 use crate::exchange::pull_through::Cache;
 use crate::supply_chain::vulnerabilities;
+
+/// The media types of the config of a container image.
+const IMAGE_CONFIGS: [&str; 2] = [
+    "application/vnd.oci.image.config.v1+json",
+    "application/vnd.docker.container.image.v1+json",
+];
 
 /// The operations of workers. Each requires that [`Self::authenticate`] admitted the worker.
 pub(crate) struct Jobs {
@@ -83,7 +91,7 @@ impl Jobs {
     pub(crate) async fn lease(
         &self,
         request: LeaseScan,
-        is_stopping: impl Fn() -> bool,
+        must_return: impl Fn() -> bool,
     ) -> Result<Offer, OperationError> {
         let metadata = self.metadata();
         metadata.require_feature_level(scans::LEVEL).await?;
@@ -102,7 +110,7 @@ impl Jobs {
             }
             scans::Offer::Nothing => {
                 while started.elapsed() < IDLE_WAIT
-                    && !is_stopping()
+                    && !must_return()
                     && current()? == scans::Offer::Nothing
                 {
                     sleep(IDLE_CHECK).await;
@@ -126,29 +134,42 @@ impl Jobs {
         let (repository, digest) = (lease.repository.as_str(), lease.digest.as_str());
         let found = self.metadata().read(|view| {
             let row = scans::leased(view, &lease)?;
-            let (Some(row), Some(_)) = (row, read::manifest(view, repository, digest)?) else {
+            let (Some(row), Some(stored)) = (row, read::manifest(view, repository, digest)?) else {
                 return Ok(None);
             };
-            let sbom = row.summary.as_ref().map_or("", |it| &it.sbom);
+            let mut sboms = scans::verdicts(&row).map(|it| it.sbom.as_str());
+            let sbom = sboms.find(|it| !it.is_empty()).unwrap_or_default();
             let needs_sbom = is_requested(&row) || !view.has(&keys::manifest(repository, sbom))?;
             let body = read::manifest_body(view, repository, digest)?;
-            Ok(Some((!row.error.is_empty(), needs_sbom, body)))
+            let class = scans::classify(&stored.media_type, &body);
+            Ok(Some((!row.error.is_empty(), needs_sbom, class, body)))
         });
-        let Some((is_retry, needs_sbom, body)) = found.await? else {
+        let Some((is_retry, needs_sbom, class, body)) = found.await? else {
             return Ok(None);
         };
         // Earlier releases stored manifests in which runtimes can find other layers than these.
-        match Manifest::parse_pushed(&body, None) {
-            Ok(manifest) => Ok(Some(Job {
-                repository: repository.to_owned(),
-                digest: digest.parse().map_err(RegistryError::from)?,
-                lease: lease.id,
-                layers: manifest.layers().to_vec(),
-                needs_sbom,
-                is_retry,
-            })),
-            Err(error) => self.fail(lease, &error.to_string()).await.map(|()| None),
-        }
+        let manifest = match (class, Manifest::parse_pushed(&body, None)) {
+            (Class::Unscannable(reason), _) => Err(reason.to_owned()),
+            (_, parsed) => parsed.map_err(|error| error.to_string()),
+        };
+        let manifest = match manifest {
+            Ok(manifest) => manifest,
+            Err(reason) => return self.fail(lease, &reason, false).await.map(|()| None),
+        };
+        let config = match &manifest.content {
+            Content::Image { config, .. } => Some(config.clone()),
+            _ => None,
+        };
+        Ok(Some(Job {
+            repository: repository.to_owned(),
+            digest: digest.parse().map_err(RegistryError::from)?,
+            lease: lease.id,
+            layers: manifest.layers().to_vec(),
+            foreign_config: config.filter(|it| !IMAGE_CONFIGS.contains(&it.media_type.as_str())),
+            is_ambiguous: class == Class::Ambiguous,
+            needs_sbom,
+            is_retry,
+        }))
     }
 
     async fn leased(&self, lease: &Lease) -> Result<Scan, OperationError> {
@@ -180,17 +201,25 @@ impl Jobs {
         finished.await.map_err(refused)
     }
 
-    pub(crate) async fn fail(&self, lease: Lease, reason: &str) -> Result<(), OperationError> {
-        let reason = protocol::reason(reason);
-        let Lease {
-            repository, digest, ..
-        } = &lease;
-        tracing::warn!(repository, digest, reason, "scan failed");
-        self.finish(without_files(lease, Verdict::Error(reason)))
-            .await
+    /// Fails a job. A postponed one says nothing about its image, which keeps waiting.
+    pub(crate) async fn fail(
+        &self,
+        lease: Lease,
+        reason: &str,
+        is_postponed: bool,
+    ) -> Result<(), OperationError> {
+        let (reason, repository, digest) =
+            (protocol::reason(reason), &lease.repository, &lease.digest);
+        tracing::warn!(repository, digest, reason, is_postponed, "scan failed");
+        let level = self.metadata().feature_level().unwrap_or_default();
+        let finish = FinishScan {
+            is_postponed: is_postponed && level >= scans::SHARED_LEVEL,
+            ..without_files(lease, Verdict::Error(reason))
+        };
+        self.finish(finish).await
     }
 
-    /// Records that a manifest has only documents.
+    /// Records that a manifest cannot run.
     pub(crate) async fn skip(&self, lease: Lease) -> Result<(), OperationError> {
         let verdict = Verdict::Summary(Summary {
             is_not_image: true,
@@ -212,16 +241,17 @@ impl Jobs {
         sbom: Bytes,
     ) -> Result<(), OperationError> {
         let (row, content) = (self.leased(&lease).await?, report.clone());
-        let summary = tokio::task::spawn_blocking(move || vulnerabilities::summarize(&content));
+        let scanner = row.job.as_ref().and_then(scans::job_scanner);
+        let summary =
+            tokio::task::spawn_blocking(move || vulnerabilities::summarize(&content, scanner));
         let summary = match summary.await? {
             Ok(summary) => summary,
             Err(reason) => {
-                self.fail(lease, &reason).await?;
+                self.fail(lease, &reason, false).await?;
                 return Err(OperationError::Invalid(reason));
             }
         };
-        let former = row.summary.as_ref();
-        let former = former.filter(|it| it.fingerprint == summary.fingerprint);
+        let former = scans::verdicts(&row).find(|it| it.fingerprint == summary.fingerprint);
         let former = keys::manifest(&lease.repository, former.map_or("", |it| &it.report));
         let is_stored = self.metadata().read_rows(|view| view.has(&former))?;
         let kind = if summary.scanner.starts_with("Trivy") {
@@ -299,7 +329,6 @@ fn without_files(lease: Lease, verdict: Verdict) -> FinishScan {
     FinishScan {
         lease: Some(lease),
         verdict: Some(verdict),
-        report: None,
-        sbom: None,
+        ..FinishScan::default()
     }
 }

@@ -24,3 +24,12 @@ pub(super) const REASON_CHARS_MAX: usize = 400;
 
 /// Failed scans that the status lists.
 pub(super) const FAILURES_LISTED: usize = 100;
+
+/// How long the report of a broken scanner stays a condition. Its worker repeats it sooner.
+pub(super) const FAULT_TIME: Duration = Duration::from_secs(30);
+
+/// How long a scanner may have jobs but no worker.
+pub(super) const SILENCE_MAX: Duration = Duration::from_mins(15);
+
+/// The age from which a vulnerability database is a condition. It allows for a weekly transfer.
+pub(super) const DATABASE_AGE_MAX: Duration = Duration::from_hours(14 * 24);

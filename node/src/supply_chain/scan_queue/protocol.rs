@@ -4,7 +4,8 @@
 //!
 //! | Request | Arguments | Response |
 //! |---|---|---|
-//! | `POST jobs` | `scanner`, `database`, `lease_ms`, `accepts_retry` | [`Offer`] |
+//! | `POST jobs` | `scanner`, `database`, `lease_ms`, `accepts_retry`, `immediate` | [`Offer`] |
+//! | `PUT fault` | `scanner`, `reason` | Nothing. The worker has paused, because its scanner is broken |
 //! | `GET databases` | | A list of [`Database`] |
 //! | `GET database` | `blob` | The blob |
 //!
@@ -16,16 +17,13 @@
 //! | `GET blob` | `blob` | Returns a blob of the image |
 //! | `PUT lease` | `scanner`, `lease_ms` | Renews the lease, or releases it if `lease_ms` is 0 |
 //! | `PUT report` | `report_bytes` | Finishes the job. The body is the report, then the SBOM |
-//! | `PUT failure` | `reason` | Fails the job |
-//! | `PUT not-image` | | Finishes the job of a manifest that has only documents |
+//! | `PUT failure` | `reason`, `postponed` | Fails the job, or postpones it if the image is not at fault |
+//! | `PUT not-image` | | Finishes the job of a manifest that cannot run |
 
 use roadstead_proto::{Descriptor, Digest, RepositoryName};
 use serde::{Deserialize, Serialize};
 
 use super::limits::REASON_CHARS_MAX;
-
-/// The names of the supported scanners.
-pub(crate) const SCANNERS: [&str; 2] = ["trivy", "grype"];
 
 /// The message of the response to a request whose lease has ended.
 pub(crate) const LEASE_ENDED: &str = "the lease has ended";
@@ -45,6 +43,12 @@ pub(crate) struct Job {
     pub(crate) digest: Digest,
     pub(crate) lease: u64,
     pub(crate) layers: Vec<Descriptor>,
+    /// Absent if the config has the media type of an image's.
+    #[serde(default)]
+    pub(crate) foreign_config: Option<Descriptor>,
+    /// Whether the manifest runs only if its config lists the layers.
+    #[serde(default)]
+    pub(crate) is_ambiguous: bool,
     pub(crate) needs_sbom: bool,
     /// Whether the previous attempt failed.
     pub(crate) is_retry: bool,

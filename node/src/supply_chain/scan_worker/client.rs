@@ -28,6 +28,8 @@ pub(super) enum Error {
     Unavailable(String),
     #[error("{0}")]
     Failed(String),
+    #[error("the total exceeds {} GiB", DOWNLOAD_BYTES_MAX >> 30)]
+    TooLarge,
 }
 
 impl From<reqwest::Error> for Error {
@@ -51,6 +53,8 @@ pub(super) enum Outcome {
     },
     NotImage,
     Failed(String),
+    /// A failure that says nothing about the image.
+    Postponed(String),
 }
 
 pub(super) struct Client {
@@ -126,7 +130,10 @@ impl Client {
                 ("database", database_unix_ms),
                 ("lease_ms", milliseconds(lease)),
             ])
-            .query(&[("accepts_retry", accepts_retry)]);
+            .query(&[
+                ("accepts_retry", accepts_retry),
+                ("immediate", !accepts_retry),
+            ]);
         Ok(self
             .send(request.timeout(LEASE_TIMEOUT))
             .await?
@@ -145,24 +152,60 @@ impl Client {
 
     pub(super) async fn submit(&self, job: &Job, outcome: &Outcome) -> Result<(), Error> {
         let put = |operation| self.about(job, Method::PUT, operation);
+        let failure = |reason: &str, is_postponed: bool| {
+            let request = put("failure").query(&[("reason", protocol::reason(reason))]);
+            request.query(&[("postponed", is_postponed)])
+        };
         let request = || match outcome {
             Outcome::Report { body, report_bytes } => put("report")
                 .query(&[("report_bytes", report_bytes)])
                 .body(body.clone()),
             Outcome::NotImage => put("not-image"),
-            Outcome::Failed(reason) => {
-                put("failure").query(&[("reason", protocol::reason(reason))])
-            }
+            Outcome::Failed(reason) => failure(reason, false),
+            Outcome::Postponed(reason) => failure(reason, true),
         };
         let result = retry(async || self.send(request()).await.map(drop)).await;
         if let (Err(error @ (Error::Failed(_) | Error::Unavailable(_))), Outcome::Report { .. }) =
             (&result, outcome)
         {
             // A proxy may have refused the report. If the registry did, the job has already failed.
-            let reason = protocol::reason(&format!("cannot submit the report: {error}"));
-            let _ = self.send(put("failure").query(&[("reason", reason)])).await;
+            let reason = format!("cannot submit the report: {error}");
+            let _ = self.send(failure(&reason, true)).await;
         }
         result
+    }
+
+    /// Tells the registry that this worker has paused.
+    pub(super) async fn report_fault(&self, reason: &str) -> Result<(), Error> {
+        let request = self.request(Method::PUT, "fault").timeout(LEASE_TIMEOUT);
+        let reason = protocol::reason(reason);
+        let request = request.query(&[("scanner", self.scanner), ("reason", &reason)]);
+        self.send(request).await.map(drop)
+    }
+
+    /// Returns at least the first `bytes` of a blob of a job's image, or else all of it.
+    pub(super) async fn head(
+        &self,
+        job: &Job,
+        blob: &Digest,
+        bytes: u64,
+    ) -> Result<Vec<u8>, Error> {
+        let attempt = async || {
+            let request = self.about(job, Method::GET, "blob");
+            let mut response = self.send(request.query(&[("blob", blob.as_str())])).await?;
+            let mut head = Vec::new();
+            while let Some(chunk) = response.chunk().await? {
+                head.extend_from_slice(&chunk);
+                if head.len() as u64 > bytes {
+                    return Ok(head);
+                }
+            }
+            if blob.algorithm().digest(&head) != *blob {
+                return Err(mismatch());
+            }
+            Ok(head)
+        };
+        retry(attempt).await
     }
 
     pub(super) async fn databases(&self) -> Result<Vec<Database>, Error> {
@@ -190,22 +233,23 @@ impl Client {
             while let Some(chunk) = response.chunk().await? {
                 size += chunk.len() as u64;
                 if used + size > DOWNLOAD_BYTES_MAX {
-                    let limit = DOWNLOAD_BYTES_MAX >> 30;
-                    return Err(Error::Failed(format!("the total exceeds {limit} GiB")));
+                    return Err(Error::TooLarge);
                 }
                 hasher.update(&chunk);
                 file.write_all(&chunk).await?;
             }
             file.flush().await?;
             if hasher.finish() != *blob {
-                return Err(Error::Failed(
-                    "its content does not match its digest".to_owned(),
-                ));
+                return Err(mismatch());
             }
             Ok(size)
         };
         retry(attempt).await
     }
+}
+
+fn mismatch() -> Error {
+    Error::Failed("its content does not match its digest".to_owned())
 }
 
 /// Repeats a request while the registry is unavailable, as it is during an election.

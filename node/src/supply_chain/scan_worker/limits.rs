@@ -30,8 +30,17 @@ pub(super) const OUTDATED_DELAY: Duration = Duration::from_secs(5);
 /// Compressed bytes of one image or database.
 pub(super) const DOWNLOAD_BYTES_MAX: u64 = 64 << 30;
 
-/// The largest layer that is checked for being a document.
-pub(super) const DOCUMENT_BYTES_MAX: u64 = 64 << 20;
+/// The largest config that is read. A larger one is assumed to describe a file system.
+pub(super) const CONFIG_BYTES_MAX: u64 = 64 << 20;
+
+/// Bytes that a scanner may write. A report that is too large to submit is reduced.
+pub(super) const OUTPUT_BYTES_MAX: u64 = 1 << 30;
+
+/// How long the scan of the built-in test image may take.
+pub(super) const SELF_TEST_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The delay between requests for jobs while the slot for retries is busy.
+pub(super) const BUSY_DELAY: Duration = Duration::from_secs(1);
 
 /// Bytes that are kept of the end of a program's error output.
 pub(super) const ERROR_BYTES_MAX: usize = 4 << 10;

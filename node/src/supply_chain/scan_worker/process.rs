@@ -4,7 +4,7 @@ use std::io;
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process_group};
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::process::Command;
 
 use super::limits::ERROR_BYTES_MAX;
@@ -23,6 +23,18 @@ impl Drop for Group {
 
 /// Returns the standard output of a program that succeeds. Dropping the future kills the program.
 pub(super) async fn output(name: &str, command: &mut Command) -> Result<Vec<u8>, String> {
+    let mut content = Vec::new();
+    write_output(name, command, &mut content, REPORT_BYTES_MAX).await?;
+    Ok(content)
+}
+
+/// Like [`output`], but writes at most `limit` bytes to `sink`.
+pub(super) async fn write_output(
+    name: &str,
+    command: &mut Command,
+    sink: &mut (impl AsyncWrite + Unpin),
+    limit: u64,
+) -> Result<(), String> {
     let failed = |error: io::Error| format!("cannot run {name}: {error}");
     command.stdin(Stdio::null());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -32,35 +44,27 @@ pub(super) async fn output(name: &str, command: &mut Command) -> Result<Vec<u8>,
         return Err(failed(io::ErrorKind::BrokenPipe.into()));
     };
     let content = async {
-        let content = read_bounded(stdout).await.map_err(failed)?;
-        content.ok_or_else(|| {
-            format!(
+        let copied = tokio::io::copy(&mut stdout.take(limit + 1), sink).await;
+        if copied.map_err(super::workspace::failed)? > limit {
+            return Err(format!(
                 "the output of {name} is larger than {} MiB",
-                REPORT_BYTES_MAX >> 20
-            )
-        })
+                limit >> 20
+            ));
+        }
+        Ok(())
     };
-    let (content, errors) =
-        tokio::try_join!(content, async { tail(stderr).await.map_err(failed) })?;
+    let ((), errors) = tokio::try_join!(content, async { tail(stderr).await.map_err(failed) })?;
     let status = child.wait().await.map_err(failed)?;
     // The ID may now be reused.
     group.0 = None;
     if status.success() {
-        return Ok(content);
+        return Ok(());
     }
     let errors = String::from_utf8_lossy(&errors);
     let errors = console::strip_ansi_codes(&errors);
     Err(format!("{name} failed ({status}): {}", errors.trim())
         .trim_end_matches([':', ' '])
         .to_owned())
-}
-
-/// Returns `None` if the content is larger than a report may be.
-pub(super) async fn read_bounded(source: impl AsyncRead + Unpin) -> io::Result<Option<Vec<u8>>> {
-    let mut content = Vec::new();
-    let mut source = source.take(REPORT_BYTES_MAX + 1);
-    source.read_to_end(&mut content).await?;
-    Ok(Some(content).filter(|_| source.limit() > 0))
 }
 
 async fn tail(mut source: impl AsyncRead + Unpin) -> io::Result<Vec<u8>> {

@@ -6,19 +6,23 @@ use std::time::Duration;
 
 use chrono::DateTime;
 use clap::ValueEnum;
+use roadstead_cluster::scans::SCANNERS;
+use roadstead_crash::bound;
 use serde_json::{Value, json};
 use tokio::fs;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::limits::VERSION_TIMEOUT;
+use super::limits::{OUTPUT_BYTES_MAX, VERSION_TIMEOUT};
 use super::workspace::failed;
-use super::{Settings, image, process};
-use crate::supply_chain::scan_queue::protocol::{Job, SCANNERS};
-use crate::supply_chain::vulnerabilities::REPORT_BYTES_MAX;
+use super::{Settings, image, process, reduce};
+use crate::supply_chain::vulnerabilities::{REPORT_BYTES_MAX, summarize};
 
 const TRIVY_DATABASE: &str = "application/vnd.aquasec.trivy.db.layer.v1.tar+gzip";
 const TRIVY_JAVA_DATABASE: &str = "application/vnd.aquasec.trivy.javadb.layer.v1.tar+gzip";
+
+const REPORT_FILE: &str = "report.json";
+const SBOM_FILE: &str = "sbom.json";
 
 /// A supported scanner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -74,8 +78,22 @@ impl Program {
         self.workspace.join("cache")
     }
 
-    /// Runs the program in `directory`, which also gets its temporary files.
     async fn run(&self, directory: &Path, arguments: &[&str]) -> Result<Vec<u8>, String> {
+        process::output(self.kind.name(), &mut self.command(directory, arguments)).await
+    }
+
+    /// Like [`Self::run`], but writes the output to a file in `directory`.
+    async fn write(&self, directory: &Path, arguments: &[&str], file: &str) -> Result<(), String> {
+        let mut file = fs::File::create(directory.join(file))
+            .await
+            .map_err(failed)?;
+        let mut command = self.command(directory, arguments);
+        let limit = bound("ROADSTEAD_SCANNER_OUTPUT_BYTES", OUTPUT_BYTES_MAX);
+        process::write_output(self.kind.name(), &mut command, &mut file, limit).await
+    }
+
+    /// The program runs in `directory`, which also gets its temporary files.
+    fn command(&self, directory: &Path, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.path);
         command.args(arguments).current_dir(directory);
         for (name, _) in std::env::vars_os() {
@@ -89,6 +107,9 @@ impl Program {
             ("TRIVY_SKIP_VERSION_CHECK", "true"),
             ("GRYPE_CHECK_FOR_APP_UPDATE", "false"),
             ("GRYPE_DB_AUTO_UPDATE", "false"),
+            // It would keep only the first CVE of each advisory.
+            ("GRYPE_BY_CVE", "false"),
+            ("GRYPE_ALERTS_ENABLE_EOL_DISTRO_WARNINGS", "true"),
         ]);
         if self.is_offline() {
             command.env("TRIVY_SKIP_JAVA_DB_UPDATE", "true");
@@ -98,7 +119,7 @@ impl Program {
             command.env("TRIVY_CACHE_DIR", self.cache());
             command.env("GRYPE_DB_CACHE_DIR", self.cache());
         }
-        process::output(self.kind.name(), &mut command).await
+        command
     }
 
     /// Returns when the installed database was built.
@@ -163,23 +184,29 @@ impl Program {
         Ok(())
     }
 
-    /// Scans the image layout in `directory`. Returns the report, and the SBOM if the job needs one
-    /// and the scanner could write it.
+    /// Scans the image layout in `directory`. Returns a valid report, and an SBOM if `sbom_of`
+    /// names the image and the scanner could write one.
     pub(super) async fn scan(
         &self,
         directory: &Path,
-        job: &Job,
+        sbom_of: Option<String>,
     ) -> Result<(Vec<u8>, Vec<u8>), String> {
-        let (report, sbom) = match self.kind {
-            Kind::Trivy => self.trivy(directory, job.needs_sbom).await?,
-            Kind::Grype => self.grype(directory, job.needs_sbom).await?,
-        };
-        let name = format!("{}@{}", job.repository, job.digest);
-        let sbom = tokio::task::spawn_blocking(move || name_sbom(&sbom?, &name)).await;
-        Ok((report, sbom.ok().flatten().unwrap_or_default()))
+        match self.kind {
+            Kind::Trivy => self.trivy(directory, sbom_of.is_some()).await?,
+            Kind::Grype => self.grype(directory, sbom_of.is_some()).await?,
+        }
+        let directory = directory.to_owned();
+        let read = tokio::task::spawn_blocking(move || {
+            let report = reduce::read(&directory.join(REPORT_FILE))?;
+            summarize(&report, None)?;
+            let sbom =
+                |name: String| name_sbom(&reduce::read(&directory.join(SBOM_FILE)).ok()?, &name);
+            Ok((report, sbom_of.and_then(sbom).unwrap_or_default()))
+        });
+        read.await.map_err(|error| error.to_string())?
     }
 
-    async fn trivy(&self, directory: &Path, needs_sbom: bool) -> Result<Outputs, String> {
+    async fn trivy(&self, directory: &Path, needs_sbom: bool) -> Result<(), String> {
         let input = format!("--input={}", image::NAME);
         let packages = format!("--list-all-pkgs={needs_sbom}");
         let timeout = format!("--timeout={}s", self.timeout.as_secs() + 1);
@@ -196,35 +223,28 @@ impl Program {
             &packages,
             &timeout,
         ];
-        let report = self.run(directory, &arguments).await?;
-        let mut sbom = None;
-        if needs_sbom
-            && fs::write(directory.join("report.json"), &report)
-                .await
-                .is_ok()
-        {
-            let arguments = ["convert", "--format=cyclonedx", "report.json"];
-            sbom = self.run(directory, &arguments).await.ok();
+        self.write(directory, &arguments, REPORT_FILE).await?;
+        if needs_sbom {
+            let arguments = ["convert", "--format=cyclonedx", REPORT_FILE];
+            // The verdict does not depend on the SBOM.
+            let _ = self.write(directory, &arguments, SBOM_FILE).await;
         }
-        Ok((report, sbom))
+        Ok(())
     }
 
-    async fn grype(&self, directory: &Path, needs_sbom: bool) -> Result<Outputs, String> {
+    async fn grype(&self, directory: &Path, needs_sbom: bool) -> Result<(), String> {
         let input = format!("oci-dir:{}", image::NAME);
-        // Without `--by-cve`, a search for a CVE would miss the advisories that are its aliases.
-        let mut arguments = vec![&input, "--by-cve", "--output=json"];
-        arguments.extend(needs_sbom.then_some("--output=cyclonedx-json=sbom.json"));
-        let report = self.run(directory, &arguments).await?;
-        let sbom = match fs::File::open(directory.join("sbom.json")).await {
-            Ok(file) => process::read_bounded(file).await.ok().flatten(),
-            Err(_) => None,
-        };
-        Ok((report, sbom))
+        let sbom = format!("--output=cyclonedx-json={SBOM_FILE}");
+        let mut arguments = vec![input.as_str(), "--output=json"];
+        arguments.extend(needs_sbom.then_some(sbom.as_str()));
+        self.write(directory, &arguments, REPORT_FILE).await
     }
 }
 
-/// A report and an SBOM.
-type Outputs = (Vec<u8>, Option<Vec<u8>>);
+/// Returns whether a scan failed for want of a database that only some images need.
+pub(super) fn lacks_database(reason: &str) -> bool {
+    reason.contains("Unable to initialize the Java DB")
+}
 
 /// Grype recognizes the format of a database by the name of its file.
 async fn grype_file_name(file: &Path) -> std::io::Result<&'static str> {

@@ -13,12 +13,13 @@ use lru::LruCache;
 use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::read;
+use roadstead_cluster::scans::{self, Class};
 use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tokio::sync::Semaphore;
 
-use super::document::{is_document, starts_like_text};
+use super::document::{TAR_HEADER_BYTES, is_archive, is_document, starts_like_text};
 use super::limits::{
     ATTACHED_FILES_MAX, ATTACHMENT_BYTES_MAX, CACHE_ENTRIES, CONCURRENT_LARGE_FILES_MAX,
     ENVELOPE_BYTES_MAX, MANIFEST_BYTES_MAX,
@@ -26,6 +27,9 @@ use super::limits::{
 use crate::base::error::RegistryError;
 use crate::base::runtime::lock;
 use crate::content::registry::Registry;
+
+/// Starts the config types of SOCI indexes, whose files are binary tables of a layer's contents.
+const SOCI_INDEX: &str = "application/vnd.amazon.soci.index.";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -168,7 +172,10 @@ async fn inspect(
             return Ok(false);
         }
         pending.extend(children.into_iter().map(|child| child.digest));
+        let mut is_soci_index = false;
         if let Some(config) = manifest.config {
+            is_soci_index = config.media_type.starts_with(SOCI_INDEX)
+                && scans::classify(&stored.media_type, &stored.body) == Class::Inert;
             let (content, size) = registry
                 .read_blob(repository, &config.digest, ENVELOPE_BYTES_MAX)
                 .await?;
@@ -177,7 +184,13 @@ async fn inspect(
             }
         }
         for layer in &layers {
-            if !is_stored_document(registry, repository, &layer.digest, large_files).await? {
+            let is_harmless = if is_soci_index {
+                let head = registry.read_blob(repository, &layer.digest, TAR_HEADER_BYTES as u64);
+                !is_archive(&head.await?.0)
+            } else {
+                is_stored_document(registry, repository, &layer.digest, large_files).await?
+            };
+            if !is_harmless {
                 return Ok(false);
             }
         }

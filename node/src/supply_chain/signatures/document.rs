@@ -13,7 +13,7 @@ use serde::de::IgnoredAny;
 use super::limits::{CBOR_DEPTH_MAX, ENVELOPE_BYTES_MAX};
 use crate::config::text::decode;
 
-const TAR_HEADER_BYTES: usize = 512;
+pub(crate) const TAR_HEADER_BYTES: usize = 512;
 const TAR_CHECKSUM: Range<usize> = 148..156;
 /// A tagged `COSE_Sign1` array.
 const COSE_PREFIX: &[u8] = &[0xd2, 0x84];
@@ -28,7 +28,7 @@ pub(super) fn starts_like_text(head: &[u8]) -> bool {
 }
 
 /// Whether a whole blob is JSON, JSON Lines, XML, SPDX tag-value text or a COSE signature.
-pub(crate) fn is_document(content: &[u8]) -> bool {
+pub(super) fn is_document(content: &[u8]) -> bool {
     let is_parsed = match content {
         _ if content.starts_with(COSE_PREFIX) => is_cose(content),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => is_text(decode(content).as_bytes()),
@@ -95,6 +95,20 @@ fn is_cose(mut content: &[u8]) -> bool {
     content.len() as u64 <= ENVELOPE_BYTES_MAX
         && from_reader_with_recursion_limit::<Cbor, _>(&mut content, CBOR_DEPTH_MAX).is_ok()
         && content.is_empty()
+}
+
+/// Whether a blob that starts with `head` is in a format that a container runtime unpacks.
+pub(crate) fn is_archive(head: &[u8]) -> bool {
+    let is_compressed = matches!(
+        head,
+        [0x1f, 0x8b, ..]
+            | [b'B', b'Z', b'h', ..]
+            | [0xfd, b'7', b'z', b'X', b'Z', ..]
+            // zstd, and its skippable frames.
+            | [0x28, 0xb5, 0x2f, 0xfd, ..]
+            | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..]
+    );
+    is_compressed || is_tar(&head[..head.len().min(TAR_HEADER_BYTES)])
 }
 
 /// A tar archive starts with a file name, which can be anything, so only the checksum reveals it.

@@ -2,6 +2,7 @@
 //!
 //! Lists are folded while they are parsed, so memory does not grow with their length.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 
@@ -10,9 +11,19 @@ use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use url::Url;
 
-use super::limits::{FIELD_CHARS_MAX, URL_BYTES_MAX};
+use super::limits::{ALIASES_MAX, FIELD_CHARS_MAX, URL_BYTES_MAX};
 use super::{Finding, Notice, Report, Severity};
 use crate::config::text::decode;
+
+/// Operating systems that Trivy recognizes, but for which it has no vulnerability data.
+const TRIVY_UNSUPPORTED: [&str; 6] = [
+    "bottlerocket",
+    "centos-stream",
+    "coreos",
+    "fedora",
+    "none",
+    "opensuse",
+];
 
 /// Parses a report of either scanner.
 pub(super) fn parse(bytes: &[u8]) -> Result<Report, Notice> {
@@ -25,6 +36,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Report, Notice> {
         line: error.line(),
         column: error.column(),
     })?;
+    let unsupported_os = document.unsupported_os();
     let (name, version, time, mut report) = match document {
         // Trivy omits `Results` if it finds no packages.
         Document {
@@ -43,6 +55,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Report, Notice> {
         _ => return Err(Notice::UnknownFormat),
     };
     report.keep_most_severe();
+    report.unsupported_os = unsupported_os;
     report.scanner = format!("{name} {}", version.0).trim_end().to_owned();
     if let Ok(time) = DateTime::parse_from_rfc3339(&time.0) {
         report.scanned_at = time.to_utc().to_rfc3339_opts(SecondsFormat::Secs, true);
@@ -63,6 +76,57 @@ struct Document {
     matches: Option<Folded<GrypeMatch>>,
     #[serde(rename = "descriptor")]
     descriptor: Option<Tool>,
+    metadata: Option<TrivyMetadata>,
+    #[serde(rename = "distro")]
+    distro: Option<System>,
+    #[serde(rename = "alertsByPackage")]
+    alerts: Folded<GrypeAlerts>,
+}
+
+impl Document {
+    fn unsupported_os(&self) -> Option<String> {
+        let trivy = self.metadata.as_ref().and_then(|it| it.os.as_ref());
+        let trivy = trivy.filter(|it| it.is_expired || TRIVY_UNSUPPORTED.contains(&&*it.name.0));
+        let system = trivy.or(self.distro.as_ref().filter(|_| self.alerts.0))?;
+        Some(match system.name.0.as_str() {
+            "" | "none" => "unknown".to_owned(),
+            name => format!("{name} {}", system.version.0).trim_end().to_owned(),
+        })
+    }
+}
+
+#[derive(Deserialize)]
+struct TrivyMetadata {
+    #[serde(rename = "OS")]
+    os: Option<System>,
+}
+
+/// An operating system. The aliases are Trivy's names.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct System {
+    #[serde(alias = "Family")]
+    name: Text,
+    #[serde(alias = "Name")]
+    version: Text,
+    #[serde(rename = "EOSL")]
+    is_expired: bool,
+}
+
+/// The alerts of a package, or one of them. Their total is whether a distribution has expired.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct GrypeAlerts {
+    r#type: Text,
+    alerts: Folded<GrypeAlerts>,
+}
+
+impl Fold for GrypeAlerts {
+    type Total = bool;
+
+    fn add_to(self, is_expired: &mut bool) {
+        *is_expired |= self.alerts.0 || self.r#type.0 == "distro-eol";
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -104,6 +168,35 @@ struct TrivyVulnerability {
     title: Text,
     #[serde(rename = "PrimaryURL")]
     url: Option<String>,
+    #[serde(rename = "VendorIDs", default)]
+    aliases: Folded<Alias>,
+}
+
+/// Another ID of a vulnerability. Trivy writes only the ID, and Grype an object.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Alias {
+    Id(String),
+    Rated { id: Text, severity: Text },
+}
+
+impl Fold for Alias {
+    type Total = BTreeMap<String, Severity>;
+
+    fn add_to(self, aliases: &mut Self::Total) {
+        let (id, severity) = match self {
+            Self::Id(id) => (shorten(&id), Severity::Unknown),
+            Self::Rated { id, severity } => (id.0, Severity::parse(&severity.0)),
+        };
+        if !id.is_empty() && (is_cve(&id) || aliases.len() < ALIASES_MAX) {
+            let known = aliases.entry(id).or_insert(severity);
+            *known = severity.min(*known);
+        }
+    }
+}
+
+fn is_cve(id: &str) -> bool {
+    id.starts_with("CVE-")
 }
 
 impl Fold for TrivyVulnerability {
@@ -119,6 +212,7 @@ impl Fold for TrivyVulnerability {
             title: self.title.0,
             target: String::new(),
             url: link(self.url),
+            aliases: self.aliases.0.into_keys().take(ALIASES_MAX).collect(),
         }));
     }
 }
@@ -127,6 +221,8 @@ impl Fold for TrivyVulnerability {
 struct GrypeMatch {
     vulnerability: GrypeVulnerability,
     artifact: GrypePackage,
+    #[serde(rename = "relatedVulnerabilities", default)]
+    related: Folded<Alias>,
 }
 
 #[derive(Deserialize)]
@@ -137,6 +233,8 @@ struct GrypeVulnerability {
     description: Text,
     data_source: Option<String>,
     fix: Option<GrypeFix>,
+    #[serde(default)]
+    advisories: Folded<Alias>,
 }
 
 #[derive(Deserialize)]
@@ -169,24 +267,40 @@ impl Fold for GrypeLocation {
 impl Fold for GrypeMatch {
     type Total = Report;
 
+    /// Adds a finding for each CVE of an advisory, so that allowing one does not allow the others.
     fn add_to(self, total: &mut Report) {
-        let Self {
-            vulnerability,
-            artifact,
-        } = self;
-        total.merge(Report::from(Finding {
-            severity: Severity::parse(&vulnerability.severity.0),
-            id: shorten(&vulnerability.id),
+        let (vulnerability, artifact, mut ids) =
+            (self.vulnerability, self.artifact, self.related.0);
+        let id = shorten(&vulnerability.id);
+        let severity = Severity::parse(&vulnerability.severity.0);
+        ids.extend(vulnerability.advisories.0);
+        // A distribution's rating of a CVE replaces the general one.
+        ids.insert(id.clone(), severity);
+        let (mut found, mut aliases): (Vec<_>, Vec<_>) =
+            ids.into_iter().partition(|it| is_cve(&it.0));
+        if found.is_empty() {
+            aliases.retain(|it| it.0 != id);
+            found.push((id, severity));
+        }
+        let fixed = vulnerability.fix.map(|fix| shorten(&fix.versions.0));
+        let finding = Finding {
+            severity,
+            id: String::new(),
             package: artifact.name.0,
             installed: artifact.version.0,
-            fixed: vulnerability
-                .fix
-                .map(|fix| shorten(&fix.versions.0))
-                .unwrap_or_default(),
+            fixed: fixed.unwrap_or_default(),
             title: vulnerability.description.0,
             target: artifact.locations.0.unwrap_or_default(),
             url: link(vulnerability.data_source),
-        }));
+            aliases: aliases.into_iter().map(|it| it.0).collect(),
+        };
+        for (id, own) in found {
+            total.merge(Report::from(Finding {
+                severity: severity.min(own),
+                id,
+                ..finding.clone()
+            }));
+        }
     }
 }
 

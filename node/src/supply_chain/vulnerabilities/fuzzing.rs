@@ -45,8 +45,12 @@ fn assert_displayable(finding: &Finding) {
         title,
         target,
         url,
+        aliases,
     } = finding;
-    for text in [id, package, installed, fixed, title, target] {
+    for text in [id, package, installed, fixed, title, target]
+        .into_iter()
+        .chain(aliases)
+    {
         assert!(text.chars().count() <= FIELD_CHARS_MAX + 1 && !text.contains(char::is_control));
     }
     if let Some(url) = url {

@@ -10,6 +10,8 @@ pub(super) const CONCURRENT_REPORTS_MAX: usize = 2;
 pub(super) const FINDINGS_MAX: usize = 1000;
 /// Distinct findings at which a report is too large for a verdict.
 pub(super) const DISTINCT_FINDINGS_MAX: usize = 100_000;
+/// Advisories that are kept for one finding.
+pub(super) const ALIASES_MAX: usize = 32;
 /// Packages of an SBOM that are listed. All are counted.
 pub(super) const PACKAGES_MAX: usize = 5_000;
 /// Characters that are kept of each field.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use roadstead_cluster::scans;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::limits::{DISTINCT_FINDINGS_MAX, FINDINGS_MAX};
@@ -20,16 +20,22 @@ pub(crate) struct Report {
     pub(crate) findings: Vec<Finding>,
     /// Findings that are counted but not listed.
     pub(crate) omitted: u64,
+    /// The operating system, if it is past its end of life or the scanner has no data for it.
+    pub(crate) unsupported_os: Option<String>,
     /// The number of findings that have a fix.
     #[serde(skip)]
     pub(super) fixable: u64,
     /// What a verdict records of all findings, listed or not.
     #[serde(skip)]
     pub(super) distinct: BTreeSet<scans::Finding>,
+    #[serde(skip)]
+    pub(super) details: scans::Details,
 }
 
 /// The number of findings of each severity.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(
+    Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
+)]
 pub(crate) struct Counts {
     pub(crate) critical: u64,
     pub(crate) high: u64,
@@ -39,7 +45,7 @@ pub(crate) struct Counts {
 }
 
 /// The scanner's rating. Grype's "negligible" counts as low.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Severity {
     Critical,
@@ -64,6 +70,8 @@ pub(crate) struct Finding {
     pub(crate) target: String,
     /// An HTTP or HTTPS link to the advisory.
     pub(crate) url: Option<String>,
+    /// The advisories that cover it, such as a GHSA or a DSA.
+    pub(crate) aliases: Vec<String>,
 }
 
 impl Report {
@@ -75,6 +83,7 @@ impl Report {
         self.fixable += other.fixable;
         if self.distinct.len() < DISTINCT_FINDINGS_MAX {
             self.distinct.extend(other.distinct);
+            self.details.extend(other.details);
         }
         self.findings.extend(other.findings);
         if self.findings.len() >= 2 * FINDINGS_MAX {
@@ -95,11 +104,15 @@ impl From<Finding> for Report {
         report.counts.add(finding.severity, 1);
         let is_fixable = !finding.fixed.is_empty();
         report.fixable = is_fixable.into();
-        report.distinct.insert(scans::Finding {
+        let recorded = scans::Finding {
             id: finding.id.clone(),
             severity: finding.severity.into(),
             is_fixable,
-        });
+        };
+        report
+            .details
+            .add(&recorded, &finding.package, &finding.aliases);
+        report.distinct.insert(recorded);
         report.findings.push(finding);
         report
     }

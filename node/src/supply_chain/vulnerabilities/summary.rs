@@ -8,7 +8,9 @@ use super::limits::DISTINCT_FINDINGS_MAX;
 use super::{Counts, Notice, Severity, parse};
 
 /// Returns the summary of a report, or why the report is unusable. A summary omits no finding.
-pub(crate) fn summarize(content: &[u8]) -> Result<Summary, String> {
+///
+/// `scanner` is that of the lease. Leases name it from the feature level that can store details.
+pub(crate) fn summarize(content: &[u8], scanner: Option<&str>) -> Result<Summary, String> {
     let report = parse(content).map_err(|notice| match notice {
         Notice::Malformed { line, column } => {
             format!("the scanner's report is malformed at line {line}, column {column}")
@@ -17,12 +19,24 @@ pub(crate) fn summarize(content: &[u8]) -> Result<Summary, String> {
     })?;
     let encoded = scans::encode(&report.distinct)
         .filter(|_| report.distinct.len() < DISTINCT_FINDINGS_MAX)
+        .and_then(|summary| match scanner {
+            None => Some(summary),
+            Some(scanner) => report.details.encode(Summary {
+                kind: scanner.to_owned(),
+                unsupported_os: report.unsupported_os.clone().unwrap_or_default(),
+                ..summary
+            }),
+        })
         .ok_or("the scanner's report has too many findings to record")?;
     let listed = (&report.scanner, &report.counts, &report.findings);
     let hash = Sha256::new()
         .chain_update(serde_json::to_vec(&listed).map_err(|error| error.to_string())?)
         .chain_update(&encoded.cves)
         .chain_update(&encoded.others)
+        .chain_update(&encoded.kind)
+        .chain_update(&encoded.aliases)
+        .chain_update(&encoded.packages)
+        .chain_update(&encoded.unsupported_os)
         .finalize();
     let narrow = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
     let counts = report.counts.by_severity().into_iter().rev();

@@ -111,3 +111,66 @@ fn fields_are_bounded_and_links_are_http() {
     assert_eq!(findings[0].url, None);
     assert_eq!(findings[1].url.as_deref(), Some("https://example.com/c"));
 }
+
+fn grype(document: &Value) -> Report {
+    let mut document = document.clone();
+    document["descriptor"] = json!({});
+    parse(document.to_string().as_bytes()).unwrap()
+}
+
+#[test]
+fn each_cve_of_an_advisory_is_a_finding() {
+    let found = |id: &str, related: Value, advisories: Value| {
+        let vulnerability = json!({"id": id, "severity": "Medium", "advisories": advisories});
+        let matched = json!({
+            "vulnerability": vulnerability, "relatedVulnerabilities": related, "artifact": {},
+        });
+        let findings = grype(&json!({"matches": [matched]})).findings.into_iter();
+        Vec::from_iter(findings.map(|it| format!("{} {:?} {:?}", it.id, it.severity, it.aliases)))
+    };
+    let related = json!([
+        {"id": "CVE-2099-0001", "severity": "Unknown"},
+        {"id": "CVE-2099-0002", "severity": "Critical"},
+    ]);
+    assert_eq!(
+        found("GHSA-a", related, json!(null)),
+        [
+            r#"CVE-2099-0002 Critical ["GHSA-a"]"#,
+            r#"CVE-2099-0001 Medium ["GHSA-a"]"#
+        ]
+    );
+    let general = json!([{"id": "CVE-2099-0002", "severity": "Critical"}]);
+    assert_eq!(
+        found(
+            "CVE-2099-0002",
+            general,
+            json!([{"id": "DSA-1-1"}, {"id": ""}])
+        ),
+        [r#"CVE-2099-0002 Medium ["DSA-1-1"]"#]
+    );
+    assert_eq!(found("GHSA-a", json!([]), json!([])), ["GHSA-a Medium []"]);
+}
+
+#[test]
+fn an_operating_system_without_current_data_is_unsupported() {
+    let of = |system: Value| {
+        let document = json!({"SchemaVersion": 2, "ArtifactName": "a", "Metadata": {"OS": system}});
+        parse(document.to_string().as_bytes())
+            .unwrap()
+            .unsupported_os
+    };
+    assert_eq!(of(json!({"Family": "debian", "Name": "13"})), None);
+    assert_eq!(
+        of(json!({"Family": "debian", "Name": "9", "EOSL": true})).unwrap(),
+        "debian 9"
+    );
+    assert_eq!(
+        of(json!({"Family": "fedora", "Name": "44"})).unwrap(),
+        "fedora 44"
+    );
+    assert_eq!(of(json!({"Family": "none"})).unwrap(), "unknown");
+    let mut document = json!({"matches": [], "distro": {"name": "debian", "version": "9"}});
+    assert_eq!(grype(&document).unsupported_os, None);
+    document["alertsByPackage"] = json!([{"package": {}, "alerts": [{"type": "distro-eol"}]}]);
+    assert_eq!(grype(&document).unsupported_os.unwrap(), "debian 9");
+}

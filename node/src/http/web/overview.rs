@@ -1,0 +1,37 @@
+//! The overview of vulnerabilities, as the web UI and the JSON API request and export it.
+
+use super::{Web, WebError};
+use crate::auth::Principal;
+use crate::http::request::Query;
+use crate::manage::browse::limits::OVERVIEW_MAX;
+use crate::manage::browse::{Overview, OverviewQuery, present};
+
+/// Returns whether a request asks for the export.
+pub(in crate::http) fn wants_csv(query: &Query) -> Result<bool, WebError> {
+    match query.text("format") {
+        "" | "json" => Ok(false),
+        "csv" => Ok(true),
+        _ => Err(WebError::BadRequest(
+            "format must be json or csv".to_owned(),
+        )),
+    }
+}
+
+/// An export has all rows, unless the request sets a limit.
+pub(in crate::http) async fn read(
+    web: &Web,
+    principal: &Principal,
+    query: &Query,
+) -> Result<Overview, WebError> {
+    let limit = present(query.text("limit")).map(|it| it.parse().unwrap_or(0));
+    let query = OverviewQuery {
+        repository: query.text("repository"),
+        only_in_use: query.text("in_use") == "true",
+        severity: query.text("severity"),
+        limit: limit.or(wants_csv(query)?.then_some(OVERVIEW_MAX)),
+    };
+    Ok(web
+        .browser
+        .vulnerability_overview(principal, &query)
+        .await?)
+}

@@ -1,0 +1,190 @@
+//! The overview of vulnerabilities: the most widespread findings and the worst repositories.
+//!
+//! It is computed from the verdicts on each request. Stored totals could not be limited to what a
+//! viewer may see. Memory grows with the distinct findings and repositories, not with the images.
+
+mod csv;
+
+use std::cmp::Reverse;
+
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::scans::{self, Id};
+use roadstead_proto::rpc::scans as rpc;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::limits::{OVERVIEW_DEFAULT, OVERVIEW_MAX};
+use super::scope::{HashMap, Image, Scope};
+use super::{Browser, Coverage, Error};
+use crate::auth::Principal;
+use crate::supply_chain::vulnerabilities::{Counts, Severity};
+
+/// The state of all images that the caller can pull.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[schema(as = VulnerabilityOverview)]
+pub(crate) struct Overview {
+    pub(crate) coverage: Coverage,
+    /// The same, for the images in use.
+    pub(crate) in_use: Coverage,
+    /// When the oldest of the scanners' current databases was built.
+    pub(crate) database_unix_ms: Option<u64>,
+    /// Ordered by the images in use, then by severity, then by all images.
+    pub(crate) findings: Vec<WidespreadFinding>,
+    pub(crate) total_findings: u64,
+    /// Those with a finding or an image in doubt, ordered by their counts.
+    pub(crate) repositories: Vec<RepositoryRisk>,
+    pub(crate) total_repositories: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct WidespreadFinding {
+    pub(crate) id: String,
+    /// The highest rating in any image.
+    pub(crate) severity: Severity,
+    pub(crate) images: u64,
+    pub(crate) images_in_use: u64,
+    /// The images for which a fix exists.
+    pub(crate) images_fixable: u64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub(crate) struct RepositoryRisk {
+    pub(crate) repository: String,
+    /// For each severity, the highest count of any image.
+    pub(crate) counts: Counts,
+    pub(crate) images_in_use: u64,
+    pub(crate) coverage: Coverage,
+}
+
+/// The parameters of an overview. Empty texts select everything.
+#[derive(Debug)]
+pub(crate) struct OverviewQuery<'a> {
+    pub(crate) repository: &'a str,
+    pub(crate) only_in_use: bool,
+    /// The lowest severity of the listed findings.
+    pub(crate) severity: &'a str,
+    pub(crate) limit: Option<usize>,
+}
+
+impl Browser {
+    pub(crate) async fn vulnerability_overview(
+        &self,
+        principal: &Principal,
+        query: &OverviewQuery<'_>,
+    ) -> Result<Overview, Error> {
+        let limit = query.limit.unwrap_or(OVERVIEW_DEFAULT);
+        if !(1..=OVERVIEW_MAX).contains(&limit) {
+            return Err(Error::Invalid(format!(
+                "limit must be between 1 and {OVERVIEW_MAX}"
+            )));
+        }
+        let lowest = match query.severity {
+            "" => Some(rpc::Severity::Unknown),
+            name => rpc::Severity::from_str_name(&name.to_ascii_uppercase()),
+        };
+        let invalid = "severity must be critical, high, medium, low or unknown";
+        let lowest = lowest.ok_or_else(|| Error::Invalid(invalid.to_owned()))?;
+        let scope = Scope::new(principal, query.repository, query.only_in_use)?;
+        self.read(move |view| compute(view, &scope, lowest, limit))
+            .await
+    }
+}
+
+#[derive(Default)]
+struct Tally {
+    severity: rpc::Severity,
+    images: u32,
+    in_use: u32,
+    fixable: u32,
+}
+
+#[derive(Default)]
+struct Totals {
+    overview: Overview,
+    cves: HashMap<u64, Tally>,
+    others: HashMap<String, Tally>,
+    repositories: HashMap<String, RepositoryRisk>,
+}
+
+impl Totals {
+    fn add(&mut self, image: &Image<'_>, lowest: rpc::Severity) {
+        self.overview.coverage.add(image);
+        let risk = entry(&mut self.repositories, image.repository);
+        risk.coverage.add(image);
+        if image.is_in_use {
+            self.overview.in_use.add(image);
+            risk.images_in_use += 1;
+        }
+        let Some(verdict) = image.verdict else {
+            return;
+        };
+        risk.counts.raise_to(&Counts::from(verdict));
+        scans::for_each_finding(verdict, |id, severity, is_fixable| {
+            let tally = match id {
+                _ if severity < lowest => return,
+                Id::Cve(number) => self.cves.entry(number).or_default(),
+                Id::Other(id) => entry(&mut self.others, id),
+            };
+            tally.severity = tally.severity.max(severity);
+            tally.images += 1;
+            tally.in_use += u32::from(image.is_in_use);
+            tally.fixable += u32::from(is_fixable);
+        });
+    }
+}
+
+/// Like `HashMap::entry`, but allocates only for a new key.
+fn entry<'a, V: Default>(map: &'a mut HashMap<String, V>, key: &str) -> &'a mut V {
+    if !map.contains_key(key) {
+        map.insert(key.to_owned(), V::default());
+    }
+    map.get_mut(key).expect("the key was just inserted")
+}
+
+fn compute(
+    view: &dyn View,
+    scope: &Scope,
+    lowest: rpc::Severity,
+    limit: usize,
+) -> Result<Overview, Fault> {
+    let mut totals = Totals::default();
+    let database_unix_ms = scope.for_each(view, true, |image| totals.add(&image, lowest))?;
+
+    let cves = totals
+        .cves
+        .iter()
+        .map(|(number, it)| (Id::Cve(*number), it));
+    let others = totals.others.iter().map(|(id, it)| (Id::Other(id), it));
+    let mut findings = Vec::from_iter(cves.chain(others));
+    findings.sort_unstable_by_key(|(id, it)| (Reverse((it.in_use, it.severity, it.images)), *id));
+    let finding = |(id, tally): &(Id<'_>, &Tally)| WidespreadFinding {
+        id: id.to_string(),
+        severity: tally.severity.into(),
+        images: tally.images.into(),
+        images_in_use: tally.in_use.into(),
+        images_fixable: tally.fixable.into(),
+    };
+
+    let is_listed = |risk: &RepositoryRisk| {
+        let mut counts = risk.counts.by_severity().into_iter();
+        counts.any(|(severity, count)| count > 0 && rpc::Severity::from(severity) >= lowest)
+            || !risk.coverage.doubts().is_empty()
+    };
+    let named = totals.repositories.into_iter();
+    let named = named.map(|(repository, risk)| RepositoryRisk { repository, ..risk });
+    let mut repositories = Vec::from_iter(named.filter(is_listed));
+    repositories.sort_unstable_by(|a, b| {
+        let by_risk = (&b.counts, b.images_in_use).cmp(&(&a.counts, a.images_in_use));
+        by_risk.then_with(|| a.repository.cmp(&b.repository))
+    });
+    let total_repositories = repositories.len() as u64;
+    repositories.truncate(limit);
+    Ok(Overview {
+        database_unix_ms,
+        findings: findings.iter().take(limit).map(finding).collect(),
+        total_findings: findings.len() as u64,
+        repositories,
+        total_repositories,
+        ..totals.overview
+    })
+}

@@ -1,0 +1,75 @@
+//! The overview as one table in the format of RFC 4180. The column `type` tells its rows apart.
+
+use super::Overview;
+use crate::manage::browse::Coverage;
+
+const HEADER: &str = "type,name,severity,images,images_in_use,images_fixable,\
+    unscanned,outdated,unsupported,critical,high,medium,low,unknown";
+
+impl Overview {
+    pub(crate) fn to_csv(&self) -> String {
+        let coverage = |it: &Coverage, in_use: u64| {
+            let (unscanned, outdated, unsupported) = (it.unscanned, it.outdated, it.unsupported);
+            format!(
+                "{},{in_use},,{unscanned},{outdated},{unsupported}",
+                it.images
+            )
+        };
+        let in_use = self.in_use.images;
+        let mut rows = vec![
+            HEADER.to_owned(),
+            format!("total,all,,{},,,,,", coverage(&self.coverage, in_use)),
+            format!("total,in use,,{},,,,,", coverage(&self.in_use, in_use)),
+        ];
+        rows.extend(self.findings.iter().map(|it| {
+            let (id, severity) = (text(&it.id), it.severity.as_str());
+            let (images, in_use, fixable) = (it.images, it.images_in_use, it.images_fixable);
+            format!("finding,{id},{severity},{images},{in_use},{fixable},,,,,,,,")
+        }));
+        rows.extend(self.repositories.iter().map(|it| {
+            let (name, images) = (
+                text(&it.repository),
+                coverage(&it.coverage, it.images_in_use),
+            );
+            let counts = it.counts.by_severity().map(|(_, count)| count.to_string());
+            format!("repository,{name},,{images},{}", counts.join(","))
+        }));
+        rows.join("\r\n") + "\r\n"
+    }
+}
+
+/// Returns a field that a spreadsheet takes neither for a formula, nor for a number or a date.
+fn text(value: &str) -> String {
+    let is_formula = value.trim_start().starts_with(['=', '+', '-', '@']);
+    let is_numeric = value.starts_with(|it: char| it.is_ascii_digit())
+        && value
+            .chars()
+            .all(|it| it.is_ascii_digit() || "eE./-:".contains(it));
+    let mark = if is_formula || is_numeric { "'" } else { "" };
+    if value.contains([',', ';', '"', '\t', '\r', '\n']) {
+        return format!("\"{mark}{}\"", value.replace('"', "\"\""));
+    }
+    format!("{mark}{value}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_stays_text() {
+        for (value, field) in [
+            ("CVE-2099-0001", "CVE-2099-0001"),
+            ("3rdparty/app", "3rdparty/app"),
+            ("007", "'007"),
+            ("1e5", "'1e5"),
+            ("2026/12", "'2026/12"),
+            ("@SUM(A1)", "'@SUM(A1)"),
+            (" =1+1", "' =1+1"),
+            ("=A(\"b\",c)", "\"'=A(\"\"b\"\",c)\""),
+            ("a;=1", "\"a;=1\""),
+        ] {
+            assert_eq!(text(value), field);
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! The conditions of scanning: missing, silent and broken scanners, and old databases.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use roadstead_cluster::metadata::limits::SCANNER_SEEN_MS;
+use roadstead_cluster::{Metadata, milliseconds, policy, scans, unix_ms};
+use roadstead_crash::bound;
+use roadstead_proto::rpc::policy::Policy;
+use roadstead_proto::rpc::scans::{Database, Queue};
+
+use super::limits::{DATABASE_AGE_MAX, FAULT_TIME, SILENCE_MAX};
+use super::protocol;
+use crate::base::conditions::catalog::{
+    JOB_STUCK, SCAN_DATABASE_OLD, SCANNER_BROKEN, SCANNER_MISSING,
+};
+use crate::base::conditions::{self, CLUSTER, Found, Job};
+use crate::base::format::{age, count};
+
+fn silence_ms(database: &Database) -> u64 {
+    unix_ms().saturating_sub(database.seen_unix_ms)
+}
+
+/// Returns whether a scanner has a worker.
+pub(super) fn is_active(database: &Database) -> bool {
+    silence_ms(database) < SCANNER_SEEN_MS
+}
+
+fn queue(metadata: &Metadata) -> Queue {
+    let queue = metadata.read_rows(|view| scans::status(view));
+    queue.ok().flatten().unwrap_or_default()
+}
+
+/// Returns what the vulnerability rules of a document do wrong, if no scanner is running.
+pub(crate) fn warning(metadata: &Metadata, policy: &Policy) -> Option<String> {
+    let rules = &policy.vulnerabilities;
+    if rules.is_empty() || queue(metadata).databases.values().any(is_active) {
+        return None;
+    }
+    let effect = if rules.iter().any(|it| !it.audit && !it.allows_unscanned) {
+        "new images cannot be pulled"
+    } else {
+        "new images are not checked"
+    };
+    Some(format!(
+        "a vulnerability rule applies, but no scanner is running, so {effect}"
+    ))
+}
+
+/// Adds the conditions that show in the cluster's state. `is_configured` is whether this node
+/// admits workers.
+pub(crate) fn check(metadata: &Metadata, is_configured: bool, found: &mut Found) {
+    let queue = queue(metadata);
+    if !queue.databases.values().any(is_active) {
+        check_rules(metadata, found);
+    }
+    if !is_configured {
+        return;
+    }
+    let job = Job::Leader("scanning");
+    // Nothing is queued before the first worker connects.
+    if queue.databases.is_empty() {
+        return job.failed("no worker has been seen; start `roadstead scanner`, or read its log");
+    }
+    job.succeeded();
+    for (scanner, database) in &queue.databases {
+        check_scanner(&queue, scanner, database, found);
+    }
+}
+
+fn check_rules(metadata: &Metadata, found: &mut Found) {
+    let stored = metadata.read_local(|view| policy::current(view));
+    let global = stored.ok().and_then(|it| it.policy);
+    if let Some(cause) = global.and_then(|it| warning(metadata, &it)) {
+        found.add(&SCANNER_MISSING, CLUSTER, cause);
+    }
+    let Ok(resources) = metadata.resources() else {
+        return;
+    };
+    for (entry, project) in resources.projects() {
+        if let Some(cause) = project.policy.as_ref().and_then(|it| warning(metadata, it)) {
+            let condition = found.add(&SCANNER_MISSING, CLUSTER, cause);
+            entry.name().clone_into(&mut condition.project);
+        }
+    }
+}
+
+fn check_scanner(queue: &Queue, scanner: &str, database: &Database, found: &mut Found) {
+    let retire =
+        format!("if it is gone for good, run `roadstead vulnerabilities retire {scanner}`");
+    let (jobs, silence) = (
+        scans::waiting(queue) + scans::running(queue),
+        silence_ms(database),
+    );
+    if jobs > 0 && silence > milliseconds(SILENCE_MAX) {
+        let (jobs, time) = (count(jobs, "job"), age(silence));
+        let cause =
+            format!("the scan queue has {jobs}, and no {scanner} worker has been seen for {time}");
+        let condition = found.add(&JOB_STUCK, CLUSTER, cause);
+        condition.key = format!("scanning {scanner}");
+        condition.remedy = format!("start `roadstead scanner`, or read its log; {retire}");
+    }
+    let age_ms = unix_ms().saturating_sub(database.built_unix_ms);
+    let built = format!("the database of {scanner} was built {} ago", age(age_ms));
+    let cause = if scans::newest_unix_ms(database) > database.built_unix_ms {
+        format!("{built}, and the workers that had a newer one are gone")
+    } else if age_ms
+        > bound(
+            "ROADSTEAD_SCAN_DATABASE_AGE_MS",
+            milliseconds(DATABASE_AGE_MAX),
+        )
+    {
+        built
+    } else {
+        return;
+    };
+    let condition = found.add(&SCAN_DATABASE_OLD, CLUSTER, cause);
+    scanner.clone_into(&mut condition.key);
+    condition.remedy += &format!("; {retire}");
+}
+
+/// Raises the condition of a worker that has paused, until it stops repeating its report.
+pub(crate) fn report_fault(scanner: &str, reason: &str) {
+    static REPORTS: AtomicU64 = AtomicU64::new(0);
+    let (report, mut found) = (
+        REPORTS.fetch_add(1, Ordering::Relaxed) + 1,
+        Found::default(),
+    );
+    let cause = format!(
+        "a {scanner} worker has paused: {}",
+        protocol::reason(reason)
+    );
+    scanner.clone_into(&mut found.add(&SCANNER_BROKEN, CLUSTER, cause).key);
+    conditions::raise("scanner", found);
+    tokio::spawn(async move {
+        tokio::time::sleep(FAULT_TIME).await;
+        if REPORTS.load(Ordering::Relaxed) == report {
+            conditions::raise("scanner", Found::default());
+        }
+    });
+}
