@@ -8,7 +8,12 @@ from scanning_case import ScanningCase
 GHSA = Advisory("left-demo", ("CVE-2099-0011", "CVE-2099-0012"), "GHSA-2222-3333-4444", "github", "critical")
 DSA = Advisory("libdemo", ("CVE-2099-0021", "CVE-2099-0022"), "DSA-9999-1")
 ALAS = Advisory("amazing", ("CVE-2099-0031", "CVE-2099-0032"), "ALAS2-2099-0001", "amazon")
-FILES_WITH = {"github": scanners.npm, "debian": scanners.debian, "amazon": scanners.amazon}
+FILES = {
+    # No scanner knows an end of life for this release.
+    GHSA: {**scanners.npm(GHSA.package), **scanners.debian("other", release="99")},
+    DSA: scanners.debian(DSA.package),
+    ALAS: scanners.amazon(ALAS.package),
+}
 REPORT_BYTES_MAX = 32 << 20
 
 
@@ -26,9 +31,10 @@ class Verdicts(ScanningCase):
 
     def check_advisories(self, scanner: str, *advisories: Advisory) -> None:
         self.serve(scanner)
-        images = {it: self.push_files(FILES_WITH[it.provider](it.package)) for it in advisories}
-        # No scanner knows an end of life for the second release.
-        obsolete, current = (self.push_files(scanners.debian("other", release=release)) for release in ("9", "99"))
+        images = {advisory: self.push_files(FILES[advisory]) for advisory in advisories}
+        obsolete = self.push_files(scanners.debian("other", release="9"))
+        whole = content.layer(scanners.FILES)
+        corrupt = self.push(layer=content.Layer(whole.data[:100], whole.diff_id))
         self.start_worker(scanner, *advisories)
 
         for advisory, image in images.items():
@@ -48,7 +54,12 @@ class Verdicts(ScanningCase):
 
         with self.subTest("end of life"):
             self.assertRegex(self.scans(obsolete)[0]["unsupported_os"], r"^debian 9(\.0)?$")
-            self.assertFalse(self.scans(current)[0]["unsupported_os"])
+            self.assertFalse(self.scans(images[GHSA])[0]["unsupported_os"])
+
+        # The worker blames an image only if its scanner passes the self-test.
+        with self.subTest("corrupt layer"):
+            self.assertEqual(self.scans(corrupt)[0]["status"], "failed")
+            self.assert_denied(corrupt, "unexpected EOF")
 
     def test_advisories_of_trivy(self) -> None:
         """Trivy's database has no ALAS IDs."""
