@@ -17,9 +17,11 @@ def is_unrepaired(world, site, condition):
     name, cause = condition["name"], condition["cause"]
     if name == "gc_stalled":
         return is_paused(world, site) and "paused" in cause
+    # Scan workers run only during a scanning operation, which leaves Trivy alone, with a recent database.
     if name == "job_stuck":
-        # Scan workers run only during a scanning operation.
-        return "no worker has been seen" in cause
+        return "scanning" in world.features and bool(re.search("no (trivy )?worker has been seen", cause))
+    if name == "scanner_missing":
+        return bool(world.ledger.books[site.name].section("vulnerabilities"))
     if name == "replication_failing":
         flows = [it for it in world.ledger.flows if f"`{it.name}`" in cause]
         targets = [(world.ledger.books[it.target], f"{it.prefix}/app") for it in flows]

@@ -61,8 +61,8 @@ class Image:
 class Catalog(dict):
     """Every manifest that the test has made, by digest."""
 
-    def image(self, rng, size=64):
-        layers = [rng.choice(BASE_LAYERS), rng.randbytes(size)]
+    def image(self, rng, size=64, base=None):
+        layers = [base or rng.choice(BASE_LAYERS), rng.randbytes(size)]
         config = b'{"architecture":"amd64","os":"linux"}'
         return self._manifest(CONFIG, config, LAYER, layers)
 

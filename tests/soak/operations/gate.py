@@ -2,17 +2,21 @@
 
 import time
 
+import doctor
+import verdicts
 from failure import require, until
 from images import sha256, short
 from operations import SKIPPED, operation
 from operations.faults import victim
 from operations.in_use import sites
 from operations.policies import apply
-from world import CACHE_PREFIX
+from servers import Site
+from world import CACHE_PREFIX, World
 
 REPOSITORY = "gated/app"
 CACHED = f"{CACHE_PREFIX}/{REPOSITORY}"
 AGE_SECONDS = 5
+STATUS_OF_RESULT = {"allowed": 200, "audited": 200, "waiting": 429, "refused": 403}
 
 
 def push(registry, image, tag=None, repository=REPOSITORY):
@@ -41,6 +45,20 @@ def expect_everywhere(site, path, status):
         require(response.status == status, f"{site.name} answers {REPOSITORY}/{path[:30]} with {response}")
 
 
+def expect_pull(world: World, site: Site, tag: str, result: str, repository: str = REPOSITORY) -> None:
+    """On every node, the listing of a tag has this result, and a pull agrees with it."""
+    name, book = f"{site.name} {repository}:{tag}", world.ledger.books[site.name]
+    # `audit_everything` leaves rules that no new image satisfies.
+    if result == "allowed" and any(it.get("mode") == "audit" for it in book.rules("minimumage", repository)):
+        result = "audited"
+    for _ in site.nodes if verdicts.has_overview(world) else []:
+        (pull,) = (it["pull"] for it in verdicts.read(site, "tags", repository=repository)["items"] if it["tag"] == tag)
+        require(pull["result"] == result, f"{name} must be listed as {result}: {pull}")
+    for _ in site.nodes:
+        response = site.client.manifest(repository, tag)
+        require(response.status == STATUS_OF_RESULT[result], f"{name} must be {result}, but a pull gets {response}")
+
+
 @operation("gate", weight=2)
 def block(world, rng):
     """Blocks an index, one of its platforms or a layer, and lifts the entry again."""
@@ -55,8 +73,8 @@ def block(world, rng):
     )
     set_rules(world, site, blocklist=[{"digest": digest, "repositories": ["gated/**"]}])
     maybe_kill(world, rng, site)
-    for path in ("manifests/blocked", f"{kind}/{digest}"):
-        expect_everywhere(site, path, 403)
+    expect_pull(world, site, "blocked", "refused")
+    expect_everywhere(site, f"{kind}/{digest}", 403)
     set_rules(world, site, blocklist=[])
     require(site.client.pull(REPOSITORY, "blocked") == index.digest, f"{site.name} serves another image")
 
@@ -69,8 +87,11 @@ def refuse_unscanned(world, rng):
     set_rules(world, site, vulnerabilities=[{"repositories": ["gated/**"], "deny": "low"}])
     push(site, world.ledger.images.image(rng), "unscanned")
     maybe_kill(world, rng, site)
-    expect_everywhere(site, "manifests/unscanned", 429)
+    expect_pull(world, site, "unscanned", "waiting")
+    if verdicts.has_overview(world):
+        doctor.require_named(world, site, "scanner_missing", "new images cannot be pulled")
     set_rules(world, site, vulnerabilities=[])
+    doctor.require_ended(world, site, "scanner_missing")
 
 
 @operation("gate", weight=2)

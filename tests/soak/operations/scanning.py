@@ -1,58 +1,34 @@
-"""Scans with a stand-in for Trivy. Each base layer has a vulnerability, which a database may list."""
+"""Scans with new, second, older and failing scanners.
 
-import json
-import signal
-import subprocess
-
-from failure import require, until
-from images import BASE_LAYERS, LAYER, short
-from operations import SKIPPED, operation, traffic
-from servers import ISOLATED, Process
-
-SECRET_FILE = "scanner.secret"
-# Prints the report in the file that is named after the image's base layer.
-TRIVY = """#!/bin/sh
-case $1 in
-version) printf '{"VulnerabilityDB":{"UpdatedAt":"%s"}}' "$(cat "$DATABASE/built")" ;;
-image) cat "$DATABASE/$(grep -ah '^base layer' image/blobs/*/*)" ;;
-convert) echo '{"metadata":{"component":{"bom-ref":"image"}}}' ;;
-esac
+Each operation stops its workers, and leaves Trivy as the only scanner, with the newest database. Enforced rules
+cover only repositories outside the ledger.
 """
 
+import contextlib
+import json
+import random
+from collections.abc import Iterator
 
-class Worker(Process):
-    def start(self, world, site):
-        program = world.directory / "trivy"
-        program.write_text(TRIVY)
-        program.chmod(0o755)
-        options = ["--registry", site.front.url, "--secret-file", world.directory / SECRET_FILE, "--program", program]
-        environment = {**ISOLATED, "TMPDIR": str(world.directory), "DATABASE": str(world.directory / "database")}
-        with open(self.log, "ab") as log:
-            self._log_start = log.tell()
-            command = [world.binary, "scanner", "--offline", "--lease=4s", *options]
-            self._process = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+import doctor
+import verdicts
+from failure import DEADLINE, require, until
+from images import BASE_LAYERS, Image
+from scanners import GRYPE, Database, advisory, base, vulnerability, working
+from servers import NOT_FOUND, Site
+from verdicts import check, coverage, expect_coverage, scan_of, wait_for_queue
+from world import World
 
+from operations import SKIPPED, operation, traffic
+from operations.gate import expect_pull, maybe_kill, push, set_rules
+from operations.in_use import sites
 
-def vulnerability(layer):
-    return f"CVE-2099-000{BASE_LAYERS.index(layer)}"
-
-
-def publish(world, rng):
-    """Writes a newer database, and returns the base layers that it lists."""
-    year = world.notes["scanning"] = world.notes.get("scanning", 2000) + 1
-    directory, listed = world.directory / "database", [it for it in BASE_LAYERS if rng.random() < 0.5]
-    directory.mkdir(exist_ok=True)
-    (directory / "built").write_text(f"{year}-01-01T00:00:00Z")
-    for layer in BASE_LAYERS:
-        findings = [{"VulnerabilityID": vulnerability(layer), "Severity": "HIGH"}] * (layer in listed)
-        report = {"SchemaVersion": 2, "ArtifactName": "image", "Results": [{"Vulnerabilities": findings}]}
-        (directory / layer.decode()).write_text(json.dumps(report))
-    return listed
-
-
-def own_referrers(site, repository, digest):
-    listed = site.client.listing(f"{repository}/referrers/{digest}", "manifests")
-    return [it["digest"] for it in listed if "io.roadstead.scan" in it.get("annotations", {})]
+REPOSITORY, COPY = "scanned/app", "scanned/copy"
+# The rule of `exempt_started_image` names only the first.
+SOURCES = LIVE, STAGING = "live", "staging"
+# Seconds after which a worker with an older database takes over from a silent one.
+TAKEOVER_SECONDS = 120
+# The worker blames this error of Trivy on itself, and not on the image.
+NO_JAVA_DATABASE = "Unable to initialize the Java DB"
 
 
 def stored_files(world, site, repositories):
@@ -60,66 +36,300 @@ def stored_files(world, site, repositories):
     blobs = set()
     for repository in repositories if "scanning" in world.features else []:
         for digest in world.ledger.images:
-            for referrer in own_referrers(site, repository, digest):
-                manifest = json.loads(site.client.request("GET", f"/v2/{repository}/manifests/{referrer}").body)
+            for referrer in verdicts.own_referrers(site, repository, digest):
+                manifest = json.loads(site.client.manifest(repository, referrer["digest"]).body)
                 blobs |= {it["digest"] for it in (manifest["config"], *manifest["layers"])}
     return blobs
 
 
-def wait_for_queue(site, worker, year):
-    def is_drained():
-        worker.must_run()
-        status = site.json("vulnerabilities", "status")
-        is_current = any(it["database_unix_ms"] // 31_536_000_000 == year - 1970 for it in status["scanners"])
-        return is_current and status["running"] == 0 and status["waiting"] <= status["failed"]
-
-    until(f"{site.name} has scanned its images", is_drained)
+def some_layers(rng: random.Random, share: float = 0.5) -> set[bytes]:
+    return {it for it in BASE_LAYERS if rng.random() < share}
 
 
-def check(world, site, listed):
-    """Every image has the verdict of the current database, with one report, and a search finds it."""
-    found = {}
-    for layer in BASE_LAYERS:
-        images = site.json("vulnerabilities", "search", vulnerability(layer))["images"]
-        found[layer] = {(it["repository"], it["digest"]) for it in images}
-    for repository in world.repositories(site):
-        for digest in sorted(world.ledger.state(site.name, repository).kept):
-            image, name = world.ledger.images[digest], f"{site.name} {repository}@{short(digest)}"
-            if LAYER.encode() not in image.body:
-                continue
-            (scan,) = site.json("vulnerabilities", "status", f"{repository}@{digest}")["scans"]
-            if scan["error"]:
-                # An outage can fail a scan, which must then succeed on request.
-                site.admin("vulnerabilities", "scan", f"{repository}@{digest}", "--wait")
-                continue
-            base = image.blobs[1]
-            require(scan["status"] == "scanned", f"{name} is {scan['status']}")
-            require(scan["counts"]["high"] == (base in listed), f"{name} has a wrong verdict: {scan}")
-            require(((repository, digest) in found[base]) == (base in listed), f"the search is wrong about {name}")
-            files = own_referrers(site, repository, digest)
-            require(len(files) <= 2, f"{name} keeps earlier reports: {files}")
-            for file in files:
-                site.client.pull(repository, file, set())
+def any_site(world: World, rng: random.Random) -> Site | None:
+    found = [it for it in sites(world) if verdicts.is_shared(world, it)]
+    return rng.choice(found) if found else None
+
+
+def new_image(world: World, rng: random.Random, site: Site, tag: str, layer: bytes) -> Image:
+    image = world.ledger.images.image(rng, base=layer)
+    push(site, image, tag, REPOSITORY)
+    return image
+
+
+def expect(world: World, site: Site, repository: str = REPOSITORY, **results: str) -> None:
+    for tag, result in results.items():
+        expect_pull(world, site, tag, result, repository)
+
+
+def deny(world: World, site: Site, **options: object) -> None:
+    set_rules(world, site, vulnerabilities=[{"repositories": ["scanned/**"], "deny": "high", **options}])
+
+
+@contextlib.contextmanager
+def denying(world: World, site: Site, **options: object) -> Iterator[None]:
+    """Enforces a rule within the block, and then deletes the images that it covered."""
+    former = world.ledger.books[site.name].policy.get("vulnerabilities", [])
+    deny(world, site, **options)
+    yield
+    set_rules(world, site, vulnerabilities=former)
+    for repository in (REPOSITORY, COPY):
+        site.admin("repository", "delete", repository, "--purge", "--yes", allow=(NOT_FOUND,))
+
+
+def expect_conditions(site: Site, *expected: str) -> None:
+    """Waits until these are the only conditions about scanners."""
+    names = {"scanner_missing", "scanner_broken", "scan_database_old"}
+    doctor.wait_for(
+        site,
+        f"{' and '.join(expected) or 'nothing'} about its scanners",
+        lambda faults: {it["name"] for it in faults} & names == set(expected),
+    )
+
+
+def wait_for_database(site: Site, database: Database) -> None:
+    until(f"{site.name} knows {database}", lambda: verdicts.is_current(site.json("vulnerabilities", "status"), database))
+
+
+def expect_no_all_clear(site: Site, database: Database) -> None:
+    """No scan with the database has finished, so every answer must count every image as in doubt."""
+    wait_for_database(site, database)
+    for answer in (verdicts.overview(site), verdicts.search(site, vulnerability(BASE_LAYERS[0]))):
+        counts = answer["coverage"]
+        require(counts["unscanned"] + counts["outdated"] == counts["images"], f"{site.name} is too sure: {counts}")
 
 
 @operation("scanning", weight=3)
-def scan_with_new_database(world, rng):
+def scan_with_new_database(world: World, rng: random.Random) -> str | None:
     """Scans while clients write, and possibly kills the worker or the leader."""
-    sites = [site for site in world.sites if world.ledger.books[site.name].has_trash]
-    if not sites or not world.supports("", "scanner"):
+    if not sites(world) or not world.supports("", "scanner"):
         return SKIPPED
-    site, listed, victim = rng.choice(sites), publish(world, rng), rng.choice(["", "worker", "leader"])
-    world.log(f"  {site.name} scans for {[vulnerability(it) for it in listed]}, killing {victim or 'nothing'}")
-    worker = Worker(world, f"scanner-{site.name}")
-    worker.start(world, site)
-    traffic(world, rng, count=4)
-    if victim == "worker":
-        worker.end()
-        worker.start(world, site)
-    elif victim == "leader" and site.is_cluster:
-        site.leader().end()
-        site.start()
-    world.settle()
-    wait_for_queue(site, worker, world.notes["scanning"])
-    check(world, site, listed)
-    worker.end(signal.SIGTERM)
+    site, victim = rng.choice(sites(world)), rng.choice(["", "worker", "leader"])
+    database = Database(world, some_layers(rng), unsupported=some_layers(rng, 0.2))
+    with contextlib.ExitStack() as stack:
+        with database.held():
+            worker = stack.enter_context(working(world, site, database))
+            if verdicts.has_overview(world):
+                expect_no_all_clear(site, database)
+        traffic(world, rng, count=4)
+        if victim == "worker":
+            world.log(f"  kill {worker.name}")
+            worker.end()
+            worker.start()
+        elif victim == "leader" and site.is_cluster:
+            world.log(f"  kill the leader of {site.name}")
+            site.leader().end()
+            site.start()
+        check(world, site, worker)
+        if verdicts.has_overview(world):
+            expect_conditions(site)
+    return None
+
+
+@operation("scanning", weight=1.5)
+def add_and_retire_scanner(world: World, rng: random.Random) -> str | None:
+    """Each scanner misses what the other finds. The findings of both count, until Grype is retired."""
+    if not (site := any_site(world, rng)):
+        return SKIPPED
+    first, second, neither = rng.sample(BASE_LAYERS, 3)
+    is_old = rng.random() < 0.5
+    database = Database(world, [second], some_layers(rng, 0.2), GRYPE, age_days=20 if is_old else 2)
+    with denying(world, site):
+        for tag, layer in {"trivy": first, "grype": second, "clean": neither}.items():
+            new_image(world, rng, site, tag, layer)
+        with working(world, site, Database(world, [first])) as trivy:
+            wait_for_queue(site, trivy)
+            expect(world, site, trivy="refused", grype="allowed", clean="allowed")
+            with working(world, site, database) as grype:
+                traffic(world, rng)
+                maybe_kill(world, rng, site)
+                check(world, site, trivy, grype)
+                expect(world, site, trivy="refused", grype="refused", clean="allowed")
+                expect_conditions(site, *["scan_database_old"] * is_old)
+        with working(world, site, Database(world, [first])) as trivy:
+            # Images that arrive now wait for Grype, so the queue may not become idle.
+            wait_for_database(site, trivy.database)
+            until(
+                f"{site.name} has scanned {REPOSITORY} again",
+                lambda: verdicts.overview(site, repository=REPOSITORY)["coverage"]["outdated"] == 0,
+            )
+            expect(world, site, trivy="refused", grype="refused", clean="allowed")
+            world.log(f"  {site.name} vulnerabilities retire {GRYPE}")
+            site.admin("vulnerabilities", "retire", GRYPE)
+            expect(world, site, trivy="refused", grype="allowed", clean="allowed")
+            check(world, site, trivy)
+            expect_conditions(site)
+    return None
+
+
+@operation("scanning")
+def scan_with_older_database(world: World, rng: random.Random) -> str | None:
+    """A worker whose database lacks a finding erases nothing, even after it has taken over."""
+    if not (site := any_site(world, rng)):
+        return SKIPPED
+    layer = rng.choice(BASE_LAYERS)
+    older, newer = Database(world, []), Database(world, [layer])
+    with denying(world, site):
+        image = new_image(world, rng, site, "affected", layer)
+        with contextlib.ExitStack() as stack:
+            with working(world, site, newer) as current:
+                wait_for_queue(site, current)
+                late = stack.enter_context(working(world, site, older))
+                until(f"{late.name} waits for an update", lambda: late.has_logged("has a newer database"))
+                site.admin("vulnerabilities", "scan", "--all")
+                traffic(world, rng)
+                check(world, site, current)
+                expect(world, site, affected="refused")
+                expect_conditions(site)
+            # The wait is long, so a seed has at most one takeover.
+            if rng.random() < 0.5 and not world.counts["takeover by an older database"]:
+                world.counts["takeover by an older database"] += 1
+                take_over(world, rng, site, image, older)
+        with working(world, site, Database(world, [layer])) as worker:
+            check(world, site, worker)
+            expect_conditions(site)
+    return None
+
+
+def take_over(world: World, rng: random.Random, site: Site, image: Image, older: Database) -> None:
+    world.log(f"  only {older} is left")
+    new = new_image(world, rng, site, "new", base(image))
+    until(
+        f"{site.name} scans with {older}",
+        lambda: scan_of(site, REPOSITORY, new)["status"] == "scanned",
+        TAKEOVER_SECONDS + DEADLINE,
+    )
+    site.admin("vulnerabilities", "scan", f"{REPOSITORY}@{image.digest}", "--wait")
+    expect(world, site, affected="refused", new="allowed")
+    expect_coverage(site, REPOSITORY, coverage(2, outdated=1))
+    expect_conditions(site, "scan_database_old")
+
+
+@operation("scanning", weight=1.5)
+def copy_and_restore_denied_image(world: World, rng: random.Random) -> str | None:
+    """No worker runs, and the rule serves unscanned images, so only the digest's verdict can refuse it."""
+    if not (site := any_site(world, rng)):
+        return SKIPPED
+    images = world.ledger.images
+    image = images.index(rng) if rng.random() < 0.4 else images.image(rng)
+    layer = base((image.children or [image])[0])
+    with denying(world, site, unscanned="allow"):
+        push(site, image, "affected", REPOSITORY)
+        with working(world, site, Database(world, [layer])) as worker:
+            wait_for_queue(site, worker)
+        new_image(world, rng, site, "unscanned", layer)
+        expect(world, site, affected="refused", unscanned="allowed")
+        holders = [REPOSITORY]
+        if rng.random() < 0.6:
+            world.log(f"  {site.name} copies {REPOSITORY}:affected to {COPY}")
+            push(site, image, "affected", COPY)
+            expect(world, site, COPY, affected="refused")
+            expect_coverage(site, COPY, coverage(len(image.children) or 1))
+            holders.append(COPY)
+        deleted = rng.sample(holders, rng.randint(1, len(holders)))
+        world.log(f"  {site.name} deletes and restores it in {' and '.join(deleted)}")
+        for repository in deleted:
+            site.admin("image", "delete", f"{repository}:affected", "--yes")
+        maybe_kill(world, rng, site)
+        for repository in deleted:
+            site.admin("trash", "restore", f"{repository}:affected")
+            expect(world, site, repository, affected="refused")
+        deny(world, site, allow=[{"id": rng.choice([vulnerability, advisory])(layer), "until": "2099-01-01"}])
+        expect(world, site, affected="allowed", unscanned="waiting")
+    return None
+
+
+@operation("scanning")
+def postpone_scan(world: World, rng: random.Random) -> str | None:
+    """An image keeps waiting after a fault of the worker, and is refused only after a fault of its own."""
+    if not (site := any_site(world, rng)):
+        return SKIPPED
+    database = Database(world, [])
+    with denying(world, site), contextlib.ExitStack() as stack:
+        postponed, failed, _ = (new_image(world, rng, site, it, BASE_LAYERS[0]) for it in ("java", "corrupt", "clean"))
+        with database.failing(postponed, NO_JAVA_DATABASE), database.failing(failed, "unexpected EOF"):
+            worker = stack.enter_context(working(world, site, database))
+            wait_for_queue(site, worker)
+            maybe_kill(world, rng, site)
+            scan = scan_of(site, REPOSITORY, postponed)
+            require(scan["status"] == "waiting" and NO_JAVA_DATABASE in scan["error"], f"{site.name} shows {scan}")
+            expect(world, site, java="waiting", corrupt="refused", clean="allowed")
+            expect_coverage(site, REPOSITORY, coverage(3, unscanned=2))
+            expect_conditions(site)
+        for tag in ("java", "corrupt"):
+            # The request can join a retry that began before the repair.
+            request = ("vulnerabilities", "scan", f"{REPOSITORY}:{tag}", "--wait")
+            if site.admin(*request, allow=(1,)).returncode:
+                site.admin(*request)
+        expect(world, site, java="allowed", corrupt="allowed")
+        expect_coverage(site, REPOSITORY, coverage(3))
+    return None
+
+
+@operation("scanning", weight=0.7)
+def break_scanner(world: World, rng: random.Random) -> str | None:
+    """A worker whose scanner fails on everything gives no verdict, and resumes after the repair."""
+    if not (site := any_site(world, rng)):
+        return SKIPPED
+    database, message = Database(world, []), "database is corrupt"
+    with denying(world, site), contextlib.ExitStack() as stack:
+        new_image(world, rng, site, "clean", rng.choice(BASE_LAYERS))
+        with database.broken(message):
+            worker = stack.enter_context(working(world, site, database, may_pause=True))
+            doctor.require_named(world, site, "scanner_broken", message)
+            expect(world, site, clean="waiting")
+            failures = site.json("vulnerabilities", "status")["failures"]
+            require(all(message not in it["error"] for it in failures), f"{site.name} blames images: {failures}")
+        check(world, site, worker)
+        expect(world, site, clean="allowed")
+        expect_conditions(site)
+    return None
+
+
+def report_pod(world: World, site: Site, source: str, image: Image, has_started: bool) -> None:
+    reference = f"registry.test/{REPOSITORY}@{image.digest}"
+    state = {"running": {}} if has_started else {"waiting": {"reason": "ImagePullBackOff"}}
+    status = {"image": reference, "imageID": reference if has_started else "", "state": state}
+    pod = {
+        "metadata": {"name": "app"},
+        "spec": {"containers": [{"image": reference}]},
+        "status": {"containerStatuses": [status]},
+    }
+    world.log(f"  {site.name} {source} reports {reference[:40]} as {'started' if has_started else 'pending'}")
+    path = world.directory / "report"
+    path.write_text(json.dumps({"kind": "PodList", "items": [pod]}))
+    site.admin("in-use", "report", "--source", source, path)
+
+
+@operation("scanning", weight=1.5)
+def exempt_started_image(world: World, rng: random.Random) -> str | None:
+    """`inuse: allow` covers an image that has started at one of the rule's sources, while that source names it."""
+    if not (site := any_site(world, rng)):
+        return SKIPPED
+    layer = rng.choice(BASE_LAYERS)
+    with denying(world, site, inuse="allow", sources=[LIVE]):
+        old, new = (new_image(world, rng, site, tag, layer) for tag in ("old", "new"))
+        with working(world, site, Database(world, [layer])) as worker:
+            wait_for_queue(site, worker)
+        for source in SOURCES:
+            site.admin("in-use", "bind", source, "--repository", REPOSITORY)
+        report_pod(world, site, LIVE, old, has_started=False)
+        report_pod(world, site, STAGING, old, has_started=True)
+        expect(world, site, old="refused", new="refused")
+        report_pod(world, site, LIVE, old, has_started=True)
+        expect(world, site, old="allowed", new="refused")
+        shown = verdicts.overview(site, repository=REPOSITORY)
+        counts = [(it["id"], it["images"], it["images_in_use"]) for it in shown["findings"]]
+        require(counts == [(vulnerability(layer), 2, 1)] and shown["in_use"] == coverage(1), f"{site.name} shows {shown}")
+        # The pod has moved to a node that must pull the image again.
+        report_pod(world, site, LIVE, old, has_started=False)
+        maybe_kill(world, rng, site)
+        expect(world, site, old="allowed")
+        report_pod(world, site, LIVE, new, has_started=False)
+        expect(world, site, old="refused", new="refused")
+        deny(world, site, inuse="allow")
+        expect(world, site, old="allowed", new="refused")
+        for source in SOURCES:
+            site.admin("in-use", "forget", source)
+        expect(world, site, old="refused")
+    return None
