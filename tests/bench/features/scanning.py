@@ -1,32 +1,74 @@
-"""The search for a vulnerability, and the metadata of scanned images."""
+"""The search for a vulnerability, the overview, and the metadata of scanned images."""
 
 import contextlib
+import functools
 import http.client
 import json
 import random
 import secrets
 import statistics
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlencode
 
 from features.policies import ADMIN_PORTS, command, settings
-from features.trash import fill, timed
+from features.trash import timed
 from gotools import Problem
 from scale import scaled
-from servers import free_port, running
+from servers import free_port, running, say
+from wire import MANIFEST, Batches, Connection, Image, digest_of, manifest, request
 
-FINDINGS = 150
 WORKERS = 8
-COMMON = "CVE-2026-50000"
+RUNS = 5
+IMAGES_PER_REPOSITORY = 100
+# Every twentieth image is in use.
+IN_USE_STEP = 20
+BASE_IMAGES = 200
+FINDINGS_PER_PACKAGE = 3
+# The packages with findings: how many exist, and how many of them an image has.
+SYSTEM_PACKAGES, SYSTEM_PACKAGES_PER_IMAGE = 2_000, 37
+LIBRARIES, LIBRARIES_PER_IMAGE = 5_000, 12
+COMMON, COMMON_PACKAGE = "CVE-2026-50000", "openssl"
+
+
+def finding(rng: random.Random, cve: str, package: str, alias: str) -> str:
+    (severity,) = rng.choices(("LOW", "MEDIUM", "HIGH", "CRITICAL"), (40, 35, 20, 5))
+    fields = {"VulnerabilityID": cve, "PkgName": package, "InstalledVersion": "1.2.3-1", "Severity": severity}
+    # An advisory announces a fix.
+    return json.dumps({**fields, "VendorIDs": [alias], "FixedVersion": "1.2.3-2"} if alias else fields)
+
+
+@functools.cache
+def database() -> tuple[list[str], list[str], str]:
+    """The findings of each base image, those of each library, and those that every image has, as parts of a JSON list."""
+    rng, packages = random.Random(0), SYSTEM_PACKAGES + LIBRARIES
+    numbers = rng.sample(range(10 * 49_000), (packages + 1) * FINDINGS_PER_PACKAGE)
+    cves = (f"CVE-{2016 + it % 10}-{1000 + it // 10}" for it in numbers)
+
+    def word(length: int, letters: str = "abcdefghijklmnopqrstuvwxyz") -> str:
+        return "".join(rng.choices(letters, k=length))
+
+    def debian_advisory() -> str:
+        return f"DSA-{rng.randint(4000, 6999)}-1" if rng.random() < 0.25 else ""
+
+    def github_advisory() -> str:
+        return "-".join(["GHSA", *(word(4, "23456789cfghjmpqrvwx") for _ in range(3))])
+
+    def findings(package: str, advisory: Callable[[], str], count: int = FINDINGS_PER_PACKAGE) -> str:
+        return ",".join(finding(rng, next(cves), package, advisory()) for _ in range(count))
+
+    system = [findings(f"lib{word(6)}{rng.randint(0, 9)}", debian_advisory) for _ in range(SYSTEM_PACKAGES)]
+    bases = [",".join(rng.sample(system, SYSTEM_PACKAGES_PER_IMAGE)) for _ in range(BASE_IMAGES)]
+    libraries = [findings(f"github.com/{word(7)}/{word(7)}", github_advisory) for _ in range(LIBRARIES)]
+    common = [findings(COMMON_PACKAGE, debian_advisory, 2), finding(rng, COMMON, COMMON_PACKAGE, "DSA-7000-1")]
+    return bases, libraries, ",".join(common)
 
 
 def report_of(digest):
-    """A Trivy report. Every image has the common CVE, and the others are spread over ten years."""
-    rng = random.Random(digest)
-    ids = [f"CVE-{rng.randint(2016, 2025)}-{rng.randint(1000, 49_999)}" for _ in range(FINDINGS - 1)]
-    severities = ("LOW", "MEDIUM", "HIGH", "CRITICAL")
-    findings = [{"VulnerabilityID": it, "Severity": rng.choice(severities)} for it in (*ids, COMMON)]
-    return json.dumps({"SchemaVersion": 2, "ArtifactName": digest, "Results": [{"Vulnerabilities": findings}]}).encode()
+    """A Trivy report with 150 CVEs. Every image has the common one, and the others are spread over ten years."""
+    rng, (bases, libraries, common) = random.Random(digest), database()
+    findings = ",".join([rng.choice(bases), *rng.sample(libraries, LIBRARIES_PER_IMAGE), common])
+    return f'{{"SchemaVersion":2,"ArtifactName":"{digest}","Results":[{{"Vulnerabilities":[{findings}]}}]}}'.encode()
 
 
 def work(port, secret, remaining):
@@ -50,8 +92,47 @@ def work(port, secret, remaining):
             call("PUT", "report", body, report_bytes=len(body), **lease)
 
 
+def fill(port: int, count: int) -> list[str]:
+    """Pushes images that each have their own manifest, and returns their references."""
+    image = Image("base")
+    layers = [(image.layer_digest, len(image.layer))]
+    images = [
+        (f"team-{number // 1000}/app-{number // IMAGES_PER_REPOSITORY}", number, body)
+        for number in range(count)
+        for body in [manifest(image.config_digest, len(image.config), layers, str(number))]
+    ]
+    with Connection(port) as connection:
+        for repository, _, _ in images[::IMAGES_PER_REPOSITORY]:
+            connection.push_blob(repository, image.config, image.config_digest, patch=False)
+            connection.push_blob(repository, image.layer, image.layer_digest, patch=False)
+    with contextlib.closing(Batches(port, 32)) as batches:
+        batches.send(
+            (1, request("PUT", f"/v2/{repository}/manifests/build-{number}", body, MANIFEST) + body)
+            for repository, number, body in images
+        )
+    return [f"registry.example.com/{repository}@{digest_of(body)}" for repository, _, body in images]
+
+
+def time_search(admin: int, text: str, count: int) -> float:
+    runs = [timed(command, admin, "vulnerabilities", "search", text, "--limit=50", "--output=json") for _ in range(RUNS)]
+    if json.loads(runs[0][0])["total"] != count:
+        raise Problem(f"unexpected search result: {runs[0][0][:300]}")
+    return statistics.median(seconds for _, seconds in runs)
+
+
+def time_overview(port: int, count: int, in_use: int) -> float:
+    with Connection(port) as connection:
+        runs = [timed(connection.ask, request("GET", "/api/v1/vulnerabilities/overview"), b"", 200) for _ in range(RUNS)]
+    overview = json.loads(runs[0][0].body)
+    complete = {"images": count, "unscanned": 0, "outdated": 0, "unsupported": 0}
+    first = overview["findings"][0]
+    if overview["coverage"] != complete or (first["images"], first["images_in_use"]) != (count, in_use):
+        raise Problem(f"unexpected overview: {runs[0][0].body[:600]!r}")
+    return statistics.median(seconds for _, seconds in runs)
+
+
 def scan_all(report, directory, count, stores_reports):
-    """Pushes and scans images, and returns the bytes by which a backup grew for each, and the times of five searches."""
+    """Pushes and scans images, and returns the bytes by which a backup grew for each. Without reports, it times queries."""
     admin, secret, folder = free_port(ADMIN_PORTS), secrets.token_hex(32), directory / f"scanning-{stores_reports}"
     (directory / "scanner.secret").write_text(secret)
     lines = settings(admin) + f"scanning:\n  secretfile: {directory / 'scanner.secret'}\n"
@@ -65,30 +146,38 @@ def scan_all(report, directory, count, stores_reports):
         return path.stat().st_size
 
     with running("roadstead", folder, settings=lines) as server:
-        fill(server, count)
+        references, pushing = timed(fill, server.port, count)
+        in_use = references[::IN_USE_STEP]
+        (directory / "in-use.txt").write_text("\n".join(in_use))
+        command(admin, "in-use", "bind", "bench", "--repository=**")
+        command(admin, "in-use", "report", "--source=bench", directory / "in-use.txt")
     with running("roadstead", folder, settings=lines, driver=driver) as server:
         before, remaining = backup_bytes(), iter(range(count))
         with ThreadPoolExecutor(WORKERS) as pool:
             _, seconds = timed(list, pool.map(lambda _: work(server.port, secret, remaining), range(WORKERS)))
-        search = ("vulnerabilities", "search", COMMON, "--limit=50", "--output=json")
-        growth, runs = backup_bytes() - before, [timed(command, admin, *search) for _ in range(5)]
-    if json.loads(runs[0][0])["total"] != count:
-        raise Problem(f"unexpected search result: {runs[0][0][:300]}")
-    if stores_reports:
-        report.row("reports stored per second", {"roadstead": count / seconds}, "{:.0f}")
-    return growth / count, [seconds for _, seconds in runs]
+        say(f"pushed {count:,} images in {pushing:.0f} s, and scanned them in {seconds:.0f} s")
+        growth, by_cve = backup_bytes() - before, time_search(admin, COMMON, count)
+        if stores_reports:
+            report.row("reports stored per second", {"roadstead": count / seconds}, "{:.0f}")
+        else:
+            report.row_at_most(f"seconds to search {count:,} scanned images", by_cve, "{:.2f}", 2)
+            report.row("seconds to search them by package", {"roadstead": time_search(admin, COMMON_PACKAGE, count)}, "{:.2f}")
+            overview = time_overview(server.port, count, len(in_use))
+            report.row_at_most(f"milliseconds for the overview of {count:,} scanned images", overview * 1000, "{:.0f}", 200)
+    return growth / count
 
 
 def scanning(report, directory):
-    """100,000 images are scanned, with 150 CVEs each, in read-only mode so that only their verdicts are stored. The search
-    is the median of five runs for a CVE that every image has, and that is the last in each verdict. Metadata is the growth
-    of a backup, which includes the events. A tenth as many images are then scanned with their reports, but no SBOMs.
+    """100,000 images in 1,000 repositories are scanned, in read-only mode so that only their verdicts are stored. 5% are in
+    use. Each has 150 CVEs in 50 packages, from one of 200 base images and 12 of 5,000 libraries. The CVEs of libraries have
+    an alias, as do a quarter of the others. Each time is the median of five runs. The searches are for a CVE and a package
+    that every image has, and the CVE is the last in each verdict. The overview is requested from the JSON API. Metadata is
+    the growth of a backup, which includes the events. A tenth as many images are then scanned with their reports, but no
+    SBOMs.
     """
-    count = scaled(100_000)
-    verdict, searches = scan_all(report, directory, count, stores_reports=False)
-    report.row_at_most(f"seconds to search {count:,} scanned images", statistics.median(searches), "{:.2f}", 2)
+    verdict = scan_all(report, directory, scaled(100_000), stores_reports=False)
     report.row_at_most("bytes of metadata for each verdict", verdict, "{:,.0f}", 1000)
-    whole, _ = scan_all(report, directory, scaled(10_000), stores_reports=True)
+    whole = scan_all(report, directory, scaled(10_000), stores_reports=True)
     report.row("bytes of metadata for each verdict with its report", {"roadstead": whole}, "{:.0f}")
 
 
