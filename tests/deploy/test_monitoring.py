@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import signal
+import time
 import unittest
 from urllib.parse import urlencode
 
@@ -71,7 +72,10 @@ class Cluster(unittest.TestCase):
     def test_dashboard_and_alerts_match_live_metrics(self):
         files = certificates("127.0.0.1")
         tls = {"certificate": f"{files}/127.0.0.1.pem", "key": f"{files}/127.0.0.1.key"}
+        secret = "0123456789abcdef" * 2
+        (files / "scanner.secret").write_text(secret)
         self.start({
+            "REGISTRY_SCANNING_SECRETFILE": f"{files}/scanner.secret",
             "REGISTRY_HTTP_TLS": json.dumps(tls),
             "REGISTRY_CLUSTER_TLS": json.dumps({**tls, "ca": f"{files}/ca.pem"}),
             # The debug listener rejects the events, so they stay pending.
@@ -90,6 +94,9 @@ class Cluster(unittest.TestCase):
         prometheus = start_prometheus(self, files)
         client = Client("127.0.0.1:5010", (files / "ca.pem").read_text())
         client.push()
+        # A worker's first request creates the scan queue and its metrics.
+        job = {"scanner": "trivy", "database": int(time.time() * 1000), "lease_ms": 600_000, "accepts_retry": "true"}
+        client.request("POST", f"/api/v1/scanner/jobs?{urlencode(job)}", headers={"Authorization": f"Bearer {secret}"})
         run(BINARY, "verify", "--address=127.0.0.1:5013")
         run(BINARY, "in-use", "bind", "prod", "--repository=**", "--address=127.0.0.1:5013")
         prometheus.wait_for("three targets", lambda: len(query("up == 1")) == 3)

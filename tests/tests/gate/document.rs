@@ -145,7 +145,8 @@ fn a_dry_run_lists_what_would_be_denied_and_changes_nothing() {
     );
     let expected = json!([{
         "repository": "prod/app", "digest": index.digest(), "tags": ["multi"], "in_use_by": [],
-        "violations": [{"check": "blocklist", "result": "denied", "reason": reason}],
+        "violations": [{"check": "blocklist", "result": "denied", "reason": reason,
+            "remedy": "Use another image, or ask the owner of the policy to remove the entry."}],
     }]);
     assert_eq!(listed, expected);
 
