@@ -22,6 +22,8 @@ WORKERS = 8
 RUNS = 5
 IMAGES_PER_REPOSITORY = 100
 # Every twentieth image is in use.
+# Each copy of an image has its own row with the verdict, and takes far less time than a scan.
+COPIES = 20
 IN_USE_STEP = 20
 BASE_IMAGES = 200
 FINDINGS_PER_PACKAGE = 3
@@ -92,12 +94,12 @@ def work(port, secret, remaining):
             call("PUT", "report", body, report_bytes=len(body), **lease)
 
 
-def fill(port: int, count: int) -> list[str]:
-    """Pushes images that each have their own manifest, and returns their references."""
+def fill(port: int, count: int, copy: int = 0) -> list[str]:
+    """Pushes images that each have their own manifest to the repositories of a copy, and returns their references."""
     image = Image("base")
     layers = [(image.layer_digest, len(image.layer))]
     images = [
-        (f"team-{number // 1000}/app-{number // IMAGES_PER_REPOSITORY}", number, body)
+        (f"team-{copy}/app-{number // IMAGES_PER_REPOSITORY}", number, body)
         for number in range(count)
         for body in [manifest(image.config_digest, len(image.config), layers, str(number))]
     ]
@@ -156,26 +158,30 @@ def scan_all(report, directory, count, stores_reports):
         with ThreadPoolExecutor(WORKERS) as pool:
             _, seconds = timed(list, pool.map(lambda _: work(server.port, secret, remaining), range(WORKERS)))
         say(f"pushed {count:,} images in {pushing:.0f} s, and scanned them in {seconds:.0f} s")
-        growth, by_cve = backup_bytes() - before, time_search(admin, COMMON, count)
-        if stores_reports:
-            report.row("reports stored per second", {"roadstead": count / seconds}, "{:.0f}")
-        else:
-            report.row_at_most(f"seconds to search {count:,} scanned images", by_cve, "{:.2f}", 2)
-            report.row("seconds to search them by package", {"roadstead": time_search(admin, COMMON_PACKAGE, count)}, "{:.2f}")
-            overview = time_overview(server.port, count, len(in_use))
-            report.row_at_most(f"milliseconds for the overview of {count:,} scanned images", overview * 1000, "{:.0f}", 200)
+        growth = backup_bytes() - before
+    if stores_reports:
+        report.row("reports stored per second", {"roadstead": count / seconds}, "{:.0f}")
+        return growth / count
+    with running("roadstead", folder, settings=lines) as server:
+        for copy in range(1, COPIES):
+            fill(server.port, count, copy)
+        total = count * COPIES
+        report.row_at_most(f"seconds to search {total:,} scanned images", time_search(admin, COMMON, total), "{:.2f}", 2)
+        report.row("seconds to search them by package", {"roadstead": time_search(admin, COMMON_PACKAGE, total)}, "{:.2f}")
+        overview = time_overview(server.port, total, len(in_use) * COPIES)
+        report.row_at_most(f"milliseconds for the overview of {total:,} scanned images", overview * 1000, "{:.0f}", 200)
     return growth / count
 
 
 def scanning(report, directory):
-    """100,000 images in 1,000 repositories are scanned, in read-only mode so that only their verdicts are stored. 5% are in
-    use. Each has 150 CVEs in 50 packages, from one of 200 base images and 12 of 5,000 libraries. The CVEs of libraries have
-    an alias, as do a quarter of the others. Each time is the median of five runs. The searches are for a CVE and a package
-    that every image has, and the CVE is the last in each verdict. The overview is requested from the JSON API. Metadata is
-    the growth of a backup, which includes the events. A tenth as many images are then scanned with their reports, but no
-    SBOMs.
+    """5,000 images are scanned, in read-only mode so that only their verdicts are stored, and then copied until 1,000
+    repositories have 100,000. 5% are in use. Each has 150 CVEs in 50 packages, from one of 200 base images and 12 of 5,000
+    libraries. The CVEs of libraries have an alias, as do a quarter of the others. Each time is the median of five runs. The
+    searches are for a CVE and a package that every image has, and the CVE is the last in each verdict. The overview is
+    requested from the JSON API. Metadata is the growth of a backup during the scans, which includes the events. 10,000
+    images are then scanned with their reports, but no SBOMs.
     """
-    verdict = scan_all(report, directory, scaled(100_000), stores_reports=False)
+    verdict = scan_all(report, directory, scaled(100_000 // COPIES), stores_reports=False)
     report.row_at_most("bytes of metadata for each verdict", verdict, "{:,.0f}", 1000)
     whole = scan_all(report, directory, scaled(10_000), stores_reports=True)
     report.row("bytes of metadata for each verdict with its report", {"roadstead": whole}, "{:.0f}")
