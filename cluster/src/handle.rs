@@ -289,6 +289,7 @@ impl Metadata {
         let supported = machine.set_feature_level_max(options.feature_level_max);
         supported.map_err(|error| OpenError::Refused(error.to_string()))?;
         machine.set_transfers(Arc::clone(&local.transfers));
+        machine.set_recorder(Arc::clone(&local.recorder));
         if !is_fresh {
             // The previous process may have exited between saving its first vote and recording that
             // in the identity.

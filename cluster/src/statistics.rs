@@ -14,6 +14,8 @@ pub trait LatencyObserver: Debug + Send + Sync {
     fn proposal(&self, duration: Duration);
     /// The Raft log was synced to disk.
     fn fsync(&self, duration: Duration);
+    /// A batch of log entries was applied. Reads that need them have waited for this.
+    fn apply(&self, _duration: Duration) {}
 }
 
 /// This node's view of the cluster's health.

@@ -144,10 +144,13 @@ pub(super) fn unlink<V: View + ?Sized>(
     let miscounted = || Fault::Corrupt(format!("the link count of blob {digest} is too low"));
     blob.links = blob.links.checked_sub(1).ok_or_else(miscounted)?;
     transaction.put(&keys::blob(digest), &blob);
+    if blob.links > 0 || transaction.any(&keys::trash::pins(digest))? {
+        return Ok(false);
+    }
     release_blob(transaction, moment, digest, &blob)
 }
 
-/// Deletes a blob's record and reclaims its object, unless a repository or the trash has the blob.
+/// Deletes the record of a blob that neither a repository nor the trash has, and reclaims its object.
 /// Returns whether an object was queued for deletion.
 pub(super) fn release_blob<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
@@ -155,9 +158,6 @@ pub(super) fn release_blob<V: View + ?Sized>(
     digest: &str,
     blob: &Blob,
 ) -> Result<bool, Fault> {
-    if blob.links > 0 || transaction.any(&keys::trash::pins(digest))? {
-        return Ok(false);
-    }
     transaction.delete(&keys::blob(digest));
     import::reclaim_unless_protected(transaction, moment, blob)
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use prost::Message;
 use roadstead_proto::rpc::state::{Event, TrashRecord};
 
-use super::keys::{Key, Table};
+use super::keys::{Key, Table, after};
 use super::view::{Fault, Row, View};
 
 /// Changed rows by table and key. `None` marks a deleted row.
@@ -100,25 +100,33 @@ impl<V: View + ?Sized> View for Transaction<'_, V> {
         from: &[u8],
         limit: usize,
     ) -> Result<Vec<Row>, Fault> {
-        let start = prefix.max(from).to_vec();
-        let changed: Vec<_> = self
+        let (mut rows, mut from, mut page) = (Vec::new(), prefix.max(from).to_vec(), limit);
+        let mut changed = self
             .changes
-            .range((table, start)..)
+            .range((table, from.clone())..)
             .take_while(|((at, key), _)| *at == table && key.starts_with(prefix))
-            .collect();
-        // Each deleted row may hide one of the view's rows, so fetch that many extra.
-        let removed = changed.iter().filter(|(_, row)| row.is_none()).count();
-        let stored = self
-            .view
-            .scan(table, prefix, from, limit.saturating_add(removed))?;
-        let mut merged: BTreeMap<Vec<u8>, Vec<u8>> = stored.into_iter().collect();
-        for ((_, key), row) in changed {
-            match row {
-                Some(row) => merged.insert(key.clone(), row.clone()),
-                None => merged.remove(key),
-            };
+            .peekable();
+        // Only the changes among the returned rows are visited, so that a command's cost does not
+        // grow with what it has already changed.
+        while rows.len() < limit {
+            let stored = self.view.scan(table, prefix, &from, page)?;
+            let end = stored.get(page - 1).map(|(key, _)| after(key));
+            let is_within = |key: &Vec<u8>| end.as_ref().is_none_or(|end| key < end);
+            let (mut merged, mut written) = (BTreeMap::from_iter(stored), 0);
+            while written < limit
+                && let Some(((_, key), row)) = changed.next_if(|((_, key), _)| is_within(key))
+            {
+                written += usize::from(row.is_some());
+                match row {
+                    Some(row) => merged.insert(key.clone(), row.clone()),
+                    None => merged.remove(key),
+                };
+            }
+            rows.extend(merged.into_iter().take(limit - rows.len()));
+            let Some(end) = end else { break };
+            (from, page) = (end, page.saturating_mul(2));
         }
-        Ok(merged.into_iter().take(limit).collect())
+        Ok(rows)
     }
 }
 
@@ -134,6 +142,40 @@ mod tests {
         Tag {
             digest: digest.to_owned(),
             ..Tag::default()
+        }
+    }
+
+    /// Each of five keys is stored or not, and then kept, written or deleted.
+    #[test]
+    fn a_scan_equals_that_of_the_written_changes() {
+        let key = |at: u32| keys::tag("r", &at.to_string());
+        for case in 0..6_u32.pow(5) {
+            let choices = (0..5).map(|at| (key(at), case / 6_u32.pow(at) % 6));
+            let empty = Memory::default();
+            let mut first = Transaction::new(&empty);
+            for (key, _) in choices.clone().filter(|it| it.1 >= 3) {
+                first.put(&key, &tag("old"));
+            }
+            let (mut before, mut after) = (Memory::default(), Memory::default());
+            before.write(first.changes.clone());
+            after.write(first.changes);
+            let mut second = Transaction::new(&before);
+            for (key, choice) in choices {
+                match choice % 3 {
+                    1 => second.put(&key, &tag("new")),
+                    2 => second.delete(&key),
+                    _ => {}
+                }
+            }
+            after.write(second.changes.clone());
+            for (from, limit) in [(0, 1), (0, 2), (1, 3), (0, usize::MAX)] {
+                let (tags, from) = (keys::tags("r"), key(from));
+                assert_eq!(
+                    second.rows(&tags, from.bytes(), limit).unwrap(),
+                    after.rows(&tags, from.bytes(), limit).unwrap(),
+                    "{case}"
+                );
+            }
         }
     }
 

@@ -6,6 +6,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Instant;
 
 use futures::{FutureExt, Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
@@ -25,6 +26,7 @@ use crate::consensus::{Applied, Entry, LogId, Proposal, SnapshotMeta, TypeConfig
 use crate::limits::{BATCH_BYTES_MAX, BATCH_ENTRIES_MAX};
 use crate::metadata::transaction::Changes;
 use crate::metadata::{Fault, Transaction, View, apply, keys, read};
+use crate::statistics::Recorder;
 
 /// The state machine that openraft drives.
 #[derive(Debug)]
@@ -35,6 +37,7 @@ pub(crate) struct StateMachine {
     // The highest feature level that this node can apply.
     feature_level_max: u64,
     transfers: Arc<Transfers>,
+    recorder: Arc<Recorder>,
 }
 
 /// Builds a snapshot while entries continue to be applied. The snapshot has the position of its
@@ -67,6 +70,7 @@ impl StateMachine {
             applied,
             feature_level_max: u64::MAX,
             transfers: Arc::default(),
+            recorder: Arc::default(),
         })
     }
 
@@ -83,6 +87,11 @@ impl StateMachine {
     /// Defers snapshots while one of these transfers is in progress.
     pub(crate) fn set_transfers(&mut self, transfers: Arc<Transfers>) {
         self.transfers = transfers;
+    }
+
+    /// Reports the duration of each batch to this recorder.
+    pub(crate) fn set_recorder(&mut self, recorder: Arc<Recorder>) {
+        self.recorder = recorder;
     }
 
     fn check_feature_level(&self) -> io::Result<()> {
@@ -129,7 +138,7 @@ impl StateMachine {
     /// Applies and writes a batch, then responds to its proposers.
     fn apply_batch(&mut self, batch: Vec<Waiting>) -> io::Result<()> {
         point(Point::Apply);
-        let mut applied = self.applied.clone();
+        let (started, mut applied) = (Instant::now(), self.applied.clone());
         let (changes, responses) = self
             .state
             .latest(|view| {
@@ -151,6 +160,9 @@ impl StateMachine {
         point(Point::ApplyWrite);
         self.state.write(changes, &applied)?;
         point(Point::Applied);
+        if let Some(observer) = self.recorder.observer.get() {
+            observer.apply(started.elapsed());
+        }
         self.applied = applied;
         for (responder, response) in responses {
             if let Some(responder) = responder {

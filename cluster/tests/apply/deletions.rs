@@ -3,6 +3,7 @@
 use expect_test::expect;
 use roadstead_cluster::metadata::limits::TAGS_PER_DELETION_STEP;
 use roadstead_cluster::{garbage, read};
+use roadstead_proto::rpc::metadata::response::Outcome;
 
 use super::blobs::mark_deleting;
 use super::machine::{Machine, check};
@@ -162,6 +163,22 @@ fn a_step_resumes_its_scan_after_the_removed_rows() {
         let searches = machine.searches("continue-repository a");
         assert!(searches < 10, "{searches} for a step");
         machine.apply("continue-repository a");
+    }
+}
+
+#[test]
+fn expiring_images_that_share_a_layer_does_not_rescan_its_pins() {
+    let mut machine = Machine::after("push d in a");
+    machine.apply("start 1 instance1 3");
+    machine.given("start 2 instance2 3\nlevel 3");
+    machine.given_many((0..1_200).map(|number| format!("put m{number} in a of d")));
+    machine.apply("delete-repository a");
+    machine.given_many((0..40).map(|_| "continue-repository a".to_owned()));
+    for _ in 0..3 {
+        let searches = machine.searches("@10000 expire-trash");
+        assert!(searches < 10, "{searches} for a step");
+        let response = machine.apply("@10000 expire-trash");
+        assert!(matches!(response.outcome, Some(Outcome::TrashChanged(it)) if it.manifests > 0));
     }
 }
 

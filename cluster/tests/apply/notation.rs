@@ -25,7 +25,7 @@
 //!
 //! open-cursor NAME                      advance NAME POSITION
 //! delete-cursor NAME                    trim BEFORE KEEP
-//! set-tag TAG MANIFEST in REPOSITORY
+//! set-tag TAG MANIFEST in REPOSITORY   expire-trash
 //! ```
 //!
 //! A setting is `reading MS`, `uploads MS`, `untagged MS`, `only REPOSITORY` (of `untagged`),
@@ -316,6 +316,7 @@ fn content_action(name: &str, words: &mut Words) -> Option<Action> {
         "expire-upload" => Action::ExpireUploads(rpc::ExpireUploads {
             uploads: words.rest().iter().map(|word| upload_name(word)).collect(),
         }),
+        "expire-trash" => Action::ExpireTrash(rpc::ExpireTrash::default()),
         "expire" => {
             let names = words.rest();
             let manifests = names.iter().map(|word| link_name(word));

@@ -38,6 +38,7 @@ fn a_single_node_reports_usage_and_latencies() {
     }
     for name in [
         "raft_proposal_duration_seconds_count",
+        "raft_apply_duration_seconds_count",
         "raft_fsync_duration_seconds_count",
         "raft_committed_index",
     ] {

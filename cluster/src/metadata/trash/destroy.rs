@@ -1,5 +1,7 @@
 //! The commands that destroy entries of the trash: expiry and purges.
 
+use std::collections::BTreeSet;
+
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{ExpireTrash, PurgeTrash, Response, TrashChanged};
 
@@ -57,6 +59,8 @@ pub(in crate::metadata) fn purge<V: View + ?Sized>(
     removed::trim(transaction, moment)?;
     let repository = &purge.repository;
     let (mut changed, mut work) = (TrashChanged::default(), 0);
+    // Many images share a blob, and its references do not change here.
+    let mut examined = BTreeSet::new();
     for item in &purge.items {
         if work >= TRASH_ROWS_PER_STEP {
             break;
@@ -71,7 +75,8 @@ pub(in crate::metadata) fn purge<V: View + ?Sized>(
         {
             // A hold would keep the blob readable for two more grace periods.
             for blob in rows::blobs(&row) {
-                if let Some(link) = transaction.row(&live::link(repository, blob))?
+                if examined.insert(blob.to_owned())
+                    && let Some(link) = transaction.row(&live::link(repository, blob))?
                     && !transaction.any(&live::references(repository, blob))?
                 {
                     removed::note(transaction, moment, repository, blob)?;

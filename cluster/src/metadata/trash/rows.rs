@@ -203,9 +203,12 @@ pub(in crate::metadata) fn drop_manifest<V: View + ?Sized>(
         transaction.delete(&keys::holder(repository, child, digest));
     }
     for blob in blobs(&row) {
-        transaction.delete(&keys::pin(blob, repository, digest));
+        let pin = keys::pin(blob, repository, digest);
+        transaction.delete(&pin);
         let record = linked_blob(transaction, blob)?;
-        release_blob(transaction, moment, blob, &record)?;
+        if record.links == 0 && !transaction.any_left(&keys::pins(blob), &pin)? {
+            release_blob(transaction, moment, blob, &record)?;
+        }
     }
     Ok(Some(row))
 }

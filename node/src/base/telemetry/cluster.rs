@@ -136,6 +136,7 @@ fn encode_node(scrape: &mut Scrape<'_>, node: &NodeStatus, level: Option<u64>) -
 struct Latencies {
     proposal: Histogram,
     fsync: Histogram,
+    apply: Histogram,
 }
 
 impl Latencies {
@@ -145,6 +146,7 @@ impl Latencies {
         Self {
             proposal: histogram(),
             fsync: histogram(),
+            apply: histogram(),
         }
     }
 
@@ -155,6 +157,8 @@ impl Latencies {
             help,
             &self.proposal,
         )?;
+        let help = "Duration of applying one batch of Raft log entries in seconds";
+        scrape.metric("roadstead_raft_apply_duration_seconds", help, &self.apply)?;
         let help = "Duration of Raft log fsync calls in seconds";
         scrape.metric("roadstead_raft_fsync_duration_seconds", help, &self.fsync)
     }
@@ -167,6 +171,10 @@ impl LatencyObserver for Latencies {
 
     fn fsync(&self, duration: Duration) {
         self.fsync.observe(duration.as_secs_f64());
+    }
+
+    fn apply(&self, duration: Duration) {
+        self.apply.observe(duration.as_secs_f64());
     }
 }
 
