@@ -23,8 +23,9 @@ use roadstead_proto::rpc::state::InUseImage;
 
 pub use self::attachments::{ANNOTATION, is_own};
 pub use self::commands::{Offer, offer};
-pub use self::findings::{Details, Finding, Match, Query, aliases, encode, findings};
-pub use self::findings::{Id, for_each_finding};
+pub use self::findings::{
+    Details, Finding, Id, Match, Query, aliases, encode, findings, for_each_finding,
+};
 pub use self::queue::{running, waiting};
 use self::scannable::is_index;
 pub use self::scannable::{Class, classify, is_layer_type};

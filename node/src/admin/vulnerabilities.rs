@@ -59,6 +59,7 @@ impl Vulnerabilities for Service {
             total: images.total,
             next: images.next,
             unscanned: found.unscanned,
+            searched: Some(found.coverage.images),
             outdated: found.coverage.outdated,
             unsupported: found.coverage.unsupported,
             database_unix_ms: found.database_unix_ms,

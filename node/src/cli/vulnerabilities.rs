@@ -21,6 +21,9 @@ use crate::manage::browse::limits::PAGE_MAX;
 use crate::manage::browse::{Coverage, present, short_digest};
 use crate::supply_chain::vulnerabilities::Counts;
 
+const NO_IMAGES: &str =
+    "no image matches; to select a whole project, use --repository 'PROJECT/**'";
+
 type Client = VulnerabilitiesClient<Channel>;
 
 #[derive(Debug, Args)]
@@ -215,6 +218,7 @@ fn show_affected(page: &AffectedPage) -> (Value, String) {
         ..Coverage::default()
     };
     let mut text = match page.total {
+        0 if page.searched == Some(0) => NO_IMAGES.to_owned(),
         0 if coverage.doubts().is_empty() => "no scanned image is affected".to_owned(),
         0 => "none found so far".to_owned(),
         _ => table.to_string().trim_end().to_owned(),
@@ -227,6 +231,7 @@ fn show_affected(page: &AffectedPage) -> (Value, String) {
     let document = json!({
         "images": Vec::from_iter(page.images.iter().map(affected_json)),
         "total": page.total,
+        "searched": page.searched,
         "unscanned": page.unscanned,
         "outdated": page.outdated,
         "unsupported": page.unsupported,

@@ -1,4 +1,4 @@
-//! Converts errors to HTTP responses. Only this file decides the error code and status.
+//! Converts the errors of the registry API to HTTP responses, with their codes and statuses.
 //!
 //! Clients never see the cause of an error. It is logged once, here.
 

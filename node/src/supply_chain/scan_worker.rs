@@ -65,6 +65,8 @@ pub(crate) struct Worker {
     retry_ended: Notify,
     /// Why the scanner failed on the test image. No job is leased until it passes again.
     fault: RefCell<Option<String>>,
+    /// The last database with which the test image was scanned.
+    tested: Cell<Option<u64>>,
     stopping: CancellationToken,
 }
 
@@ -84,6 +86,7 @@ impl Worker {
             retries: Cell::new(0),
             retry_ended: Notify::new(),
             fault: RefCell::new(None),
+            tested: Cell::new(None),
             stopping: CancellationToken::new(),
         })
     }
@@ -167,6 +170,13 @@ impl Worker {
                 let _ = database.changed().await;
                 continue;
             };
+            // Announcing a corrupt database would keep jobs from the workers with an older one.
+            if self.tested.replace(Some(built)) != Some(built) {
+                if let Err(reason) = Box::pin(self.test()).await {
+                    self.fault.replace(Some(reason));
+                }
+                continue;
+            }
             let accepts_retry = self.retries.get() == 0;
             let offer = match self
                 .client
@@ -223,9 +233,12 @@ impl Worker {
     async fn finish(&self, job: &Job) {
         let (repository, digest) = (&job.repository, job.digest.as_str());
         let outcome = self.scan(job).await.unwrap_or_else(|outcome| outcome);
-        if matches!(outcome, Outcome::Failed(_) | Outcome::Postponed(_))
-            && let Err(reason) = Box::pin(self.test()).await
-        {
+        let is_suspect = match &outcome {
+            Outcome::Failed(_) => true,
+            Outcome::Postponed(reason) => reason.contains(workspace::UNUSABLE),
+            Outcome::Report { .. } | Outcome::NotImage => false,
+        };
+        if is_suspect && let Err(reason) = Box::pin(self.test()).await {
             self.fault.replace(Some(reason));
             return self.release(job).await;
         }

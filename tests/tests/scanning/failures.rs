@@ -143,6 +143,7 @@ fn a_broken_worker_pauses_and_fails_no_image() {
     let (lab, broken) = (Lab::new(), Lab::new());
     let registry = lab.registry();
     broken.write("broken", "");
+    broken.publish(2, "vulnerable");
     let images = Vec::from_iter((0..6).map(|number| format!("clean{number}")));
     for package in &images {
         push(&registry.repository("app"), package);
@@ -163,6 +164,16 @@ fn a_broken_worker_pauses_and_fails_no_image() {
     std::fs::remove_file(broken.path("broken")).unwrap();
     push(&registry.repository("app"), "later");
     assert_eq!(settled(&registry, "app:later")["status"], "scanned");
+
+    broken.write("broken", "");
+    push(&registry.repository("app"), "last");
+    until("the worker has paused again", LONG, || {
+        (broken.read("worker.log").matches("pausing").count() == 2).then_some(())
+    });
+    assert_eq!(
+        scan(&registry, "app:last")["error"],
+        serde_json::Value::Null
+    );
 }
 
 #[test]
@@ -173,9 +184,15 @@ fn an_unreachable_upstream_postpones_the_scan() {
     let cache = Registry::start(lab.setup().with("proxy", &proxy));
     cache.repository("app").get_manifest("clean").expect(200);
     upstream.stop();
-    let _worker = lab.worker(&cache, &["--timeout=2s"]);
+    let _worker = lab.worker(&cache, &[]);
     let scan = scan_when(&cache, "app:clean", |it| it["error"].is_string());
     assert_eq!(scan["status"], "waiting", "{scan}");
+    assert!(
+        scan["error"]
+            .as_str()
+            .unwrap()
+            .contains(": the upstream registry")
+    );
     upstream.run();
     until("the scan succeeds", LONG, || {
         let waited = cli(&cache, "vulnerabilities scan app:clean --wait");

@@ -87,6 +87,15 @@ fn a_search_gives_no_all_clear_while_rescans_wait_or_have_failed() {
     }
     let search = || cli(&registry, &format!("vulnerabilities search {CVE}")).stdout;
     assert!(search().starts_with("no scanned image is affected"));
+    let unmatched = cli(
+        &registry,
+        &format!("vulnerabilities search {CVE} --repository ap"),
+    );
+    assert!(unmatched.stdout.starts_with("no image matches"));
+    let page = registry
+        .client()
+        .get(&format!("/ui/vulnerabilities?q={CVE}&repository=ap"));
+    assert!(text(&page).contains("No image matches"));
 
     std::fs::remove_file(lab.path("release")).unwrap();
     lab.publish(2, "held");

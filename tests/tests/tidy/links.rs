@@ -102,7 +102,7 @@ fn the_index_lists_every_page() {
     let listed = parse(index.expect("the index exists")).targets;
     let unlisted = files.iter().map(|file| file.path.clone()).filter(|path| {
         let is_page = path.starts_with("docs/") && path.ends_with(".md");
-        is_page && path != INDEX && !path.contains("/decisions/") && !listed.contains(path)
+        is_page && path != INDEX && !listed.contains(path)
     });
     assert_none(unlisted.collect());
 }

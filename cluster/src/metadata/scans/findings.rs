@@ -38,8 +38,12 @@ fn flags(severity: Severity, is_fixable: bool) -> u8 {
     (severity as u8) << 1 | u8::from(is_fixable)
 }
 
+/// A table, because an overview decodes millions of findings, and no branch on them is predictable.
+#[inline]
 fn severity(flags: u8) -> Severity {
-    Severity::try_from(i32::from(flags >> 1)).unwrap_or(Severity::Unknown)
+    use Severity::{Critical, High, Low, Medium, Unknown};
+    let all = [Unknown, Low, Medium, High, Critical];
+    all.get(usize::from(flags >> 1)).copied().unwrap_or(Unknown)
 }
 
 /// Returns the higher severity. The result is fixable if either is.

@@ -4,7 +4,7 @@ use clap::Args;
 use roadstead_proto::rpc::scans::GetOverviewRequest;
 use serde_json::json;
 
-use super::{Client, trust};
+use super::{Client, NO_IMAGES, trust};
 use crate::cli::format::count;
 use crate::cli::remote::{CliError, Node, Output, print, print_either};
 use crate::cli::table::{Table, left, right};
@@ -78,6 +78,7 @@ fn show(overview: &Overview) -> String {
         table.row(names.into_iter().chain(numbers));
     }
     sections.push(match overview.findings.len() {
+        0 if coverage.images == 0 => NO_IMAGES.to_owned(),
         0 if coverage.doubts().is_empty() => "no findings".to_owned(),
         0 => "none found so far".to_owned(),
         listed => table.to_string() + &omitted(listed, overview.total_findings),

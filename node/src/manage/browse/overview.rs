@@ -92,7 +92,8 @@ impl Browser {
 
 #[derive(Default)]
 struct Tally {
-    severity: rpc::Severity,
+    /// The highest `rpc::Severity`, as a number, which compares without a branch.
+    severity: i32,
     images: u32,
     in_use: u32,
     fixable: u32,
@@ -125,7 +126,7 @@ impl Totals {
                 Id::Cve(number) => self.cves.entry(number).or_default(),
                 Id::Other(id) => entry(&mut self.others, id),
             };
-            tally.severity = tally.severity.max(severity);
+            tally.severity = tally.severity.max(severity as i32);
             tally.images += 1;
             tally.in_use += u32::from(image.is_in_use);
             tally.fixable += u32::from(is_fixable);
@@ -159,7 +160,9 @@ fn compute(
     findings.sort_unstable_by_key(|(id, it)| (Reverse((it.in_use, it.severity, it.images)), *id));
     let finding = |(id, tally): &(Id<'_>, &Tally)| WidespreadFinding {
         id: id.to_string(),
-        severity: tally.severity.into(),
+        severity: rpc::Severity::try_from(tally.severity)
+            .unwrap_or_default()
+            .into(),
         images: tally.images.into(),
         images_in_use: tally.in_use.into(),
         images_fixable: tally.fixable.into(),

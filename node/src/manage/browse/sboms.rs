@@ -64,8 +64,8 @@ fn find(view: &dyn View, repository: &str, summary: Summary) -> Result<Vec<Sbom>
         .into_iter()
         .chain(children)
     {
-        let verdict = scans::scan(view, repository, subject)?.and_then(|row| row.summary);
-        let verified = verdict.and_then(|it| present(it.sbom));
+        let row = scans::scan(view, repository, subject)?.unwrap_or_default();
+        let verified = scans::verdicts(&row).find_map(|it| present(it.sbom.clone()));
         let found = attachments.of(subject, 0, BTreeSet::new())?.into_iter();
         let found = found.filter(|it| it.kind == Kind::Sbom).map(|it| it.digest);
         let own = Some(subject.to_owned()).filter(|_| summary.kind == Kind::Sbom);

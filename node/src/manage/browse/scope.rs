@@ -146,7 +146,8 @@ impl Scope {
             Ok((is_visible && (is_in_use || !self.only_in_use)).then_some(is_in_use))
         };
         let queue = scans::status(view)?;
-        let is_complete = queue.as_ref().is_some_and(|it| it.sweep.is_none());
+        let is_complete = queue.as_ref().is_some_and(|it| it.sweep.is_none())
+            && read::feature_level(view)? >= scans::SHARED_LEVEL;
         let queue = queue.unwrap_or_default();
         scans::for_each_scan(view, |repository, digest, row| {
             let Some(is_in_use) = select(repository, digest)? else {
@@ -164,7 +165,7 @@ impl Scope {
             }
             Ok(())
         })?;
-        // Images have no row until the first sweep reaches them.
+        // Images have no row until a sweep reaches them. Below level 4, unscannable ones get none.
         if !is_complete {
             walk(view, Table::Manifests, &[], |[repository, digest], _| {
                 if let Some(is_in_use) = select(repository, digest)?

@@ -19,6 +19,9 @@ use crate::base::net::outbound;
 use crate::supply_chain::scan_queue::protocol::{self, Database, Job, Offer};
 use crate::supply_chain::scan_queue::read_secrets;
 
+/// Starts the registry's messages about the upstream of a pull-through cache.
+const UPSTREAM: &str = "the upstream registry";
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("the lease has ended")]
@@ -111,7 +114,9 @@ impl Client {
             || format!("the registry responded with {status}"),
             str::to_owned,
         );
-        if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
+        // Waiting for an upstream would keep the slot from all other images.
+        let is_transient = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
+        if is_transient && !message.starts_with(UPSTREAM) {
             return Err(Error::Unavailable(message));
         }
         Err(Error::Failed(message))

@@ -9,6 +9,7 @@ use tempfile::{Builder, TempDir};
 
 const PREFIX: &str = "roadstead-scanner-";
 const LOCK_FILE: &str = "lock";
+pub(super) const UNUSABLE: &str = "the worker cannot use its temporary directory";
 
 /// A private directory that is locked while its worker runs.
 pub(super) struct Workspace {
@@ -53,5 +54,5 @@ impl Workspace {
 
 /// Describes a failure to use a temporary file.
 pub(super) fn failed(error: io::Error) -> String {
-    format!("the worker cannot use its temporary directory: {error}")
+    format!("{UNUSABLE}: {error}")
 }

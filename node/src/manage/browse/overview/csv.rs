@@ -6,6 +6,9 @@ use crate::manage::browse::Coverage;
 const HEADER: &str = "type,name,severity,images,images_in_use,images_fixable,\
     unscanned,outdated,unsupported,critical,high,medium,low,unknown";
 
+const MONTHS: &str =
+    "january february march april may june july august september october november december";
+
 impl Overview {
     pub(crate) fn to_csv(&self) -> String {
         let coverage = |it: &Coverage, in_use: u64| {
@@ -41,10 +44,12 @@ impl Overview {
 /// Returns a field that a spreadsheet takes neither for a formula, nor for a number or a date.
 fn text(value: &str) -> String {
     let is_formula = value.trim_start().starts_with(['=', '+', '-', '@']);
-    let is_numeric = value.starts_with(|it: char| it.is_ascii_digit())
-        && value
-            .chars()
-            .all(|it| it.is_ascii_digit() || "eE./-:".contains(it));
+    let lower = value.to_ascii_lowercase();
+    let is_month = |word: &str| word.len() >= 3 && MONTHS.split(' ').any(|it| it.starts_with(word));
+    let mut words = lower.split(|it: char| it.is_ascii_digit() || "./-: ".contains(it));
+    let is_numeric = matches!(lower.as_str(), "true" | "false")
+        || lower.contains(|it: char| it.is_ascii_digit())
+            && words.all(|it| matches!(it, "" | "e") || is_month(it));
     let mark = if is_formula || is_numeric { "'" } else { "" };
     if value.contains([',', ';', '"', '\t', '\r', '\n']) {
         return format!("\"{mark}{}\"", value.replace('"', "\"\""));
@@ -62,6 +67,8 @@ mod tests {
             ("CVE-2099-0001", "CVE-2099-0001"),
             ("3rdparty/app", "3rdparty/app"),
             ("007", "'007"),
+            ("mar-1", "'mar-1"),
+            ("true", "'true"),
             ("1e5", "'1e5"),
             ("2026/12", "'2026/12"),
             ("@SUM(A1)", "'@SUM(A1)"),
