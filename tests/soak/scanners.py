@@ -30,12 +30,12 @@ esac
 for name in broken $(ls image/blobs/sha256); do
     [ ! -e "$DATABASE/$name" ] || {{ cat "$DATABASE/$name" >&2; exit 1; }}
 done
-# The limit ends a scan whose worker was killed.
+layer=$(grep -ah '^base layer' image/blobs/*/*)
+# The worker's test image is not held. The limit ends a scan whose worker was killed.
 for _ in $(seq 1200); do
-    [ -e "$DATABASE/held" ] || break
+    [ -n "$layer" ] && [ -e "$DATABASE/held" ] || break
     sleep 0.2
 done
-layer=$(grep -ah '^base layer' image/blobs/*/*)
 cat "$DATABASE/${{layer:-{CLEAN}}}"
 """
 

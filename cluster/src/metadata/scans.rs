@@ -43,6 +43,10 @@ pub const SHARED_LEVEL: u64 = 4;
 
 /// What is known about the vulnerabilities of a manifest.
 #[derive(Debug, Clone, PartialEq)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "boxing would change a released type"
+)]
 pub enum State {
     /// The manifest is absent, an index, or an artifact that no container runtime can start.
     NotScannable,
