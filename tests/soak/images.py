@@ -66,6 +66,11 @@ class Catalog(dict):
         config = b'{"architecture":"amd64","os":"linux"}'
         return self._manifest(CONFIG, config, LAYER, layers)
 
+    def of_layers(self, layers: list[bytes], version: str) -> Image:
+        """An image that differs from others with these layers only in its manifest."""
+        config = b'{"architecture":"amd64","os":"linux"}'
+        return self._manifest(CONFIG, config, LAYER, layers, annotations={"org.opencontainers.image.version": version})
+
     def index(self, rng):
         """A multi-arch image. It may share a platform with an earlier one."""
         earlier = [image for image in self.values() if image.is_platform]

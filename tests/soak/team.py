@@ -74,17 +74,21 @@ class Team:
         grant = ["--grant", f"{self.name}/**:pull"] if verb == "create" else []
         return robot_header(self.run("robot", verb, f"{self.name}+ci", *grant, *arguments, "--output=json"))
 
-    def push(self, suffix, image=None, status=201):
-        """Pushes an image as `v1`, and returns the path of its manifest."""
-        client, repository = self.site.client, self.name + suffix
+    def repository(self, suffix: str) -> str:
+        """The name of a repository that `remove` deletes."""
+        self._repositories.add(self.name + suffix)
+        return self.name + suffix
+
+    def push(self, suffix, image=None, status=201, tag="v1"):
+        """Pushes an image, and returns the path of its manifest."""
+        client, repository = self.site.client, self.repository(suffix)
         image = image or self.world.ledger.images.image(self.rng)
-        self._repositories.add(repository)
         for blob in image.blobs:
             response = client.upload(repository, blob)
             require(response.ok, f"{self.site.name} refuses a blob in {repository}: {response}")
-        response = client.put(repository, "v1", image)
+        response = client.put(repository, tag, image)
         require(response.status == status, f"{self.site.name} answers a push to {repository} with {response}")
-        return f"/v2/{repository}/manifests/v1"
+        return f"/v2/{repository}/manifests/{tag}"
 
     def expect(self, who, header, path, statuses):
         """Asks each node in turn."""

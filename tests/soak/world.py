@@ -153,6 +153,7 @@ class World:
             config["access"] = {"rules": rules}
             if "teams" in self.features and self.supports("robot", "renew"):
                 config["access"]["projects"] = {"creators": {"users": [CREATOR]}}
+                config["notifications"] = {"allow": {"networks": [f"{self._host}/32"]}}
             if self.has_remote_admin:
                 config["access"]["roles"] = {"viewer": {"users": [DEVELOPER]}}
         return config

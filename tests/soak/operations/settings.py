@@ -32,14 +32,15 @@ def kill_leader(world, site):
 
 
 @contextlib.contextmanager
-def receiver(world):
-    """Yields a URL, and the set of the tags of all correctly signed events that arrive there."""
+def receiver(world, secret=SECRET):
+    """Yields a URL, and the set of the tags of all events that arrive there, signed with `secret` if any."""
     tags = set()
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self):
             body = self.rfile.read(int(self.headers["Content-Length"]))
-            if self.headers["X-Roadstead-Signature-256"] == "sha256=" + hmac.digest(SECRET.encode(), body, "sha256").hex():
+            signature = secret and "sha256=" + hmac.digest(secret.encode(), body, "sha256").hex()
+            if self.headers["X-Roadstead-Signature-256"] == signature:
                 tags.add(json.loads(body)["events"][0]["target"].get("tag"))
             self.send_response(200)
             self.end_headers()

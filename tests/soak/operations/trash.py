@@ -4,6 +4,7 @@ import json
 import re
 import time
 
+import crowd
 import restores
 from client import Incomplete
 from failure import Failure, require, until
@@ -251,6 +252,8 @@ def expire_trash(world, rng):
     for name in site.client.listing("_catalog", "repositories"):
         if name.startswith(f"{CACHE_PREFIX}/"):
             site.admin("repository", "delete", name, "--yes", allow=(NOT_FOUND,))
+    crowd.push(site, "crowd/app", rng)
+    site.admin("repository", "delete", "crowd/app", "--yes", allow=(NOT_FOUND,))
     world.log(f"  {site.name} restarts with gc.trash: 1s")
     # The deletion delay also keeps the blobs of a state that a restore has replaced.
     world.gc = {**world.gc, "trash": "1s", "backupretention": "0s", "readingdelay": "0s"}
