@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from chart import NAMES, chart
-from servers import DISTRIBUTION3, OLAREG, program, roadstead
+from servers import DISTRIBUTION3, OLAREG, ZOT, program, roadstead
 
 # The headings of the generated sections, in page order.
 REGISTRY = "## One node and a full deployment\n"
@@ -25,7 +25,10 @@ NODES = "## Cluster\n"
 WEBHOOKS = "## Webhooks\n"
 FEATURES = "## Recovery, import, cache, policies and UI\n"
 TEAMS = "## Trash, projects, scanning and store moves\n"
-SECTIONS = (REGISTRY, LIMITS, ROLLOUTS, NODES, FEATURES, TEAMS, GARBAGE, STORES, WEBHOOKS)
+COSTS = "## CPU time, commits and memory\n"
+NEIGHBOR = "## Noisy neighbor\n"
+LARGE_NEIGHBOR = "## Noisy neighbor with 100,000 images\n"
+SECTIONS = (REGISTRY, LIMITS, ROLLOUTS, COSTS, NODES, FEATURES, TEAMS, NEIGHBOR, LARGE_NEIGHBOR, GARBAGE, STORES, WEBHOOKS)
 
 
 @dataclass
@@ -168,7 +171,7 @@ def versions(names):
         "nginx": lambda: [program("nginx"), "-v"],
         "etcd": lambda: [program("etcd", "ETCD"), "--version"],
     }
-    pinned = {"Distribution": DISTRIBUTION3, "olareg": OLAREG}
+    pinned = {"Distribution": DISTRIBUTION3, "olareg": OLAREG, "zot": ZOT}
     found = []
     for name in names:
         if name in pinned:

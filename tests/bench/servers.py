@@ -6,6 +6,7 @@ is ended by its process id.
 
 import contextlib
 import http.client
+import json
 import os
 import shutil
 import signal
@@ -20,6 +21,8 @@ from gotools import Problem, cache
 
 OLAREG = gotools.GoTool("github.com/olareg/olareg", "v0.1.2", "cmd/olareg", (1, 24))
 DISTRIBUTION3 = gotools.GoTool("github.com/distribution/distribution/v3", "v3.1.4", "cmd/registry", (1, 25))
+# Without build tags, this is the minimal build, which has no extensions.
+ZOT = gotools.GoTool("zotregistry.dev/zot/v2", "v2.1.23", "cmd/zot", (1, 27))
 
 PORTS = range(7300, 7400)
 READY_WITHIN = 60
@@ -175,6 +178,11 @@ def command_of(name, folder, port, settings, driver=None):
         return ["env", "OTEL_TRACES_EXPORTER=none", str(gotools.installed(DISTRIBUTION3, say)), "serve", str(config)]
     if name == "olareg":
         return [olareg(), "serve", "--addr", "127.0.0.1", "--port", str(port), "--dir", str(data)]
+    if name == "zot":
+        http = {"address": "127.0.0.1", "port": str(port)}
+        config = config.with_suffix(".json")
+        config.write_text(json.dumps({"storage": {"rootDirectory": str(data)}, "http": http, "log": {"level": "info"}}))
+        return [str(gotools.installed(ZOT, say)), "serve", str(config)]
     user = "user root;" if os.geteuid() == 0 else ""
     config.write_text(NGINX_CONFIG.format(user=user, folder=folder, data=data, port=port))
     return [program("nginx"), "-p", str(folder), "-e", str(folder / "error.log"), "-c", str(config)]
