@@ -34,7 +34,7 @@ REPOSITORY, BLOB_REPOSITORY = f"{PROJECT}/app", f"{PROJECT}/blobs"
 OTHER, IMAGES_PER_OTHER_REPOSITORY = "other", 10
 SHARED_LAYERS = 5
 SEEDING_CONNECTIONS = 32
-BLOBS, BLOBS_PER_IMAGE = scaled(1000), 100
+BLOBS, BLOBS_PER_IMAGE = scaled(500), 100
 SLOW_UPLOADS, SLOW_BYTES_PER_SECOND, SLOW_CHUNKS_PER_SECOND = 100, 125_000, 4
 WEBHOOKS, WEBHOOKS_PER_PROJECT = 500, 10
 SCAN_WORKERS = 2
@@ -57,7 +57,7 @@ COLUMNS = {
 }
 
 METHOD = """
-The first project has one repository. Its images each have a tag and a manifest, and share a config and five layers. A third project has a tenth as many repositories, each with one empty index. The data is pushed once, and the activities run once, in the order of the table. The nodes, MinIO and all clients share the machine. Redirects are disabled, `gc.readingdelay` is 0, and `gc.rate` is 5,000, ten times the default.
+The first project's images are in one repository. They each have a tag and a manifest, and share a config and five layers. A third project has a tenth as many repositories, each with one empty index. The data is pushed once, and the activities run once, in the order of the table. The nodes, MinIO and all clients share the machine. Redirects are disabled, `gc.readingdelay` is 0, and `gc.rate` is 5,000, ten times the default.
 
 - **The second project** sends 50 GETs per second, alternately for a manifest and a 1 KiB layer, and pushes two images per second, each with a new 1 MiB layer. It sends a password with each request, and uses three connections for pulls and three for pushes, spread over the nodes.
 - **Percentiles** cover every GET and every whole push that was due during the activity, timed from when it was due. Failed ones count too. In less than 50 s there are fewer than 100 pushes, so their p99 is the slowest. The target is three times the quiet value.
@@ -67,9 +67,9 @@ The first project has one repository. Its images each have a tag and a manifest,
 - **Trash pages**: the owner and an anonymous client request the first page in turn, while the deleted repository is in the trash. Like the queries, these are sent one at a time, at most 20 per second.
 - **Slow uploads**: 100 chunked uploads to one node, at 1 Mbit/s each. In 30 s they send more than `buffermemory`.
 - **Retention** removes the older half of the images, and the **restore** undoes that run.
-- **Collection**: a second repository with 1,000 blobs is purged, and the time ends when their objects are deleted.
-- **Expiry**: `gc.trash` is lowered to 1 s, and `gc run` empties the trash.
-- **Webhooks**: 50 projects inside the first get ten each, the most that a project can have. They have no events to send.
+- **Collection**: a second repository with 500 blobs is purged, and the time ends when their objects are deleted.
+- **Expiry**: `gc.trash` is lowered to 1 s, and `gc run` empties the trash. This also deletes the blobs of the scan reports.
+- **Webhooks**: 50 projects inside the first get ten each, the most that a project can have. They have no events to send. The row includes their creation, in one change.
 """
 
 
