@@ -3,6 +3,7 @@
 //! Some services fail or stall a whole request when they cannot delete one of its keys. After such
 //! a request, each key gets its own request for a while, so that the other keys are still deleted.
 
+use std::collections::HashSet;
 use std::slice;
 use std::time::Duration;
 
@@ -53,6 +54,18 @@ impl BatchDeleter {
         keys: &[ObjectKey],
         attempt: Attempt,
     ) -> Vec<Result<()>> {
+        self.delete_with_finished(store, keys, &HashSet::new(), attempt)
+            .await
+    }
+
+    /// Like [`Self::delete`], but uses [`BlobStore::delete_finished`] for the keys in `finished`.
+    pub async fn delete_with_finished(
+        &mut self,
+        store: &dyn BlobStore,
+        keys: &[ObjectKey],
+        finished: &HashSet<ObjectKey>,
+        attempt: Attempt,
+    ) -> Vec<Result<()>> {
         if store.is_local() {
             // The filesystem driver detects stalled calls itself and reports each key separately.
             return store.delete(keys).await;
@@ -61,7 +74,7 @@ impl BatchDeleter {
             Attempt::First => TIMEOUT,
             Attempt::Retry => self.retry_timeout,
         };
-        let results = self.delete_or_split(store, keys, limit).await;
+        let results = self.delete_or_split(store, keys, finished, limit).await;
         if !all_transient(&results) {
             self.reset_timeout();
         } else if attempt == Attempt::Retry {
@@ -79,10 +92,11 @@ impl BatchDeleter {
         &mut self,
         store: &dyn BlobStore,
         keys: &[ObjectKey],
+        finished: &HashSet<ObjectKey>,
         limit: Duration,
     ) -> Vec<Result<()>> {
         if keys.len() > 1 && Instant::now() >= self.split_until {
-            let results = delete_within(store, keys, limit).await;
+            let results = delete_within(store, keys, finished, limit).await;
             if !all_transient(&results) {
                 return results;
             }
@@ -90,7 +104,7 @@ impl BatchDeleter {
         }
         let deletes = keys
             .iter()
-            .map(|key| delete_within(store, slice::from_ref(key), limit));
+            .map(|key| delete_within(store, slice::from_ref(key), finished, limit));
         join_all(deletes).await.into_iter().flatten().collect()
     }
 }
@@ -98,6 +112,7 @@ impl BatchDeleter {
 async fn delete_within(
     store: &dyn BlobStore,
     keys: &[ObjectKey],
+    finished: &HashSet<ObjectKey>,
     limit: Duration,
 ) -> Vec<Result<()>> {
     let timed_out = |key: &ObjectKey| {
@@ -106,8 +121,34 @@ async fn delete_within(
             source: format!("timed out after {} s", limit.as_secs()).into(),
         })
     };
-    let results = timeout(limit, store.delete(keys)).await;
+    let results = timeout(limit, delete_by_kind(store, keys, finished)).await;
     results.unwrap_or_else(|_elapsed| keys.iter().map(timed_out).collect())
+}
+
+/// Deletes the finished keys and the others, and returns the results in the order of `keys`.
+async fn delete_by_kind(
+    store: &dyn BlobStore,
+    keys: &[ObjectKey],
+    finished: &HashSet<ObjectKey>,
+) -> Vec<Result<()>> {
+    let (objects, others): (Vec<_>, Vec<_>) =
+        keys.iter().cloned().partition(|key| finished.contains(key));
+    if objects.is_empty() {
+        return store.delete(keys).await;
+    }
+    if others.is_empty() {
+        return store.delete_finished(keys).await;
+    }
+    let (objects, others) = futures::join!(store.delete_finished(&objects), store.delete(&others));
+    let (mut objects, mut others) = (objects.into_iter(), others.into_iter());
+    let result = |key: &ObjectKey| {
+        if finished.contains(key) {
+            objects.next()
+        } else {
+            others.next()
+        }
+    };
+    keys.iter().map_while(result).collect()
 }
 
 fn all_transient(results: &[Result<()>]) -> bool {

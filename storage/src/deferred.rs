@@ -95,6 +95,13 @@ impl BlobStore for Deferred {
         }
     }
 
+    async fn delete_finished(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
+        match self.store.get() {
+            Some(store) => store.delete_finished(keys).await,
+            None => keys.iter().map(|_| Err(self.unavailable())).collect(),
+        }
+    }
+
     async fn discard_unfinished(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
         match self.store.get() {
             Some(store) => store.discard_unfinished(keys).await,

@@ -287,6 +287,10 @@ impl BlobWriter for FaultyWriter {
             .await
     }
 
+    async fn yield_memory(&mut self) -> Result<()> {
+        self.inner.yield_memory().await
+    }
+
     async fn checkpoint(&mut self) -> Result<Checkpoint> {
         self.script
             .run(Action::Checkpoint, self.inner.checkpoint())

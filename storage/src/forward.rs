@@ -59,6 +59,10 @@ macro_rules! forward_to_inner {
                     self.inner.delete(keys).await
                 }
 
+                async fn delete_finished(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
+                    self.inner.delete_finished(keys).await
+                }
+
                 async fn discard_unfinished(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
                     self.inner.discard_unfinished(keys).await
                 }

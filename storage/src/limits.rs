@@ -87,9 +87,31 @@ pub const OBJECT_BYTES_MAX: u64 = 5 << 40;
 /// upload use the whole memory budget.
 pub(crate) const CONCURRENT_PARTS: usize = 4;
 
-/// Size in bytes of an upload's first reservation from the budget. The reservation then doubles as
-/// needed.
-pub(crate) const BUFFER_BYTES_FIRST: u64 = 64 << 10;
+/// An upload reserves memory from the budget in multiples of this many bytes. A slow upload may
+/// always keep one such step.
+pub(crate) const BUFFER_BYTES_STEP: u64 = 64 << 10;
+
+/// Address space in bytes that a buffer maps first. Most blobs are smaller.
+pub(crate) const BLOCK_BYTES_FIRST: usize = 1 << 20;
+
+/// Minimum address space in bytes of a buffer that has outgrown [`BLOCK_BYTES_FIRST`]. It fits a
+/// part of the default size, so that the contents are copied only once.
+pub(crate) const BLOCK_BYTES_GROWN: usize = 16 << 20;
+
+/// An upload is slow once its caller has reported this many waits for the data of one part. A fast
+/// upload also reports a wait now and then.
+pub(crate) const SLOW_AFTER_WAITS: u32 = 2;
+
+/// Slow uploads together may keep the budget divided by this number. Read-ahead may take half, so
+/// some memory always remains for fast uploads.
+pub(crate) const SLOW_SHARE_DIVISOR: usize = 3;
+
+/// Maximum number of spills of one part: enough for 16 MiB in steps of [`BUFFER_BYTES_STEP`].
+pub(crate) const SPILLS_MAX: usize = 256;
+
+/// Maximum number of slow uploads that hold a part which they have read back from its spills.
+/// Uploads that started together complete their parts together, and would take the whole budget.
+pub(crate) const GATHERS_MAX: usize = 8;
 
 /// Reserve in bytes that one upload may use when the rest of the budget is held by uploads that are
 /// waiting for more. It fits a minimum-size part and the chunks that overlap its ends.

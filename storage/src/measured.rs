@@ -219,6 +219,11 @@ impl BlobStore for Measured {
         timer.stop_each(self.inner.delete(keys).await)
     }
 
+    async fn delete_finished(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
+        let timer = self.start(Action::Delete);
+        timer.stop_each(self.inner.delete_finished(keys).await)
+    }
+
     async fn discard_unfinished(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
         let timer = self.start(Action::DiscardUnfinished);
         timer.stop_each(self.inner.discard_unfinished(keys).await)
@@ -300,6 +305,10 @@ impl BlobWriter for MeasuredWriter {
     async fn write(&mut self, bytes: Bytes) -> Result<()> {
         let timer = self.start(Action::Write);
         timer.stop(self.inner.write(bytes).await)
+    }
+
+    async fn yield_memory(&mut self) -> Result<()> {
+        self.inner.yield_memory().await
     }
 
     async fn checkpoint(&mut self) -> Result<Checkpoint> {

@@ -6,6 +6,7 @@
 //! a small upload      put(key)                                one request, sealed by a checkpoint
 //! a larger one        begin(key), put_part 1, 2, 3 ..., complete(key)
 //! a checkpoint        put(tail): the bytes after the last part, as a separate object
+//! a slow upload       put(tail) ..., get(tail) ..., put_part  if memory is short
 //! a takeover          complete(old), begin(fresh), copy_part 1 ..., put(tail of fresh)
 //! ```
 //!

@@ -100,6 +100,8 @@ impl Page<String> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeleteScope {
     Everything,
+    /// The object and any parts it may consist of. Tails may remain.
+    Finished,
     /// Only unfinished writes: neither the object nor any parts it may consist of.
     Unfinished,
 }
@@ -232,6 +234,10 @@ impl BlobStore for Remote {
 
     async fn delete(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
         self.remove(keys, DeleteScope::Everything).await
+    }
+
+    async fn delete_finished(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
+        self.remove(keys, DeleteScope::Finished).await
     }
 
     async fn discard_unfinished(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {

@@ -157,6 +157,15 @@ pub trait BlobStore: fmt::Debug + Send + Sync + 'static {
     /// Each key may or may not have been deleted.
     async fn delete(&self, keys: &[ObjectKey]) -> Vec<Result<()>>;
 
+    /// Like `delete`, for keys whose writer has finished its object.
+    ///
+    /// Only a failure leaves an unfinished write under such a key, so a driver may save the
+    /// requests that search each key for one. `list` still reports what remains. Decorators must
+    /// forward this method to keep that saving.
+    async fn delete_finished(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
+        self.delete(keys).await
+    }
+
     /// Deletes any unfinished write of each key, but keeps a finished object.
     ///
     /// This removes the leftovers of a crash from keys whose object is finished. Any parts that the
@@ -322,6 +331,21 @@ pub trait BlobWriter: fmt::Debug + Send {
     ///
     /// The bytes were accepted either completely or not at all. `offset` shows which.
     async fn write(&mut self, bytes: Bytes) -> Result<()>;
+
+    /// Tells the driver that the sender is slow. Call it each time the waits for more bytes add up
+    /// to about a second. The driver may then move buffered bytes to the store, so that other
+    /// uploads can use the memory. They do not become durable. Decorators must forward this method.
+    ///
+    /// # Errors
+    ///
+    /// See the trait documentation.
+    ///
+    /// # Cancel safety
+    ///
+    /// The call can be repeated.
+    async fn yield_memory(&mut self) -> Result<()> {
+        Ok(())
+    }
 
     /// Makes all bytes accepted so far durable, and returns a checkpoint that covers them.
     ///

@@ -105,6 +105,13 @@ pub async fn deleted_object_is_gone(store: &dyn BlobStore, _: &Differences) {
     assert_kind(get(store, &key).await, "not_found");
     assert_kind(store.size(&key).await, "not_found");
     assert!(entries(store, "").await.is_empty());
+
+    // `delete_finished` does the same, and also accepts a missing key.
+    let keys = [key, "objects/b".parse().expect("a key")];
+    put(store, &keys[1], &pattern(10)).await;
+    let results = store.delete_finished(&keys).await;
+    assert!(matches!(results[..], [Ok(()), Ok(())]), "{results:?}");
+    assert!(entries(store, "").await.is_empty());
 }
 
 /// Deleting a key removes its unfinished write, which can then no longer be resumed.

@@ -7,7 +7,9 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use memmap2::MmapMut;
+use memmap2::{Advice, MmapMut};
+
+use crate::limits::{BLOCK_BYTES_FIRST, BLOCK_BYTES_GROWN};
 
 /// A growable byte buffer. Unused capacity takes no physical memory.
 #[derive(Debug, Default)]
@@ -31,9 +33,17 @@ impl Block {
     /// # Errors
     ///
     /// Fails if the system is out of memory. The block is then unchanged.
-    pub(super) fn ensure_capacity(&mut self, bytes: usize) -> io::Result<()> {
+    fn ensure_capacity(&mut self, bytes: usize) -> io::Result<()> {
         if bytes > self.capacity() {
-            let mut map = MmapMut::map_anon(bytes)?;
+            let capacity = if bytes <= BLOCK_BYTES_FIRST {
+                BLOCK_BYTES_FIRST
+            } else {
+                bytes.saturating_mul(2).max(BLOCK_BYTES_GROWN)
+            };
+            let mut map = MmapMut::map_anon(capacity)?;
+            // A huge page would take memory that the budget does not count. The call fails on a
+            // kernel that has no huge pages.
+            let _ = map.advise(Advice::NoHugePage);
             map[..self.length].copy_from_slice(self.as_ref());
             self.map = Some(map);
         }
@@ -49,6 +59,27 @@ impl Block {
             self.length = end;
         }
         Ok(())
+    }
+
+    /// Inserts chunks before the contents, growing the capacity if necessary.
+    pub(super) fn prepend(&mut self, chunks: &[Bytes]) -> io::Result<()> {
+        let added: usize = chunks.iter().map(Bytes::len).sum();
+        self.ensure_capacity(self.length + added)?;
+        if let Some(map) = &mut self.map {
+            map.copy_within(..self.length, added);
+            let mut start = 0;
+            for chunk in chunks {
+                map[start..start + chunk.len()].copy_from_slice(chunk);
+                start += chunk.len();
+            }
+            self.length += added;
+        }
+        Ok(())
+    }
+
+    /// Discards the contents and keeps their memory.
+    pub(super) fn clear(&mut self) {
+        self.length = 0;
     }
 }
 
@@ -78,12 +109,24 @@ mod tests {
         let mut block = Block::default();
         let mut expected = Vec::new();
         for number in 0..40_u8 {
-            let chunk = vec![number; usize::from(number) * 331];
+            let chunk = vec![number; usize::from(number) * 3331];
             block.push(&chunk).unwrap();
             expected.extend_from_slice(&chunk);
             assert!(block.as_ref() == expected);
         }
         assert_eq!(block.len(), expected.len());
+    }
+
+    #[test]
+    fn filling_a_part_moves_the_contents_once() {
+        let (mut block, chunk) = (Block::default(), [7; 1 << 16]);
+        let mut capacities = Vec::new();
+        while block.len() as u64 <= crate::limits::PART_BYTES_DEFAULT {
+            block.push(&chunk).unwrap();
+            capacities.push(block.capacity());
+        }
+        capacities.dedup();
+        assert_eq!(capacities, [BLOCK_BYTES_FIRST, BLOCK_BYTES_GROWN]);
     }
 
     #[test]

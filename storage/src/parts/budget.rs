@@ -1,8 +1,11 @@
 //! The memory budget that all uploads of a node share, and from which downloads read ahead.
 //!
 //! An upload reserves memory as bytes arrive, and releases it once the store has them. When the
-//! budget is exhausted, the tails cached between two requests of an upload are evicted first,
-//! because the store already has them. Next, uploads send their buffered bytes. Finally, they wait.
+//! budget is exhausted, idle buffers are evicted first: the empty ones that wait for reuse, then the
+//! tails cached between two requests of an upload, which the store already has. Next, uploads send
+//! their buffered bytes. Finally, they wait.
+//!
+//! Slow uploads may keep only a share of the budget, and spill the rest to the store.
 //!
 //! Uploads that have too little data to send a part could deadlock waiting for each other. A spare
 //! reserve prevents this: one upload at a time may use it, until its bytes are in the store.
@@ -19,7 +22,9 @@ use tokio::time::timeout;
 
 use super::block::{self, Block};
 use crate::error::{Error, Result};
-use crate::limits::{BUFFER_BYTES_FIRST, BUFFER_BYTES_SPARE, PART_BYTES_MIN};
+use crate::limits::{
+    BUFFER_BYTES_SPARE, BUFFER_BYTES_STEP, GATHERS_MAX, PART_BYTES_MIN, SLOW_SHARE_DIVISOR,
+};
 
 /// Bytes per semaphore permit. A semaphore cannot count the memory of a large machine in single
 /// bytes.
@@ -33,6 +38,9 @@ pub(crate) struct Budget {
     spare: Arc<Semaphore>,
     // The share of `free` that downloads may hold.
     read_ahead: Arc<Semaphore>,
+    // The share of `free` that slow uploads may hold.
+    slow: Arc<Semaphore>,
+    gathers: Arc<Semaphore>,
     kept: Mutex<VecDeque<Weak<Mutex<Option<Buffer>>>>>,
     waiting: AtomicUsize,
 }
@@ -48,11 +56,13 @@ pub(super) struct Buffer {
     // The number of bytes that `taken` covers.
     counted: u64,
     spare: Option<OwnedSemaphorePermit>,
+    slow: Option<OwnedSemaphorePermit>,
+    gather: Option<OwnedSemaphorePermit>,
 }
 
-/// A cached tail that may be evicted when memory is short.
+/// A buffer that may be evicted when memory is short: a cached tail, or an empty one for reuse.
 #[derive(Debug)]
-pub(super) struct CachedTail(Arc<Mutex<Option<Buffer>>>);
+pub(super) struct Idle(Arc<Mutex<Option<Buffer>>>);
 
 impl Budget {
     /// Creates a budget of `bytes`, raised if necessary to the minimum that uploads need.
@@ -67,6 +77,8 @@ impl Budget {
             free_units,
             spare: Arc::new(Semaphore::new(1)),
             read_ahead: Arc::new(Semaphore::new(free_units as usize / 2)),
+            slow: Arc::new(Semaphore::new(free_units as usize / SLOW_SHARE_DIVISOR)),
+            gathers: Arc::new(Semaphore::new(GATHERS_MAX)),
             kept: Mutex::default(),
             waiting: AtomicUsize::new(0),
         })
@@ -97,6 +109,8 @@ impl Budget {
             taken: None,
             counted: 0,
             spare: None,
+            slow: None,
+            gather: None,
         }
     }
 
@@ -106,8 +120,8 @@ impl Budget {
             .map_or(self.free_units, |units| units.min(self.free_units))
     }
 
-    /// Evicts the oldest cached tail. Returns `false` if there is none.
-    fn evict_oldest_tail(&self) -> bool {
+    /// Evicts an empty idle buffer, or else the oldest cached tail. Returns `false` if there is none.
+    fn evict_idle(&self) -> bool {
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         while let Some(oldest) = kept.pop_front() {
             let slot = oldest.upgrade();
@@ -142,13 +156,14 @@ impl Buffer {
     ///
     /// [`Error::NoMemory`] if the system is out of memory. The contents are then unchanged.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<()> {
-        let pushed = self.own().and_then(|()| {
-            let counted = usize::try_from(self.counted).unwrap_or_default();
-            let capacity = counted.max(self.bytes.len() + bytes.len());
-            self.bytes.ensure_capacity(capacity)?;
-            self.bytes.push(bytes)
-        });
+        let pushed = self.own().and_then(|()| self.bytes.push(bytes));
         pushed.map_err(|_refused| no_memory())
+    }
+
+    /// Like `push`, but inserts the chunks before the contents.
+    pub(super) fn prepend(&mut self, chunks: &[Bytes]) -> Result<()> {
+        let inserted = self.own().and_then(|()| self.bytes.prepend(chunks));
+        inserted.map_err(|_refused| no_memory())
     }
 
     /// Returns the contents for a request that may outlive its caller. The buffer keeps them too.
@@ -178,27 +193,57 @@ impl Buffer {
         Ok(())
     }
 
-    /// Reserves memory for `more` bytes without waiting, evicting cached tails if necessary.
+    /// Reserves memory for `more` bytes without waiting, evicting idle buffers if necessary.
     /// Returns whether it succeeded.
     pub(super) fn try_reserve(&mut self, more: u64) -> bool {
+        let Some(missing) = self.missing(more) else {
+            return true;
+        };
         loop {
-            // Try to double the reservation, so that growing is rare. Otherwise reserve only the
-            // shortfall.
-            for missing in [self.missing_with_headroom(more), self.missing(more)] {
-                let Some(missing) = missing else {
-                    return true;
-                };
-                let units = self.budget.units(missing);
-                let free = Arc::clone(&self.budget.free);
-                if let Ok(permit) = free.try_acquire_many_owned(units) {
-                    self.grow(missing, Some(permit));
-                    return true;
-                }
+            let free = Arc::clone(&self.budget.free);
+            if let Ok(permit) = free.try_acquire_many_owned(self.budget.units(missing)) {
+                self.grow(missing, Some(permit));
+                return true;
             }
-            if !self.budget.evict_oldest_tail() {
+            if !self.budget.evict_idle() {
                 return false;
             }
         }
+    }
+
+    /// Counts the reservation against the share of slow uploads. Returns `false` if it does not
+    /// fit, in which case the contents should leave memory.
+    pub(super) fn try_hold_slowly(&mut self) -> bool {
+        self.slow = None;
+        if self.has_spare() {
+            return false;
+        }
+        let share = Arc::clone(&self.budget.slow);
+        self.slow = share
+            .try_acquire_many_owned(self.budget.units(self.counted))
+            .ok();
+        self.slow.is_some() || self.counted <= BUFFER_BYTES_STEP
+    }
+
+    /// Like `reserve`, for bytes that are read back from spills. Few buffers at a time hold those.
+    pub(super) async fn reserve_to_gather(&mut self, more: u64, limit: Duration) -> Result<()> {
+        let reserving = async {
+            // The other gathering uploads may be waiting for the spare reserve.
+            let gather = if self.has_spare() {
+                None
+            } else {
+                let gathers = Arc::clone(&self.budget.gathers);
+                match self.gather.take() {
+                    Some(held) => Some(held),
+                    None => gathers.acquire_owned().await.ok(),
+                }
+            };
+            self.reserve(more, limit).await?;
+            self.gather = gather;
+            Ok(())
+        };
+        let reserved = timeout(limit, reserving).await;
+        reserved.unwrap_or_else(|_elapsed| Err(no_memory()))
     }
 
     /// Reserves memory for `more` bytes, waiting up to `limit`.
@@ -232,15 +277,8 @@ impl Buffer {
     /// Returns the bytes to reserve before `more` can be appended, or `None` if they already fit.
     fn missing(&self, more: u64) -> Option<u64> {
         let needed = self.len() + more;
-        (needed > self.counted && !self.has_spare()).then(|| needed - self.counted)
-    }
-
-    /// Like `missing`, with headroom for later writes.
-    fn missing_with_headroom(&self, more: u64) -> Option<u64> {
-        let missing = self.missing(more)?;
-        let doubled = self.counted.saturating_mul(2).max(BUFFER_BYTES_FIRST);
-        let doubled = doubled.min(self.budget.part_bytes_max());
-        Some(missing.max(doubled.saturating_sub(self.counted)))
+        (needed > self.counted && !self.has_spare())
+            .then(|| (needed - self.counted).next_multiple_of(BUFFER_BYTES_STEP))
     }
 
     fn grow(&mut self, missing: u64, permit: Option<OwnedSemaphorePermit>) {
@@ -251,22 +289,36 @@ impl Buffer {
         self.counted += missing;
     }
 
-    /// Turns the buffer into a cached tail that may be evicted when memory is short.
-    pub(super) fn keep(mut self) -> CachedTail {
+    /// Empties the buffer and keeps its memory for another part, unless a request still reads it.
+    pub(super) fn recycle(mut self) -> Option<Idle> {
+        if let Some(shared) = self.shared.take() {
+            self.bytes = Arc::into_inner(shared)?;
+        }
+        self.bytes.clear();
+        Some(self.keep())
+    }
+
+    /// Lets the buffer be evicted when memory is short.
+    pub(super) fn keep(mut self) -> Idle {
         if self.spare.take().is_some() {
             // Only one upload can hold the spare reserve, so it is never cached.
-            return CachedTail(Arc::default());
+            return Idle(Arc::default());
         }
-        let budget = Arc::clone(&self.budget);
+        (self.slow, self.gather) = (None, None);
+        let (budget, is_empty) = (Arc::clone(&self.budget), self.is_empty());
         let slot = Arc::new(Mutex::new(Some(self)));
         let mut kept = budget.kept.lock().unwrap_or_else(PoisonError::into_inner);
         kept.retain(|other| other.strong_count() > 0);
-        kept.push_back(Arc::downgrade(&slot));
+        if is_empty {
+            kept.push_front(Arc::downgrade(&slot));
+        } else {
+            kept.push_back(Arc::downgrade(&slot));
+        }
         drop(kept);
         if budget.waiting.load(Ordering::SeqCst) > 0 {
-            budget.evict_oldest_tail();
+            budget.evict_idle();
         }
-        CachedTail(slot)
+        Idle(slot)
     }
 }
 
@@ -292,7 +344,7 @@ impl Drop for Waiting {
     }
 }
 
-impl CachedTail {
+impl Idle {
     /// Returns the buffer, unless it was evicted.
     pub(super) fn take(self) -> Option<Buffer> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
@@ -381,17 +433,33 @@ mod tests {
         assert!(waiting.as_mut().now_or_never().is_none());
         let kept = others.pop().map(Buffer::keep);
         waiting.await.expect("what was kept");
-        assert!(kept.and_then(CachedTail::take).is_none());
+        assert!(kept.and_then(Idle::take).is_none());
         assert!(first.keep().take().is_none(), "the spare part is not kept");
     }
 
     #[test]
-    fn reserves_only_the_shortfall_when_doubling_does_not_fit() {
+    fn recycled_buffer_keeps_its_memory_until_another_upload_needs_it() {
         let budget = Budget::new(32 * MIB);
+        let tail = filled(&budget, 8 * MIB).keep();
         let mut buffer = filled(&budget, 8 * MIB);
-        let others = filled(&budget, 15 * MIB);
-        assert!(buffer.try_reserve(MIB), "it would double, and needs not");
-        drop(others);
+        let address = buffer.share().as_ptr();
+        let mut buffer = buffer.recycle().and_then(Idle::take).expect("it is kept");
+        assert!(buffer.is_empty() && buffer.missing(8 * MIB).is_none());
+        buffer.push(b"next").expect("memory");
+        assert_eq!(buffer.share().as_ptr(), address);
+
+        let idle = buffer.recycle();
+        let _other = filled(&budget, 16 * MIB);
+        assert!(idle.and_then(Idle::take).is_none());
+        assert!(tail.take().is_some(), "empty buffers are evicted first");
+    }
+
+    #[test]
+    fn buffer_that_a_request_still_reads_is_not_recycled() {
+        let mut buffer = filled(&Budget::new(32 * MIB), MIB);
+        let read = buffer.share();
+        assert!(buffer.recycle().is_none());
+        assert!(read.iter().all(|byte| *byte == 7));
     }
 
     #[tokio::test(start_paused = true)]

@@ -17,6 +17,7 @@ use crate::path::ObjectKey;
 use crate::store::BlobWriter;
 
 mod rules;
+mod slow;
 mod strict;
 
 const MIB: usize = 1 << 20;

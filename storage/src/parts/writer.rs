@@ -4,8 +4,8 @@
 //! Requests run as separate tasks, so that cancelling a call does not interrupt them. Each task
 //! keeps the key locked.
 //!
-//! Invariant: `offset` is `sent` plus the bytes after the last part, which are buffered, cached or
-//! stored in the tail.
+//! Invariant: `offset` is `sent` plus the bytes after the last part, which are spilled, buffered,
+//! cached or stored in the tail.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::PartStore;
-use super::budget::{Budget, Buffer, CachedTail};
+use super::budget::{Budget, Buffer, Idle};
 use super::payload::{Part, Payload, Tail};
 use super::schedule::{part_bytes, smallest_part_bytes};
 use super::tail::name_of_tail;
@@ -27,6 +27,8 @@ use crate::error::{Error, Result};
 use crate::key_locks::KeyLock;
 use crate::limits::{BUFFER_WAIT_TIME, CONCURRENT_PARTS, PART_NUMBER_MAX};
 use crate::store::BlobWriter;
+
+mod spill;
 
 /// The state that all writers of a store share.
 #[derive(Clone, Debug)]
@@ -44,22 +46,36 @@ struct Multipart {
     parts: BTreeMap<u32, String>,
 }
 
+/// The result of a request that took a buffer's contents.
+#[derive(Debug, Default)]
+struct Sent {
+    // `None` for a spill.
+    part: Option<Part>,
+    buffer: Option<Idle>,
+}
+
 #[derive(Debug)]
 pub(super) struct Writer {
     context: WriterContext,
     offset: u64,
     // Bytes in submitted parts, whether or not the store has acknowledged them.
     sent: u64,
-    // The buffered bytes after the submitted parts.
+    // The objects that hold the first bytes after the submitted parts, in order.
+    spills: Vec<Tail>,
+    // The waits that the caller has reported since the last part or checkpoint.
+    waits: u32,
+    // The buffers of stored parts. Reusing them saves a page fault for every 4 KiB.
+    recycled: Vec<Idle>,
+    // The buffered bytes after the submitted parts and the spills.
     buffered: Buffer,
     // Caches the buffered bytes once they are also stored as a tail.
-    kept: Option<CachedTail>,
+    kept: Option<Idle>,
     multipart: Option<Multipart>,
     // Requests that a cancelled call may have left in flight. The next call waits for them.
     beginning: Option<JoinHandle<Result<String>>>,
     storing_tail: Option<(Tail, JoinHandle<Result<()>>)>,
     next_number: u32,
-    in_flight: JoinSet<Result<(u32, String)>>,
+    in_flight: JoinSet<Result<Sent>>,
     sealing: Sealing,
     tail: Option<Tail>,
     // Tails that become obsolete once the latest checkpoint is applied.
@@ -95,6 +111,9 @@ impl Writer {
         Self {
             offset: 0,
             sent: 0,
+            spills: Vec::new(),
+            waits: 0,
+            recycled: Vec::new(),
             buffered: context.budget.buffer(),
             kept: None,
             multipart: None,
@@ -219,17 +238,38 @@ impl Writer {
         (smallest, preferred.max(smallest))
     }
 
-    /// Records the result of one part upload.
-    fn record(
-        &mut self,
-        response: Result<Result<(u32, String)>, tokio::task::JoinError>,
-    ) -> Result<()> {
-        let result = joined("upload part", response).map(|(number, tag)| {
-            if let Some(multipart) = &mut self.multipart {
-                multipart.parts.insert(number, tag);
+    /// Records the result of one part or spill.
+    fn record(&mut self, response: Result<Result<Sent>, tokio::task::JoinError>) -> Result<()> {
+        let result = joined("upload part", response).map(|Sent { part, buffer }| {
+            if let (Some(multipart), Some(part)) = (&mut self.multipart, part) {
+                multipart.parts.insert(part.number, part.tag);
             }
+            self.recycled.extend(buffer);
         });
         self.stop(result)
+    }
+
+    /// Records the requests that have ended, and waits while the maximum number is in flight.
+    async fn wait_for_slot(&mut self) -> Result<()> {
+        while let Some(response) = self.in_flight.try_join_next() {
+            self.record(response)?;
+        }
+        while self.in_flight.len() >= CONCURRENT_PARTS
+            && let Some(response) = self.in_flight.join_next().await
+        {
+            self.record(response)?;
+        }
+        Ok(())
+    }
+
+    /// Returns a buffer for the next part. A slow upload recycles nothing, because a recycled buffer
+    /// holds the memory of a whole part from its first byte.
+    fn next_buffer(&mut self) -> Buffer {
+        if self.is_slow() {
+            self.recycled.clear();
+        }
+        let recycled = std::iter::from_fn(|| self.recycled.pop()).find_map(Idle::take);
+        recycled.unwrap_or_else(|| self.context.budget.buffer())
     }
 
     /// Waits until all parts are stored. If this call is cancelled, the next one waits for the same
@@ -243,10 +283,10 @@ impl Writer {
 
     /// Restores the tail to the buffer, from the cache or else from the store.
     async fn restore_tail(&mut self) -> Result<()> {
-        if let Some(buffer) = self.kept.take().and_then(CachedTail::take) {
+        if let Some(buffer) = self.kept.take().and_then(Idle::take) {
             self.buffered = buffer;
         }
-        let missing = self.offset - self.sent - self.buffered.len();
+        let missing = self.offset - self.sent - self.unsent();
         if missing == 0 {
             return Ok(());
         }
@@ -273,14 +313,11 @@ impl Writer {
         BUFFER_WAIT_TIME.saturating_sub(self.waited)
     }
 
-    /// Sends the buffered bytes as the next part. Waits while the maximum number of parts is in
-    /// flight.
+    /// Sends the spilled and buffered bytes as the next part. Waits while the maximum number of
+    /// parts is in flight.
     async fn send_part(&mut self) -> Result<()> {
-        while self.in_flight.len() >= CONCURRENT_PARTS
-            && let Some(response) = self.in_flight.join_next().await
-        {
-            self.record(response)?;
-        }
+        self.gather().await?;
+        self.wait_for_slot().await?;
         if self.next_number > PART_NUMBER_MAX {
             let source = format!(
                 "the upload reached the limit of {PART_NUMBER_MAX} parts; raise the driver's \
@@ -294,20 +331,22 @@ impl Writer {
         // There is no await from here on, so a cancelled call has done either all of this or none
         // of it.
         let (store, key) = (Arc::clone(&self.context.store), self.key().to_owned());
-        let number = self.next_number;
-        let mut fresh = self.context.budget.buffer();
+        let (number, recycles) = (self.next_number, !self.is_slow());
+        let mut fresh = self.next_buffer();
         let (mut bytes, lease) = (self.buffered.share(), self.lock.lease());
         if let Some(equal) = store.rules().equal_bytes {
             fresh.push(&bytes.split_off(bytes.len().min(equal as usize)))?;
         }
         let buffer = std::mem::replace(&mut self.buffered, fresh);
-        self.waited = Duration::ZERO;
+        (self.waited, self.waits) = (Duration::ZERO, 0);
         self.next_number += 1;
         self.sent += bytes.len() as u64;
         let request = async move {
             let tag = store.put_part(&key, &upload, number, bytes).await;
-            drop((buffer, lease));
-            Ok((number, tag?))
+            let buffer = recycles.then_some(buffer).and_then(Buffer::recycle);
+            drop(lease);
+            let part = Some(Part { number, tag: tag? });
+            Ok(Sent { part, buffer })
         };
         self.in_flight.spawn_on(request, &self.context.runtime);
         Ok(())
@@ -505,23 +544,51 @@ impl BlobWriter for Writer {
         self.forget_tail().await?;
         self.restore_tail().await?;
         let (smallest, preferred) = self.part_bytes();
-        while self.buffered.len() >= preferred {
+        // Spilling is costly, so a part with spills is sent as early as possible.
+        let full = if self.spills.is_empty() {
+            preferred
+        } else {
+            smallest
+        };
+        while self.unsent() >= full {
             self.send_part().await?;
         }
         let more = bytes.len() as u64;
         if !self.buffered.try_reserve(more) {
             // Free memory by sending the buffered bytes, if they are enough for a part.
-            if self.buffered.len() >= smallest {
+            if self.unsent() >= smallest {
                 self.send_part().await?;
             }
+            // Wait for enough to complete a part. If all waiting uploads shared the freed memory
+            // chunk by chunk, none could send one. A sender that makes the node wait would leave
+            // that memory unused.
+            let wanted = match self.waits {
+                0 => more.max(smallest.saturating_sub(self.unsent())),
+                _ => more,
+            };
             let (began, remaining_wait) = (Instant::now(), self.remaining_wait());
-            let reserved = self.buffered.reserve(more, remaining_wait).await;
+            let reserved = self.buffered.reserve(wanted, remaining_wait).await;
             self.waited += began.elapsed();
             reserved?;
         }
         self.buffered.push(&bytes)?;
         self.offset += more;
         Ok(())
+    }
+
+    async fn yield_memory(&mut self) -> Result<()> {
+        self.check()?;
+        self.waits = self.waits.saturating_add(1);
+        if !self.is_slow() || self.buffered.is_empty() || self.buffered.try_hold_slowly() {
+            return Ok(());
+        }
+        self.forget_tail().await?;
+        let (smallest, _) = self.part_bytes();
+        if self.unsent() >= smallest {
+            self.send_part().await
+        } else {
+            self.spill().await
+        }
     }
 
     async fn checkpoint(&mut self) -> Result<Checkpoint> {
@@ -538,18 +605,20 @@ impl BlobWriter for Writer {
             .is_some_and(|at| at.bytes == self.sent && at.bytes + at.tail_bytes() == self.offset);
         if !is_durable && self.offset > 0 && !matches!(self.sealing, Sealing::Sealed) {
             self.restore_tail().await?;
+            self.gather().await?;
             if matches!(self.sealing, Sealing::Open) {
                 self.seal().await?;
             } else {
                 self.store_rest().await?;
             }
         }
-        if !self.buffered.is_empty() {
+        let rest = std::mem::replace(&mut self.buffered, self.context.budget.buffer());
+        if !rest.is_empty() {
             // The store has these bytes, so let other uploads evict them.
-            let fresh = self.context.budget.buffer();
-            self.kept = Some(std::mem::replace(&mut self.buffered, fresh).keep());
+            self.kept = Some(rest.keep());
         }
-        self.waited = Duration::ZERO;
+        self.recycled.clear();
+        (self.waited, self.waits) = (Duration::ZERO, 0);
         let payload = self.payload();
         let checkpoint = payload.checkpoint(self.context.store.tag())?;
         // The previous tail becomes obsolete only now, and may be deleted only after this
@@ -575,6 +644,7 @@ impl BlobWriter for Writer {
         }
         self.forget_tail().await?;
         self.restore_tail().await?;
+        self.gather().await?;
         if self.multipart.is_none() {
             self.seal().await?;
         } else {

@@ -103,11 +103,15 @@ impl<S: Service> Bucket<S> {
 
     async fn delete_key(&self, key: ObjectKey, scope: DeleteScope) -> Result<()> {
         let path = self.path(key.as_str());
-        if scope == DeleteScope::Everything {
+        if scope == DeleteScope::Finished && !S::PROFILE.keeps_parts {
+            let deleted = self.confirmed(self.service.delete(&path).await).await;
+            return found(deleted).map(drop);
+        }
+        if scope != DeleteScope::Unfinished {
             // Delete the object first, so that it never exists without its parts.
             found(self.service.delete(&path).await)?;
         }
-        let with_parts = scope == DeleteScope::Everything || !S::PROFILE.keeps_parts;
+        let with_parts = scope != DeleteScope::Unfinished || !S::PROFILE.keeps_parts;
         let mut paths = in_bucket(paths_under(&self.service, &format!("{path}.")).await)?;
         paths.retain(|other| match segment_owner(other) {
             Some(owner) => with_parts && owner == path,

@@ -1,12 +1,13 @@
 //! Deletes keys: finds the objects that belong to each key, aborts its multipart uploads one by
-//! one, and deletes the objects in batches.
+//! one, and deletes the objects in batches. Finished keys share one listing of multipart uploads,
+//! and only those that appear in it are searched.
 //!
 //! If the object is kept, a multipart upload that has parts is not aborted, because the object may
 //! have been assembled from it. A store that fails just after completing an upload may continue to
 //! list the upload, and aborting it then destroys the object's data (SeaweedFS until September
 //! 2026, SeaweedFS issue 11382).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use aws_sdk_s3::types::{Delete, ObjectIdentifier};
 use futures::StreamExt;
@@ -14,11 +15,11 @@ use futures::stream;
 
 use super::bucket::Bucket;
 use super::failure::{code, status};
-use super::listing::{names_of, uploads_of};
+use super::listing::{self, names_of, uploads_of};
 use crate::error::{Error, Result};
 use crate::limits::{STORE_CONCURRENT_DELETES, STORE_DELETE_BATCH_MAX};
 use crate::parts::PartStore;
-use crate::path::ObjectKey;
+use crate::path::{OBJECTS_PREFIX, ObjectKey};
 use crate::remote::DeleteScope;
 
 /// Deletes the data of the keys, and returns one result for each key.
@@ -27,9 +28,19 @@ pub(super) async fn remove(
     keys: Vec<ObjectKey>,
     scope: DeleteScope,
 ) -> Vec<Result<()>> {
-    let lookups = keys
-        .iter()
-        .map(|key| abort_uploads(bucket, key.as_str(), scope));
+    let uploading = match scope {
+        DeleteScope::Finished => keys_with_uploads(bucket).await,
+        DeleteScope::Everything | DeleteScope::Unfinished => None,
+    };
+    let lookups = keys.iter().map(|key| {
+        let is_plain = uploading.as_ref().is_some_and(|found| !found.contains(key));
+        async move {
+            if is_plain {
+                return Ok(vec![key.to_string()]);
+            }
+            abort_uploads(bucket, key.as_str(), scope).await
+        }
+    });
     let lookups: Vec<_> = lookups.collect();
     let found: Vec<Result<Vec<String>>> = stream::iter(lookups)
         .buffered(STORE_CONCURRENT_DELETES)
@@ -48,15 +59,23 @@ pub(super) async fn remove(
     found.into_iter().map(result).collect()
 }
 
+/// Returns the keys of blobs that have multipart uploads, or `None` if one request does not tell.
+/// Each key is then searched, which also reports a failure of the store for that key.
+async fn keys_with_uploads(bucket: &Bucket) -> Option<HashSet<ObjectKey>> {
+    let page = listing::uploads(bucket, OBJECTS_PREFIX, None).await.ok()?;
+    let keys = page.items.into_iter().flatten().map(|entry| entry.key);
+    page.next.is_none().then(|| keys.collect())
+}
+
 /// Aborts the multipart uploads of a key, and returns the names of the objects to delete. If the
 /// object is kept, only uploads without parts are aborted.
 async fn abort_uploads(bucket: &Bucket, name: &str, scope: DeleteScope) -> Result<Vec<String>> {
     for upload in uploads_of(bucket, name).await? {
-        if scope == DeleteScope::Everything || is_empty(bucket, name, &upload).await? {
+        if scope != DeleteScope::Unfinished || is_empty(bucket, name, &upload).await? {
             abort(bucket, name, &upload).await?;
         }
     }
-    names_of(bucket, name, scope == DeleteScope::Everything).await
+    names_of(bucket, name, scope != DeleteScope::Unfinished).await
 }
 
 /// Aborts the multipart uploads of a key, except `kept`.
