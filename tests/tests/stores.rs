@@ -22,6 +22,7 @@ mod serving;
 mod stage;
 mod stateless;
 mod swift;
+mod upload_memory;
 
 mod s3 {
     mod down;

@@ -70,6 +70,10 @@ pub const REDIRECT_VALID_MIN: Duration = Duration::from_secs(60);
 /// expired or been cancelled, and its data would then only waste disk space.
 pub const UPLOAD_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
+/// An upload offers its buffered data to the store each time it has waited this long in total for
+/// its client.
+pub(super) const UPLOAD_WAIT_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Time that cancelling an upload waits for a request in progress on it.
 pub const CANCEL_WAIT: Duration = Duration::from_secs(2);
 

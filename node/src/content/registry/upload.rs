@@ -7,6 +7,7 @@
 //! Ownership of an upload is decided in `apply`, and the session actor serializes its requests.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -22,11 +23,11 @@ use roadstead_proto::rpc::state;
 use roadstead_proto::{Algorithm, Digest, RepositoryName, UploadId};
 use roadstead_storage::{BlobStore, BlobWriter, Checkpoint, ObjectKey};
 use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 pub use self::sessions::Uploads;
-use super::limits::UPLOAD_CHECK_INTERVAL;
+use super::limits::{UPLOAD_CHECK_INTERVAL, UPLOAD_WAIT_INTERVAL};
 use crate::base::error::RegistryError;
 use crate::base::integrity::disk_space::Space;
 use crate::base::integrity::marker::StoreGuard;
@@ -274,8 +275,9 @@ impl Upload {
         } = chunk;
         self.seek(start).await?;
         let (begin, mut last_check) = (self.offset, Instant::now());
+        let mut waited = Duration::ZERO;
         loop {
-            match body.recv().await {
+            match self.receive(&mut body, &mut waited).await? {
                 Some(Piece::Data(data)) => self.write(data).await?,
                 Some(Piece::End) => break,
                 None => return Err(self.interrupt(RegistryError::BodyBroken).await),
@@ -301,6 +303,41 @@ impl Upload {
                 }
                 Ok(())
             }
+        }
+    }
+
+    /// Waits for the next piece of a body. `waited` sums these waits, and the writer is told of
+    /// each full interval, so that a slow or stalled client cannot keep the store's buffers.
+    async fn receive(
+        &mut self,
+        body: &mut mpsc::Receiver<Piece>,
+        waited: &mut Duration,
+    ) -> Result<Option<Piece>, UploadError> {
+        loop {
+            if *waited >= UPLOAD_WAIT_INTERVAL {
+                *waited = Duration::ZERO;
+                if let Some(writer) = &mut self.writer
+                    && let Err(error) = writer.yield_memory().await
+                {
+                    return Err(Box::pin(self.fail_body(error)).await);
+                }
+            }
+            let began = Instant::now();
+            let piece = timeout(UPLOAD_WAIT_INTERVAL - *waited, body.recv()).await;
+            *waited += began.elapsed();
+            if let Ok(piece) = piece {
+                return Ok(piece);
+            }
+        }
+    }
+
+    /// Handles an error of the writer while a body is being received.
+    async fn fail_body(&mut self, error: roadstead_storage::Error) -> UploadError {
+        match error {
+            roadstead_storage::Error::NoMemory { .. } => {
+                self.interrupt(RegistryError::store(error)).await
+            }
+            _ => self.handle_write_error(error).await,
         }
     }
 
@@ -364,12 +401,8 @@ impl Upload {
         };
         let length = data.len() as u64;
         // The driver writes in the background, so hashing overlaps with the write.
-        match writer.write(data.clone()).await {
-            Ok(()) => {}
-            Err(error @ roadstead_storage::Error::NoMemory { .. }) => {
-                return Err(self.interrupt(RegistryError::store(error)).await);
-            }
-            Err(error) => return Err(self.handle_write_error(error).await),
+        if let Err(error) = writer.write(data.clone()).await {
+            return Err(self.fail_body(error).await);
         }
         if let Some(hasher) = &mut self.hasher {
             hasher.update(&data);
