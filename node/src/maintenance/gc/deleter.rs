@@ -5,16 +5,19 @@
 //! and objects that the store refused to delete. Rounds back off while the store keeps refusing.
 //! Failed deletes therefore block nothing and need not be remembered, however many there are.
 
+use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roadstead_cluster::metadata::View;
+use roadstead_cluster::garbage::ReclaimedObject;
+use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::{garbage, read};
 use roadstead_proto::rpc::metadata::Forget;
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_storage::Backoff;
+use roadstead_proto::rpc::state::object::State;
 use roadstead_storage::batch_delete::Attempt;
+use roadstead_storage::{Backoff, ObjectKey};
 use tokio::time::Instant;
 
 use super::CollectionError;
@@ -170,9 +173,10 @@ impl Deleter {
         let limit = self.worker.deletes_per_step();
         let query = |view: &dyn View| {
             let found = garbage::reclaimed(view, &from, until_ms, limit)?;
-            Ok((found, read::now_ms(view)?))
+            let finished = finished_keys(view, &found.items)?;
+            Ok((found, finished, read::now_ms(view)?))
         };
-        let (found, complete_ms) = self.worker.tools.metadata.read(query).await?;
+        let (found, finished, complete_ms) = self.worker.tools.metadata.read(query).await?;
         let objects = found.items;
         let mut outcome = StepResult {
             complete_ms,
@@ -194,15 +198,10 @@ impl Deleter {
         let step = self.worker.step(run, attempted).await?;
         let keys = objects.iter().map(|object| object.object_key.as_str());
         let started = Instant::now();
+        let tools = &self.worker.tools;
         let results = self
             .remover
-            .remove(
-                &self.worker.tools,
-                &step,
-                keys,
-                Removal::Everything,
-                attempt,
-            )
+            .remove(tools, &step, keys, &finished, Removal::Everything, attempt)
             .await?;
         if results
             .iter()
@@ -231,6 +230,23 @@ impl Deleter {
         });
         Ok(outcome)
     }
+}
+
+/// Returns the keys whose object was finished. The key of an abandoned upload has either a
+/// checkpoint or no recorded size.
+fn finished_keys(
+    view: &dyn View,
+    objects: &[ReclaimedObject],
+) -> Result<HashSet<ObjectKey>, Fault> {
+    let mut finished = HashSet::new();
+    for object in objects {
+        let state = garbage::object(view, &object.object_key)?.and_then(|row| row.state);
+        if matches!(state, Some(State::Reclaimed(row)) if row.size > 0 && row.checkpoint.is_empty())
+        {
+            finished.extend(ObjectKey::parse(&object.object_key).ok());
+        }
+    }
+    Ok(finished)
 }
 
 /// The result of one delete step.

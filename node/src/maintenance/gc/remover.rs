@@ -1,6 +1,8 @@
 //! Removes keys from the object store. Every delete of the deleter and the sweeper goes through
 //! here, and therefore through the archive flush and the ownership check.
 
+use std::collections::HashSet;
+
 use roadstead_storage::batch_delete::{Attempt, BatchDeleter};
 use roadstead_storage::{Error as StoreError, ObjectKey};
 use tokio::time::Instant;
@@ -41,12 +43,14 @@ pub(super) struct Remover {
 
 impl Remover {
     /// Removes unreferenced keys from the store, after checking that this cluster is still the
-    /// store's only owner. `_step` proves that the throttle allowed the work.
+    /// store's only owner. `_step` proves that the throttle allowed the work. The store need
+    /// not search the keys in `finished` for unfinished writes.
     pub(super) async fn remove(
         &mut self,
         tools: &Tools,
         _step: &Step,
         keys: impl Iterator<Item = &str>,
+        finished: &HashSet<ObjectKey>,
         removal: Removal,
         attempt: Attempt,
     ) -> Result<Vec<RemovalResult>, CollectionError> {
@@ -62,7 +66,10 @@ impl Remover {
         let responses = match removal {
             Removal::Everything => {
                 let store = tools.store.as_ref();
-                self.batches.delete(store, &valid, attempt).await
+                let batches = &mut self.batches;
+                batches
+                    .delete_with_finished(store, &valid, finished, attempt)
+                    .await
             }
             Removal::Unfinished => tools.store.discard_unfinished(&valid).await,
         };

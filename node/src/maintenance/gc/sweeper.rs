@@ -14,6 +14,7 @@
 //! An object without a row is also kept while a retained restore point needs it, or while it is
 //! the only intact copy of a blob.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures::{StreamExt, stream};
@@ -179,9 +180,10 @@ impl Sweeper {
         for objects in found.chunks(self.worker.deletes_per_step()) {
             let step = self.worker.step(run, objects.len()).await?;
             let keys = objects.iter().map(|info| info.key.as_str());
+            let (tools, finished) = (&self.worker.tools, HashSet::new());
             let removed = self
                 .remover
-                .remove(&self.worker.tools, &step, keys, removal, Attempt::First)
+                .remove(tools, &step, keys, &finished, removal, Attempt::First)
                 .await?;
             let deleted = removed
                 .iter()

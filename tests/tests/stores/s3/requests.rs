@@ -1,5 +1,5 @@
-//! Counts the store requests that a push and a pull need, using a proxy between the registry and
-//! the store.
+//! Counts the store requests that a push, a pull and garbage collection need, using a proxy between
+//! the registry and the store.
 
 use std::collections::BTreeMap;
 
@@ -134,4 +134,32 @@ fn pull_of_a_few_megabytes_is_one_request() {
         assert_eq!(response.header("content-length"), content.len().to_string());
     });
     assert!(seen.len() <= 1, "{}", shown(&seen));
+}
+
+#[test]
+fn collecting_blobs_takes_one_listing_for_each_batch() {
+    let bucket_root = BucketRoot::fresh();
+    let proxy = Proxy::in_front_of(bucket_root.bucket.address());
+    let mut registry = Registry::prepare(bucket_root.setup_behind(&proxy));
+    registry.variable("REGISTRY_GC_READINGDELAY", "0s");
+    registry.variable("REGISTRY_GC_RATE", "100000");
+    registry.run();
+    let repository = registry.repository("requests/app");
+    let digests = Vec::from_iter((0..200).map(|seed| repository.push_blob(&random(seed, 100))));
+    let stored = bucket_root.digests();
+    proxy.clear_requests();
+    for digest in &digests {
+        repository.delete_blob(digest).expect(202);
+    }
+    bucket_root.wait_for_exactly(&[]);
+
+    let seen = proxy.requests();
+    for (key, _) in stored {
+        let id = key.rsplit('/').next().expect("a name");
+        let is_listed = seen.iter().any(|one| one.query.contains(id));
+        assert!(!is_listed, "{key} has its own listing:{}", shown(&seen));
+    }
+    let count = |kind| kinds(&seen).get(&kind).copied().unwrap_or_default();
+    let batches = count(Kind::DeleteMany) + count(Kind::Delete);
+    assert!(count(Kind::ListUploads) <= batches, "{}", shown(&seen));
 }
