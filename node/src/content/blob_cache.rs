@@ -4,6 +4,7 @@
 //! store bypasses it, so it cannot hide damage. The cache is disposable: nothing is fsynced, a file
 //! is hashed once in each process run before it is used, and any failure falls back to the store.
 
+mod adoption;
 mod disk;
 mod fill;
 mod index;
@@ -29,7 +30,7 @@ use tokio::sync::watch;
 
 use self::disk::{Disk, Stamp};
 pub(crate) use self::disk::{Volume, remove_copies};
-use self::fill::Progress;
+use self::fill::{Progress, Start};
 use self::index::Index;
 use self::metrics::Counters;
 use crate::base::conditions::Job;
@@ -172,6 +173,23 @@ impl BlobCache {
         }
     }
 
+    /// Makes a file without a name the entry of a blob, as after its first pull. The content must
+    /// match the digest. Requests from now on wait for the entry instead of reading the store.
+    pub(crate) fn adopt(&self, object: &Arc<Object>, file: Arc<std::fs::File>) {
+        let Some(cache) = &self.0 else {
+            return;
+        };
+        let (name, mut index) = (&object.name, lock(&cache.index));
+        if index.get(name).is_some() || index.fill(name).is_some() || index.is_busy() {
+            return;
+        }
+        if index.admits(object.size, false) {
+            cache.spawn(&mut index, object, Start::Adopt(file), false);
+        } else {
+            index.remember(name);
+        }
+    }
+
     /// Returns whether a blob is cached and verified.
     pub(crate) fn contains(&self, object: &Object) -> bool {
         let stamp = |cache: &Arc<Cache>| lock(&cache.index).get(&object.name)?.stamp;
@@ -265,7 +283,7 @@ impl Cache {
         match index.get(name).map(|entry| entry.stamp) {
             Some(Some(stamp)) => Lookup::Cached(stamp),
             _ if index.is_busy() => Lookup::Absent,
-            Some(None) => Lookup::Joined(self.spawn(&mut index, object, Progress::Verifying, true)),
+            Some(None) => Lookup::Joined(self.spawn(&mut index, object, Start::Verify, true)),
             None if !is_pull => Lookup::Absent,
             None => {
                 let is_hot = index.was_requested(name) || is_warming;
@@ -273,7 +291,7 @@ impl Cache {
                     index.remember(name);
                     return Lookup::Absent;
                 }
-                Lookup::Started(self.spawn(&mut index, object, Progress::Opening, is_hot))
+                Lookup::Started(self.spawn(&mut index, object, Start::Download, is_hot))
             }
         }
     }

@@ -100,6 +100,25 @@ fn parallel_fetch_shares_one_download_that_outlives_its_client() {
     assert_eq!(observed.requested(content.len()), content.len());
 }
 
+/// On the volume of the metadata, the spool file is linked. To another volume, it is copied.
+#[test]
+fn blob_from_an_upstream_is_cached_without_reading_the_store() {
+    let upstream = Registry::start(Setup::default());
+    let content = random(1, 9 * MIB + 1);
+    let blob = (upstream.repository("app").push_blob(&content), content);
+    let remote = format!("remoteurl: http://{}", upstream.address());
+    let mount = Mount::memory(32 * MIB as u64);
+    for volume in [None, Some(&mount)] {
+        let mut observed = Observed::start(|setup| match volume {
+            Some(mount) => stored_in(mount, setup).with("proxy", &remote),
+            None => setup.with("proxy", &remote),
+        });
+        assert_eq!((observed.pull(&blob), observed.pull(&blob)), (0, 0));
+        observed.registry.restart();
+        assert_eq!(observed.pull(&blob), 0, "the file is an ordinary entry");
+    }
+}
+
 #[test]
 fn small_range_of_a_cold_blob_does_not_download_it() {
     let observed = Observed::start(|setup| setup);

@@ -4,12 +4,15 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use roadstead_proto::{Algorithm, Digest};
-use rustix::fs::{FallocateFlags, OFlags, fallocate, fcntl_setfl, statvfs};
+use rustix::fs::{
+    AtFlags, CWD, FallocateFlags, Mode, OFlags, fallocate, fchmod, fcntl_setfl, linkat, statvfs,
+};
 use rustix::io::Errno;
 use tempfile::NamedTempFile;
 use tokio::sync::Semaphore;
@@ -191,6 +194,14 @@ impl Disk {
             }
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Names a file that was created with `O_TMPFILE`. Fails if it is on another volume.
+    pub(super) fn link(&self, file: &File, name: &str) -> io::Result<Stamp> {
+        fchmod(file, Mode::RUSR | Mode::WUSR)?;
+        let source = format!("/proc/self/fd/{}", file.as_raw_fd());
+        linkat(CWD, source, CWD, self.path(name), AtFlags::SYMLINK_FOLLOW)?;
+        Ok(Stamp::of(&file.metadata()?))
     }
 
     pub(super) fn remove(&self, name: &str) -> io::Result<()> {

@@ -68,8 +68,17 @@ pub(super) async fn wait_for(
     }
 }
 
+/// Where a fill first looks for the content.
+pub(super) enum Start {
+    /// In a file of an earlier run.
+    Verify,
+    /// In a checked file without a name.
+    Adopt(Arc<File>),
+    Download,
+}
+
 /// The reason that a fill ended early.
-enum Stop {
+pub(super) enum Stop {
     Full,
     Disk(io::Error),
     Store(StorageError),
@@ -82,19 +91,25 @@ impl From<io::Error> for Stop {
 }
 
 impl Cache {
-    /// Starts the task for a blob. `first` selects whether it begins by verifying a file.
+    /// Starts the task for a blob.
     pub(super) fn spawn(
         self: &Arc<Self>,
         index: &mut Index,
         object: &Arc<Object>,
-        first: Progress,
+        start: Start,
         is_hot: bool,
     ) -> watch::Receiver<Progress> {
-        let (sender, progress) = watch::channel(first);
+        let (sender, progress) = watch::channel(match start {
+            Start::Verify => Progress::Verifying,
+            Start::Adopt(_) | Start::Download => Progress::Opening,
+        });
         index.begin_fill(&object.name, progress.clone(), is_hot);
         let (cache, object) = (Arc::clone(self), Arc::clone(object));
         self.runtime.spawn(async move {
-            let result = cache.fill(&object, &sender).await;
+            let result = match start {
+                Start::Adopt(file) => cache.adopt(&object, file, &sender).await,
+                Start::Verify | Start::Download => cache.fill(&object, &sender).await,
+            };
             let stored = result.as_ref().ok().map(|(_, stamp)| (object.size, *stamp));
             // This comes first, so that a client's next request cannot join a finished fill.
             lock(&cache.index).end_fill(&object.name, stored);
@@ -126,7 +141,8 @@ impl Cache {
         // Open the object first, so that nothing is evicted while the store is down.
         let reader = (object.source)(None).await.map_err(Stop::Store)?;
         let (cache, wanted) = (Arc::clone(self), Arc::clone(object));
-        let created = self.disk.run(move || cache.allocate(&wanted)).await?;
+        let create = move || cache.allocate(&wanted, |disk| disk.create(wanted.size));
+        let created = self.disk.run(create).await?;
         let (file, path) = created.ok_or(Stop::Full)?.into_parts();
         let file = Arc::new(file);
         progress.send_replace(Progress::Filling(Arc::clone(&file), 0));
@@ -136,9 +152,13 @@ impl Cache {
             return Err(stop);
         }
         let stamp = self.publish(object, &file, path).await?;
+        self.report_success();
+        Ok((file, stamp))
+    }
+
+    pub(super) fn report_success(&self) {
         Self::JOB.succeeded();
         self.is_failing.store(false, Ordering::Relaxed);
-        Ok((file, stamp))
     }
 
     async fn download(
@@ -187,7 +207,7 @@ impl Cache {
     }
 
     /// Gives a complete file its final name.
-    async fn publish(
+    pub(super) async fn publish(
         &self,
         object: &Object,
         file: &Arc<File>,

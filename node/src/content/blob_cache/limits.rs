@@ -19,6 +19,9 @@ pub(super) const WRITE_CHUNKS_MAX: usize = 16;
 /// Bytes of a file that are hashed in one step.
 pub(super) const VERIFY_BYTES: u64 = 4 << 20;
 
+/// Bytes of an adopted file that are copied from another volume in one step.
+pub(super) const COPY_BYTES: u64 = 4 << 20;
+
 /// Time that a request waits for a file of an earlier run to be hashed before it reads the store.
 pub(super) const VERIFY_WAIT: Duration = Duration::from_secs(10);
 

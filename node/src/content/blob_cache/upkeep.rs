@@ -8,9 +8,8 @@ use std::sync::Arc;
 use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{View, keys};
-use tempfile::NamedTempFile;
 
-use super::disk::{digest_in, name_of};
+use super::disk::{Disk, digest_in, name_of};
 use super::limits::{UPKEEP_ENTRIES, UPKEEP_INTERVAL};
 use super::{Cache, Object};
 use crate::base::runtime::lock;
@@ -43,16 +42,20 @@ impl Cache {
         }
     }
 
-    /// Evicts blobs to make space for a fill, and creates its file. Returns `None` if it does not
-    /// fit.
-    pub(super) fn allocate(&self, object: &Object) -> io::Result<Option<NamedTempFile>> {
+    /// Evicts blobs to make space for a fill, and runs `create`, which takes that space. Returns
+    /// `None` if the blob does not fit.
+    pub(super) fn allocate<T>(
+        &self,
+        object: &Object,
+        create: impl FnOnce(&Disk) -> io::Result<T>,
+    ) -> io::Result<Option<T>> {
         let _allocation = self.disk.lock_allocation();
         self.measure()?;
         let Some(evicted) = lock(&self.index).reserve(&object.name, object.size) else {
             return Ok(None);
         };
         self.remove_evicted(&evicted)?;
-        self.disk.create(object.size).map(Some)
+        create(&self.disk).map(Some)
     }
 
     fn shrink(&self) -> io::Result<()> {

@@ -1,5 +1,6 @@
 //! Opens blobs for reading, or redirects the client to the store.
 
+use std::fs::File;
 use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::Arc;
@@ -205,6 +206,22 @@ impl Registry {
             async move { recheck::suspect(&suspect.0, &suspect.1).await }.boxed()
         });
         blob_cache::Object::new(blob, digest, source, Some(on_mismatch))
+    }
+
+    /// Offers the blob cache a file without a name, whose content the caller has checked against
+    /// the digest of a stored blob.
+    pub(crate) async fn cache_file(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        file: Arc<File>,
+    ) {
+        if self.blob_cache.is_enabled()
+            && let Ok((seen, _)) = self.linked_blob(repository, digest).await
+        {
+            let object = self.cacheable(&seen.found.blob, digest);
+            self.blob_cache.adopt(&object, file);
+        }
     }
 
     /// Opens this node's cached copy of a blob's object, after hashing it again.

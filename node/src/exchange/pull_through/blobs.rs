@@ -182,12 +182,14 @@ impl CachedRepository {
         let download = client.blob(&name, digest).await?;
         let mut chunks = download.chunks.map_err(CacheError::from).boxed();
         let may_stream = self.check_quotas(digest, download.size).await?;
+        let mut file = None;
         if download.size > WITHHELD_BYTES {
             let spool = if may_stream {
                 self.state.spools.create(download.size).await?
             } else {
                 None
             };
+            file = spool.as_ref().map(|spool| Arc::clone(&spool.file));
             match spool {
                 Some(spool) => chunks = spooled(chunks, spool, progress),
                 None => drop(progress.send_replace(Progress::Fetching(download.size))),
@@ -196,6 +198,10 @@ impl CachedRepository {
         transfers
             .write(&self.name, digest, download.size, chunks)
             .await?;
+        if let Some(file) = file {
+            // The upload has checked the digest of the bytes that were written to the file.
+            Box::pin(transfers.registry.cache_file(&self.name, digest, file)).await;
+        }
         self.counters().fetched(BLOB, download.size);
         Ok(())
     }

@@ -22,9 +22,10 @@ pub(super) struct Spools {
     reserved: Arc<AtomicU64>,
 }
 
-/// A file without a name, so that a crash leaves nothing behind.
+/// A file without a name, so that a crash leaves nothing behind. The blob cache may adopt it once
+/// its blob is stored.
 pub(super) struct Spool {
-    file: File,
+    pub(super) file: Arc<File>,
     pub(super) size: u64,
     reserved: Arc<AtomicU64>,
 }
@@ -56,7 +57,7 @@ impl Spools {
                 .is_ok();
             Ok(fits.then(|| {
                 Arc::new(Spool {
-                    file,
+                    file: Arc::new(file),
                     size,
                     reserved,
                 })
