@@ -218,7 +218,7 @@ mirror: ## Test the cache and replication with Docker, containerd, cosign and Di
 	$(if $(ONLY),,$(suite) mirror --ignored)
 	tests/clients/mirror $(addprefix -k ,$(ONLY))
 
-supply-chain: ## Test signature policies and scanning with cosign, notation, Trivy and Grype
+supply-chain: ## Test the pull gate with cosign, notation, Trivy, Grype, BuildKit and Ollama; requires root
 	@deploy/setup supply-chain
 	$(build_test)
 	tests/clients/supply-chain $(ONLY)
@@ -385,7 +385,7 @@ bench-cluster: ## Compare a three-node cluster with Distribution and etcd
 	$(build_release)
 	tests/bench/run-cluster $(bench_arguments)
 
-bench-features: ## Measure recovery, import, the cache, policies and the web UI
+bench-features: ## Measure recovery, import, the cache, policies, the web UI and noisy neighbors
 	@deploy/setup bench-features
 	$(build_release)
 	tests/bench/run-features $(bench_arguments)

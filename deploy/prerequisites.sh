@@ -136,6 +136,9 @@ needs_browser() {
     afterwards install_schemathesis
 }
 needs_supply_chain() {
+    need "has runc" "runc, which BuildKit requires" runc
+    need "has jq" "jq, to follow the recipe for GitHub Actions" jq
+    need "has curl" "curl, a test client" curl
     need "has skopeo" "skopeo, a test client" skopeo
     need "has npm" "npm, to install Sigstore's mock services" npm
     afterwards "install_npm sigstore-mock @sigstore/mock 0.13.0"
@@ -238,7 +241,7 @@ needs_bench() {
     need "has strace" "strace, to count fsync calls" strace
     need has_etcd "etcd, the baseline for replicated writes" etcd-server etcd
     need "has h2load" "h2load, a gRPC load generator" nghttp2-client nghttp2
-    need_go has_go_or_venv
+    need_go has_go_for_zot_or_venv
 }
 needs_bench_events() {
     needs_build

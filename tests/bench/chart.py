@@ -16,11 +16,12 @@ NAMES = {
     "roadstead": "Roadstead",
     "distribution3": "Distribution 3",
     "distribution": "Distribution 2.8",
+    "zot": "zot",
     "olareg": "olareg",
     "nginx": "nginx",
     "etcd": "etcd",
 }
-COLUMNS, PANEL_WIDTH, PANEL_HEIGHT = 2, 420, 150
+COLUMNS, PANEL_WIDTH, PANEL_HEIGHT = 2, 420, 172
 LABEL_WIDTH, BAR_WIDTH, ROW_HEIGHT, MARGIN = 110, 230, 22, 16
 
 

@@ -78,7 +78,7 @@ def manifest(report, folder):
     """GET of a manifest by tag, as fast as 16 connections ask."""
     image = Image("manifest")
     rounds = Rounds()
-    with all_running((*REGISTRIES, "nginx"), folder) as servers:
+    with all_running((*REGISTRIES, "zot", "nginx"), folder) as servers:
         urls = {}
         for server in servers:
             path = "/v2/bench/app/manifests/v1"
@@ -101,6 +101,9 @@ def manifest(report, folder):
     ours = rate["roadstead"]
     report.at_least("manifest GET by tag, throughput relative to Distribution", ours / rate[PEER], 20)
     report.at_least("manifest GET by tag, throughput relative to olareg", ours / rate["olareg"], 1)
+    cpu = rounds.middle("cpu")
+    report.at_least("manifest GET by tag, requests per CPU second relative to zot", cpu["zot"] / cpu["roadstead"], 4)
+    report.at_least("manifest GET by tag, requests per CPU second relative to Distribution", cpu[PEER] / cpu["roadstead"], 10)
 
 
 # --- Blobs ---------------------------------------------------------------------------------------

@@ -4,7 +4,7 @@ from report import LIMITS, REGISTRY, replace_section, versions
 
 # The parts of the first section. The README repeats some of their rows.
 HEADLINE = ("deployed", "manifest", "blob-get", "blob-push", "images", "idle")
-PROGRAMS = ("roadstead", "Distribution", "docker-registry", "nginx", "olareg")
+PROGRAMS = ("roadstead", "Distribution", "docker-registry", "nginx", "olareg", "zot")
 
 RESULTS = """
 Measured by `{command}` at commit {commit} (`make bench`).
@@ -21,7 +21,7 @@ Versions: {versions}.
 
 HEADLINE_METHOD = """\
 - **Deployment**: three nodes of each registry behind HAProxy, on MinIO without redirects, with TLS at the proxy and htpasswd (bcrypt cost 5). For 20 s, 100 `crane` processes pull four images and four processes push new ones, each of ten 256 KiB layers. The other repositories are idle. Percentiles cover every request in HAProxy's log. The clients, proxy and store share the machine and use most of its CPU time. Only a few pushes finish in each run, so their figures are rough.
-- **Manifest GET**: `wrk` with one thread and 16 connections, for one tag.
+- **Manifest GET**: `wrk` with one thread and 16 connections, for one tag. zot is its minimal build, without extensions, with the default storage settings and an access log.
 - **Blob GET**: 100 MiB from the page cache over one connection. The client discards the data in the kernel.
 - **Blob push**: unique 64 MiB blobs by POST, PATCH and PUT over one connection. Before each round, earlier files are evicted from the page cache and 1 GB of memory is touched, so no server pays for the VM's first page faults.
 - **Small images**: a unique config, 1 KiB layer and tagged manifest, over eight connections to separate repositories.
