@@ -19,7 +19,7 @@ PAGES = {
     "index": ("r/shop/checkout:2.3.0", "linux/s390x", "Signature", "Grype"),
     "vulnerabilities": ("r/shop/checkout:2.4.1?tab=vulnerabilities", "CVE-2099-0001"),
     "not-scanned": ("r/platform/base:12?tab=vulnerabilities", "Not scanned", "Verified"),
-    "untrusted": ("r/platform/base:11", "Untrusted", "policy rejects"),
+    "untrusted": ("r/platform/base:11", "Untrusted", "Refused by a signatures rule"),
     "history": ("r/shop/checkout:latest?tab=history", "Moved", "Created"),
     "manifest": ("r/shop/checkout:latest?tab=manifest", "schemaVersion"),
     "chart": ("r/charts/shop:1.2.0_build5", "Helm chart", "App version"),

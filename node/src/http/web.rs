@@ -5,6 +5,7 @@ pub(super) mod content;
 mod failure;
 pub(super) mod overview;
 pub(super) mod projects;
+pub(super) mod webhooks;
 
 use std::sync::Arc;
 
@@ -58,6 +59,17 @@ impl Query {
     /// Returns the trimmed value of a parameter, or an empty string if it is absent.
     pub(super) fn text(&self, name: &str) -> &str {
         self.get(name).unwrap_or_default().trim()
+    }
+
+    /// Reads an option strictly, so that a misspelled `dry_run=ture` changes nothing.
+    pub(super) fn flag(&self, name: &str) -> Result<bool, WebError> {
+        match self.get(name) {
+            None | Some("false") => Ok(false),
+            Some("true") => Ok(true),
+            Some(_) => Err(WebError::BadRequest(format!(
+                "the parameter `{name}` must be `true` or `false`"
+            ))),
+        }
     }
 
     pub(super) fn paging(&self) -> Parameters<'_> {

@@ -83,15 +83,8 @@ impl Call<'_> {
             .ok_or_else(|| WebError::BadRequest(format!("the parameter `{name}` is required")))
     }
 
-    /// Reads an option strictly, so that a misspelled `dry_run=ture` changes nothing.
     pub(super) fn flag(&self, name: &str) -> Result<bool, WebError> {
-        match self.query.get(name) {
-            None | Some("false") => Ok(false),
-            Some("true") => Ok(true),
-            Some(_) => Err(WebError::BadRequest(format!(
-                "the parameter `{name}` must be `true` or `false`"
-            ))),
-        }
+        self.query.flag(name)
     }
 
     pub(super) fn repository(&self) -> Result<RepositoryName, WebError> {
@@ -196,7 +189,7 @@ async fn vulnerabilities(call: &Call<'_>) -> Result<Vec<Scan>, WebError> {
 async fn affected(call: &Call<'_>) -> Result<Affected, WebError> {
     let (query, browser) = (&call.query, &call.web.browser);
     let listing = query.paging().listing(Sort::SEARCH)?;
-    let (pattern, only_in_use) = (query.text("repository"), query.text("in_use") == "true");
+    let (pattern, only_in_use) = (query.text("repository"), query.flag("in_use")?);
     Ok(browser
         .affected(&call.principal, listing, pattern, only_in_use)
         .await?)

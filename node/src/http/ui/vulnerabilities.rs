@@ -43,7 +43,7 @@ pub(super) async fn search(visit: &Visit<'_>) -> Result<HttpResponse, WebError> 
         page.overview = Some(found);
     } else {
         let listing = query.paging().listing(Sort::SEARCH)?;
-        let (pattern, only_in_use) = (query.text("repository"), query.text("in_use") == "true");
+        let (pattern, only_in_use) = (query.text("repository"), query.flag("in_use")?);
         let found = visit
             .web
             .browser

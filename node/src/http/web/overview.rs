@@ -26,7 +26,7 @@ pub(in crate::http) async fn read(
     let limit = present(query.text("limit")).map(|it| it.parse().unwrap_or(0));
     let query = OverviewQuery {
         repository: query.text("repository"),
-        only_in_use: query.text("in_use") == "true",
+        only_in_use: query.flag("in_use")?,
         severity: query.text("severity"),
         limit: limit.or(wants_csv(query)?.then_some(OVERVIEW_MAX)),
     };
