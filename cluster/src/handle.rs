@@ -14,6 +14,7 @@ mod leader;
 mod level;
 mod members;
 mod ownership;
+mod passed;
 mod peers;
 mod proposals;
 mod reads;
@@ -50,6 +51,7 @@ pub use self::backup::{BACKUP_FORMAT, Restore, restore, salvage};
 pub use self::describe::{MemberStatus, Members};
 use self::group::until;
 pub use self::ownership::StoreCheck;
+pub use self::passed::Passed;
 use self::reads::Rounds;
 pub use self::reads::Seen;
 pub use self::replay::Replay;
@@ -200,6 +202,8 @@ struct Shared {
     changing: tokio::sync::Mutex<()>,
     // Held while a member is replaced automatically.
     replacing: tokio::sync::Mutex<()>,
+    // Held while a step of a long operation is proposed.
+    stepping: tokio::sync::Mutex<()>,
     leadership: failover::Leadership,
     peers: peers::Peers,
     // Notified when a drain is requested.
@@ -333,6 +337,7 @@ impl Metadata {
             is_draining: AtomicBool::new(false),
             changing: tokio::sync::Mutex::default(),
             replacing: tokio::sync::Mutex::default(),
+            stepping: tokio::sync::Mutex::default(),
             leadership: failover::Leadership::default(),
             peers: peers::Peers::default(),
             drains: Notify::new(),

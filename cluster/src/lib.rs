@@ -38,7 +38,7 @@ pub use compat::create_folder;
 pub use context::RequestContext;
 pub use error::{Error, OpenError};
 pub use handle::{ArchiveProgress, BACKUP_FORMAT, Replay, Restore, StoreCheck, restore, salvage};
-pub use handle::{Cluster, MemberStatus, Members, Metadata, Options, Seen, Status, Timing};
+pub use handle::{Cluster, MemberStatus, Members, Metadata, Options, Passed, Seen, Status, Timing};
 pub use identity::Identity;
 pub use metadata::resources;
 pub use metadata::scans;

@@ -110,8 +110,19 @@ pub(crate) const FILE_GROWTH: i32 = 4;
 /// only caps the free space that a node requires.
 pub(crate) const COMPACTION_BYTES_MAX: u64 = 512 << 20;
 
+/// The largest row that is remembered while a batch is applied, and how many are.
+pub(crate) const MEMO_ROW_BYTES_MAX: usize = 1 << 10;
+pub(crate) const MEMO_ROWS_MAX: usize = 4_096;
+
+/// The largest row that a reading thread keeps until the state changes, and the bytes of all.
+pub(crate) const RECENT_ROW_BYTES_MAX: usize = 32 << 10;
+pub(crate) const RECENT_BYTES_MAX: usize = 512 << 10;
+
+/// Removals up to which a command does not wait for its turn among the steps of long operations.
+pub(crate) const LIGHT_REMOVALS_MAX: usize = 8;
+
 /// The sliding window, in rows, in which [`QUEUE_TOMBSTONES`] tombstones trigger the immediate
-/// compaction of a queue table's file.
+/// compaction of a file.
 pub(crate) const QUEUE_ROWS: usize = 256;
 
 /// The number of tombstones in that window that triggers compaction.

@@ -22,6 +22,7 @@ pub(crate) mod log;
 pub(crate) mod machine;
 mod memo;
 pub(crate) mod options;
+mod recent;
 pub(crate) mod snapshot;
 pub(crate) mod state;
 mod tail;

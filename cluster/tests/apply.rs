@@ -6,7 +6,7 @@
 //! they are the specification.
 
 mod machine;
-mod notation;
+pub(crate) mod notation;
 mod render;
 
 mod accounts;

@@ -10,3 +10,4 @@ mod protocol;
 mod release;
 mod resources;
 mod scans;
+mod steps;

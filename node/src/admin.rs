@@ -274,6 +274,7 @@ impl Administration {
             .max_decoding_message_size(REPORT_MESSAGE_BYTES_MAX);
         let trash = TrashServer::new(trash::Service {
             tools: tools.clone(),
+            queries: (browser.as_ref().map(|it| it.queries.clone())).unwrap_or_default(),
             replicator: replicator.clone(),
             stopped: stopped.clone(),
         });

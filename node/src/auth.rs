@@ -29,6 +29,7 @@ mod password_changes;
 mod passwords;
 mod principal;
 pub(crate) mod projects;
+mod reach;
 mod replicated;
 pub(crate) mod robots;
 pub(crate) mod rules;

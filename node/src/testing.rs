@@ -1,6 +1,7 @@
 //! Helpers shared by the tests of several modules.
 
 pub(crate) mod fuzz;
+pub(crate) mod state;
 
 use std::time::Duration;
 

@@ -7,14 +7,14 @@ use futures::FutureExt as _;
 use prost::Message;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ChangeSettings, Command, Origin, Response};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Metadata;
 use super::archive::is_acknowledged;
 use super::group::{Leader, no_leader};
 use crate::context::{RequestContext, Span};
 use crate::error::Error;
-use crate::limits::{COMMAND_BYTES_MAX, RETRY_AFTER};
+use crate::limits::{COMMAND_BYTES_MAX, LIGHT_REMOVALS_MAX, RETRY_AFTER};
 use crate::metadata::{events, level};
 use crate::outcome::{self, CommandError, FromOutcome};
 
@@ -48,10 +48,18 @@ impl Metadata {
         }
         self.require_feature_level(level::required_by(&action))
             .await?;
+        // However many long operations a node runs, other commands wait for one of their steps. A
+        // step that has waited too long goes ahead, so that a slow disk does not fail it.
+        let mut turn = None;
+        if is_step(&action) {
+            let waiting = timeout(self.shared.proposal_timeout, self.shared.stepping.lock());
+            turn = Box::pin(waiting).await.ok();
+        }
         let started = Instant::now();
         let awaits_archive = self.archive().delays(&action);
         // Without type erasure, the compiler checks Raft's and tonic's futures again for each caller.
         let response = self.propose_with_retries(action).boxed().await;
+        drop(turn);
         if let Some(observer) = self.shared.local.recorder.observer.get() {
             observer.proposal(started.elapsed());
         }
@@ -143,6 +151,21 @@ impl Metadata {
     }
 }
 
+/// Returns whether a command is a step of an operation whose length a client determines.
+fn is_step(action: &Action) -> bool {
+    match action {
+        Action::ApplyRetention(plan) => plan.removals.len() > LIGHT_REMOVALS_MAX,
+        Action::DeleteRepository(_)
+        | Action::ContinueDeletion(_)
+        | Action::RestoreTrash(_)
+        | Action::PurgeTrash(_)
+        | Action::RenewTrash(_)
+        | Action::ExpireTrash(_)
+        | Action::RequestScans(_) => true,
+        _ => false,
+    }
+}
+
 /// Returns whether a command needs an origin to be deduplicated. Upload and garbage collection
 /// commands are idempotent. So are the startup commands, which have no boot number yet.
 fn needs_origin(action: &Action) -> bool {
@@ -171,6 +194,7 @@ fn needs_origin(action: &Action) -> bool {
         | Action::ExpireManifests(_)
         | Action::OpenCursor(_)
         | Action::AdvanceCursor(_)
+        | Action::AdvanceCursors(_)
         | Action::RecordPulls(_)
         | Action::RecordUse(_)
         | Action::BackfillUsage(_)

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::{Code, Status};
 
 use super::group::{Leader, no_leader, until};
-use super::{Metadata, stopped};
+use super::{Metadata, passed, stopped};
 use crate::context::Span;
 use crate::error::Error;
 use crate::limits::{READ_INDEX_TIMEOUT, REQUEST_TIMEOUT, RETRY_AFTER, SLOW_QUORUM_WAIT};
@@ -127,7 +127,7 @@ impl Metadata {
         &self,
         query: impl FnOnce(&dyn View) -> Result<T, Fault>,
     ) -> Result<T, Error> {
-        Ok(self.state.latest(query)?)
+        Ok(self.state.rows(query)?)
     }
 
     /// Reads the replicated cluster settings. Returns the defaults before the cluster is
@@ -247,11 +247,14 @@ impl Metadata {
         if self.is_alone() || is_mistaken {
             return Ok(None);
         }
+        if let Some(now_ms) = passed::take() {
+            return Ok(Some(now_ms));
+        }
         let _span = Span::child("raft read barrier");
-        let passed = self.join_round();
+        let round = self.join_round();
         let limit = self.shared.proposal_timeout;
-        match timeout(limit, passed).await {
-            Ok(Ok(passed)) => Ok(Some(passed?)),
+        match timeout(limit, round).await {
+            Ok(Ok(result)) => Ok(Some(result.inspect(|now_ms| passed::note(*now_ms))?)),
             Ok(Err(_)) => Err(Error::Stopped("the read barrier task has stopped".into())),
             // This reader arrived while an earlier round was still failing to reach a quorum.
             Err(elapsed) => Err(Error::Unavailable(elapsed.into())),

@@ -10,6 +10,7 @@ use roadstead_proto::rpc::state::{Deletion, Manifest};
 
 use super::apply::Moment;
 use super::events::event;
+use super::level::step_limit;
 use super::limits::{REFERRERS_PER_DELETION_STEP, TAGS_PER_DELETION_STEP};
 use super::manifest::{remove, remove_tag, renew_unheld};
 use super::read::is_deleting;
@@ -102,11 +103,8 @@ fn step<V: View + ?Sized>(
 ) -> Result<Response, Fault> {
     let key = keys::deletion(repository, digest);
     let tags = keys::tags_of(repository, digest);
-    for key in transaction.keys(
-        &tags,
-        &tags.start_after(&row.last_tag),
-        TAGS_PER_DELETION_STEP,
-    )? {
+    let limit = step_limit(transaction, TAGS_PER_DELETION_STEP)?;
+    for key in transaction.keys(&tags, &tags.start_after(&row.last_tag), limit)? {
         row.last_tag = keys::last_part(&key);
         remove_tag(transaction, moment, repository, &row.last_tag, digest)?;
     }
@@ -136,11 +134,11 @@ fn release_referrers<V: View + ?Sized>(
     last: &str,
 ) -> Result<Option<String>, Fault> {
     let prefix = keys::referrers(repository, subject);
-    let limit = REFERRERS_PER_DELETION_STEP + 1;
-    let found = transaction.keys(&prefix, &prefix.start_after(last), limit)?;
-    let has_more = found.len() > REFERRERS_PER_DELETION_STEP;
+    let limit = step_limit(transaction, REFERRERS_PER_DELETION_STEP)?;
+    let found = transaction.keys(&prefix, &prefix.start_after(last), limit + 1)?;
+    let has_more = found.len() > limit;
     let mut last_released = None;
-    for key in found.iter().take(REFERRERS_PER_DELETION_STEP) {
+    for key in found.iter().take(limit) {
         let referrer = keys::last_part(key);
         renew_unheld(transaction, moment, repository, &referrer)?;
         last_released = Some(referrer);

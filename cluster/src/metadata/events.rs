@@ -14,6 +14,7 @@ use super::accounts::PROVENANCE_LEVEL;
 use super::apply::Moment;
 use super::keys::{self, Prefix, Table};
 use super::limits::{CURSORS_MAX, EVENTS_PER_TRIM};
+use super::project_events::{self, Indexer};
 use super::read;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;
@@ -24,6 +25,9 @@ pub const LEVEL: u64 = 2;
 
 /// The feature level from which events can be evicted.
 pub const EVICTION_LEVEL: u64 = 3;
+
+/// The feature level from which one command can advance several cursors.
+pub const BATCH_LEVEL: u64 = 4;
 
 /// The log contains the events after `trimmed`, up to and including `last`, except evicted ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -192,7 +196,7 @@ pub(super) fn append<V: View + ?Sized>(
     if emitted.is_empty() || read::feature_level(transaction)? < LEVEL {
         return Ok(());
     }
-    let mut sequence = last(transaction)?;
+    let (mut sequence, mut indexer) = (last(transaction)?, Indexer::default());
     for event in emitted {
         sequence += 1;
         if changes_tag(&event) {
@@ -206,6 +210,7 @@ pub(super) fn append<V: View + ?Sized>(
             caller: caller.cloned(),
             ..event
         };
+        indexer.add(transaction, &event)?;
         transaction.put(&keys::event(sequence), &event);
     }
     transaction.put(&keys::last_event(), &Counter { value: sequence });
@@ -230,17 +235,26 @@ pub(super) fn open_cursor<V: View + ?Sized>(
     if !keys::is_valid_part(name) {
         return Ok(refuse(Reason::Invalid));
     }
+    if cursor(transaction, name)?.is_none() && cursors(transaction)?.len() >= CURSORS_MAX {
+        return Ok(refuse(Reason::LimitExceeded));
+    }
+    create_cursor(transaction, name)?;
+    Ok(done())
+}
+
+/// Creates a cursor at the end of the log, unless it exists. The caller has checked the limit.
+pub(super) fn create_cursor<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    name: &str,
+) -> Result<(), Fault> {
     if cursor(transaction, name)?.is_none() {
-        if cursors(transaction)?.len() >= CURSORS_MAX {
-            return Ok(refuse(Reason::LimitExceeded));
-        }
         let row = Cursor {
             position: last(transaction)?,
             ..Cursor::default()
         };
         transaction.put(&keys::cursor(name), &row);
     }
-    Ok(done())
+    Ok(())
 }
 
 pub(super) fn advance_cursor<V: View + ?Sized>(
@@ -258,6 +272,20 @@ pub(super) fn advance_cursor<V: View + ?Sized>(
             row.error.clone_from(&advance.error);
         }
         transaction.put(&keys::cursor(&advance.name), &row);
+    }
+    Ok(done())
+}
+
+pub(super) fn advance_cursors<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    advances: &[AdvanceCursor],
+) -> Result<Response, Fault> {
+    let last = last(transaction)?;
+    if advances.len() > CURSORS_MAX || advances.iter().any(|it| it.position > last) {
+        return Ok(refuse(Reason::Invalid));
+    }
+    for advance in advances {
+        advance_cursor(transaction, advance)?;
     }
     Ok(done())
 }
@@ -280,7 +308,7 @@ pub(super) fn trim<V: View + ?Sized>(
         return Ok(done());
     };
     for event in &events {
-        remove(transaction, event);
+        remove(transaction, event)?;
     }
     let passed_gaps = trimmed - bounds(transaction)?.trimmed - events.len() as u64;
     if passed_gaps > 0 {
@@ -312,7 +340,7 @@ pub(super) fn evict<V: View + ?Sized>(
     let mut deliverable = Vec::new();
     for &sequence in evict.sequences.iter().filter(|it| **it < before.last) {
         if let Some(event) = transaction.row(&keys::event(sequence))? {
-            remove(transaction, &event);
+            remove(transaction, &event)?;
             gap_count += 1;
             if event.kind() != Kind::AdminCall {
                 deliverable.push(sequence);
@@ -334,7 +362,10 @@ pub(super) fn evict<V: View + ?Sized>(
     Ok(done())
 }
 
-fn remove<V: View + ?Sized>(transaction: &mut Transaction<'_, V>, event: &Event) {
+fn remove<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    event: &Event,
+) -> Result<(), Fault> {
     transaction.delete(&keys::event(event.sequence));
     if changes_tag(event) {
         transaction.delete(&keys::tag_change(
@@ -343,6 +374,7 @@ fn remove<V: View + ?Sized>(transaction: &mut Transaction<'_, V>, event: &Event)
             event.sequence,
         ));
     }
+    project_events::remove(transaction, event)
 }
 
 /// Checks that the log's gaps are counted, that cursors point into the log, and that the tag
@@ -369,5 +401,5 @@ pub(super) fn check<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) ->
     if view.keys(&index, &[], usize::MAX)? != expected {
         violations.push("the tag history does not match the event log".to_owned());
     }
-    Ok(())
+    project_events::check(view, violations)
 }

@@ -11,6 +11,7 @@ pub(crate) mod description;
 pub mod import;
 pub(crate) mod in_use;
 pub mod policy;
+pub(crate) mod project_events;
 pub(crate) mod resources;
 pub(crate) mod restore;
 pub(crate) mod scans;

@@ -7,16 +7,35 @@
 
 use roadstead_proto::rpc::metadata::command::Action;
 
+use super::limits::SHORT_STEP_DIVISOR;
+use super::read;
+use super::view::{Fault, View};
+
 /// The level that every release supports.
 pub(crate) const BASE_LEVEL: u64 = 1;
 
 /// The highest feature level that this release supports.
 pub const FEATURE_LEVEL: u64 = 4;
 
+/// The feature level from which long operations take shorter steps.
+const SHORT_STEP_LEVEL: u64 = 4;
+
+/// Returns the limit of one step at the cluster's level.
+pub(super) fn step_limit<V: View + ?Sized>(view: &V, limit: usize) -> Result<usize, Fault> {
+    let is_short = read::feature_level(view)? >= SHORT_STEP_LEVEL;
+    Ok(if is_short {
+        limit / SHORT_STEP_DIVISOR
+    } else {
+        limit
+    })
+}
+
 /// Returns the feature level that introduced a command.
 pub(crate) fn required_by(action: &Action) -> u64 {
     match action {
         Action::RenewTrash(_) | Action::AcceptRestore(_) => 4,
+        Action::RecordPulls(pulls) if !pulls.blobs.is_empty() => super::activity::BLOB_LEVEL,
+        Action::AdvanceCursors(_) => super::events::BATCH_LEVEL,
         Action::ExpireTrash(expire) if expire.checked_ms.is_some() => 4,
         Action::ChangeResources(command) if super::resources::needs_level_4(command) => 4,
         Action::SetPolicy(policy) if super::policy::names_sources(policy) => 4,

@@ -3,6 +3,11 @@
 //! These limits are part of the state machine's semantics: every replica must always use the same
 //! values for a given log entry. Changing one requires a new command variant.
 
+/// From feature level 4, the limits on the tags, referrers, references and links of a deletion's
+/// step, on the rows of a step in the trash, and on a step of the scan queue's sweep are divided by
+/// this. Every other command waits while a step is applied.
+pub(crate) const SHORT_STEP_DIVISOR: usize = 4;
+
 /// Tags that one step of a manifest's deletion removes.
 pub const TAGS_PER_DELETION_STEP: usize = 256;
 
@@ -100,6 +105,10 @@ pub const ROWS_PER_BACKFILL_STEP: usize = 256;
 
 /// Rows that a scan of a whole repository reads at a time.
 pub const ROWS_PER_SCAN: usize = 256;
+
+/// Rows that a query across repositories reads at a time, and after it has skipped some.
+pub(crate) const ROWS_PER_WALK: usize = 512;
+pub(crate) const ROWS_AFTER_SKIP: usize = 32;
 
 /// Tags that a deletion examines for immutable ones. If it affects more, it is refused.
 pub const IMMUTABILITY_TAGS_MAX: usize = 100_000;

@@ -47,8 +47,12 @@ pub(super) fn trim<V: View + ?Sized>(
         return Ok(());
     };
     let (all, end) = (keys::all_removed(), keys::removed(oldest, "", ""));
+    let is_expired = |key: &Vec<u8>| key.as_slice() < end.bytes();
+    if !transaction.keys(&all, &[], 1)?.iter().any(is_expired) {
+        return Ok(());
+    }
     let found = transaction.keys(&all, &[], REMOVED_PER_TRIM)?;
-    for key in found.into_iter().filter(|key| key.as_slice() < end.bytes()) {
+    for key in found.into_iter().filter(is_expired) {
         transaction.delete_raw(all.table(), key);
     }
     Ok(())

@@ -10,6 +10,7 @@ use super::apply::Moment;
 use super::deletion::new_progress;
 use super::events::event;
 use super::hold::unlink;
+use super::level::step_limit;
 use super::limits::{
     CONTENTS_PER_DELETION_STEP, LINKS_PER_DELETION_STEP, MANIFESTS_PER_DELETION_STEP,
     TAGS_PER_DELETION_STEP,
@@ -81,7 +82,8 @@ fn remove_tags<V: View + ?Sized>(
     last: &mut String,
 ) -> Result<bool, Fault> {
     let tags = keys::tags(repository);
-    for (key, row) in transaction.rows(&tags, &tags.start_after(last), TAGS_PER_DELETION_STEP)? {
+    let limit = step_limit(transaction, TAGS_PER_DELETION_STEP)?;
+    for (key, row) in transaction.rows(&tags, &tags.start_after(last), limit)? {
         *last = keys::last_part(&key);
         remove_tag(transaction, moment, repository, last, &row.digest)?;
     }
@@ -98,7 +100,7 @@ fn remove_manifests<V: View + ?Sized>(
 ) -> Result<bool, Fault> {
     let manifests = keys::manifests(repository);
     let from = manifests.start_after(last);
-    let mut contents = 0;
+    let (mut contents, contents_max) = (0, step_limit(transaction, CONTENTS_PER_DELETION_STEP)?);
     for key in transaction.keys(&manifests, &from, MANIFESTS_PER_DELETION_STEP)? {
         *last = keys::last_part(&key);
         // The manifest's own deletion may have begun before that of the repository.
@@ -106,7 +108,7 @@ fn remove_manifests<V: View + ?Sized>(
         removed::note(transaction, moment, repository, last)?;
         announce_untagged(transaction, moment, repository, last)?;
         contents += remove(transaction, moment, repository, last)?;
-        if contents >= CONTENTS_PER_DELETION_STEP {
+        if contents >= contents_max {
             break;
         }
     }
@@ -142,9 +144,8 @@ fn remove_links<V: View + ?Sized>(
     last: &mut String,
 ) -> Result<bool, Fault> {
     let links = keys::links(repository);
-    for (key, link) in
-        transaction.rows(&links, &links.start_after(last), LINKS_PER_DELETION_STEP)?
-    {
+    let limit = step_limit(transaction, LINKS_PER_DELETION_STEP)?;
+    for (key, link) in transaction.rows(&links, &links.start_after(last), limit)? {
         *last = keys::last_part(&key);
         removed::note(transaction, moment, repository, last)?;
         unlink(transaction, moment, repository, last, &link)?;

@@ -7,6 +7,7 @@
 //! digest share their verdicts (`sharing`).
 
 pub(super) mod attachments;
+pub(super) mod carry;
 pub(super) mod commands;
 mod findings;
 pub(super) mod invariant;
@@ -32,7 +33,8 @@ pub use self::scannable::{Class, classify, is_layer_type};
 pub use self::verdicts::{SCANNERS, is_outdated, job_scanner, newest_unix_ms, union, verdicts};
 use super::keys::{self as all, scans as keys};
 use super::limits::{SCAN_INDEXES_MAX, SCAN_PLATFORMS_MAX};
-use super::view::{Fault, View, ViewExt, for_each};
+use super::reach::Reach;
+use super::view::{Fault, View, ViewExt, decode};
 use super::{in_use, read};
 
 /// The feature level of scanning.
@@ -111,12 +113,22 @@ pub fn status<V: View + ?Sized>(view: &V) -> Result<Option<Queue>, Fault> {
 /// Visits the repository, digest and row of every scan, in that order and in constant memory.
 pub fn for_each_scan<V: View + ?Sized>(
     view: &V,
+    visit: impl FnMut(&str, &str, Scan) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    for_each_scan_in(view, &Reach::everything(), visit)
+}
+
+/// Like [`for_each_scan`], for a part of the registry.
+pub fn for_each_scan_in<V: View + ?Sized>(
+    view: &V,
+    reach: &Reach,
     mut visit: impl FnMut(&str, &str, Scan) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
-    for_each(view, &keys::scans(), Vec::new(), |key, row| {
+    let scans = keys::scans();
+    reach.for_each(view, (scans.table(), scans.bytes()), |key, row| {
         let malformed = || Fault::Corrupt("a scan has a malformed key".to_owned());
         let [_, repository, digest] = all::split(key).ok_or_else(malformed)?;
-        visit(repository, digest, row)
+        visit(repository, digest, decode(scans.table(), row)?)
     })
 }
 

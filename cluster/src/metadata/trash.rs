@@ -13,6 +13,7 @@ pub(super) mod renew;
 pub(super) mod restore;
 pub(super) mod rows;
 mod used;
+mod walk;
 
 use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -25,6 +26,7 @@ pub use self::read::{
     entries, entry, has_deletion, has_expired_entries, holders_of, is_part, size, unlinked_blobs,
 };
 pub use self::used::{Use, removed_tag, tagged_repositories, use_of};
+pub use self::walk::{Next, entries_within, walk};
 use super::apply::Moment;
 use super::keys;
 use super::refusal::refuse;

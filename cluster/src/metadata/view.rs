@@ -68,6 +68,21 @@ pub trait View {
         rows.retain(|(key, _)| key.as_slice() < end);
         Ok(rows)
     }
+
+    /// Like [`Self::scan_to`], but returns the last rows of the range, in descending order.
+    ///
+    /// # Errors
+    /// Returns [`Fault::Read`] if the database fails.
+    fn scan_back(
+        &self,
+        table: Table,
+        from: &[u8],
+        end: &[u8],
+        limit: usize,
+    ) -> Result<Vec<Row>, Fault> {
+        let rows = self.scan_to(table, from, end, usize::MAX)?;
+        Ok(rows.into_iter().rev().take(limit).collect())
+    }
 }
 
 /// Typed reads, available on every view. They return a [`Fault`] if a row cannot be read or
@@ -156,7 +171,7 @@ pub(crate) fn for_each<V: View + ?Sized, R: Message + Default>(
 }
 
 /// Decodes a row. Takes ownership of the buffer, so that byte fields share it instead of copying.
-fn decode<R: Message + Default>(table: Table, row: Vec<u8>) -> Result<R, Fault> {
+pub(super) fn decode<R: Message + Default>(table: Table, row: Vec<u8>) -> Result<R, Fault> {
     R::decode(Bytes::from(row)).map_err(|error| {
         Fault::Corrupt(format!(
             "cannot decode a row of table `{}`: {error}",

@@ -63,9 +63,9 @@ pub(crate) fn state_table(cache: &Cache, of: Option<Table>) -> Options {
         options.set_target_file_size_base(TABLE_FILE_BYTES);
         options.set_target_file_size_multiplier(FILE_GROWTH);
     }
-    if of.is_some_and(Table::is_queue) {
-        // Otherwise every scan of a queue would skip over all tombstones until there are enough
-        // files to trigger a compaction.
+    if of.is_some() {
+        // Otherwise every scan of a queue, or of what a large deletion left, would skip over all
+        // tombstones until there are enough files to trigger a compaction.
         options.add_compact_on_deletion_collector_factory(QUEUE_ROWS, QUEUE_TOMBSTONES, 0.0);
     }
     if let Some(front) = sought_by {

@@ -4,6 +4,8 @@
 //! state durable. Installing a snapshot creates a new generation, and the old one is removed after
 //! its readers finish.
 
+mod views;
+
 use std::fmt;
 use std::fs;
 use std::io;
@@ -16,15 +18,15 @@ use roadstead_proto::digest::{Algorithm, Digest, Hasher};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, DB, FlushOptions, IteratorMode, ReadOptions,
-    Snapshot, WriteBatch, WriteBufferManager,
+    WriteBatch, WriteBufferManager,
 };
 
+use super::recent::Version;
 use super::{Database, Watch, database_error, directory, options, torn};
 use crate::consensus::{Applied, Membership, decode_applied, encode_applied};
 use crate::limits::{COMPACTION_BYTES_MAX, STATE_MEMTABLES_BYTES};
 use crate::metadata::transaction::Changes;
-use crate::metadata::view::Row;
-use crate::metadata::{Fault, Table, View};
+use crate::metadata::{Fault, Table};
 
 /// The column family that stores the applied log position.
 const RAFT: &str = "raft";
@@ -45,6 +47,7 @@ pub(crate) struct StateStore {
 struct Generation {
     number: u64,
     database: Database,
+    version: Version,
     memtables: WriteBufferManager,
     files: Files,
 }
@@ -165,19 +168,6 @@ impl StateStore {
         self.current().flush_memtables()
     }
 
-    /// Runs a query on a consistent snapshot of the state.
-    pub(crate) fn view<T>(&self, query: impl FnOnce(&dyn View) -> T) -> T {
-        let generation = self.current();
-        let snapshot = generation.database.snapshot();
-        let mut at = ReadOptions::default();
-        at.set_snapshot(&snapshot);
-        query(&SnapshotView {
-            generation: &generation,
-            snapshot: &snapshot,
-            at,
-        })
-    }
-
     /// Returns the last applied index and a hash of all rows at that index. Equal states have equal
     /// hashes, regardless of their history.
     pub(crate) fn hash(&self) -> Result<(u64, Digest), Fault> {
@@ -210,15 +200,6 @@ impl StateStore {
         Ok((index.map_or(0, |log_id| log_id.index), hasher.finish()))
     }
 
-    /// Runs a query on the latest state without a snapshot. The result is consistent only for the
-    /// writer.
-    pub(crate) fn latest<T>(&self, query: impl FnOnce(&dyn View) -> T) -> T {
-        query(&LatestView {
-            generation: &self.current(),
-            at: ReadOptions::default(),
-        })
-    }
-
     /// Returns the applied log position and membership.
     pub(crate) fn applied(&self) -> io::Result<Applied> {
         applied_in(&self.current().database)
@@ -241,7 +222,8 @@ impl StateStore {
             }
         }
         batch.put_cf(generation.table(RAFT)?, APPLIED, encode_applied(applied));
-        generation.database.write(batch).map_err(database_error)
+        let write = || generation.database.write(batch);
+        generation.version.change(write).map_err(database_error)
     }
 
     /// Writes a durable copy of the state to `target`, which must not exist. The state may change
@@ -345,14 +327,6 @@ fn highest(root: &Path) -> io::Result<u64> {
     Ok(highest)
 }
 
-/// Returns the smallest key greater than every key with this prefix, if one exists.
-fn after_all(prefix: &[u8]) -> Option<Vec<u8>> {
-    let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
-    let mut end = prefix[..=last].to_vec();
-    end[last] += 1;
-    Some(end)
-}
-
 impl Generation {
     /// Returns whether there is no gap between the generation's write-ahead logs.
     fn is_gapless(root: &Path, number: u64) -> io::Result<bool> {
@@ -379,6 +353,7 @@ impl Generation {
         Ok(Self {
             number,
             database,
+            version: Version::new(),
             memtables,
             files,
         })
@@ -407,117 +382,5 @@ impl Generation {
 
     fn table(&self, name: &str) -> io::Result<&ColumnFamily> {
         table_in(&self.database, name)
-    }
-
-    fn get(&self, table: Table, key: &[u8], at: &ReadOptions) -> Result<Option<Vec<u8>>, Fault> {
-        let key = table.stored_key(key);
-        let table = self.home(table);
-        let table = table.map_err(|error| Fault::Read(error.into()))?;
-        let row = self.database.get_cf_opt(table, key, at);
-        row.map_err(|error| Fault::Read(error.into()))
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        prefix: &[u8],
-        from: &[u8],
-        end: Option<&[u8]>,
-        limit: usize,
-        mut at: ReadOptions,
-    ) -> Result<Vec<Row>, Fault> {
-        let namespace_len = table.stored_key(&[]).len();
-        let (prefix, from) = (&*table.stored_key(prefix), &*table.stored_key(from));
-        let end = end.map(|end| table.stored_key(end).into_owned());
-        // Without an upper bound, the last step of a scan skips over every tombstone after the
-        // prefix.
-        if let Some(end) = end.or_else(|| after_all(prefix)) {
-            at.set_iterate_upper_bound(end);
-        }
-        // The prefix filter is valid only if all keys in the scan share a complete filter prefix.
-        let front = table.filter_prefix().and_then(|front| front.of(prefix));
-        at.set_total_order_seek(front.is_none());
-        let family = self.home(table);
-        let family = family.map_err(|error| Fault::Read(error.into()))?;
-        let mut rows = self.database.raw_iterator_cf_opt(family, at);
-        rows.seek(prefix.max(from));
-        let mut found = Vec::new();
-        while found.len() < limit {
-            match (rows.key(), rows.value()) {
-                (Some(key), Some(row)) if key.starts_with(prefix) => {
-                    if table.owns(key) {
-                        found.push((key[namespace_len..].to_vec(), row.to_vec()));
-                    }
-                }
-                _ => break,
-            }
-            rows.next();
-        }
-        rows.status().map_err(|error| Fault::Read(error.into()))?;
-        Ok(found)
-    }
-}
-
-/// A view of the state at the time the view was created.
-struct SnapshotView<'a> {
-    generation: &'a Generation,
-    snapshot: &'a Snapshot<'a>,
-    /// The options for point reads. Each scan creates its own.
-    at: ReadOptions,
-}
-
-impl View for SnapshotView<'_> {
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
-        self.generation.get(table, key, &self.at)
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        prefix: &[u8],
-        from: &[u8],
-        limit: usize,
-    ) -> Result<Vec<Row>, Fault> {
-        let mut at = ReadOptions::default();
-        at.set_snapshot(self.snapshot);
-        // A long scan, such as a tag listing, must not evict the blocks that pulls need. A pull
-        // only checks whether any row exists.
-        at.fill_cache(limit == 1);
-        self.generation.scan(table, prefix, from, None, limit, at)
-    }
-
-    fn scan_to(
-        &self,
-        table: Table,
-        from: &[u8],
-        end: &[u8],
-        limit: usize,
-    ) -> Result<Vec<Row>, Fault> {
-        let mut at = ReadOptions::default();
-        at.set_snapshot(self.snapshot);
-        self.generation.scan(table, &[], from, Some(end), limit, at)
-    }
-}
-
-/// A view in which each read sees the latest state.
-struct LatestView<'a> {
-    generation: &'a Generation,
-    at: ReadOptions,
-}
-
-impl View for LatestView<'_> {
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
-        self.generation.get(table, key, &self.at)
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        prefix: &[u8],
-        from: &[u8],
-        limit: usize,
-    ) -> Result<Vec<Row>, Fault> {
-        self.generation
-            .scan(table, prefix, from, None, limit, ReadOptions::default())
     }
 }

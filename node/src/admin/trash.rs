@@ -16,12 +16,13 @@ use crate::auth::Principal;
 use crate::base::error::OperationError;
 use crate::content::image_deletion::Target;
 use crate::exchange::replication::Replicator;
-use crate::manage::browse::{Parameters, Sort, present};
+use crate::manage::browse::{Parameters, Queries, Sort, present};
 use crate::manage::trash::{self, Filter};
 
 #[derive(Debug)]
 pub(super) struct Service {
     pub(super) tools: Tools,
+    pub(super) queries: Queries,
     pub(super) replicator: Replicator,
     pub(super) stopped: watch::Receiver<bool>,
 }
@@ -82,6 +83,7 @@ impl Trash for Service {
             .map_err(super::browse::failed)?;
         let page = trash::list(
             &self.tools.metadata,
+            &self.queries,
             &member.map_or(Principal::UNRESTRICTED, |it| it.principal),
             filter,
             listing,
@@ -90,6 +92,7 @@ impl Trash for Service {
         Ok(Response::new(TrashPage {
             items: page.items,
             total: page.total,
+            is_partial: page.is_partial,
             next: page.next,
         }))
     }

@@ -118,6 +118,7 @@ async fn list(
     limit: &Limit,
 ) -> Result<(), CliError> {
     let mut client = TrashClient::new(node.channel.clone());
+    let mut is_partial = false;
     let found = limit.collect(async |cursor, limit| {
         let repository = repository.clone();
         let page = client
@@ -129,6 +130,7 @@ async fn list(
             })
             .await?
             .into_inner();
+        is_partial = page.is_partial && page.next.is_some();
         Ok((page.items, page.total, page.next))
     });
     let (found, total) = found.await.map_err(|status| node.failed(&status))?;
@@ -184,7 +186,16 @@ async fn list(
             "in_use": item.is_in_use,
         }));
     }
-    browse::print(output, "items", &items, total, &table)
+    let count = items.len() as u64;
+    let total = total.max(count + u64::from(is_partial));
+    if !is_partial {
+        return browse::print(output, "items", &items, total, &table);
+    }
+    print_either(
+        output,
+        &json!({ "items": items, "total": total, "is_partial": true }),
+        &format!("{table}\nshowing {count} of at least {total} items; use --limit 0 for all"),
+    )
 }
 
 fn totals_text(totals: &TrashProgress) -> String {

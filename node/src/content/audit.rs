@@ -7,7 +7,7 @@ mod trimmer;
 use std::ops::Range;
 
 use prost::Message;
-use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::metadata::{Fault, View, project_events};
 use roadstead_cluster::{CommandError, Error, Metadata, events, read};
 use roadstead_proto::rpc::metadata::SetTag;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -24,6 +24,9 @@ use crate::content::registry::WriteAccess;
 
 /// Events that one page of a search examines.
 const SEARCH_WINDOW: u64 = 2_000;
+
+/// Events of a project that one page of a search examines, unless the page is longer.
+const PROJECT_WINDOW: usize = 500;
 
 /// Bytes that are recorded of each value that a client controls.
 const FIELD_BYTES_MAX: usize = 512;
@@ -131,37 +134,51 @@ pub(crate) async fn search(
     before: Option<u64>,
     limit: usize,
 ) -> Result<Page, Error> {
-    search_by(metadata, |event| filter.matches(event), before, limit).await
+    search_by(metadata, None, |event| filter.matches(event), before, limit).await
 }
 
-/// Like [`search`], with any condition.
+/// Like [`search`], with any condition. If only events of one project can match, naming it lets the
+/// search skip all others.
 pub(crate) async fn search_by(
     metadata: &Metadata,
+    project: Option<&str>,
     matches: impl Fn(&Event) -> bool,
     before: Option<u64>,
     limit: usize,
 ) -> Result<Page, Error> {
     metadata.require_feature_level(events::LEVEL).await?;
     let read = |view: &dyn View| {
-        let log = events::bounds(view)?;
-        let end = before
-            .unwrap_or(u64::MAX)
-            .saturating_sub(1)
-            .clamp(log.trimmed, log.last);
-        let mut start = end.saturating_sub(SEARCH_WINDOW).max(log.trimmed);
-        let mut found = events::between(view, start, end)?;
-        if found.is_empty() {
-            start = newest(view, log.trimmed, start)?;
-        }
+        let (mut found, next) = window(view, project, before.unwrap_or(u64::MAX), limit)?;
         found.retain(&matches);
-        found.reverse();
-        Ok(Page::new(
-            found,
-            limit,
-            (start > log.trimmed).then_some(start + 1),
-        ))
+        Ok(Page::new(found, limit, next))
     };
     metadata.read(read).await
+}
+
+/// Returns the next events to examine, newest first, and the `before` value of those that follow.
+pub(crate) fn window(
+    view: &dyn View,
+    project: Option<&str>,
+    before: u64,
+    limit: usize,
+) -> Result<(Vec<Event>, Option<u64>), Fault> {
+    let log = events::bounds(view)?;
+    if let Some(project) = project
+        && let Some(since) = project_events::since(view)?.filter(|it| *it < before)
+    {
+        let length = PROJECT_WINDOW.max(limit + 1);
+        let found = project_events::before(view, project, before, length)?;
+        let last = found.get(length - 1).map_or(since, |it| it.sequence);
+        return Ok((found, (last > log.trimmed + 1).then_some(last)));
+    }
+    let end = before.saturating_sub(1).clamp(log.trimmed, log.last);
+    let mut start = end.saturating_sub(SEARCH_WINDOW).max(log.trimmed);
+    let mut found = events::between(view, start, end)?;
+    if found.is_empty() {
+        start = newest(view, log.trimmed, start)?;
+    }
+    found.reverse();
+    Ok((found, (start > log.trimmed).then_some(start + 1)))
 }
 
 /// The newest event after `start`, up to and including `end`, or else `start`. It lets a search

@@ -11,9 +11,7 @@ pub(crate) mod trashed;
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::metadata::limits::{
-    IN_USE_IMAGES_MAX, IN_USE_IMAGES_PER_STEP, IN_USE_SOURCES_MAX,
-};
+use roadstead_cluster::metadata::limits::{IN_USE_IMAGES_MAX, IN_USE_SOURCES_MAX};
 use roadstead_cluster::{FromOutcome, Metadata, in_use, milliseconds, unix_ms};
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::admin::{
@@ -249,12 +247,12 @@ impl Report {
         };
         let (mut added, mut removed) = (added.into_iter(), removed.into_iter());
         loop {
-            let batch: BTreeMap<_, _> = added.by_ref().take(IN_USE_IMAGES_PER_STEP).collect();
+            let batch: BTreeMap<_, _> = added.by_ref().take(limits::DIGESTS_PER_COMMAND).collect();
             let step = Step {
                 report,
                 removed: removed
                     .by_ref()
-                    .take(IN_USE_IMAGES_PER_STEP - batch.len())
+                    .take(limits::DIGESTS_PER_COMMAND - batch.len())
                     .collect(),
                 added: batch,
                 unread: unread.clone(),

@@ -10,7 +10,8 @@ use actix_web::dev::Payload;
 use actix_web::http::header::{self, HeaderMap, HeaderValue};
 use actix_web::http::{ConnectionType, Version};
 use actix_web::web::{self, Data};
-use actix_web::{HttpRequest, HttpResponse, ResponseError};
+use actix_web::{HttpMessage, HttpRequest, HttpResponse, ResponseError};
+use roadstead_cluster::Passed;
 use roadstead_crash::{Point, point};
 use roadstead_proto::Reference;
 use tracing::Instrument;
@@ -27,7 +28,7 @@ use super::routes::Endpoint;
 use super::transport::idle::Requests;
 use super::transport::lane::{Lane, Sent};
 use super::transport::streams::Streams;
-use super::v2::{base, blobs, cache, lists, manifests, negotiation, uploads};
+use super::v2::{base, blobs, cache, lists, manifests, negotiation, ollama, uploads};
 use super::{Shared, api, events, guard, scanner, token, trace, ui};
 use crate::base::error::RegistryError;
 use crate::base::net::traffic::Forwarded;
@@ -249,7 +250,11 @@ async fn route(
         (Endpoint::Token | Endpoint::Ui(_), "POST") => None,
         _ => shared.pump.admit(request, payload)?,
     };
-    if let Some(refusal) = guard::check(shared, request, endpoint).await? {
+    let (refusal, passed) = Passed::record(pin!(guard::check(shared, request, endpoint))).await;
+    if request.method().is_safe() && passed != Passed::default() {
+        request.extensions_mut().insert(passed);
+    }
+    if let Some(refusal) = refusal? {
         drop(window);
         drain(payload).await;
         return Ok(refusal);
@@ -266,13 +271,14 @@ async fn route(
     if let (Some(importing), Err(error)) = (&importing, &response) {
         Box::pin(importing.confirm(endpoint, error)).await?;
     }
-    let response = match response {
+    let mut response = match response {
         Err(denial @ RegistryError::Denied(_)) => {
             return guard::challenge_or_deny(shared, request, endpoint, denial);
         }
         response => response?,
     };
     events::pulled(shared, request, id, endpoint, &response);
+    ollama::locate(request, endpoint, &mut response);
     Ok(response)
 }
 
@@ -314,9 +320,13 @@ async fn dispatch(
     payload: &mut Payload,
     endpoint: &Endpoint,
 ) -> Result<HttpResponse, RegistryError> {
+    let passed = request.extensions_mut().remove::<Passed>();
     let cached = match cache::target(shared, request, endpoint).await? {
         Some(cached) => cached,
-        None => match dispatch_local(shared, request, payload, endpoint).await {
+        None => match (passed.unwrap_or_default())
+            .reuse(pin!(dispatch_local(shared, request, payload, endpoint)))
+            .await
+        {
             // This node may have learned of a new upstream only through the handler's read barrier.
             Err(error) if request.method().is_safe() => cache::target(shared, request, endpoint)
                 .await?

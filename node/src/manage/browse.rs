@@ -2,7 +2,7 @@
 //!
 //! Every query takes a principal and omits what it cannot pull, from counts too. Queries scan the
 //! existing tables on blocking threads; each keeps only the rows nearest to its cursor, so memory
-//! use is constant and time grows with the number of repositories and tags.
+//! use is constant. Time grows with the repositories and tags in the principal's reach.
 //!
 //! There is no search index. An ordered one helps with neither substrings nor per-user counts, a
 //! replicated one would cost every push a write and need a backfill, and one in memory would grow
@@ -18,6 +18,7 @@ mod kind;
 pub(crate) mod limits;
 mod overview;
 mod paging;
+mod queries;
 mod repositories;
 mod sboms;
 mod scans;
@@ -25,24 +26,25 @@ mod scope;
 mod search;
 mod summary;
 mod tags;
+#[cfg(test)]
+mod tests;
 mod text;
 mod verdicts;
 
-use std::sync::Arc;
-
 use lru::LruCache;
 use roadstead_cluster::Metadata;
-use roadstead_cluster::metadata::{Fault, Table, View, keys};
+use roadstead_cluster::metadata::{Fault, Reach, Table, View, keys};
 use roadstead_proto::RepositoryName;
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
 
 pub(crate) use self::artifact::{Artifact, Child, Layer};
 pub(crate) use self::history::TagChange;
 pub(crate) use self::images::{Image, Images};
 pub(crate) use self::kind::Kind;
-use self::limits::{PLATFORMS_CACHED, QUERIES_MAX, QUEUE_TIMEOUT, REPORTS_CACHED, SCAN_ROWS};
+use self::limits::{PLATFORMS_CACHED, REPORTS_CACHED, SCAN_ROWS};
 pub(crate) use self::overview::{Overview, OverviewQuery};
 pub(crate) use self::paging::{Batch, Listing, Page, Parameters, Selection, Sort};
+pub(crate) use self::queries::Queries;
 pub(crate) use self::repositories::Repository;
 pub(crate) use self::sboms::Sbom;
 pub(crate) use self::scans::Scan;
@@ -78,7 +80,7 @@ pub(crate) struct Browser {
     metadata: Metadata,
     registry: Registry,
     gate: Gate,
-    slots: Arc<Semaphore>,
+    pub(crate) queries: Queries,
     platforms: Cache<Option<String>>,
     reports: Cache<Report>,
 }
@@ -89,27 +91,10 @@ impl Browser {
             metadata,
             registry,
             gate,
-            slots: Arc::new(Semaphore::new(QUERIES_MAX)),
+            queries: Queries::default(),
             platforms: Mutex::new(LruCache::sparse(PLATFORMS_CACHED)),
             reports: Mutex::new(LruCache::sparse(REPORTS_CACHED)),
         }
-    }
-
-    /// Runs CPU-bound work off the calling thread. It keeps its slot if the client disconnects.
-    async fn compute<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, RegistryError> {
-        let slot = Arc::clone(&self.slots).acquire_owned();
-        let Ok(Ok(slot)) = tokio::time::timeout(QUEUE_TIMEOUT, slot).await else {
-            return Err(RegistryError::TooMany("searches"));
-        };
-        let task = tokio::task::spawn_blocking(move || {
-            let _slot = slot;
-            work()
-        });
-        task.await
-            .map_err(|error| RegistryError::Internal(error.into()))
     }
 
     /// A linearizable read that may take long.
@@ -119,7 +104,10 @@ impl Browser {
     ) -> Result<T, Error> {
         self.registry.check_metadata().await?;
         let metadata = self.metadata.clone();
-        let found = self.compute(move || metadata.read_local(query)).await??;
+        let found = self
+            .queries
+            .run(move || metadata.read_local(query))
+            .await??;
         confirm_overview(&self.metadata).await?;
         Ok(found)
     }
@@ -153,6 +141,19 @@ fn walk<const PARTS: usize>(
             _ => return Ok(()),
         }
     }
+}
+
+/// Like [`walk`], for the rows in reach. Their keys continue with a repository after `front`.
+fn walk_within<const PARTS: usize>(
+    view: &dyn View,
+    reach: &Reach,
+    (table, front): (Table, &[u8]),
+    mut visit: impl FnMut([&str; PARTS], &[u8]) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    reach.for_each(view, (table, front), |key, row| {
+        let malformed = || Fault::Corrupt(format!("malformed key in `{}`", table.name()));
+        visit(keys::split(key).ok_or_else(malformed)?, &row)
+    })
 }
 
 fn decode<R: prost::Message + Default>(row: &[u8]) -> Result<R, Fault> {

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::process::free_port;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Group, Registry, Setup, fixture};
@@ -120,6 +121,40 @@ fn one_trace_covers_http_storage_and_the_forwarded_proposal() {
         .expect(200);
     collector.wait_for(3, &["HEAD /v2/{name}/blobs/{digest}", "raft read barrier"]);
     assert_eq!(collector.count(3, "raft read barrier"), 1);
+}
+
+#[test]
+fn an_authenticated_pull_on_a_follower_takes_one_read_barrier() {
+    let collector = Collector::start();
+    let mut group = Group::prepare(3);
+    for node in &mut group.nodes {
+        let config = std::fs::read_to_string(node.config()).expect("a readable file");
+        let rule = "{repositories: ['**'], actions: [pull, push], anonymous: true}";
+        node.write_config(&format!("{config}access:\n  rules: [{rule}]\n"));
+        node.variable("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.grpc);
+        node.variable("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc");
+        node.variable("OTEL_BSP_SCHEDULE_DELAY", "50");
+        node.spawn();
+    }
+    group.wait_until_ready();
+    // With a resource, authentication has to wait for the latest state.
+    let project = tempfile::NamedTempFile::new().expect("a temporary file");
+    std::fs::write(&project, "kind: Project\nname: shop\n").expect("a writable file");
+    let path = project.path().to_str().expect("a plain path");
+    run_cli(&group.nodes[0], &["apply", "-f", path]).expect_exit(0);
+    let follower = group
+        .client((group.leader() + 1) % 3)
+        .repository("shop/app");
+    follower.push_image("v1", 1);
+    let get = follower.request("GET", "manifests/v1");
+    get.header("traceparent", &traceparent(1, true))
+        .send()
+        .expect(200);
+    collector.wait_for(
+        1,
+        &["GET /v2/{name}/manifests/{reference}", "raft read barrier"],
+    );
+    assert_eq!(collector.count(1, "raft read barrier"), 1);
 }
 
 #[test]

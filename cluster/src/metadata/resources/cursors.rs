@@ -59,7 +59,7 @@ pub(super) fn update<V: View + ?Sized>(
             events::delete_cursor(transaction, &name).map(drop)
         };
     };
-    events::open_cursor(transaction, &name)?;
+    events::create_cursor(transaction, &name)?;
     let (Some(Spec::ReplicationRule(rule)), Some(mut cursor)) =
         (&resource.spec, events::cursor(transaction, &name)?)
     else {

@@ -8,6 +8,7 @@ use super::scannable::{Class, classify_at, classify_stored_at};
 use super::{SCANNERS, SHARED_LEVEL, State, revision, scan, status, verdicts, workloads};
 use crate::metadata::apply::Moment;
 use crate::metadata::keys::{self as all, Prefix, Table, scans as keys};
+use crate::metadata::level::step_limit;
 use crate::metadata::limits::{ROWS_PER_SCAN, SCAN_SWEEP_BYTES};
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, Transaction, View, read};
@@ -291,14 +292,15 @@ impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
             return Ok(());
         };
         let manifests = Prefix::<Manifest>::whole(Table::Manifests);
-        let page = self.transaction.rows(&manifests, &from, ROWS_PER_SCAN)?;
+        let limit = step_limit(self.transaction, ROWS_PER_SCAN)?;
+        let page = self.transaction.rows(&manifests, &from, limit)?;
         let mut bytes = 0;
         for (visited, (key, manifest)) in (1..).zip(&page) {
             if let Some([repository, digest]) = all::split(key) {
                 self.refresh(repository, digest)?;
             }
             bytes += manifest.size;
-            if visited == ROWS_PER_SCAN || bytes >= SCAN_SWEEP_BYTES {
+            if visited == limit || bytes >= SCAN_SWEEP_BYTES {
                 self.queue.sweep = Some(all::after(key).into());
                 break;
             }

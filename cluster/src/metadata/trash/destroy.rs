@@ -10,6 +10,7 @@ use crate::metadata::apply::Moment;
 use crate::metadata::events::{PURGE_CONTENT, repository_call};
 use crate::metadata::hold::unlink;
 use crate::metadata::keys::{self as live, trash as keys};
+use crate::metadata::level::step_limit;
 use crate::metadata::limits::TRASH_ROWS_PER_STEP;
 use crate::metadata::refusal::respond;
 use crate::metadata::view::ViewExt;
@@ -28,10 +29,11 @@ pub(in crate::metadata) fn expire<V: View + ?Sized>(
     let mut state = transaction.row(&keys::expiry())?.unwrap_or_default();
     state.before_ms = state.before_ms.max(due_ms.map_or(0, |it| it + 1));
 
+    let limit = step_limit(transaction, TRASH_ROWS_PER_STEP)?;
     let (mut changed, mut work) = (TrashChanged::default(), 0);
-    for (key, entry) in transaction.rows(&keys::entries(), &state.from, TRASH_ROWS_PER_STEP + 1)? {
+    for (key, entry) in transaction.rows(&keys::entries(), &state.from, limit + 1)? {
         let at_ms = at_ms(entry.record.as_ref());
-        changed.has_more = at_ms < state.before_ms && work >= TRASH_ROWS_PER_STEP;
+        changed.has_more = at_ms < state.before_ms && work >= limit;
         if at_ms >= state.before_ms || changed.has_more {
             break;
         }
@@ -58,11 +60,12 @@ pub(in crate::metadata) fn purge<V: View + ?Sized>(
 ) -> Result<Response, Fault> {
     removed::trim(transaction, moment)?;
     let repository = &purge.repository;
+    let limit = step_limit(transaction, TRASH_ROWS_PER_STEP)?;
     let (mut changed, mut work) = (TrashChanged::default(), 0);
     // Many images share a blob, and its references do not change here.
     let mut examined = BTreeSet::new();
     for item in &purge.items {
-        if work >= TRASH_ROWS_PER_STEP {
+        if work >= limit {
             break;
         }
         let (tag, digest) = (&item.tag, &item.digest);

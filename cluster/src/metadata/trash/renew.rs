@@ -8,6 +8,7 @@ use super::read::{self as trash, Unit};
 use super::{at_ms, rows};
 use crate::metadata::apply::Moment;
 use crate::metadata::keys::trash as keys;
+use crate::metadata::level::step_limit;
 use crate::metadata::limits::TRASH_ROWS_PER_STEP;
 use crate::metadata::refusal::respond;
 use crate::metadata::transaction::Transaction;
@@ -21,9 +22,10 @@ pub(in crate::metadata) fn apply<V: View + ?Sized>(
 ) -> Result<Response, Fault> {
     // A forced expiry that follows may include the current millisecond.
     let (repository, now_ms) = (&renew.repository, moment.now_ms + 1);
+    let limit = step_limit(transaction, TRASH_ROWS_PER_STEP)?;
     let (mut changed, mut work) = (TrashChanged::default(), 0);
     for item in &renew.items {
-        if work >= TRASH_ROWS_PER_STEP {
+        if work >= limit {
             break;
         }
         let mut unit = Unit::read(transaction, repository, &item.digest, None)?;

@@ -13,6 +13,7 @@ use super::read::{self as trash, Unit};
 use super::rows;
 use crate::metadata::apply::Moment;
 use crate::metadata::keys::{self as live, trash as keys};
+use crate::metadata::level::step_limit;
 use crate::metadata::limits::TRASH_ROWS_PER_STEP;
 use crate::metadata::refusal::{refuse, refuse_with_details, respond};
 use crate::metadata::view::ViewExt;
@@ -30,6 +31,7 @@ pub(in crate::metadata) fn apply<V: View + ?Sized>(
     if read::is_deleting(transaction, repository)? {
         return Ok(refuse(Reason::Deleting));
     }
+    let limit = step_limit(transaction, TRASH_ROWS_PER_STEP)?;
     let mut step = Step {
         transaction,
         moment,
@@ -38,7 +40,7 @@ pub(in crate::metadata) fn apply<V: View + ?Sized>(
         work: 0,
     };
     for item in &restore.items {
-        if step.work >= TRASH_ROWS_PER_STEP {
+        if step.work >= limit {
             break;
         }
         step.item(item)?;

@@ -146,7 +146,8 @@ impl Latencies {
         Self {
             proposal: histogram(),
             fsync: histogram(),
-            apply: histogram(),
+            // From 0.3 ms to 20 s, with a bound at the 20 ms that a step should stay within.
+            apply: Histogram::new(exponential_buckets(0.000_312_5, 2.0, 17)),
         }
     }
 

@@ -4,7 +4,7 @@
 pub(super) const IMAGES_MAX: usize = 500;
 
 /// Tags of one image that one command removes.
-pub(super) const TAGS_PER_COMMAND: usize = 256;
+pub(super) const TAGS_PER_COMMAND: usize = 64;
 
 /// Tags of one image that a response names.
 pub(super) const TAGS_NAMED_MAX: usize = 20;

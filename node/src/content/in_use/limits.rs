@@ -48,7 +48,10 @@ pub(super) const UNREAD_BYTES_MAX: usize = 400;
 pub(super) const OBJECT_IMAGES_MAX: usize = 10_000;
 
 /// Entries of the trash that one command restores or renews.
-pub(super) const ITEMS_PER_COMMAND: usize = 256;
+pub(super) const ITEMS_PER_COMMAND: usize = 64;
+
+/// Digests that one command of a report adds or removes.
+pub(super) const DIGESTS_PER_COMMAND: usize = 512;
 
 /// The leader searches the trash for images in use at most this often, and waits this many times
 /// as long as the last search took.

@@ -1,6 +1,9 @@
 //! Lookups across repositories, limited to those that the caller may read.
 
+use prost::Message;
+use roadstead_cluster::metadata::{Fault, Reach, Table, View, keys};
 use roadstead_cluster::read::{self, Page};
+use roadstead_proto::rpc::state::Repository;
 use roadstead_proto::{Digest, RepositoryName};
 
 use super::Registry;
@@ -12,6 +15,24 @@ use crate::config::Action;
 /// Number of repository names read in one scan.
 const SCAN_ROWS: usize = 1_000;
 
+/// Returns the names among a page of rows, and where the next page starts.
+fn repositories(
+    view: &dyn View,
+    reach: &Reach,
+    from: &[u8],
+    rows: usize,
+) -> Result<(Vec<String>, Option<Vec<u8>>), Fault> {
+    let (page, next) = reach.page(view, (Table::Repositories, &[]), from, rows)?;
+    let mut names = Vec::new();
+    for (key, row) in page {
+        let row = Repository::decode(row.as_slice());
+        if !row.map_err(|it| Fault::Corrupt(it.to_string()))?.deleting {
+            names.push(keys::last_part(&key));
+        }
+    }
+    Ok((names, next))
+}
+
 impl Registry {
     /// Lists at most `limit` visible repositories after `last`. `has_more` ignores hidden ones.
     pub(crate) async fn catalog_for(
@@ -20,23 +41,24 @@ impl Registry {
         last: Option<&str>,
         limit: usize,
     ) -> Result<Page<String>, RegistryError> {
-        let mut items = Vec::new();
-        let mut page = self.catalog(last, limit + 1).await?;
-        loop {
-            let cursor = page.items.last().cloned();
-            items.extend(
-                page.items
-                    .into_iter()
-                    .filter(|name| principal.may_list(name)),
-            );
-            let has_more = items.len() > limit;
-            if has_more || !page.has_more {
-                items.truncate(limit);
-                return Ok(Page { items, has_more });
-            }
+        self.check_metadata().await?;
+        let reach = principal.reach(Action::Pull);
+        let (mut items, mut rows) = (Vec::new(), limit + 1);
+        let mut next = Some(last.map_or_else(Vec::new, |it| keys::after(it.as_bytes())));
+        while items.len() <= limit
+            && let Some(from) = next
+        {
+            let names;
+            (names, next) = self.read_local(|view| repositories(view, &reach, &from, rows))?;
+            items.extend(names.into_iter().filter(|name| principal.may_list(name)));
+            rows = SCAN_ROWS;
             tokio::task::yield_now().await;
-            page = self.catalog(cursor.as_deref(), SCAN_ROWS).await?;
         }
+        let confirmed = self.metadata.confirm_registry().await;
+        confirmed.map_err(RegistryError::metadata)?;
+        let has_more = items.len() > limit;
+        items.truncate(limit);
+        Ok(Page { items, has_more })
     }
 
     /// Returns the readable repositories to try for a mount: `from`, or else those that contain the

@@ -141,7 +141,7 @@ pub(super) async fn delete_image(call: &Call<'_>, editor: &Editor<'_>) -> Result
     Paging,
 ))]
 pub(super) async fn trash(call: &Call<'_>) -> Result<Reply, WebError> {
-    let page = list_trash(call.shared, &call.principal, &call.query).await?;
+    let page = list_trash(call.web, &call.principal, &call.query).await?;
     let describe = |item: TrashedItem| Trashed {
         kind: item.kind,
         repository: item.repository,
@@ -158,6 +158,7 @@ pub(super) async fn trash(call: &Call<'_>) -> Result<Reply, WebError> {
         items: page.items.into_iter().map(describe).collect(),
         total: page.total,
         offset: page.offset,
+        is_partial: page.is_partial,
         previous: page.previous,
         next: page.next,
     })

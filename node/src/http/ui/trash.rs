@@ -46,7 +46,7 @@ async fn list(
     }
     render(&TrashPage {
         layout: visit.layout("Trash"),
-        page: list_trash(visit.shared, visit.principal()?, &visit.query).await?,
+        page: list_trash(visit.web, visit.principal()?, &visit.query).await?,
         visit,
         outcome,
     })

@@ -90,7 +90,7 @@ impl<'a> Editor<'a> {
 
 /// Returns the page of the trash that a query selects.
 pub(in crate::http) async fn list_trash(
-    shared: &Shared,
+    web: &super::Web,
     principal: &Principal,
     query: &Query,
 ) -> Result<Page<TrashedItem>, WebError> {
@@ -104,5 +104,6 @@ pub(in crate::http) async fn list_trash(
         run: None,
     };
     let listing = query.paging().listing(Sort::TRASH)?;
-    Ok(trash::list(shared.registry.metadata(), principal, filter, listing).await?)
+    let queries = &web.browser.queries;
+    Ok(trash::list(&web.metadata, queries, principal, filter, listing).await?)
 }

@@ -134,7 +134,7 @@ impl Browser {
             buffer.truncate(buffer.len() - unused);
             String::from_utf8(buffer).ok()
         };
-        Ok(self.compute(indent).await?)
+        Ok(self.queries.run(indent).await?)
     }
 }
 

@@ -49,7 +49,8 @@ impl Browser {
         if size > DOCUMENT_BYTES_MAX {
             return Ok(None);
         }
-        self.compute(move || serde_json::from_slice(&bytes).ok())
+        self.queries
+            .run(move || serde_json::from_slice(&bytes).ok())
             .await
     }
 }

@@ -20,6 +20,9 @@ pub(super) const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Rows that a scan holds in memory.
 pub(super) const SCAN_ROWS: usize = 1_024;
 
+/// Images of one query about vulnerabilities whose use is looked up one by one.
+pub(super) const USE_LOOKUPS_MAX: usize = 1_000;
+
 /// Tags that can be sorted by size or last pull, which takes several reads per tag.
 pub(crate) const COMPUTED_SORT_MAX: u64 = 1_000;
 

@@ -22,6 +22,8 @@ pub(crate) struct Page<T> {
     pub(crate) total: u64,
     /// The number of matches before this page.
     pub(crate) offset: u64,
+    /// Whether `total` and `offset` are only lower bounds. A large trash is not counted in full.
+    pub(crate) is_partial: bool,
     /// The cursor of the previous page.
     pub(crate) previous: Option<String>,
     /// The cursor of the next page; null on the last one.
@@ -177,6 +179,16 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
+    /// Returns the sorted value and the name of the row at the cursor.
+    pub(crate) fn position(&self) -> Option<(u64, &str)> {
+        self.cursor.as_ref().map(|it| (it.0, it.1.as_str()))
+    }
+
+    /// Returns whether the page has lower keys than the cursor.
+    pub(crate) fn travels_down(&self) -> bool {
+        self.is_descending != self.is_backward
+    }
+
     fn ascending(&self, number: u64, name: &str, other: &Key) -> Ordering {
         match self.sort {
             Sort::Version => compare_versions(name, &other.1),
@@ -192,10 +204,10 @@ impl Listing {
     /// Compares keys in the direction of travel.
     fn compare(&self, number: u64, name: &str, other: &Key) -> Ordering {
         let ascending = self.ascending(number, name, other);
-        if self.is_descending == self.is_backward {
-            ascending
-        } else {
+        if self.travels_down() {
             ascending.reverse()
+        } else {
+            ascending
         }
     }
 
@@ -241,6 +253,16 @@ impl<'a> Selection<'a> {
         }
     }
 
+    /// Returns whether further rows on one side of the cursor would change only the counts, if the
+    /// nearest were offered first.
+    pub(crate) fn has_enough(&self, is_ahead: bool) -> bool {
+        if is_ahead {
+            self.total - self.passed > self.listing.limit as u64
+        } else {
+            self.passed > 0
+        }
+    }
+
     fn trim(&mut self) {
         let listing = self.listing;
         self.kept.sort_by(|a, b| listing.compare(a.0, &a.1, b));
@@ -269,6 +291,7 @@ impl<'a> Selection<'a> {
             items: items.collect::<Result<_, _>>()?,
             total,
             offset,
+            is_partial: false,
             previous: first.map(|key| listing.cursor_at(key, true)),
             next: last.map(|key| listing.cursor_at(key, false)),
         })

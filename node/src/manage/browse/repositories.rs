@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use super::limits::ENTRIES_MAX;
 use super::paging::Selection;
-use super::{Browser, Error, Listing, Page, Sort, authorize, decode, present, walk};
+use super::{Browser, Error, Listing, Page, Sort, authorize, decode, present, walk_within};
 use crate::auth::Principal;
 use crate::base::error::RegistryError;
 use crate::config::Action;
@@ -65,44 +65,47 @@ impl Browser {
         namespace: &str,
         listing: Listing,
     ) -> Result<(Page<Repository>, BTreeMap<String, u64>), Error> {
-        let principal = principal.clone();
-        let prefix = present(namespace)
-            .map(|it| format!("{it}/"))
-            .unwrap_or_default();
-        self.read(move |view| {
-            let mut selection = Selection::new(&listing);
-            let mut children = BTreeMap::new();
-            walk(
-                view,
-                Table::Repositories,
-                prefix.as_bytes(),
-                |[name], row| {
-                    if !name.contains(&listing.text) || !principal.may(Action::Pull, name) {
-                        return Ok(());
-                    }
-                    let row: state::Repository = decode(row)?;
-                    let value = match listing.sort {
-                        Sort::Name | Sort::Version | Sort::Pulled => 0,
-                        Sort::Pushed => row.pushed_at_unix_ms,
-                        Sort::Size => row.size,
-                        Sort::Tags => row.tags,
-                    };
-                    if !row.deleting {
-                        selection.offer(value, name);
-                        let rest = name
-                            .strip_prefix(&prefix)
-                            .and_then(|rest| rest.split_once('/'));
-                        if let Some((child, _)) = rest
-                            && (children.len() < ENTRIES_MAX || children.contains_key(child))
-                        {
-                            *children.entry(child.to_owned()).or_default() += 1;
-                        }
-                    }
-                    Ok(())
-                },
-            )?;
-            Ok((selection.finish(|_, name| load(view, name))?, children))
-        })
-        .await
+        let (principal, namespace) = (principal.clone(), namespace.to_owned());
+        self.read(move |view| list(view, &principal, &namespace, &listing))
+            .await
     }
+}
+
+pub(super) fn list(
+    view: &dyn View,
+    principal: &Principal,
+    namespace: &str,
+    listing: &Listing,
+) -> Result<(Page<Repository>, BTreeMap<String, u64>), Fault> {
+    let prefix = present(namespace)
+        .map(|it| format!("{it}/"))
+        .unwrap_or_default();
+    let reach = principal.reach(Action::Pull).within(&format!("{prefix}**"));
+    let mut selection = Selection::new(listing);
+    let mut children = BTreeMap::new();
+    walk_within(view, &reach, (Table::Repositories, &[]), |[name], row| {
+        if !name.contains(&listing.text) || !principal.may(Action::Pull, name) {
+            return Ok(());
+        }
+        let row: state::Repository = decode(row)?;
+        let value = match listing.sort {
+            Sort::Name | Sort::Version | Sort::Pulled => 0,
+            Sort::Pushed => row.pushed_at_unix_ms,
+            Sort::Size => row.size,
+            Sort::Tags => row.tags,
+        };
+        if !row.deleting {
+            selection.offer(value, name);
+            let rest = name
+                .strip_prefix(&prefix)
+                .and_then(|rest| rest.split_once('/'));
+            if let Some((child, _)) = rest
+                && (children.len() < ENTRIES_MAX || children.contains_key(child))
+            {
+                *children.entry(child.to_owned()).or_default() += 1;
+            }
+        }
+        Ok(())
+    })?;
+    Ok((selection.finish(|_, name| load(view, name))?, children))
 }

@@ -13,7 +13,8 @@ use roadstead_proto::rpc::scans::Summary;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Error, present, walk};
+use super::limits::USE_LOOKUPS_MAX;
+use super::{Error, present, walk_within};
 use crate::auth::Principal;
 use crate::base::format::count;
 use crate::config::Action;
@@ -127,11 +128,10 @@ impl Scope {
         marks_running: bool,
         mut visit: impl FnMut(Image<'_>),
     ) -> Result<Option<u64>, Fault> {
-        let running = if marks_running || self.only_in_use {
-            self.running(view)?
-        } else {
-            HashMap::default()
-        };
+        let pattern = self.pattern.as_ref().map_or("**", RepositoryGlob::as_str);
+        let reach = self.principal.reach(Action::Pull).within(pattern);
+        let mut running = (!marks_running && !self.only_in_use).then(HashMap::default);
+        let mut lookups = 0;
         let (mut current, mut is_visible) = (String::new(), false);
         // Returns whether a selected image is in use.
         let mut select = |repository: &str, digest: &str| -> Result<Option<bool>, Fault> {
@@ -140,16 +140,25 @@ impl Scope {
                 is_visible =
                     self.selects(repository) && read::repository(view, repository)?.is_some();
             }
-            let is_in_use = running
-                .get(repository)
-                .is_some_and(|it| it.contains(digest));
-            Ok((is_visible && (is_in_use || !self.only_in_use)).then_some(is_in_use))
+            if !is_visible {
+                return Ok(None);
+            }
+            // The reports of all sources are read only for an answer that covers many images.
+            lookups += 1;
+            if running.is_none() && lookups > USE_LOOKUPS_MAX {
+                running = Some(self.running(view)?);
+            }
+            let is_in_use = match &running {
+                Some(running) => (running.get(repository)).is_some_and(|it| it.contains(digest)),
+                None => !scans::workloads(view, repository, digest)?.is_empty(),
+            };
+            Ok((is_in_use || !self.only_in_use).then_some(is_in_use))
         };
         let queue = scans::status(view)?;
         let is_complete = queue.as_ref().is_some_and(|it| it.sweep.is_none())
             && read::feature_level(view)? >= scans::SHARED_LEVEL;
         let queue = queue.unwrap_or_default();
-        scans::for_each_scan(view, |repository, digest, row| {
+        scans::for_each_scan_in(view, &reach, |repository, digest, row| {
             let Some(is_in_use) = select(repository, digest)? else {
                 return Ok(());
             };
@@ -167,21 +176,26 @@ impl Scope {
         })?;
         // Images have no row until a sweep reaches them. Below level 4, unscannable ones get none.
         if !is_complete {
-            walk(view, Table::Manifests, &[], |[repository, digest], _| {
-                if let Some(is_in_use) = select(repository, digest)?
-                    && scans::scan(view, repository, digest)?.is_none()
-                    && scans::state(view, repository, digest)? != State::NotScannable
-                {
-                    visit(Image {
-                        repository,
-                        digest,
-                        verdict: None,
-                        is_outdated: false,
-                        is_in_use,
-                    });
-                }
-                Ok(())
-            })?;
+            walk_within(
+                view,
+                &reach,
+                (Table::Manifests, &[]),
+                |[repository, digest], _| {
+                    if let Some(is_in_use) = select(repository, digest)?
+                        && scans::scan(view, repository, digest)?.is_none()
+                        && scans::state(view, repository, digest)? != State::NotScannable
+                    {
+                        visit(Image {
+                            repository,
+                            digest,
+                            verdict: None,
+                            is_outdated: false,
+                            is_in_use,
+                        });
+                    }
+                    Ok(())
+                },
+            )?;
         }
         Ok(queue.databases.values().map(|it| it.built_unix_ms).min())
     }

@@ -1,6 +1,6 @@
 //! Search across repositories by name, tag or digest.
 
-use roadstead_cluster::metadata::{Fault, Table, View};
+use roadstead_cluster::metadata::{Fault, Table, View, keys};
 use roadstead_cluster::read;
 use roadstead_proto::Algorithm;
 use serde::Serialize;
@@ -10,7 +10,7 @@ use super::attachments::is_attachment_tag;
 use super::limits::{DIGEST_DIGITS_MIN, SCAN_ROWS};
 use super::paging::Selection;
 use super::text::contains;
-use super::{Browser, Error, Listing, Page, document, repositories, walk};
+use super::{Browser, Error, Listing, Page, document, repositories, walk_within};
 use crate::auth::Principal;
 use crate::config::Action;
 
@@ -102,8 +102,13 @@ impl Browser {
     }
 }
 
-fn search(view: &dyn View, principal: &Principal, listing: &Listing) -> Result<Page<Hit>, Fault> {
+pub(super) fn search(
+    view: &dyn View,
+    principal: &Principal,
+    listing: &Listing,
+) -> Result<Page<Hit>, Fault> {
     let terms = Terms::parse(&listing.text);
+    let reach = principal.reach(Action::Pull);
     let deletions = read::deletions(view, SCAN_ROWS)?;
     let mut selection = Selection::new(listing);
     let mut key = String::new();
@@ -120,7 +125,7 @@ fn search(view: &dyn View, principal: &Principal, listing: &Listing) -> Result<P
         }
     };
     if let Some(text) = terms.name {
-        walk(view, Table::Repositories, &[], |[name], _| {
+        walk_within(view, &reach, (Table::Repositories, &[]), |[name], _| {
             if name.contains(text) {
                 let is_exact = name
                     .strip_suffix(text)
@@ -132,21 +137,33 @@ fn search(view: &dyn View, principal: &Principal, listing: &Listing) -> Result<P
     }
     if let Some(text) = terms.tag {
         // Unlike `Tags`, this table is not interleaved with manifest bodies.
-        walk(view, Table::TaggedBy, &[], |[repository, _, tag], _| {
-            if tag.eq_ignore_ascii_case(text) {
-                offer(EXACT_TAG, repository, tag);
-            } else if contains(tag, text) && !is_attachment_tag(tag) {
-                offer(TAG, repository, tag);
-            }
-            Ok(())
-        })?;
+        walk_within(
+            view,
+            &reach,
+            (Table::TaggedBy, &[]),
+            |[repository, _, tag], _| {
+                if tag.eq_ignore_ascii_case(text) {
+                    offer(EXACT_TAG, repository, tag);
+                } else if contains(tag, text) && !is_attachment_tag(tag) {
+                    offer(TAG, repository, tag);
+                }
+                Ok(())
+            },
+        )?;
     }
     for prefix in &terms.digests {
         for (table, rank) in [(Table::ManifestIn, MANIFEST), (Table::LinkedIn, BLOB)] {
-            walk(view, table, prefix.as_bytes(), |[digest, repository], _| {
-                offer(rank, repository, digest);
-                Ok(())
-            })?;
+            let mut from = Vec::new();
+            while let Some((key, _)) = view.scan(table, prefix.as_bytes(), &from, 1)?.pop() {
+                // Both tables have keys of the same form.
+                let holders = keys::holders_of_manifest(&keys::parts(&key).swap_remove(0));
+                let rows = (table, holders.bytes());
+                walk_within(view, &reach, rows, |[digest, repository], _| {
+                    offer(rank, repository, digest);
+                    Ok(())
+                })?;
+                from = holders.at("\u{7f}");
+            }
         }
     }
     selection.finish(|rank, key| {

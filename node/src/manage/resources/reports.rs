@@ -52,8 +52,8 @@ impl Resources {
         };
         let mut events = Vec::new();
         for _ in 0..AUDIT_SEARCHES_MAX {
-            let search =
-                audit::search_by(&self.metadata, matches, before, limit.clamp(1, PAGE_MAX));
+            let limit = limit.clamp(1, PAGE_MAX);
+            let search = audit::search_by(&self.metadata, Some(project), matches, before, limit);
             let page = Box::pin(search).await?;
             (events, before) = (page.events, page.next.filter(|next| *next > start + 1));
             if !events.is_empty() || before.is_none() {

@@ -1,7 +1,7 @@
-//! Limits of restores and purges.
+//! Limits of listings, restores and purges.
 
 /// Items in one command.
-pub(super) const ITEMS_PER_COMMAND: usize = 256;
+pub(super) const ITEMS_PER_COMMAND: usize = 64;
 
 /// Problems that a restore describes. It counts the others.
 pub(super) const PROBLEMS_MAX: usize = 100;
@@ -14,3 +14,6 @@ pub(super) const DIGESTS_TRACED_MAX: usize = 20_000;
 
 /// Repositories that are read for each of them, and that the report names in total.
 pub(super) const SURVIVORS_MAX: usize = 20;
+
+/// Entries that a listing examines on each side of its page, to count the items there.
+pub(super) const ENTRIES_COUNTED_MAX: usize = 1_000;

@@ -1,17 +1,25 @@
 //! Lists the trash. Parts of an image are shown as that image, and a deleted repository as one item.
+//!
+//! A page reads the entries around its cursor. It does not count those that are further away.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashSet;
 
 use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::trash::Next;
 use roadstead_cluster::{Metadata, read, trash};
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::admin::TrashedItem;
 use roadstead_proto::rpc::state::TrashEntry;
-use roadstead_proto::rpc::state::trash_record::Cause;
 
+use super::limits::ENTRIES_COUNTED_MAX;
 use crate::auth::Principal;
 use crate::base::error::OperationError;
 use crate::config::Action;
 use crate::content::registry::repositories::confirm_overview;
-use crate::manage::browse::{Listing, Page, Selection};
+use crate::manage::browse::{Listing, Page, Queries, Selection};
 
 /// Selects entries. The listing's text must be part of the repository's name.
 #[derive(Debug, Default)]
@@ -23,6 +31,7 @@ pub(crate) struct Filter {
 /// Returns a page of what was removed from the repositories in which the principal may delete.
 pub(crate) async fn list(
     metadata: &Metadata,
+    queries: &Queries,
     principal: &Principal,
     filter: Filter,
     listing: Listing,
@@ -30,63 +39,119 @@ pub(crate) async fn list(
     metadata.require_feature_level(trash::LEVEL).await?;
     let now_ms = metadata.cluster_time().await?;
     let (reader, principal) = (metadata.clone(), principal.clone());
-    let query = move |view: &dyn View| {
-        let mut selection = Selection::new(&listing);
-        let mut next = Some(Vec::new());
-        while let Some(from) = next {
-            let page = trash::entries(view, &from, u64::MAX)?;
-            for entry in &page.items {
-                let name = &entry.repository;
-                if name.contains(&listing.text)
-                    && principal.may(Action::Delete, name)
-                    && principal.may(Action::Pull, name)
-                    && filter.shows(view, entry)?
-                {
-                    let at_ms = entry.record.as_ref().map_or(0, |it| it.at_ms);
-                    // The order descends, and a repository's own entry must come first.
-                    let rank = u8::from(entry.digest.is_empty());
-                    selection.offer(
-                        at_ms,
-                        &format!("{name} {rank} {} {}", entry.tag, entry.digest),
-                    );
-                }
-            }
-            next = page.next;
-        }
-        selection.finish(|at_ms, key| {
-            let [repository, _, tag, digest] =
-                <[&str; 4]>::try_from(Vec::from_iter(key.split(' '))).unwrap_or_default();
-            let entry = trash::entry(view, at_ms, repository, tag, digest)?;
-            entry.map(|entry| describe(view, entry, now_ms)).transpose()
-        })
-    };
-    let page = tokio::task::spawn_blocking(move || reader.read_local(query)).await??;
+    let query = move |view: &dyn View| page(view, &principal, &filter, &listing, now_ms);
+    let page = queries.run(move || reader.read_local(query)).await??;
     confirm_overview(metadata).await?;
     Ok(page)
 }
 
-impl Filter {
-    fn shows(&self, view: &dyn View, entry: &TrashEntry) -> Result<bool, Fault> {
+fn page(
+    view: &dyn View,
+    principal: &Principal,
+    filter: &Filter,
+    listing: &Listing,
+    now_ms: u64,
+) -> Result<Page<TrashedItem>, Fault> {
+    let mut search = Search {
+        view,
+        principal,
+        filter,
+        listing,
+        selection: Selection::new(listing),
+        deletions: HashSet::new(),
+    };
+    let pattern = filter.repositories.as_ref();
+    let pattern = pattern.map_or("**", RepositoryGlob::as_str);
+    let reach = principal.reach(Action::Delete).within(pattern);
+    // A team's few entries may lie far back in the queue, so they are found by repository.
+    let few = match reach.is_everything() {
+        true => None,
+        false => trash::entries_within(view, &reach, ENTRIES_COUNTED_MAX)?,
+    };
+    let mut is_partial = false;
+    match few {
+        Some(entries) => (entries.iter()).try_for_each(|it| search.offer(it).map(drop))?,
+        None => {
+            is_partial = search.walk(true)?;
+            is_partial |= listing.position().is_some() && search.walk(false)?;
+        }
+    }
+    let page = search.selection.finish(|at_ms, name| {
+        let [repository, tag, digest] = parts(name);
+        let entry = trash::entry(view, at_ms, repository, tag, digest)?;
+        entry.map(|entry| describe(view, entry, now_ms)).transpose()
+    })?;
+    Ok(Page { is_partial, ..page })
+}
+
+/// Returns the repository, tag and digest in the name of a selected entry.
+fn parts(name: &str) -> [&str; 3] {
+    let parts = <[&str; 4]>::try_from(Vec::from_iter(name.split(' ')));
+    let [repository, _rank, tag, digest] = parts.unwrap_or_default();
+    [repository, tag, digest]
+}
+
+struct Search<'a> {
+    view: &'a dyn View,
+    principal: &'a Principal,
+    filter: &'a Filter,
+    listing: &'a Listing,
+    selection: Selection<'a>,
+    /// The deleted repositories that have been offered, with their times.
+    deletions: HashSet<(u64, String)>,
+}
+
+impl Search<'_> {
+    /// Offers the entries on one side of the cursor. Returns whether it stopped before their end.
+    fn walk(&mut self, is_ahead: bool) -> Result<bool, Fault> {
+        let (listing, mut counted) = (self.listing, 0);
+        let start = listing.position().map(|(at, name)| (at, parts(name)));
+        let is_descending = listing.travels_down() == is_ahead;
+        trash::walk(self.view, start, is_descending, |entry| {
+            // The ID of a run is the time at which it began.
+            let at_ms = entry.record.as_ref().map(|it| it.at_ms);
+            if is_descending && at_ms < self.filter.run {
+                return Ok(Next::Stop);
+            }
+            counted += usize::from(self.selection.has_enough(is_ahead));
+            if counted > ENTRIES_COUNTED_MAX {
+                return Ok(Next::Stop);
+            }
+            self.offer(entry)
+        })?;
+        Ok(counted > ENTRIES_COUNTED_MAX)
+    }
+
+    /// Offers an entry if the listing shows it, and returns where the next one to show may be.
+    fn offer(&mut self, entry: &TrashEntry) -> Result<Next, Fault> {
         let (name, Some(record)) = (&entry.repository, &entry.record) else {
-            return Ok(false);
+            return Ok(Next::Entry);
         };
-        if self.run.is_some_and(|run| run != record.run)
-            || self
-                .repositories
-                .as_ref()
-                .is_some_and(|it| !it.matches(name))
+        let pattern = self.filter.repositories.as_ref();
+        if !name.contains(&self.listing.text)
+            || pattern.is_some_and(|it| !it.matches(name))
+            || !self.principal.may(Action::Delete, name)
+            || !self.principal.may(Action::Pull, name)
         {
-            return Ok(false);
+            return Ok(Next::Removal);
         }
-        let is_named = self
-            .repositories
-            .as_ref()
-            .is_some_and(|it| it.as_str() == name);
-        let is_content = record.cause() == Cause::RepositoryDeletion && !entry.digest.is_empty();
-        if is_content && !is_named && trash::has_deletion(view, name, record.at_ms)? {
-            return Ok(false);
+        // The order descends, and the rank puts a repository's own entry before its content.
+        if self.filter.run.is_none() && trash::has_deletion(self.view, name, record.at_ms)? {
+            if self.deletions.insert((record.at_ms, name.clone())) {
+                self.selection.offer(record.at_ms, &format!("{name} 1  "));
+            }
+            if pattern.is_none_or(|it| it.as_str() != name) {
+                return Ok(Next::Removal);
+            }
         }
-        Ok(!trash::is_part(view, entry)?)
+        if !entry.digest.is_empty()
+            && self.filter.run.is_none_or(|run| run == record.run)
+            && !trash::is_part(self.view, entry)?
+        {
+            let name = format!("{name} 0 {} {}", entry.tag, entry.digest);
+            self.selection.offer(record.at_ms, &name);
+        }
+        Ok(Next::Entry)
     }
 }
 

@@ -1,0 +1,195 @@
+//! Long operations take steps whose size does not depend on the size of a repository.
+
+use std::cell::Cell;
+
+use roadstead_cluster::FEATURE_LEVEL;
+use roadstead_cluster::metadata::view::{Fault, Memory, Row};
+use roadstead_cluster::metadata::{Table, Transaction, View, apply, invariant};
+use roadstead_cluster::trash::{self, Cursor, Selection};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::response::Outcome;
+use roadstead_proto::rpc::metadata::{self as rpc, Command};
+use roadstead_proto::rpc::resources::resource::Spec;
+use roadstead_proto::rpc::resources::{Change, ChangeResources, Kind, Resource};
+
+/// The rows that one step may read and write together.
+const ROWS_MAX: usize = 6_000;
+
+const GRACE_MS: u64 = 1_000_000;
+
+#[derive(Default)]
+struct Machine {
+    state: Memory,
+    now_ms: u64,
+    rows: Cell<usize>,
+    /// The rows of the largest step, and of all.
+    cost: (usize, usize),
+}
+
+impl View for Machine {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
+        self.rows.set(self.rows.get() + 1);
+        self.state.get(table, key)
+    }
+
+    fn scan(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        from: &[u8],
+        limit: usize,
+    ) -> Result<Vec<Row>, Fault> {
+        let rows = self.state.scan(table, prefix, from, limit)?;
+        self.rows.set(self.rows.get() + rows.len().max(1));
+        Ok(rows)
+    }
+}
+
+impl Machine {
+    fn apply(&mut self, action: Action) -> Outcome {
+        self.now_ms += 1;
+        let command = Command {
+            now_ms: self.now_ms,
+            unix_ms: self.now_ms,
+            action: Some(action),
+            ..Command::default()
+        };
+        let mut transaction = Transaction::new(&*self);
+        let response = apply(&mut transaction, &command).expect("no fault");
+        let changes = transaction.into_changes();
+        let rows = self.rows.take() + changes.len();
+        self.cost = (self.cost.0.max(rows), self.cost.1 + rows);
+        self.state.write(changes);
+        let outcome = response.outcome.expect("an outcome");
+        assert!(!matches!(outcome, Outcome::Refusal(_)), "{outcome:?}");
+        outcome
+    }
+
+    /// Returns a repository of images that share five layers.
+    fn with_images(count: usize) -> Self {
+        let mut machine = Self::default();
+        machine.apply(Action::FoundCluster(rpc::FoundCluster {
+            cluster_id: "c".into(),
+            grace_ms: GRACE_MS,
+            feature_level: FEATURE_LEVEL,
+        }));
+        let layers = ["l1", "l2", "l3", "l4", "l5"];
+        for layer in layers {
+            for line in [
+                format!("begin u{layer} in a at k{layer}"),
+                format!("commit u{layer} 1 as {layer} in a"),
+            ] {
+                let command = crate::apply::notation::parse(&line, 0);
+                machine.apply(command.action.expect("an action"));
+            }
+        }
+        let content = |digest: &str| rpc::Content {
+            digest: digest.into(),
+            is_required: true,
+            ..rpc::Content::default()
+        };
+        for number in 0..count {
+            machine.apply(Action::PutManifest(rpc::PutManifest {
+                repository: "a".into(),
+                digest: format!("sha256:{:064x}", number * 7_919 % count),
+                body: "{}".into(),
+                contents: layers.map(content).into(),
+                tags: vec![format!("v{number}")],
+                ..rpc::PutManifest::default()
+            }));
+        }
+        machine
+    }
+
+    fn delete(&mut self) {
+        let mut outcome = self.apply(Action::DeleteRepository(rpc::DeleteRepository {
+            repository: "a".into(),
+            purge: false,
+        }));
+        while matches!(outcome, Outcome::Deletion(it) if !it.is_finished) {
+            outcome = self.apply(Action::ContinueDeletion(rpc::ContinueDeletion {
+                repository: "a".into(),
+                digest: String::new(),
+            }));
+        }
+    }
+
+    fn for_items(&mut self, selection: &Selection, command: fn(Vec<rpc::TrashItem>) -> Action) {
+        let mut next = Some(Cursor::default());
+        while let Some(cursor) = next {
+            let page;
+            (page, next) = trash::next_items(&self.state, selection, &cursor).expect("no fault");
+            let mut items = Vec::from_iter(page.into_iter().map(|it| it.1));
+            while !items.is_empty() {
+                let Outcome::TrashChanged(changed) = self.apply(command(items.clone())) else {
+                    panic!("the trash did not change");
+                };
+                assert_eq!(changed.problems, []);
+                items.drain(..changed.handled as usize);
+            }
+        }
+    }
+
+    fn restore(&mut self) {
+        let selection = Selection::of_repository(&self.state, "a").expect("no fault");
+        self.for_items(&selection, |items| {
+            let repository = "a".into();
+            Action::RestoreTrash(rpc::RestoreTrash { repository, items })
+        });
+    }
+
+    fn purge(&mut self) {
+        self.for_items(&Selection::Everything("a".into()), |items| {
+            let repository = "a".into();
+            Action::PurgeTrash(rpc::PurgeTrash { repository, items })
+        });
+    }
+
+    fn expire(&mut self) {
+        self.now_ms += 3 * GRACE_MS;
+        let step = || Action::ExpireTrash(rpc::ExpireTrash::default());
+        while matches!(self.apply(step()), Outcome::TrashChanged(it) if it.has_more) {}
+    }
+}
+
+#[test]
+fn deleting_restoring_and_destroying_take_linear_work_in_short_steps() {
+    for destroy in [Machine::expire, Machine::purge] {
+        let operations = [Machine::delete, Machine::restore, Machine::delete, destroy];
+        let [small, large] = [500, 2_000].map(|count| {
+            let mut machine = Machine::with_images(count);
+            let costs = operations.map(|operation| {
+                machine.cost = (0, 0);
+                operation(&mut machine);
+                machine.cost
+            });
+            let left = trash::entries(&machine.state, &[], u64::MAX).expect("no fault");
+            assert_eq!(left.items, []);
+            assert_eq!(invariant::check(&machine.state).expect("no fault"), [""; 0]);
+            costs
+        });
+        for (small, large) in small.into_iter().zip(large) {
+            assert!(large.0 <= ROWS_MAX, "{large:?}");
+            assert!(large.1 <= small.1 * 9 / 2, "{small:?} {large:?}");
+        }
+    }
+}
+
+#[test]
+fn creating_many_webhooks_does_not_count_the_cursors_for_each() {
+    let webhook = |number| Change {
+        kind: Kind::Webhook.into(),
+        name: format!("w{number}"),
+        resource: Some(Resource {
+            name: format!("w{number}"),
+            spec: Some(Spec::Webhook(Default::default())),
+        }),
+        ..Change::default()
+    };
+    let mut machine = Machine::with_images(0);
+    machine.apply(Action::ChangeResources(ChangeResources {
+        revision: 0,
+        changes: (0..500).map(webhook).collect(),
+    }));
+    assert!(machine.cost.0 <= ROWS_MAX, "{:?}", machine.cost);
+}

@@ -1,0 +1,79 @@
+//! Where a client may have access, so that listings need not read the rest of the registry.
+
+use roadstead_cluster::metadata::Reach;
+
+use super::Principal;
+use super::principal::Identity;
+use super::projects::{robot_memberships, role_for};
+use crate::config::{Action, Grant};
+
+impl Principal {
+    /// Returns ranges that contain every repository for which [`Self::may`] allows the action.
+    pub(crate) fn reach(&self, action: Action) -> Reach {
+        let (user, robot) = match &self.identity {
+            Identity::Robot(robot) => (None, Some(robot)),
+            _ if self.rules.is_none() => return Reach::everything(),
+            Identity::User(user) => (Some(&**user), None),
+            Identity::Anonymous => (None, None),
+        };
+        let mut grants: Vec<&Grant> = robot.iter().flat_map(|it| it.grants.iter()).collect();
+        if let Some(rules) = &self.rules {
+            let resources = self.resources.as_deref();
+            let applying =
+                (rules.list.iter()).filter(|it| rules.subject(it, user, resources).is_some());
+            grants.extend(applying.map(|it| &it.grant));
+        }
+        grants.retain(|it| it.includes(action));
+        let globs = grants.iter().flat_map(|it| &it.repositories);
+        let mut patterns = Vec::from_iter(globs.map(|it| it.as_str().to_owned()));
+        let standing = self.standing();
+        let Some(standing) = standing.filter(|_| !patterns.iter().any(|it| it.starts_with('*')))
+        else {
+            return Reach::of(patterns);
+        };
+        for (entry, project) in standing.resources.projects() {
+            let as_robot = robot
+                .iter()
+                .flat_map(|it| robot_memberships(project, &it.username, it.created_at_unix_ms));
+            let mut memberships = standing.memberships(project).chain(as_robot);
+            if action == Action::Pull && standing.sees(project)
+                || memberships.any(|it| it.role() >= role_for(action))
+            {
+                patterns.extend([entry.name().to_owned(), format!("{}/**", entry.name())]);
+            }
+        }
+        Reach::of(patterns)
+    }
+}
+
+#[cfg(test)]
+impl Principal {
+    /// Returns a user, or an anonymous client, who has access only through the projects of a state.
+    pub(crate) fn in_projects(
+        name: Option<&str>,
+        view: &dyn roadstead_cluster::metadata::View,
+    ) -> Self {
+        use std::sync::Arc;
+
+        let rules = crate::config::Rules {
+            groups: Default::default(),
+            list: Vec::new(),
+            roles: Vec::new(),
+            projects: crate::config::projects::Creation {
+                users: Vec::new(),
+                groups: Vec::new(),
+                quota: None,
+                limit: 0,
+            },
+        };
+        let resources = roadstead_cluster::resources::Snapshot::default().updated(view);
+        Self {
+            identity: name.map_or(Identity::Anonymous, |it| {
+                Identity::User(super::User::named(it))
+            }),
+            rules: Some(Arc::new(rules)),
+            resources: Some(Arc::new(resources.expect("a readable state"))),
+            ..Self::UNRESTRICTED
+        }
+    }
+}
