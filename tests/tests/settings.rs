@@ -1,6 +1,7 @@
 //! Webhooks, upstreams and replication rules as resources.
 
 mod documents;
+mod idle;
 mod notices;
 mod projects;
 mod replication;

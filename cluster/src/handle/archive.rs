@@ -139,6 +139,7 @@ pub(super) fn is_acknowledged(action: &Action) -> bool {
             | Action::ExpireUploads(_)
             | Action::ExpireManifests(_)
             | Action::AdvanceCursor(_)
+            | Action::AdvanceCursors(_)
             | Action::RecordDeliveries(_)
             | Action::RecordNotice(_)
             | Action::TrimEvents(_)

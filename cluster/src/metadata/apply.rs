@@ -140,6 +140,7 @@ fn dispatch<V: View + ?Sized>(
 
         Action::OpenCursor(open) => events::open_cursor(transaction, &open.name),
         Action::AdvanceCursor(advance) => events::advance_cursor(transaction, advance),
+        Action::AdvanceCursors(batch) => events::advance_cursors(transaction, &batch.cursors),
         Action::DeleteCursor(delete) => events::delete_cursor(transaction, &delete.name),
         Action::RecordDeliveries(record) => super::deliveries::record(transaction, record),
         Action::RecordNotice(notice) => super::notices::record(transaction, notice),

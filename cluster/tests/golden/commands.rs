@@ -82,10 +82,11 @@ fn sample_index(action: &Action) -> usize {
         Action::SetDescription(_) => 65,
         Action::RenewTrash(_) => 66,
         Action::AcceptRestore(_) => 67,
+        Action::AdvanceCursors(_) => 68,
     }
 }
 
-const ACTIONS: usize = 68;
+const ACTIONS: usize = 69;
 
 pub(super) fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -478,6 +479,13 @@ fn samples() -> Vec<Action> {
                 items: vec![rpc::TrashItem::default()],
             }),
             Action::AcceptRestore(rpc::AcceptRestore {}),
+            Action::AdvanceCursors(rpc::AdvanceCursors {
+                cursors: vec![rpc::AdvanceCursor {
+                    name: text("c"),
+                    position: 1,
+                    ..Default::default()
+                }],
+            }),
         ],
     ]
     .concat()
@@ -592,6 +600,7 @@ fn commands_keep_their_encoding() {
         SetDescription c21b080a01611201741800
         RenewTrash c225050a01611200
         AcceptRestore ca2500
+        AdvanceCursors a229070a050a01631001
     "#]]
     .assert_eq(&lines);
 }

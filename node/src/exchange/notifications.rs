@@ -1,8 +1,10 @@
 //! Webhooks in Distribution's format.
 //!
 //! The leader delivers changes from the replicated event log, with one worker and one cursor per
-//! endpoint. Pulls are not logged: each node sends its own from a bounded queue.
+//! endpoint. The worker runs only for events that the endpoint wants. Pulls are not logged: each
+//! node sends its own from a bounded queue.
 
+mod clients;
 mod delivery;
 mod endpoint;
 mod envelope;
@@ -20,6 +22,7 @@ use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{Cursor, Delivery, Event};
 use tokio::runtime::Handle;
 
+use self::clients::Clients;
 use self::delivery::open_cursor;
 use self::endpoint::{Builder, Endpoint};
 use self::envelope::Encoder;
@@ -28,6 +31,7 @@ use crate::base::live_settings::{Live, Source};
 use crate::base::net::outbound;
 use crate::base::runtime::quorum::QuorumError;
 use crate::config;
+use crate::exchange::event_feed::Feed;
 
 /// Pull events that may wait for one endpoint on one node.
 const PULL_QUEUE: usize = 1_024;
@@ -69,8 +73,9 @@ pub(crate) struct Endpoints(Vec<Arc<Endpoint>>);
 impl Endpoints {
     /// Creates the HTTP clients. Sends nothing.
     pub(crate) fn new(config: &config::Notifications) -> Result<Self, Error> {
+        let clients = Clients::default();
         let endpoints = config.endpoints.iter().map(|config| {
-            Endpoint::new(config)
+            Endpoint::new(config, &clients)
                 .map(Arc::new)
                 .map_err(|source| Error::Setup {
                     name: config.name.clone(),
@@ -148,8 +153,8 @@ impl Notifier {
             endpoints: Live::new(source, kind, files.0, move |it| builder.build(it)),
             metadata: metadata.clone(),
         };
-        let encoder = notifier.encoder.clone();
-        let work = move |endpoint| delivery::run(metadata.clone(), endpoint, encoder.clone());
+        let (encoder, feed) = (notifier.encoder.clone(), Feed::start(&metadata, runtime));
+        let work = move |it| delivery::run(metadata.clone(), it, encoder.clone(), feed.clone());
         runtime.spawn(notifier.endpoints.clone().supervise(work));
         notifier
     }

@@ -40,6 +40,7 @@ use crate::base::remote_registry::{self, Client};
 use crate::config::resources::settings;
 use crate::config::{Direction, Replication};
 use crate::content::registry::Transfers;
+use crate::exchange::event_feed::Feed;
 use crate::exchange::pull_through::Cache;
 
 fn cursor_name(rule: &str) -> String {
@@ -171,7 +172,9 @@ impl Replicator {
             rule.version = Some(opened.version);
             Ok(Some(rule))
         });
-        runtime.spawn(rules.clone().supervise(workers::run));
+        let feed = Feed::start(&metadata, runtime);
+        let work = move |rule| workers::run(rule, feed.clone());
+        runtime.spawn(rules.clone().supervise(work));
         Self { metadata, rules }
     }
 

@@ -86,7 +86,8 @@ fn verifier(ca: Option<&Path>) -> Result<ServerVerifier, Error> {
     Ok(ServerVerifier::with_system(&trusted)?)
 }
 
-fn is_loopback(url: &Url) -> bool {
+/// Returns whether the client for this URL bypasses the proxy.
+pub(crate) fn is_loopback(url: &Url) -> bool {
     url.host().is_some_and(|host| match host {
         Host::Domain(name) => name == "localhost",
         Host::Ipv4(address) => address.is_loopback(),

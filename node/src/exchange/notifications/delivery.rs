@@ -17,31 +17,43 @@ use super::{Error, cursor_name};
 use crate::base::conditions::Job;
 use crate::base::error::{Source, outcome};
 use crate::base::integrity::ownership;
+use crate::base::live_settings::Version;
 use crate::base::runtime::leader::{self, LeaderWorker};
 use crate::base::runtime::lock;
+use crate::exchange::event_feed::{Consumer, Feed, Subscription};
 
 /// The cursor is saved after this many events or this much time. Both limit how many events a new
 /// leader sends again.
 const BATCH_EVENTS: usize = 256;
 const BATCH_TIME: Duration = Duration::from_secs(1);
 
-/// How often a worker that has caught up checks the local log.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Delay after a step that has caught up, so that the next events share one command, and after one
+/// that could not deliver.
+const PAUSE: Duration = Duration::from_millis(100);
 
-/// How often a cursor is saved that only passes the events of other projects. Saving it each time
-/// would cost one command per webhook for every push.
-const FOREIGN_INTERVAL: Duration = Duration::from_secs(10);
+impl Consumer for Endpoint {
+    fn cursor_name(&self) -> String {
+        cursor_name(self.name())
+    }
+
+    fn version(&self) -> Option<&Version> {
+        self.version.as_ref()
+    }
+
+    fn wants(&self, event: &Event) -> bool {
+        Self::wants(self, event)
+    }
+}
 
 /// Delivers to one endpoint until the task is aborted or Raft stops.
-pub(super) async fn run(metadata: Metadata, endpoint: Arc<Endpoint>, encoder: Encoder) {
+pub(super) async fn run(metadata: Metadata, endpoint: Arc<Endpoint>, encoder: Encoder, feed: Feed) {
     let worker = LogDelivery {
         metadata: metadata.clone(),
         endpoint: Arc::clone(&endpoint),
         encoder: encoder.clone(),
         failures: 0,
         counted: 0,
-        passed: 0,
-        saved: Instant::now(),
+        subscription: feed.subscribe(Arc::<Endpoint>::clone(&endpoint)),
     };
     tokio::select! {
         () = Box::pin(leader::run(metadata.clone(), worker)) => {}
@@ -88,10 +100,7 @@ struct LogDelivery {
     failures: u32,
     /// The newest event in the metrics, so that retries are not counted as events.
     counted: u64,
-    /// The events from the cursor up to this one belong to other projects.
-    passed: u64,
-    /// When the cursor was last saved.
-    saved: Instant,
+    subscription: Subscription,
 }
 
 impl LogDelivery {
@@ -116,48 +125,6 @@ impl LogDelivery {
         };
         Ok(delivery)
     }
-
-    /// Passes the events of other projects after `position`. Returns whether the next event is one
-    /// that the endpoint may receive.
-    fn pass_foreign(&mut self, position: u64) -> Result<bool, Source> {
-        if self.endpoint.project.is_none() {
-            return Ok(true);
-        }
-        self.passed = self.passed.max(position);
-        let read = |view: &dyn View| events::after(view, self.passed, BATCH_EVENTS);
-        for event in self.metadata.read_local(read)? {
-            if !self.endpoint.is_foreign(&event) {
-                return Ok(true);
-            }
-            self.passed = event.sequence;
-        }
-        Ok(false)
-    }
-
-    async fn save(
-        &mut self,
-        position: u64,
-        error: String,
-        sent: Vec<Delivery>,
-    ) -> Result<(), Source> {
-        let advance = AdvanceCursor {
-            name: cursor_name(self.endpoint.name()),
-            position,
-            error,
-            reconciliation: None,
-        };
-        record(&self.metadata, &self.endpoint, sent, Some(advance)).await?;
-        self.saved = Instant::now();
-        Ok(())
-    }
-}
-
-fn delay_at(position: u64, last: u64) -> Duration {
-    if position < last {
-        Duration::ZERO
-    } else {
-        POLL_INTERVAL
-    }
 }
 
 impl LeaderWorker for LogDelivery {
@@ -165,32 +132,24 @@ impl LeaderWorker for LogDelivery {
     const JOB: Option<Job> = None;
 
     async fn step(&mut self) -> Result<Duration, Source> {
+        if !self.subscription.has_work().await? {
+            return Ok(Duration::ZERO);
+        }
+        if ownership::check(&self.metadata).await.is_err() {
+            return Ok(PAUSE);
+        }
         let name = cursor_name(self.endpoint.name());
         let state =
             |view: &dyn View| Ok((events::cursor(view, &name)?, events::bounds(view)?.last));
-        let (cursor, last) = self.metadata.read_local(state)?;
-        if let Some(cursor) = cursor {
-            if cursor.position == last {
-                return Ok(POLL_INTERVAL);
-            } else if !self.pass_foreign(cursor.position)? {
-                if self.saved.elapsed() >= FOREIGN_INTERVAL {
-                    self.save(self.passed, String::new(), Vec::new()).await?;
-                }
-                return Ok(delay_at(self.passed, last));
-            }
-        }
-        if ownership::check(&self.metadata).await.is_err() {
-            return Ok(POLL_INTERVAL);
-        }
         // The barrier keeps a leader without a quorum from sending the same batch repeatedly.
         let (Some(cursor), last) = self.metadata.read(state).await? else {
             // The cursor of a resource is missing only if the resource was deleted.
             if self.endpoint.version.is_none() {
                 open_cursor(&self.metadata, self.endpoint.name()).await?;
             }
-            return Ok(POLL_INTERVAL);
+            return Ok(PAUSE);
         };
-        let (mut position, mut error) = (cursor.position.max(self.passed), String::new());
+        let (mut position, mut error) = (self.subscription.position(&cursor), String::new());
         let batch = self
             .metadata
             .read_local(|view| events::after(view, position, BATCH_EVENTS))?;
@@ -200,7 +159,7 @@ impl LeaderWorker for LogDelivery {
             let version = self.endpoint.version.as_ref();
             if version.is_some_and(|it| !it.is_current(&self.metadata)) {
                 // The worker of the next version continues from the cursor.
-                return Ok(POLL_INTERVAL);
+                return Ok(PAUSE);
             }
             if self.endpoint.wants(event) {
                 let delivery = self.deliver(event).await?;
@@ -214,14 +173,22 @@ impl LeaderWorker for LogDelivery {
                 break;
             }
         }
-        let delay = if error.is_empty() {
-            delay_at(position, last)
-        } else {
+        let delay = if !error.is_empty() {
             self.endpoint.retry_delay(self.failures)
+        } else if position < last {
+            Duration::ZERO
+        } else {
+            PAUSE
         };
         // The attempts of a failing delivery are recorded less and less often.
         if position != cursor.position || error != cursor.error || self.failures.is_power_of_two() {
-            self.save(position, error, sent).await?;
+            let advance = AdvanceCursor {
+                name,
+                position,
+                error,
+                reconciliation: None,
+            };
+            record(&self.metadata, &self.endpoint, sent, Some(advance)).await?;
         }
         Ok(delay)
     }

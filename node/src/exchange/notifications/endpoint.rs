@@ -1,14 +1,13 @@
 //! One webhook endpoint: which events it receives, and how a request is sent.
 
 use std::borrow::Cow;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
-use reqwest::redirect::{Action, Attempt, Policy};
 use reqwest::{Client, StatusCode};
 use roadstead_cluster::resources::{PROJECT_SEPARATOR, is_within, project_of};
 use roadstead_cluster::unix_ms;
@@ -18,6 +17,7 @@ use roadstead_proto::rpc::state::{Delivery, Event};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::clients::Clients;
 use super::metrics::Counts;
 use super::{PULL_QUEUE, envelope};
 use crate::base::error::with_causes;
@@ -33,8 +33,6 @@ const SIGNATURE: &str = "x-roadstead-signature-256";
 
 /// Delay between attempts until `threshold` is reached.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-
-const REDIRECTS_MAX: usize = 5;
 
 /// A response up to this size is read, so that its connection can be reused.
 const RESPONSE_BYTES_MAX: u64 = 64 << 10;
@@ -58,15 +56,14 @@ pub(super) struct Endpoint {
 /// Builds the endpoints of resources.
 pub(super) struct Builder {
     guard: Guard,
-    /// The client that the webhooks of all projects share.
-    guarded: OnceLock<Client>,
+    clients: Clients,
 }
 
 impl Builder {
     pub(super) fn new(allowed: &Destinations) -> Self {
         Self {
             guard: Guard::new(allowed),
-            guarded: OnceLock::new(),
+            clients: Clients::default(),
         }
     }
 
@@ -77,8 +74,7 @@ impl Builder {
         let project = project_of(Kind::Webhook, opened.name);
         let client = match (opened.locked, project) {
             (Some(reason), _) => Err(reason),
-            (None, Some(_)) => self.guarded_client(&config),
-            (None, None) => client(&config, None).map_err(|error| with_causes(&error)),
+            (None, project) => self.client(&config, project.and(Some(&self.guard))),
         };
         let endpoint = Endpoint::with_client(config, client).map_err(|it| with_causes(&it))?;
         Ok(Some(Endpoint {
@@ -88,30 +84,19 @@ impl Builder {
         }))
     }
 
-    fn guarded_client(&self, config: &Webhook) -> Result<Client, String> {
-        self.guard.check(&config.url)?;
-        if let Some(client) = self.guarded.get() {
-            return Ok(client.clone());
+    fn client(&self, config: &Webhook, guard: Option<&Guard>) -> Result<Client, String> {
+        if let Some(guard) = guard {
+            guard.check(&config.url)?;
         }
-        let client = client(config, Some(&self.guard)).map_err(|error| with_causes(&error))?;
-        Ok(self.guarded.get_or_init(|| client).clone())
+        let client = self.clients.get(config, guard);
+        client.map_err(|error| with_causes(&error))
     }
-}
-
-fn client(config: &Webhook, guard: Option<&Guard>) -> Result<Client, outbound::Error> {
-    outbound::client(&config.url, config.ca.as_deref(), |builder| {
-        let builder = builder.redirect(Policy::custom(redirect));
-        match guard {
-            Some(guard) => guard.restrict(builder),
-            None => builder,
-        }
-    })
 }
 
 impl Endpoint {
     /// Creates an endpoint of the file.
-    pub(super) fn new(config: &Webhook) -> Result<Self, outbound::Error> {
-        Self::with_client(config.clone(), Ok(client(config, None)?))
+    pub(super) fn new(config: &Webhook, clients: &Clients) -> Result<Self, outbound::Error> {
+        Self::with_client(config.clone(), Ok(clients.get(config, None)?))
     }
 
     fn with_client(
@@ -254,22 +239,5 @@ impl Endpoint {
             let _ = response.bytes().await;
         }
         Ok(status)
-    }
-}
-
-/// Follows a redirect only if it keeps the body and does not send secrets to another origin.
-fn redirect(attempt: Attempt<'_>) -> Action {
-    let keeps_body = matches!(
-        attempt.status(),
-        StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT
-    );
-    let previous = attempt.previous();
-    let is_same_origin = previous
-        .iter()
-        .all(|it| it.origin() == attempt.url().origin());
-    if keeps_body && is_same_origin && previous.len() <= REDIRECTS_MAX {
-        attempt.follow()
-    } else {
-        attempt.stop()
     }
 }

@@ -8,8 +8,30 @@ use roadstead_proto::{Digest, Reference};
 
 use super::copy::Request;
 use super::delete::{Cause, Item};
-use super::rule::Pass;
-use super::{AGENT, Error};
+use super::rule::{Pass, Rule};
+use super::{AGENT, Error, cursor_name};
+use crate::base::live_settings::Version;
+use crate::exchange::event_feed::Consumer;
+
+impl Consumer for Rule {
+    fn cursor_name(&self) -> String {
+        cursor_name(&self.config.name)
+    }
+
+    fn version(&self) -> Option<&Version> {
+        self.version.as_ref()
+    }
+
+    fn wants(&self, event: &Event) -> bool {
+        match event.kind() {
+            Kind::ManifestPush => self.config.target_of(&event.repository).is_some(),
+            // The feed saves cursors late. If it passed a deletion, a rule that is then changed to
+            // select more would still send it.
+            Kind::TagDelete | Kind::ManifestDelete => true,
+            _ => false,
+        }
+    }
+}
 
 /// The repository, and the tag or else the digest.
 fn subject(event: &Event) -> (&str, &str) {

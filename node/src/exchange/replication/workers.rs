@@ -28,11 +28,12 @@ use crate::base::runtime::leader::{self, LeaderWorker};
 use crate::base::runtime::lock;
 use crate::config::Direction;
 use crate::content::audit::field;
+use crate::exchange::event_feed::{Feed, Subscription};
 
 /// Runs the workers of a rule until the task is aborted or Raft stops.
-pub(super) async fn run(rule: Arc<Rule>) {
+pub(super) async fn run(rule: Arc<Rule>, feed: Feed) {
     let metadata = rule.local.metadata();
-    let follow = leader::run(metadata.clone(), Follower::new(Arc::clone(&rule)));
+    let follow = leader::run(metadata.clone(), Follower::new(Arc::clone(&rule), &feed));
     let reconcile = async {
         if !rule.config.is_manual {
             leader::run(metadata.clone(), Reconciler::new(Arc::clone(&rule))).await;
@@ -211,13 +212,15 @@ impl Rule {
 /// rejects, or what keeps failing on its own, to the [`Reconciler`].
 struct Follower {
     rule: Arc<Rule>,
+    subscription: Subscription,
     /// The failed attempts at each image, and the rule's transferred bytes after the first.
     failures: HashMap<String, (u32, u64)>,
 }
 
 impl Follower {
-    fn new(rule: Arc<Rule>) -> Self {
+    fn new(rule: Arc<Rule>, feed: &Feed) -> Self {
         Self {
+            subscription: feed.subscribe(Arc::<Rule>::clone(&rule)),
             rule,
             failures: HashMap::new(),
         }
@@ -249,17 +252,21 @@ impl LeaderWorker for Follower {
         let (metadata, name) = (rule.local.metadata(), cursor_name(&rule.config.name));
         let (cursor, last) = metadata
             .read_local(|view| Ok((events::cursor(view, &name)?, events::bounds(view)?.last)))?;
-        if cursor.is_some_and(|cursor| cursor.position == last) || rule.check_current().is_err() {
+        if rule.check_current().is_err() {
             return Ok(POLL_INTERVAL);
         } else if !rule.follows_events() {
-            rule.advance(last, String::new()).await?;
+            if cursor.is_some_and(|cursor| cursor.position < last) {
+                rule.advance(last, String::new()).await?;
+            }
             return Ok(SKIP_INTERVAL);
+        } else if !self.subscription.has_work().await? {
+            return Ok(Duration::ZERO);
         } else if rule.obstacle().await?.is_some() {
             return Ok(POLL_INTERVAL);
         }
         let cursor = rule.cursor().await?;
-        let mut batch =
-            metadata.read_local(|view| events::after(view, cursor.position, BATCH_EVENTS))?;
+        let start = self.subscription.position(&cursor);
+        let mut batch = metadata.read_local(|view| events::after(view, start, BATCH_EVENTS))?;
         metadata.confirm_registry().await?;
         if batch.len() == BATCH_EVENTS {
             keep_deletions_whole(&mut batch);
@@ -278,7 +285,7 @@ impl LeaderWorker for Follower {
             Some(error) if must_retry => {
                 if error != cursor.error {
                     rule.report_failure(&pass.failed, &error).await?;
-                    rule.advance(cursor.position, error.clone()).await?;
+                    rule.advance(start, error.clone()).await?;
                 }
                 return Err(error.into());
             }
@@ -286,7 +293,7 @@ impl LeaderWorker for Follower {
             None => {}
         }
         self.failures.clear();
-        let position = batch.last().map_or(cursor.position, |event| event.sequence);
+        let position = batch.last().map_or(start, |event| event.sequence);
         rule.advance(position, String::new()).await?;
         Ok(if position < last {
             Duration::ZERO
