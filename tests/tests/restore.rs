@@ -7,3 +7,4 @@ mod procedures;
 mod repairs;
 pub(crate) mod scenario;
 mod trust;
+mod verdicts;

@@ -5,6 +5,8 @@
 
 mod credentials;
 mod settings;
+#[cfg(test)]
+mod tests;
 
 use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::state::object::State;
@@ -14,7 +16,7 @@ use super::apply::Moment;
 use super::refusal::done;
 use super::transaction::{Changes, Transaction};
 use super::view::{Fault, View, ViewExt};
-use super::{events, import, keys, read, store_move, upload, usage};
+use super::{events, import, keys, read, scans, store_move, upload, usage};
 
 /// The feature level from which the review of a restore is stored.
 pub const REVIEW_LEVEL: u64 = 4;
@@ -93,7 +95,8 @@ impl<'a> Amendment<'a> {
         self.state.into_changes()
     }
 
-    /// Carries revocations, secrets, block lists and in-use sources forward, and names each.
+    /// Carries revocations, secrets, block lists, in-use sources and verdicts forward, and
+    /// describes them.
     pub fn carry_trust(&mut self, view: &dyn View) -> Result<Vec<String>, Fault> {
         let later = Later {
             view,
@@ -106,6 +109,16 @@ impl<'a> Amendment<'a> {
             self.global_blocklist(view)?;
             self.sources(view)?;
             self.blocking_projects(view)?;
+        }
+        match scans::carry::newer_verdicts(&mut self.state, self.moment, view, later.fork_unix_ms)?
+        {
+            0 => {}
+            1 => self
+                .carried
+                .push("the newer scan verdict of 1 image".to_owned()),
+            images => self
+                .carried
+                .push(format!("the newer scan verdicts of {images} images")),
         }
         Ok(std::mem::take(&mut self.carried))
     }

@@ -226,7 +226,7 @@ fn without_an_archive_the_restore_says_what_it_could_not_check() {
     let report = restore(&mut registry, "backup", 0);
     assert_lists(
         &report["warnings"],
-        &["no metadata archive", "could not be checked"],
+        &["no metadata archive", "verdicts could not be checked"],
     );
     assert_eq!(report["awaits_review"], true);
 }

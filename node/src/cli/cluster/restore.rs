@@ -52,8 +52,8 @@ pub(super) struct Arguments {
     /// permanently. Use this to test a restore on a copy of the store.
     #[arg(long)]
     rehearsal: bool,
-    /// Also undo later revocations, password changes, block list entries and in-use reports. Use this
-    /// if an intruder made them.
+    /// Also undo later revocations, password changes, block list entries, scan verdicts and in-use
+    /// reports. Use this if an intruder made them.
     #[arg(long, conflicts_with = "list")]
     rewind_all: bool,
     /// Do not ask for confirmation if the archive is newer than the backup.

@@ -29,7 +29,7 @@ pub(crate) struct Request<'a> {
     pub(crate) takes_over: bool,
     pub(crate) is_rehearsal: bool,
     pub(crate) is_dry_run: bool,
-    /// Whether credentials, block lists and in-use sources go back too.
+    /// Whether credentials, block lists, verdicts and in-use sources go back too.
     pub(crate) rewinds_all: bool,
     pub(crate) events: &'a mpsc::Sender<Event>,
     /// Receives the bytes of the archive processed, and their total.

@@ -102,8 +102,9 @@ impl Later {
     /// Describes what could not be checked.
     pub(super) fn warning(&self) -> Option<String> {
         Some(format!(
-            "{}. Credentials that were revoked or changed since then, and images that were blocked, \
-             could not be checked and may work again; in-use sources may be missing",
+            "{}. Credentials that were revoked or changed since then, blocks and scan verdicts \
+             could not be checked, so old credentials may work and denied images may be served; \
+             in-use sources may be missing",
             self.gap.as_ref()?
         ))
     }

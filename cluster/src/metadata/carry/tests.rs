@@ -1,0 +1,178 @@
+//! The verdicts that a restore carries forward. Every change is followed by a check of the
+//! invariants.
+
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::finish_scan::Verdict;
+use roadstead_proto::rpc::metadata::response::Outcome;
+use roadstead_proto::rpc::metadata::{self as rpc, Command};
+use roadstead_proto::rpc::scans::{LeaseScan, Scan, Severity, Summary};
+
+use super::*;
+use crate::metadata::limits::SCANNER_SEEN_MS;
+use crate::metadata::view::Memory;
+use crate::metadata::{apply, invariant};
+
+struct Cluster {
+    state: Memory,
+    now_ms: u64,
+}
+
+impl Cluster {
+    /// Has the image `m` in the repository `a`, without findings in Trivy's database 1.
+    fn scanned(feature_level: u64) -> Self {
+        let (state, now_ms) = (Memory::default(), 0);
+        let mut cluster = Self { state, now_ms };
+        cluster.run(Action::FoundCluster(rpc::FoundCluster {
+            cluster_id: "c".into(),
+            grace_ms: 100,
+            feature_level,
+        }));
+        cluster.push("a");
+        cluster.find("trivy", 1, &[]);
+        cluster
+    }
+
+    fn write(&mut self, changes: Changes) {
+        self.state.write(changes);
+        assert_eq!(invariant::check(&self.state).unwrap(), [""; 0]);
+    }
+
+    fn run(&mut self, action: Action) -> Option<Outcome> {
+        self.now_ms += 1;
+        let command = Command {
+            now_ms: self.now_ms,
+            unix_ms: self.now_ms,
+            action: Some(action),
+            ..Command::default()
+        };
+        let mut transaction = Transaction::new(&self.state);
+        let response = apply(&mut transaction, &command).unwrap();
+        self.write(transaction.into_changes());
+        response.outcome
+    }
+
+    fn push(&mut self, repository: &str) {
+        self.run(Action::PutManifest(rpc::PutManifest {
+            repository: repository.into(),
+            digest: "m".into(),
+            ..Default::default()
+        }));
+    }
+
+    fn delete(&mut self, repository: &str) {
+        self.run(Action::DeleteRepository(rpc::DeleteRepository {
+            repository: repository.into(),
+            purge: true,
+        }));
+    }
+
+    /// Lets a scanner find `ids` in the next image that is due for it.
+    fn find(&mut self, scanner: &str, database_unix_ms: u64, ids: &[&str]) {
+        let leased = self.run(Action::LeaseScan(LeaseScan {
+            scanner: scanner.into(),
+            database_unix_ms,
+            lease_ms: 1_000,
+            accepts_retry: true,
+        }));
+        let Some(Outcome::Leased(leased)) = leased else {
+            panic!("{leased:?}");
+        };
+        let findings = Vec::from_iter(ids.iter().map(|id| scans::Finding {
+            id: (*id).into(),
+            severity: Severity::High,
+            is_fixable: true,
+        }));
+        let has_details = read::feature_level(&self.state).unwrap() >= scans::SHARED_LEVEL;
+        let verdict = Summary {
+            kind: if has_details { scanner } else { "" }.into(),
+            fingerprint: ids.concat().bytes().map(u64::from).sum(),
+            ..scans::encode(&findings).unwrap()
+        };
+        self.run(Action::FinishScan(Box::new(rpc::FinishScan {
+            lease: leased.lease,
+            verdict: Some(Verdict::Summary(verdict)),
+            ..Default::default()
+        })));
+    }
+
+    fn carry(&mut self, later: &Self) -> Vec<String> {
+        let mut amendment = Amendment::new(&self.state, later.now_ms).unwrap();
+        let carried = amendment.carry_trust(&later.state).unwrap();
+        self.write(amendment.into_changes());
+        carried
+    }
+
+    fn row(&self) -> Scan {
+        scans::scan(&self.state, "a", "m").unwrap().unwrap()
+    }
+
+    fn found(&self) -> Vec<String> {
+        let row = self.row();
+        Vec::from_iter(scans::findings(&scans::union(&row).unwrap()).map(|it| it.id))
+    }
+}
+
+#[test]
+fn only_newer_verdicts_are_carried_and_their_images_are_queued() {
+    for level in [3, 4] {
+        let [mut restored, mut later] = [level; 2].map(Cluster::scanned);
+        assert_eq!(restored.carry(&later), [""; 0]);
+        later.find("trivy", 2, &["A"]);
+        assert_eq!(later.carry(&restored), [""; 0]);
+        assert_eq!(
+            restored.carry(&later),
+            ["the newer scan verdict of 1 image"]
+        );
+        assert_eq!(restored.found(), ["A"]);
+        assert!(restored.row().job.is_some());
+        assert_eq!(restored.carry(&later), [""; 0]);
+    }
+}
+
+#[test]
+fn carried_verdicts_survive_a_worker_with_the_restored_database() {
+    let [mut restored, mut later] = [4; 2].map(Cluster::scanned);
+    later.find("trivy", 2, &["A"]);
+    later.find("grype", 1, &["B"]);
+    restored.carry(&later);
+    restored.now_ms += SCANNER_SEEN_MS;
+    restored.find("trivy", 1, &[]);
+    assert_eq!(restored.found(), ["A", "B"]);
+    restored.find("trivy", 3, &[]);
+    assert_eq!(restored.found(), ["B"]);
+}
+
+#[test]
+fn level_3_gets_the_findings_of_all_scanners_and_no_later_field() {
+    let [mut restored, mut later] = [3; 2].map(Cluster::scanned);
+    later.run(Action::RaiseFeatureLevel(rpc::RaiseFeatureLevel {
+        level: 4,
+    }));
+    later.find("trivy", 2, &["A"]);
+    later.find("grype", 1, &["B"]);
+    let before = scans::status(&restored.state).unwrap().unwrap();
+    restored.carry(&later);
+    assert_eq!(restored.found(), ["A", "B"]);
+    let (row, after) = (
+        restored.row(),
+        scans::status(&restored.state).unwrap().unwrap(),
+    );
+    assert!(row.further.is_empty() && row.summary.unwrap().kind.is_empty());
+    assert_eq!(row.job.unwrap().scanner, 0);
+    assert_eq!(after.databases, before.databases);
+    assert_eq!(after.lanes.len(), before.lanes.len());
+    assert_eq!(read::feature_level(&restored.state).unwrap(), 3);
+}
+
+#[test]
+fn a_verdict_is_carried_if_either_state_has_deleted_the_image() {
+    let [mut restored, mut emptied, mut later] = [4; 3].map(Cluster::scanned);
+    later.find("trivy", 2, &["A"]);
+    emptied.delete("a");
+    emptied.carry(&later);
+    emptied.push("a");
+    assert_eq!(emptied.found(), ["A"]);
+    later.delete("a");
+    restored.carry(&later);
+    assert_eq!(restored.found(), ["A"]);
+}
