@@ -6,13 +6,14 @@ use actix_web::HttpRequest;
 use actix_web::dev::Payload;
 use actix_web::http::{Method, Version};
 use bytes::{Bytes, BytesMut};
-use futures::StreamExt;
+use futures::{Stream, StreamExt, stream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc};
 use tokio::time::timeout;
 
 use super::limits::{
     BODIES_AHEAD_MAX, BODY_IDLE, BODY_PIECES_WAITING, DRAINED_BYTES_MAX, DRAINED_TIME,
-    MANIFEST_BODY_TIME, MANIFEST_BYTES_FREE, MANIFEST_BYTES_IN_FLIGHT, WINDOWS_OPEN_MAX,
+    FRAMES_PER_PIECE_MAX, MANIFEST_BODY_TIME, MANIFEST_BYTES_FREE, MANIFEST_BYTES_IN_FLIGHT,
+    WINDOWS_OPEN_MAX,
 };
 use super::permits;
 use crate::base::error::RegistryError;
@@ -128,7 +129,11 @@ impl Pump {
         sender: mpsc::Sender<Piece>,
         mut room: Option<&mut Room<'_>>,
     ) -> End {
-        let mut received = 0;
+        let frames = match payload {
+            Payload::H2 { .. } => FRAMES_PER_PIECE_MAX,
+            _ => 1,
+        };
+        let (mut payload, mut received) = (joined(payload, frames), 0);
         loop {
             // Reserve a channel slot before reading a piece, so that no piece is buffered outside
             // the channel.
@@ -165,6 +170,22 @@ impl Pump {
             }
         }
     }
+}
+
+/// Joins up to `frames_max` frames that have already arrived. Copying them costs less than waking
+/// the upload's thread for each.
+fn joined<E>(
+    frames: impl Stream<Item = Result<Bytes, E>>,
+    frames_max: usize,
+) -> impl Stream<Item = Result<Bytes, E>> {
+    frames.ready_chunks(frames_max).flat_map(|mut arrived| {
+        let intact = arrived.iter().take_while(|it| it.is_ok()).count();
+        if intact > 1 {
+            let data = Vec::from_iter(arrived.drain(..intact).flatten()).concat();
+            arrived.insert(0, Ok(data.into()));
+        }
+        stream::iter(arrived)
+    })
 }
 
 async fn refuse(room: Option<Room<'_>>, error: RegistryError) -> RegistryError {

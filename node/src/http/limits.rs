@@ -52,6 +52,18 @@ pub const STREAM_WINDOW_BYTES: u32 = 512 * 1024;
 /// HTTP/2 flow-control window of a whole connection, in bytes.
 pub const CONNECTION_WINDOW_BYTES: u32 = 1024 * 1024;
 
+/// Maximum number of received HTTP/2 frames that are joined into one body piece. Each is at most
+/// 16 KiB.
+pub(super) const FRAMES_PER_PIECE_MAX: usize = 8;
+
+/// Maximum number of bytes that an HTTP/2 connection collects for one write: four full frames with
+/// their headers.
+pub(super) const FRAME_BATCH_BYTES_MAX: usize = 4 * (16 * 1024 + 9);
+
+/// Minimum size in bytes of an HTTP/2 frame that waits for the next one. A smaller frame is likely
+/// the end of a response, or a control frame.
+pub(super) const FRAME_HELD_BYTES_MIN: usize = 8 * 1024;
+
 /// Maximum number of concurrent HTTP/2 requests with a body per node, because each can hold a full
 /// window in memory. Further requests get 429.
 pub const WINDOWS_OPEN_MAX: usize = 512;

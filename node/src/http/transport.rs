@@ -1,6 +1,7 @@
 //! Connection handling below the handlers: TLS, timeouts, HTTP/2 limits and `sendfile`.
 
 pub(super) mod accept;
+mod batch;
 mod connection;
 pub(super) mod file_body;
 mod frames;

@@ -178,3 +178,15 @@ async fn draining_is_bounded_by_time_and_size() {
     drain(&mut payload(fast)).await;
     assert_eq!(taken.get(), DRAINED_BYTES_MAX / PIECE + 1);
 }
+
+#[tokio::test]
+async fn frames_that_have_arrived_are_joined_up_to_an_error() {
+    let data = |text: &'static str| Ok(Bytes::from(text));
+    let frames = ["a", "b", "c", "d", "e"].map(data).into_iter();
+    let frames = stream::iter(frames.chain([Err(())]));
+    let pieces: Vec<_> = joined(frames, 3).collect().await;
+    assert_eq!(pieces, [data("abc"), data("de"), Err(())]);
+
+    let stalled = stream::iter([data("a")]).chain(stream::pending());
+    assert_eq!(joined(stalled, 3).next().await, Some(data("a")));
+}

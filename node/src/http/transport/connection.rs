@@ -4,12 +4,13 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use actix_http::Extensions;
 use actix_server::GracefulShutdownSignal;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::batch::Batch;
 use super::frames::Frames;
 use super::goaway::GoAway;
 use super::http10::FirstRequest;
@@ -20,7 +21,7 @@ use super::stall::Stall;
 use super::streams::Streams;
 use crate::base::net::tls::{Encrypted, PeerIdentity};
 use crate::base::net::traffic::Forwarded;
-use crate::http::limits::DISCONNECT_TIME;
+use crate::http::limits::{DISCONNECT_TIME, FRAME_BATCH_BYTES_MAX};
 
 /// A client connection.
 pub(crate) struct Connection {
@@ -43,6 +44,7 @@ enum Protocol {
         streams: Streams,
         frames: Frames,
         goaway: GoAway,
+        batch: Batch,
     },
 }
 
@@ -59,16 +61,22 @@ impl Connection {
     /// Creates an HTTP/2 connection. `draining` fires when the server begins to stop, and
     /// `retired` when the client should use a new connection for any reason.
     pub(super) fn http2(
-        socket: Socket,
+        mut socket: Socket,
         identity: Option<PeerIdentity>,
         draining: &GracefulShutdownSignal,
         retired: impl Future<Output = ()> + 'static,
     ) -> Self {
+        if let Socket::Tls(stream) = &mut socket {
+            // By default, rustls accepts a few bytes less than a batch in one write.
+            let tls = stream.get_mut().1;
+            tls.set_buffer_limit(Some(FRAME_BATCH_BYTES_MAX));
+        }
         let draining = draining.clone();
         let protocol = Protocol::Http2 {
             streams: Streams::default(),
             frames: Frames::new(),
             goaway: GoAway::after(retired),
+            batch: Batch::default(),
         };
         let idle = Idle::new(Some(Box::pin(async move { draining.notified().await })));
         Self::new(socket, identity, protocol, idle)
@@ -104,9 +112,11 @@ impl Connection {
         }
     }
 
+    /// Writes `slices`. Over HTTP/1, `write` passes them to the socket.
     fn write_with(
         &mut self,
         context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
         write: impl FnOnce(Pin<&mut Socket>, &mut Context<'_>) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         match &mut self.protocol {
@@ -115,10 +125,7 @@ impl Connection {
                 self.stall.check(written, lane.stall_timeout(), context)
             }
             // Stalled HTTP/2 responses are detected in `poll_read`.
-            Protocol::Http2 { goaway, .. } => {
-                ready!(goaway.poll_write(&mut self.socket, context))?;
-                write(Pin::new(&mut self.socket), context)
-            }
+            Protocol::Http2 { batch, .. } => batch.poll_write(&mut self.socket, context, slices),
         }
     }
 }
@@ -159,7 +166,9 @@ impl AsyncWrite for Connection {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.get_mut()
-            .write_with(context, |socket, context| socket.poll_write(context, bytes))
+            .write_with(context, &[IoSlice::new(bytes)], |socket, context| {
+                socket.poll_write(context, bytes)
+            })
     }
 
     fn poll_write_vectored(
@@ -167,12 +176,13 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.get_mut().write_with(context, |socket, context| {
-            socket.poll_write_vectored(context, slices)
-        })
+        self.get_mut()
+            .write_with(context, slices, |socket, context| {
+                socket.poll_write_vectored(context, slices)
+            })
     }
 
-    /// Lets h2 write a frame's header and payload in one system call.
+    /// Lets h2 write a frame's header and payload in one call.
     fn is_write_vectored(&self) -> bool {
         true
     }
@@ -191,18 +201,24 @@ impl AsyncWrite for Connection {
                 }
                 this.stall.check(flushed, lane.stall_timeout(), context)
             }
-            Protocol::Http2 { goaway, .. } => {
+            Protocol::Http2 { goaway, batch, .. } => {
                 // h2 flushes on every poll, and only after whole frames and header blocks.
-                goaway.check(context);
-                ready!(goaway.poll_write(&mut this.socket, context))?;
-                Pin::new(&mut this.socket).poll_flush(context)
+                goaway.check(batch, context);
+                batch.poll_flush(&mut this.socket, context)
             }
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        let closed = Pin::new(&mut this.socket).poll_shutdown(context);
+        let sent = match &mut this.protocol {
+            Protocol::Http1 { .. } => Poll::Ready(()),
+            Protocol::Http2 { batch, .. } => batch.poll_send(&mut this.socket, context)?,
+        };
+        let closed = match sent {
+            Poll::Ready(()) => Pin::new(&mut this.socket).poll_shutdown(context),
+            Poll::Pending => Poll::Pending,
+        };
         this.closing.check(closed, DISCONNECT_TIME, context)
     }
 }

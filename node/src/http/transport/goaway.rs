@@ -4,11 +4,10 @@
 //! its h2 connection, so the frame is written when h2 next flushes. This relies on h2 flushing only
 //! between frames.
 
-use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::Context;
 
-use tokio::io::AsyncWrite;
+use super::batch::Batch;
 
 /// GOAWAY with the highest stream ID and `NO_ERROR` (RFC 9113, 6.8). The client opens no further
 /// streams and every request it has sent is served, so h2's own state needs no change.
@@ -19,41 +18,24 @@ const FRAME: &[u8] = &[
 /// Inserts one GOAWAY frame into the output.
 pub(super) struct GoAway {
     draining: Option<Pin<Box<dyn Future<Output = ()>>>>,
-    unwritten: &'static [u8],
 }
 
 impl GoAway {
     pub(super) fn after(draining: impl Future<Output = ()> + 'static) -> Self {
         Self {
             draining: Some(Box::pin(draining)),
-            unwritten: &[],
         }
     }
 
     /// Queues the frame if draining has begun. Call it only between frames.
-    pub(super) fn check(&mut self, context: &mut Context<'_>) {
+    pub(super) fn check(&mut self, batch: &mut Batch, context: &mut Context<'_>) {
         if self
             .draining
             .take_if(|draining| draining.as_mut().poll(context).is_ready())
             .is_some()
         {
-            self.unwritten = FRAME;
+            batch.insert(FRAME);
         }
-    }
-
-    /// Writes the queued frame. Nothing else may be written until this is ready.
-    pub(super) fn poll_write(
-        &mut self,
-        stream: &mut (impl AsyncWrite + Unpin),
-        context: &mut Context<'_>,
-    ) -> Poll<io::Result<()>> {
-        while !self.unwritten.is_empty() {
-            match ready!(Pin::new(&mut *stream).poll_write(context, self.unwritten))? {
-                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                written => self.unwritten = &self.unwritten[written..],
-            }
-        }
-        Poll::Ready(Ok(()))
     }
 }
 
@@ -68,12 +50,12 @@ mod tests {
     #[tokio::test]
     async fn frame_is_written_once_through_a_full_socket() {
         let (mut server, mut client) = tokio::io::duplex(3);
-        let mut goaway = GoAway::after(async {});
+        let (mut goaway, mut batch) = (GoAway::after(async {}), Batch::default());
         let write = async move {
             for _ in 0..2 {
                 let flush = poll_fn(|context| {
-                    goaway.check(context);
-                    goaway.poll_write(&mut server, context)
+                    goaway.check(&mut batch, context);
+                    batch.poll_flush(&mut server, context)
                 });
                 flush.await.unwrap();
             }
