@@ -1,4 +1,5 @@
-//! When each manifest was last pulled, or pushed again by digest.
+//! When each manifest was last pulled, or pushed again by digest, and when a cache last served a
+//! blob that has no manifest.
 
 use roadstead_proto::rpc::metadata::{RecordPulls, Response};
 use roadstead_proto::rpc::policy::Policy;
@@ -10,6 +11,9 @@ use super::limits::PULL_RESOLUTION_MS;
 use super::refusal::done;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
+
+/// The feature level from which pulls of blobs without a manifest are recorded.
+pub const BLOB_LEVEL: u64 = 4;
 
 /// Returns the recorded activity of a manifest.
 pub fn of<V: View + ?Sized>(view: &V, repository: &str, digest: &str) -> Result<Activity, Fault> {
@@ -71,6 +75,9 @@ pub(super) fn record_pulls<V: View + ?Sized>(
             };
             transaction.put(&keys::policy::activity(repository, digest), &row);
         }
+    }
+    for pull in &pulls.blobs {
+        super::hold::keep_pulled(transaction, moment, pull)?;
     }
     Ok(done())
 }

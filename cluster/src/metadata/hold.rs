@@ -5,6 +5,7 @@
 //! has no such row. Every function in this module maintains that invariant.
 
 use bytes::Bytes;
+use roadstead_proto::rpc::metadata::BlobPull;
 use roadstead_proto::rpc::state::{Blob, Link, Presence, Reclaimed, Repository, object};
 
 use super::apply::Moment;
@@ -62,6 +63,7 @@ pub(super) fn link<V: View + ?Sized>(
         linked_at_unix_ms: moment.unix_ms,
         hold_until_ms,
         held_since_ms,
+        pulled_at_unix_ms: 0,
     };
     transaction.put(&keys::link(repository, digest), &link);
     transaction.put(&keys::linked_in(digest, repository), &Presence {});
@@ -105,6 +107,34 @@ pub(super) fn renew<V: View + ?Sized>(
         );
     }
     Ok(true)
+}
+
+/// Records the pull of an unreferenced link, and holds it until the cache is due to evict it.
+pub(super) fn keep_pulled<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    pull: &BlobPull,
+) -> Result<(), Fault> {
+    let (repository, digest) = (&pull.repository, &pull.digest);
+    let key = keys::link(repository, digest);
+    let Some(mut link) = transaction.row(&key)? else {
+        return Ok(());
+    };
+    if transaction.any(&keys::references(repository, digest))? {
+        return Ok(());
+    }
+    transaction.delete(&keys::candidate(link.hold_until_ms, repository, digest));
+    let (since_ms, until_ms) = new_hold(transaction, moment)?;
+    let until_ms = until_ms.saturating_add(pull.kept_for_ms);
+    link.held_since_ms = since_ms;
+    link.hold_until_ms = until_ms.max(link.hold_until_ms);
+    link.pulled_at_unix_ms = moment.unix_ms;
+    transaction.put(&key, &link);
+    transaction.put(
+        &keys::candidate(link.hold_until_ms, repository, digest),
+        &Presence {},
+    );
+    Ok(())
 }
 
 /// Removes a link from `candidates` because a manifest of the repository now references it. Call

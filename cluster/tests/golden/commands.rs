@@ -384,6 +384,7 @@ fn policy_actions() -> Vec<Action> {
                 digest: text("sha256:m"),
             }],
             is_incomplete: true,
+            blobs: Vec::new(),
         }),
         Action::ApplyRetention(rpc::ApplyRetention {
             revision: 1,

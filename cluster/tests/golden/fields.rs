@@ -226,3 +226,21 @@ fn push_times_and_origins_keep_their_encoding() {
     ];
     expect!["900801 900801 900800980802 900801"].assert_eq(&lines.join(" "));
 }
+
+#[test]
+fn pulls_of_blobs_keep_their_encoding() {
+    let pulls = rpc::RecordPulls {
+        blobs: vec![rpc::BlobPull {
+            repository: text("a"),
+            digest: text("d"),
+            kept_for_ms: 1,
+        }],
+        ..Default::default()
+    };
+    expect!["c22a080a01611201641801"].assert_eq(&encoded(&pulls));
+    let link = roadstead_proto::rpc::state::Link {
+        pulled_at_unix_ms: 1,
+        ..Default::default()
+    };
+    expect!["c02a01"].assert_eq(&encoded(&link));
+}

@@ -72,6 +72,7 @@ fn samples(table: Table) -> String {
                 linked_at_unix_ms: 1,
                 hold_until_ms: 2,
                 held_since_ms: None,
+                pulled_at_unix_ms: 0,
             };
             line(&keys::link(repository, digest), &row)
         }

@@ -30,7 +30,7 @@ use url::Url;
 use self::auth::Authorizer;
 pub(crate) use self::diagnosis::{Step, Subject, Verdict};
 use self::limits::{INTERRUPTED_UPLOADS_MAX, RESOLVED_TAGS_MAX};
-pub(crate) use self::manifests::{Document, Head};
+pub(crate) use self::manifests::{Document, Head, declared_sizes};
 pub(crate) use self::referrers::{cosign_subject, cosign_tags};
 use crate::base::error::with_causes;
 use crate::base::net::outbound;

@@ -14,6 +14,7 @@ mod quota;
 mod referrers;
 mod spool;
 mod tags;
+mod unreferenced;
 
 use std::fmt;
 use std::path::PathBuf;

@@ -17,7 +17,7 @@ use super::scripted::{Reply, Request, Scripted};
 
 const MIB: usize = 1 << 20;
 
-fn push_large(repository: &Repository, seed: u64, size: usize) -> Image {
+pub(super) fn push_large(repository: &Repository, seed: u64, size: usize) -> Image {
     let (config, layer) = (b"{}".to_vec(), random(seed, size));
     repository.push_blob(&config);
     repository.push_blob(&layer);

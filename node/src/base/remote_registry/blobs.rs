@@ -9,15 +9,16 @@ use reqwest::{Method, Response, StatusCode};
 use roadstead_proto::{Digest, RepositoryName};
 use tokio::time::{sleep, timeout};
 
-use super::limits::{RESPONSE_TIMEOUT, RESUMES_MAX, RETRIES, retry_delay};
+use super::limits::{RESPONSE_TIMEOUT, RESUMES_MAX, RETRIES, UNSIZED_BYTES_MAX, retry_delay};
 use super::response::header;
 use super::transport::Call;
-use super::{Client, Error};
+use super::{Client, Error, optional};
 
 /// The content of a blob, not yet checked against its digest.
 pub(crate) struct Download {
-    pub(crate) size: u64,
-    /// Fails unless it has exactly `size` bytes.
+    /// `None` if neither the registry nor the caller knows it.
+    pub(crate) size: Option<u64>,
+    /// Fails unless it has exactly `size` bytes, or without one at most [`UNSIZED_BYTES_MAX`].
     pub(crate) chunks: BoxStream<'static, Result<Bytes, Error>>,
 }
 
@@ -45,42 +46,69 @@ impl Client {
         self.call(method, name, &format!("blobs/{digest}"))
     }
 
-    /// Falls back to `GET`, because some registries refuse `HEAD` for a blob that they serve.
+    async fn head_size(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<u64>, Error> {
+        let head = self.send(&self.blob_call(Method::HEAD, name, digest)).await;
+        Ok(total_size(&head?))
+    }
+
+    /// Confirms that a blob exists, and returns its size if the registry states it. Only a `GET`
+    /// decides that it is absent, because some registries refuse `HEAD` for a blob that they serve.
     pub(crate) async fn blob_size(
         &self,
         name: &RepositoryName,
         digest: &Digest,
-    ) -> Result<u64, Error> {
-        let head = self.send(&self.blob_call(Method::HEAD, name, digest)).await;
-        let absence = match head.map(|response| total_size(&response)) {
-            Ok(Some(size)) => return Ok(size),
+    ) -> Result<Option<u64>, Error> {
+        match self.head_size(name, digest).await {
+            Ok(Some(size)) => return Ok(Some(size)),
             Err(error) if error.is_outage() => return Err(error),
-            head => head.err().filter(Error::is_not_found),
-        };
+            _ => {}
+        }
         let mut call = self.blob_call(Method::GET, name, digest);
         call.headers.push(("range", "bytes=0-0".to_owned()));
         match self.send(&call).await {
             // Only an empty blob has no first byte.
-            Err(error) if error.has_status(&[416]) => Ok(0),
-            // Roadstead reports a damaged blob as absent to `HEAD`, and as an error to `GET`.
-            Err(error) if error.has_status(&[500]) => Err(absence.unwrap_or(error)),
-            response => total_size(&response?)
-                .ok_or_else(|| Error::invalid("the blob has no Content-Length")),
+            Err(error) if error.has_status(&[416]) => Ok(Some(0)),
+            response => Ok(total_size(&response?)),
         }
     }
 
+    /// Whether a push can omit the blob.
+    pub(crate) async fn has_intact_blob(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<bool, Error> {
+        match self.blob_size(name, digest).await {
+            // Roadstead reports a damaged blob as absent to `HEAD`, and as an error to `GET`.
+            Err(error) if error.has_status(&[500]) => match self.head_size(name, digest).await {
+                Err(absence) if absence.is_not_found() => Ok(false),
+                _ => Err(error),
+            },
+            found => Ok(optional(found)?.is_some()),
+        }
+    }
+
+    /// `declared` is the size in a manifest, which applies if the registry states none.
     pub(crate) async fn blob(
         &self,
         name: &RepositoryName,
         digest: &Digest,
+        declared: Option<u64>,
     ) -> Result<Download, Error> {
         let call = self.blob_call(Method::GET, name, digest);
         let response = self.send(&call).await?;
         let size = match response.content_length() {
-            Some(size) => size,
-            None => self.blob_size(name, digest).await?,
+            Some(size) => Some(size),
+            None => {
+                let stated = self.head_size(name, digest).await.ok().flatten();
+                stated.filter(|size| *size > 0).or(declared)
+            }
         };
-        Ok(self.download(call, response, 0..size))
+        Ok(self.download(call, response, 0, size))
     }
 
     /// A part of a blob, which must not be empty. `None` if the registry ignores `Range`.
@@ -91,34 +119,35 @@ impl Client {
         range: Range<u64>,
     ) -> Result<Option<Download>, Error> {
         let mut call = self.blob_call(Method::GET, name, digest);
-        call.headers = range_header(&range);
+        call.headers = range_header(range.start, Some(range.end));
         let response = self.send(&call).await?;
         let is_partial = response.status() == StatusCode::PARTIAL_CONTENT
             && first_offset(&response) == Some(range.start);
-        Ok(is_partial.then(|| self.download(call, response, range)))
+        Ok(is_partial.then(|| self.download(call, response, range.start, Some(range.end))))
     }
 
-    /// `response` must start at the start of `range`.
-    fn download(&self, call: Call, response: Response, range: Range<u64>) -> Download {
-        let size = range.end - range.start;
+    /// `response` must start at the offset `start`.
+    fn download(&self, call: Call, response: Response, start: u64, end: Option<u64>) -> Download {
         let transfer = Transfer {
             client: self.clone(),
             call,
             response,
-            position: range.start,
-            left: range,
+            position: start,
+            delivered: start,
+            end,
             failures: 0,
             resumes: 0,
         };
         Download {
-            size,
+            size: end.map(|end| end - start),
             chunks: stream::try_unfold(Box::new(transfer), Transfer::next).boxed(),
         }
     }
 }
 
-fn range_header(range: &Range<u64>) -> Vec<(&'static str, String)> {
-    vec![("range", format!("bytes={}-{}", range.start, range.end - 1))]
+fn range_header(start: u64, end: Option<u64>) -> Vec<(&'static str, String)> {
+    let last = end.map(|end| (end - 1).to_string()).unwrap_or_default();
+    vec![("range", format!("bytes={start}-{last}"))]
 }
 
 struct Transfer {
@@ -126,10 +155,12 @@ struct Transfer {
     /// Addressed to the registry, because a signed URL that it redirected to may have expired.
     call: Call,
     response: Response,
-    /// The offset of the response's next byte. It is behind `left` if `Range` was ignored.
+    /// The offset of the response's next byte. It is behind `delivered` if `Range` was ignored.
     position: u64,
-    /// The bytes that were not delivered yet.
-    left: Range<u64>,
+    /// The offset of the first byte that was not delivered yet.
+    delivered: u64,
+    /// Without one, the blob ends with the first complete response.
+    end: Option<u64>,
     /// Interruptions since the last delivered byte.
     failures: u32,
     resumes: u32,
@@ -144,7 +175,8 @@ impl Transfer {
             };
             let mut data = match chunk {
                 Ok(Some(data)) => data,
-                _ if self.left.is_empty() => return Ok(None),
+                _ if self.end == Some(self.delivered) => return Ok(None),
+                Ok(None) if self.end.is_none() => return Ok(None),
                 Ok(None) => {
                     let error = Error::Network("the response ended early".to_owned());
                     self.resume(error).await?;
@@ -155,14 +187,17 @@ impl Transfer {
                     continue;
                 }
             };
-            let repeated = (self.left.start - self.position).min(data.len() as u64);
+            let repeated = (self.delivered - self.position).min(data.len() as u64);
             self.position = self.position.saturating_add(data.len() as u64);
-            if self.position > self.left.end {
-                return Err(Error::invalid("the blob does not have its announced size"));
+            if self.position > self.end.unwrap_or(UNSIZED_BYTES_MAX) {
+                return Err(Error::invalid(match self.end {
+                    Some(_) => "the blob does not have its announced size",
+                    None => "the blob is too large to fetch without a Content-Length or a manifest",
+                }));
             }
             data.advance(repeated as usize);
             if !data.is_empty() {
-                (self.left.start, self.failures) = (self.position, 0);
+                (self.delivered, self.failures) = (self.position, 0);
                 return Ok(Some((data, self)));
             }
         }
@@ -175,13 +210,13 @@ impl Transfer {
         }
         sleep(retry_delay(self.failures)).await;
         (self.failures, self.resumes) = (self.failures + 1, self.resumes + 1);
-        self.call.headers = range_header(&self.left);
+        self.call.headers = range_header(self.delivered, self.end);
         self.response = match self.client.send(&self.call).await {
             // The blob exists, so a refusal must not be reported as its absence.
             Err(refusal) if !refusal.is_outage() => return Err(error),
             response => response?,
         };
-        let offset = first_offset(&self.response).filter(|offset| *offset <= self.left.start);
+        let offset = first_offset(&self.response).filter(|offset| *offset <= self.delivered);
         self.position = offset.ok_or_else(|| Error::invalid("it returned the wrong range"))?;
         Ok(())
     }

@@ -52,7 +52,7 @@ impl Client {
             .url;
         let response = self.send(&call).await?;
         let served = response.headers().get("docker-content-digest");
-        if served.is_some_and(|it| it != digest.as_str()) {
+        if served.is_some_and(|it| !it.is_empty() && it != digest.as_str()) {
             // The tag has moved.
             return Err(error);
         }

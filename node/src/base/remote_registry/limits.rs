@@ -47,6 +47,9 @@ pub(super) const SMALL_BYTES_MAX: usize = 64 << 10;
 /// Bytes in all pages of a list. Some registries ignore paging.
 pub(super) const LIST_BYTES_MAX: usize = 32 << 20;
 
+/// Bytes in a blob whose size neither the registry nor a manifest states.
+pub(super) const UNSIZED_BYTES_MAX: u64 = 16 << 30;
+
 /// Pages of a list.
 pub(super) const PAGES_MAX: usize = 5_000;
 

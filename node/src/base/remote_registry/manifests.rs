@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use reqwest::{Method, Response};
+use roadstead_proto::manifest::Content;
 use roadstead_proto::media_type::{
     DOCKER_MANIFEST, MANIFESTS, OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST,
 };
@@ -79,6 +80,16 @@ impl Document {
         fields["mediaType"] = OCI_IMAGE_INDEX.into();
         Self::parse(fields.to_string().into(), Algorithm::Sha256, None)
     }
+}
+
+/// The digest and size of each blob or child that a manifest names.
+pub(crate) fn declared_sizes(manifest: &Manifest) -> impl Iterator<Item = (&Digest, u64)> {
+    let (config, others) = match &manifest.content {
+        Content::Image { config, layers } => (Some(config), layers),
+        Content::Index { manifests } => (None, manifests),
+    };
+    let descriptors = config.into_iter().chain(others);
+    descriptors.map(|it| (&it.digest, it.size))
 }
 
 fn digest_of(reference: &Reference, response: &Response) -> Option<Digest> {

@@ -11,6 +11,7 @@ use roadstead_cluster::{Error, Metadata, activity, milliseconds, policy, read};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ManifestName, RecordPulls, RenewHold};
 
+use super::blob_pulls::BlobPulls;
 use super::limits::{PULLS_FLUSH_INTERVAL, PULLS_PENDING_MAX, PULLS_PER_COMMAND};
 use crate::base::conditions::Job;
 
@@ -18,6 +19,7 @@ use crate::base::conditions::Job;
 #[derive(Debug)]
 pub(crate) struct Pulls {
     pending: Mutex<Pending>,
+    pub(crate) blobs: BlobPulls,
     resolution_ms: AtomicU64,
     /// Makes the flush at shutdown wait for one in progress.
     flushing: tokio::sync::Mutex<()>,
@@ -44,6 +46,7 @@ impl Pulls {
     pub(super) fn new() -> Self {
         Self {
             pending: Mutex::default(),
+            blobs: BlobPulls::default(),
             resolution_ms: AtomicU64::new(u64::MAX),
             flushing: tokio::sync::Mutex::default(),
         }
@@ -79,9 +82,15 @@ impl Pulls {
         }
     }
 
-    /// Writes the pending pulls. They stay pending if that fails.
+    /// Writes the pending pulls. Those of manifests stay pending if that fails.
     pub(crate) async fn flush(&self, metadata: &Metadata) -> Result<(), Error> {
         let _flushing = self.flushing.lock().await;
+        self.flush_manifests(metadata).await?;
+        let resolution_ms = self.resolution_ms.load(Ordering::Relaxed);
+        self.blobs.flush(metadata, resolution_ms).await
+    }
+
+    async fn flush_manifests(&self, metadata: &Metadata) -> Result<(), Error> {
         let taken = std::mem::take(&mut *self.pending());
         if taken.manifests.is_empty() {
             return Ok(());
@@ -119,6 +128,7 @@ impl Pulls {
                 let pulls = RecordPulls {
                     manifests,
                     is_incomplete,
+                    blobs: Vec::new(),
                 };
                 metadata.propose(Action::RecordPulls(pulls)).await?;
             }

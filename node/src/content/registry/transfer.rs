@@ -77,7 +77,7 @@ impl Transfers {
         &self,
         name: &RepositoryName,
         digest: &Digest,
-        size: u64,
+        size: impl Into<Option<u64>>,
         mut chunks: BoxStream<'_, Result<Bytes, E>>,
     ) -> Result<(), E> {
         let uploads = self.registry.push_copy()?.uploads().clone();
@@ -89,7 +89,7 @@ impl Transfers {
             digest.clone(),
             Chunk {
                 start: None,
-                length: Some(size),
+                length: size.into(),
                 body,
             },
         );

@@ -7,8 +7,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryStreamExt};
+use roadstead_cluster::metadata::keys;
+use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::read;
-use roadstead_proto::Digest;
+use roadstead_proto::{Digest, Manifest};
 use tokio::sync::watch;
 use tokio::time::timeout_at;
 
@@ -19,6 +21,7 @@ use super::spool::Spool;
 use super::{CacheError, CachedRepository};
 use crate::base::download_spool::limits::WITHHELD_BYTES;
 use crate::base::error::RegistryError;
+use crate::base::remote_registry::declared_sizes;
 
 type Chunks = BoxStream<'static, Result<Bytes, CacheError>>;
 
@@ -83,6 +86,24 @@ impl Incoming {
             Ok(_) => Ok(None),
         }
     }
+
+    /// Streams the whole blob from the store. Only the stream waits for the fetch.
+    pub(crate) fn read_when_stored(mut self) -> Chunks {
+        let opened = async move {
+            if let Progress::Failed(failure) = self.flight.wait_for(Progress::is_final).await? {
+                return Err(failure);
+            }
+            let CachedRepository { state, name, .. } = &self.repository;
+            let chunks = state
+                .transfers
+                .read(name, &self.digest)
+                .await?
+                .into_chunks();
+            let chunks = chunks.map_err(RegistryError::store);
+            Ok(chunks.map_err(CacheError::from).boxed())
+        };
+        stream::once(opened).try_flatten().boxed()
+    }
 }
 
 fn error(digest: &Digest) -> impl Fn(CacheError) -> RegistryError {
@@ -90,15 +111,41 @@ fn error(digest: &Digest) -> impl Fn(CacheError) -> RegistryError {
 }
 
 impl CachedRepository {
-    /// The size of a blob at the upstream. Does not fetch it.
+    /// The size of a blob at the upstream. Fetches it only if nothing else reveals the size.
     pub(crate) async fn upstream_blob_size(&self, digest: &Digest) -> Result<u64, RegistryError> {
         self.check_fetch(digest)?;
         let (client, name) = self.origin()?;
-        Box::pin(client.blob_size(&name, digest))
+        let stated = Box::pin(client.blob_size(&name, digest))
             .await
             .map_err(CacheError::from)
             .inspect_err(|failure| self.report(failure))
-            .map_err(error(digest))
+            .map_err(error(digest))?;
+        if let Some(size) = stated.or(self.declared_size(digest)?) {
+            return Ok(size);
+        }
+        self.store_blob(digest).await?;
+        self.registry().stat_blob(&self.name, digest).await
+    }
+
+    /// The size of a blob according to a cached manifest that names it.
+    fn declared_size(&self, digest: &Digest) -> Result<Option<u64>, RegistryError> {
+        let name = self.name.as_str();
+        self.registry().read_local(|view| {
+            let references = view.keys(&keys::references(name, digest.as_str()), &[], 1)?;
+            let Some(holder) = references.first().map(|key| keys::last_part(key)) else {
+                return Ok(None);
+            };
+            let Some(row) = read::manifest(view, name, &holder)? else {
+                return Ok(None);
+            };
+            let body = read::manifest_body(view, name, &holder)?;
+            let Ok(manifest) = Manifest::parse(&body, row.media_type.parse().ok().as_ref()) else {
+                return Ok(None);
+            };
+            let found = declared_sizes(&manifest).find(|(named, _)| *named == digest);
+            // Some tools write no size, which is parsed as zero.
+            Ok(found.map(|(_, size)| size).filter(|size| *size > 0))
+        })
     }
 
     /// Waits until a blob is stored, fetching it if necessary.
@@ -159,6 +206,7 @@ impl CachedRepository {
                 self.report(&failure);
                 return Progress::Failed(failure);
             }
+            self.record_blob_pull(&digest);
             self.settle_pending_tags().await;
             Progress::Stored
         }
@@ -179,30 +227,36 @@ impl CachedRepository {
             return Ok(());
         }
         let (client, name) = self.origin()?;
-        let download = client.blob(&name, digest).await?;
+        let declared = self.declared_size(digest)?;
+        let download = client.blob(&name, digest, declared).await?;
         let mut chunks = download.chunks.map_err(CacheError::from).boxed();
-        let may_stream = self.check_quotas(digest, download.size).await?;
+        let Some(size) = download.size else {
+            // The end of the blob cannot be withheld, so clients wait until it is verified.
+            transfers.write(&self.name, digest, None, chunks).await?;
+            let size = transfers.registry.stat_blob(&self.name, digest).await?;
+            self.counters().fetched(BLOB, size);
+            return Ok(());
+        };
+        let may_stream = self.check_quotas(digest, size).await?;
         let mut file = None;
-        if download.size > WITHHELD_BYTES {
+        if size > WITHHELD_BYTES {
             let spool = if may_stream {
-                self.state.spools.create(download.size).await?
+                self.state.spools.create(size).await?
             } else {
                 None
             };
             file = spool.as_ref().map(|spool| Arc::clone(&spool.file));
             match spool {
                 Some(spool) => chunks = spooled(chunks, spool, progress),
-                None => drop(progress.send_replace(Progress::Fetching(download.size))),
+                None => drop(progress.send_replace(Progress::Fetching(size))),
             }
         }
-        transfers
-            .write(&self.name, digest, download.size, chunks)
-            .await?;
+        transfers.write(&self.name, digest, size, chunks).await?;
         if let Some(file) = file {
             // The upload has checked the digest of the bytes that were written to the file.
             Box::pin(transfers.registry.cache_file(&self.name, digest, file)).await;
         }
-        self.counters().fetched(BLOB, download.size);
+        self.counters().fetched(BLOB, size);
         Ok(())
     }
 

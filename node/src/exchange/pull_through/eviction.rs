@@ -1,4 +1,5 @@
-//! Evicts cached manifests by age and total size. Garbage collection then frees their blobs.
+//! Evicts cached manifests, and blobs that were pulled without one, by age and total size. Garbage
+//! collection then frees the space.
 //!
 //! A manifest counts as used when its index or its subject is. Manifests that were pushed, and
 //! everything they need, are never evicted: they may be the only copy. Nor are images in use, or
@@ -18,7 +19,7 @@ use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use super::limits::{EVICTIONS_MAX, SCAN_INTERVAL_MAX, SCAN_INTERVAL_MIN, SCAN_ROWS};
-use super::{Link, State};
+use super::{Link, State, unreferenced};
 use crate::base::error::{RegistryError, Source};
 use crate::base::integrity::ownership;
 use crate::base::remote_registry::cosign_subject;
@@ -28,7 +29,7 @@ use crate::config::Upstream;
 /// The last use of a manifest that must not be evicted.
 const PINNED: u64 = u64::MAX;
 
-/// A cached manifest, ordered by last use. An index precedes its children.
+/// A cached manifest or unreferenced blob, ordered by last use. An index precedes its children.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
     is_unexpired: bool,
@@ -40,6 +41,7 @@ struct Candidate {
     is_part: bool,
     /// Its size, and that of the blobs that no more recently used manifest needs.
     bytes: u64,
+    is_blob: bool,
 }
 
 /// Returns whether a tag serves the manifest in place of one that a `minimumage` rule denies.
@@ -131,6 +133,7 @@ impl Graph {
                         is_part: digest != root,
                         digest,
                         bytes: size + blobs,
+                        is_blob: false,
                     });
                 }
             }
@@ -182,7 +185,19 @@ impl Evictor {
             Duration::ZERO => 0,
             ttl => unix_ms().saturating_sub(milliseconds(ttl)),
         };
-        Ok(graph.candidates(name, expired_before))
+        let blobs = unreferenced::list(transfers.metadata(), name).await?;
+        let mut candidates = graph.candidates(name, expired_before);
+        candidates.extend(blobs.into_iter().map(|blob| Candidate {
+            is_unexpired: blob.pulled_at_unix_ms >= expired_before,
+            used_unix_ms: blob.pulled_at_unix_ms,
+            repository: name.to_owned(),
+            order: usize::MAX,
+            digest: blob.digest,
+            is_part: false,
+            bytes: blob.size,
+            is_blob: true,
+        }));
+        Ok(candidates)
     }
 
     /// The size of the cache, and the manifests to evict first.
@@ -252,6 +267,13 @@ impl LeaderWorker for Evictor {
             let link = self.state.link_of(&links, &candidate.repository);
             let version = link.and_then(|it| it.version.as_ref());
             if version.is_some_and(|it| !it.is_current(transfers.metadata())) {
+                continue;
+            }
+            if candidate.is_blob {
+                let used = candidate.used_unix_ms;
+                if unreferenced::evict(transfers.metadata(), name, digest, used).await? {
+                    total -= candidate.bytes;
+                }
                 continue;
             }
             // Its index or subject has an immutable tag, or comes later.

@@ -54,3 +54,6 @@ pub(super) const SCAN_ROWS: usize = 64;
 
 /// Manifests that one scan evicts.
 pub(super) const EVICTIONS_MAX: usize = 10_000;
+
+/// How long an unused blob without a manifest is kept if `ttl` sets no shorter limit.
+pub(super) const BLOB_KEPT_MAX: Duration = Duration::from_hours(10 * 365 * 24);

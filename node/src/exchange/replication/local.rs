@@ -155,18 +155,19 @@ impl Site for Transfers {
         }
     }
 
-    async fn blob_size(
-        &self,
-        name: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<Option<u64>, Error> {
-        optional(self.registry.stat_blob(name, digest).await)
+    async fn has_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, Error> {
+        Ok(optional(self.registry.stat_blob(name, digest).await)?.is_some())
+    }
+
+    async fn has_intact_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, Error> {
+        self.has_blob(name, digest).await
     }
 
     async fn read_blob(
         &self,
         name: &RepositoryName,
         digest: &Digest,
+        _declared: u64,
     ) -> Result<(u64, Chunks), Error> {
         let reader = self.read(name, digest).await?;
         Ok((

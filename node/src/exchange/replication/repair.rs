@@ -1,13 +1,23 @@
 //! Replaces damaged local blobs with the copies at the remotes of rules.
 
+use roadstead_cluster::garbage;
 use roadstead_proto::{Digest, RepositoryName};
 
 use super::rule::Rule;
 use super::site::Site;
 use super::{Error, Replicator};
+use crate::base::error::RegistryError;
 use crate::config::Direction;
 
 impl Rule {
+    /// Returns the size that the metadata has for a damaged blob.
+    pub(super) fn recorded_size(&self, digest: &Digest) -> Result<u64, RegistryError> {
+        let registry = &self.local.registry;
+        let blob = registry.read_rows(|view| garbage::blob(view, digest.as_str()))?;
+        let size = blob.map(|it| it.size);
+        size.ok_or_else(|| RegistryError::BlobUnknown(digest.clone()))
+    }
+
     /// Downloads a blob from the repository `remote` into `local`. Returns its size.
     pub(super) async fn restore_blob(
         &self,
@@ -15,7 +25,8 @@ impl Rule {
         remote: &RepositoryName,
         digest: &Digest,
     ) -> Result<u64, Error> {
-        let (size, mut chunks) = self.remote.read_blob(remote, digest).await?;
+        let recorded = self.recorded_size(digest)?;
+        let (size, mut chunks) = self.remote.read_blob(remote, digest, recorded).await?;
         if let Some(bandwidth) = self.bandwidth.clone() {
             chunks = bandwidth.limit(chunks);
         }

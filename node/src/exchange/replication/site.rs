@@ -37,12 +37,17 @@ pub(super) trait Site: Send + Sync {
         name: &RepositoryName,
         subject: &Digest,
     ) -> Result<Vec<Digest>, Error>;
-    async fn blob_size(&self, name: &RepositoryName, digest: &Digest)
-    -> Result<Option<u64>, Error>;
+    async fn has_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, Error>;
+
+    /// Like [`Self::has_blob`], but a blob that is known to be damaged is absent, not an error.
+    async fn has_intact_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, Error>;
+
+    /// `declared` is the size that applies if the site states none.
     async fn read_blob(
         &self,
         name: &RepositoryName,
         digest: &Digest,
+        declared: u64,
     ) -> Result<(u64, Chunks), Error>;
 
     /// Mounts a blob from `from`, or else stores `content`. Returns the bytes transferred.
@@ -118,21 +123,23 @@ impl Site for Client {
         Ok(Client::referrers(self, name, subject).await?)
     }
 
-    async fn blob_size(
-        &self,
-        name: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<Option<u64>, Error> {
-        Ok(optional(Client::blob_size(self, name, digest).await)?)
+    async fn has_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, Error> {
+        Ok(optional(self.blob_size(name, digest).await)?.is_some())
+    }
+
+    async fn has_intact_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, Error> {
+        Ok(Client::has_intact_blob(self, name, digest).await?)
     }
 
     async fn read_blob(
         &self,
         name: &RepositoryName,
         digest: &Digest,
+        declared: u64,
     ) -> Result<(u64, Chunks), Error> {
-        let download = self.blob(name, digest).await?;
-        Ok((download.size, download.chunks.map_err(Error::from).boxed()))
+        let download = self.blob(name, digest, Some(declared)).await?;
+        let size = download.size.unwrap_or(declared);
+        Ok((size, download.chunks.map_err(Error::from).boxed()))
     }
 
     async fn put_blob(
@@ -194,9 +201,9 @@ impl Site for Client {
 
 /// Treats a denial by the target as absence: registries deny reads of repositories that a push
 /// would create. If access is really missing, the write reports it.
-pub(super) fn absent_if_denied<T>(result: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
+pub(super) fn absent_if_denied<T: Default>(result: Result<T, Error>) -> Result<T, Error> {
     match result {
-        Err(Error::Remote(error)) if error.is_denied() => Ok(None),
+        Err(Error::Remote(error)) if error.is_denied() => Ok(T::default()),
         result => result,
     }
 }

@@ -11,7 +11,7 @@ use roadstead_proto::{Digest, Reference};
 use super::ImageCopy;
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::sites::TagTimes;
-use crate::base::remote_registry::{Document, Head, cosign_tags};
+use crate::base::remote_registry::{Document, Head, cosign_tags, declared_sizes};
 use crate::base::runtime::lock;
 use crate::config::Direction;
 use crate::content::registry::damage::damaged_blobs;
@@ -19,6 +19,13 @@ use crate::exchange::replication::Error;
 use crate::exchange::replication::limits::{DEPTH_MAX, TRANSFERS_MAX, UPLOAD_ATTEMPTS_MAX};
 use crate::exchange::replication::rule::Pair;
 use crate::exchange::replication::site::{Site, absent_if_denied};
+
+/// What a manifest says about one of its blobs.
+#[derive(Clone, Copy)]
+struct Declared {
+    size: u64,
+    is_optional: bool,
+}
 
 impl ImageCopy<'_> {
     /// Prefers the local copy, because downloads count against rate limits.
@@ -55,12 +62,17 @@ impl ImageCopy<'_> {
     }
 
     async fn store(&mut self, document: &Document, depth: usize) -> Result<(), Error> {
+        let sizes: BTreeMap<_, _> = declared_sizes(&document.manifest).collect();
         let mut blobs = BTreeMap::new();
         for content in document.manifest.requirements() {
             if content.is_manifest {
                 self.manifest(content.digest, depth + 1).await?;
             } else {
-                blobs.insert(content.digest.clone(), content.is_optional);
+                let declared = Declared {
+                    size: sizes.get(content.digest).copied().unwrap_or_default(),
+                    is_optional: content.is_optional,
+                };
+                blobs.insert(content.digest.clone(), declared);
             }
         }
         let reference = Reference::Digest(document.digest.clone());
@@ -104,10 +116,11 @@ impl ImageCopy<'_> {
         })?;
         for digest in damaged {
             let digest: Digest = digest.parse().map_err(RegistryError::from)?;
-            let Some(size) = rule.target().blob_size(&pair.target, &digest).await? else {
+            if !rule.target().has_intact_blob(&pair.target, &digest).await? {
                 let source = "the rule's target has no intact copy either".into();
                 return Err(RegistryError::BlobDamaged { digest, source }.into());
-            };
+            }
+            let size = rule.recorded_size(&digest)?;
             if !self.is_dry_run {
                 let restored = Box::pin(rule.restore_blob(&pair.source, &pair.target, &digest));
                 rule.local.repair_context().scope(restored).await?;
@@ -153,10 +166,10 @@ impl ImageCopy<'_> {
         Ok(())
     }
 
-    async fn blobs(&self, blobs: &BTreeMap<Digest, bool>) -> Result<u64, Error> {
+    async fn blobs(&self, blobs: &BTreeMap<Digest, Declared>) -> Result<u64, Error> {
         let (mut running, mut bytes) = (FuturesUnordered::new(), 0_u64);
-        for (digest, is_optional) in blobs {
-            running.push(self.blob(digest, *is_optional));
+        for (digest, declared) in blobs {
+            running.push(self.blob(digest, *declared));
             if running.len() == TRANSFERS_MAX {
                 bytes = bytes.saturating_add(running.try_next().await?.unwrap_or(0));
             }
@@ -167,9 +180,10 @@ impl ImageCopy<'_> {
         Ok(bytes)
     }
 
-    async fn blob(&self, digest: &Digest, is_optional: bool) -> Result<u64, Error> {
+    async fn blob(&self, digest: &Digest, declared: Declared) -> Result<u64, Error> {
+        let Declared { size, is_optional } = declared;
         let (rule, Pair { source, target, .. }) = (self.rule, self.pair);
-        if absent_if_denied(rule.target().blob_size(target, digest).await)?.is_some() {
+        if absent_if_denied(rule.target().has_intact_blob(target, digest).await)? {
             return Ok(0);
         }
         let from = lock(&rule.locations)
@@ -178,17 +192,17 @@ impl ImageCopy<'_> {
             .cloned();
         // Checked before a mount, so that a digest gives no access to another repository.
         if from.is_some() || is_optional || self.is_dry_run {
-            match rule.source().blob_size(source, digest).await? {
-                None if is_optional => return Ok(0),
-                None => return Err(RegistryError::BlobUnknown(digest.clone()).into()),
-                Some(size) if self.is_dry_run => return Ok(size),
-                Some(_) => {}
+            match rule.source().has_blob(source, digest).await? {
+                false if is_optional => return Ok(0),
+                false => return Err(RegistryError::BlobUnknown(digest.clone()).into()),
+                true if self.is_dry_run => return Ok(size),
+                true => {}
             }
         }
         let mut attempts = 1;
         let bytes = loop {
             let content = async move {
-                let (size, chunks) = rule.source().read_blob(source, digest).await?;
+                let (size, chunks) = rule.source().read_blob(source, digest, size).await?;
                 Ok::<_, Error>(match rule.bandwidth.clone() {
                     Some(bandwidth) => (size, bandwidth.limit(chunks)),
                     None => (size, chunks),
