@@ -7,6 +7,7 @@ pub(crate) mod fixture;
 mod lifecycle;
 mod limits;
 mod members;
+mod ollama;
 mod passwords;
 mod personal_tokens;
 mod provider;

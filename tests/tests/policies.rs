@@ -13,3 +13,4 @@ pub(crate) mod scenario;
 mod selectors;
 mod trash;
 mod untagged;
+mod watchers;

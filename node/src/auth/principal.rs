@@ -182,6 +182,12 @@ impl Principal {
         self.token.is_some() && self.may(Action::Delete, repository)
     }
 
+    /// Whether the client presented a registry token that grants nothing but pulls of the repository.
+    pub(crate) fn has_token_only_to_pull(&self, repository: &str) -> bool {
+        let token = self.token.as_ref();
+        token.is_some_and(|token| token.access.iter().all(|it| it.is_only_pull_of(repository)))
+    }
+
     /// The client's administrative role. A registry token has none, because it grants only its
     /// scopes.
     pub(crate) fn role(&self) -> Option<Role> {

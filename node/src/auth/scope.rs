@@ -47,6 +47,12 @@ impl Scope {
         self.class == class || self.class.is_empty() && class == "image"
     }
 
+    pub(super) fn is_only_pull_of(&self, repository: &str) -> bool {
+        self.kind == "repository"
+            && self.name == repository
+            && self.actions.iter().all(|it| it == "pull")
+    }
+
     pub(super) fn covers(&self, kind: &str, name: &str, action: &str) -> bool {
         self.kind == kind
             && self.name == name

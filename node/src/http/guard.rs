@@ -18,6 +18,7 @@ use super::api::Route;
 use super::limits::QUOTED_METHOD_MAX;
 use super::request::Query;
 use super::routes::Endpoint;
+use super::v2::ollama;
 use crate::auth::metrics::Refusals;
 use crate::auth::{
     AuthError, Authenticator, ClientAddress, Clients, Credentials, Intent, Principal, Requirement,
@@ -194,7 +195,13 @@ pub(super) async fn check(
         }
         return Ok(None);
     };
-    let credentials = credentials(request);
+    let credentials = match (
+        credentials(request),
+        ollama::token_in_url(request, endpoint),
+    ) {
+        (Credentials::None, Some(token)) => Credentials::Bearer(token),
+        (credentials, _) => credentials,
+    };
     let principal = shared
         .guard
         .identify(request, &credentials, request.conn_data(), intent(request))

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use actix_web::http::header::{HeaderName, HeaderValue};
+use actix_web::{HttpMessage, HttpRequest};
 use roadstead_cluster::Metadata;
 use tokio::sync::Semaphore;
 
@@ -14,6 +15,7 @@ use super::importing::Importing;
 use super::limits::{RESPONSE_BYTES_IN_FLIGHT, STREAMS_MAX};
 use super::v2::location::Locations;
 use super::web::Web;
+use crate::auth::Principal;
 use crate::base::error::RegistryError;
 use crate::base::health::Health;
 use crate::base::net::traffic::Traffic;
@@ -63,6 +65,7 @@ pub struct Shared {
     pub(super) cache: Option<Cache>,
     pub(super) replicator: Option<Replicator>,
     pub(crate) traffic: Traffic,
+    watchers: Vec<String>,
     is_draining: AtomicBool,
 }
 
@@ -109,6 +112,7 @@ impl Shared {
             importer: None,
             scan_jobs: None,
             traffic: Traffic::default(),
+            watchers: Vec::new(),
             is_draining: AtomicBool::new(false),
         }
     }
@@ -154,6 +158,18 @@ impl Shared {
     /// Enables the web UI and the JSON API.
     pub(crate) fn with_web(self, web: Option<Web>) -> Self {
         Self { web, ..self }
+    }
+
+    /// Names the accounts whose reads are not pulls.
+    pub(crate) fn with_watchers(self, watchers: Vec<String>) -> Self {
+        Self { watchers, ..self }
+    }
+
+    /// Returns whether `policy.watchers` names the client of an admitted request.
+    pub(super) fn is_watcher(&self, request: &HttpRequest) -> bool {
+        let extensions = request.extensions();
+        let name = extensions.get::<Principal>().and_then(Principal::name);
+        name.is_some_and(|name| self.watchers.iter().any(|it| it == name))
     }
 
     /// Marks the node as draining, which tells load balancers to send requests elsewhere.

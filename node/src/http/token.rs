@@ -10,6 +10,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::request::Query;
+use super::v2::ollama;
 use super::{Shared, guard};
 use crate::auth::limits::{CREDENTIAL_BYTES_MAX, SCOPES_MAX, TOKEN_REQUEST_TIMEOUT};
 use crate::auth::{AuthError, Authenticator, Credentials, Intent, Requirement, Scope};
@@ -64,6 +65,10 @@ async fn parse<'a>(
             Credentials::Bearer(_) => Err(AuthError::InvalidToken(
                 "it cannot be exchanged for another",
             )),
+            // With an anonymous token, Ollama can show why the pull gate denies a public model.
+            Credentials::Malformed if ollama::presents_key(request) => {
+                Ok((Credentials::None, scopes(&Query::of(request))?))
+            }
             credentials => Ok((credentials, scopes(&Query::of(request))?)),
         };
     }

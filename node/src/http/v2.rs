@@ -9,6 +9,7 @@ pub(super) mod lists;
 pub(super) mod location;
 pub(super) mod manifests;
 pub(super) mod negotiation;
+pub(super) mod ollama;
 mod ranges;
 pub(super) mod sites;
 pub(super) mod uploads;

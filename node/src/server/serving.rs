@@ -254,6 +254,7 @@ impl Serving {
         let shared = Arc::new(
             shared
                 .with_guard(http_guard)
+                .with_watchers(config.policies.watchers.clone())
                 .with_web(web)
                 .with_scan_jobs(scan_jobs)
                 .with_events(events)

@@ -46,6 +46,8 @@ pub(crate) struct Client {
     pub(crate) lists_ranges: bool,
     /// Whether a scanner reads a blob of its leased job, to which the block list does not apply.
     pub(crate) is_leased: bool,
+    /// Whether the client cannot use a redirect to the store.
+    pub(crate) refuses_redirect: bool,
 }
 
 /// Fails for a blob that is marked damaged. Its object may exist and have the wrong content.
@@ -106,7 +108,7 @@ impl Registry {
             .is_some_and(|range| range.start > 0 && range.end == size);
         let is_list = client.lists_ranges && range.is_some();
         let is_supported = !is_list && (!is_suffix || self.store.serves_suffix_ranges());
-        let valid_for = valid_for.filter(|_| is_supported);
+        let valid_for = valid_for.filter(|_| is_supported && !client.refuses_redirect);
         let key = object_key(&seen.found)?;
         if let Some(url) = self.redirect(digest, &key, valid_for, client.address).await {
             return Ok(OpenBlob::Elsewhere(url));

@@ -9,7 +9,7 @@ use futures::{FutureExt, future};
 use roadstead_proto::{Digest, RepositoryName};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::ranges;
+use super::{ollama, ranges};
 use crate::base::error::RegistryError;
 use crate::content::registry::{Client, OpenBlob};
 use crate::http::Shared;
@@ -99,9 +99,20 @@ pub(crate) async fn get(
         address: forwarded.or_else(|| Some(request.peer_addr()?.ip())),
         lists_ranges: has_several,
         is_leased: is_leased(request),
+        refuses_redirect: false,
     };
-    let opened = shared.registry.open_blob_for(client, name, digest, pick);
-    let (size, reader) = match opened.await? {
+    let open = |client| shared.registry.open_blob_for(client, name, digest, pick);
+    let opened = match open(client).await? {
+        OpenBlob::Elsewhere(url) if ollama::would_follow(shared, request, &url) => {
+            let client = Client {
+                refuses_redirect: true,
+                ..client
+            };
+            Box::pin(open(client)).await?
+        }
+        opened => opened,
+    };
+    let (size, reader) = match opened {
         OpenBlob::Here { size, reader } => (size, reader),
         OpenBlob::Elsewhere(url) => {
             // The URL grants access to the blob until it expires, so no cache may store it.

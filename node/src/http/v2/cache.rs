@@ -12,7 +12,7 @@ use futures::StreamExt;
 use roadstead_proto::{Digest, Reference};
 use tokio::time::timeout_at;
 
-use super::{blobs, lists, manifests, ranges};
+use super::{blobs, lists, manifests, ollama, ranges};
 use crate::base::error::RegistryError;
 use crate::exchange::pull_through::metrics::{BLOB, MANIFEST};
 use crate::exchange::pull_through::{CachedRepository, Lookup, Resolution};
@@ -196,6 +196,10 @@ async fn blob(
         ),
         response => (response?, Lookup::Hit),
     };
+    // A fetch records its own pull, once the blob is stored.
+    if lookup == Lookup::Hit && !shared.is_watcher(request) {
+        cached.record_blob_pull(digest);
+    }
     cached.counters().served(BLOB, lookup, length(&response));
     Ok(response)
 }
@@ -222,7 +226,13 @@ async fn missing_blob(
         };
         let range = part.clone().unwrap_or(0..size);
         let length = range.end - range.start;
-        if let Some(chunks) = incoming.read(range).await? {
+        // Ollama waits only 30 seconds for the headers, and does not read this body.
+        let chunks = if part.is_none() && ollama::is_client(request) {
+            Some(incoming.read_when_stored())
+        } else {
+            incoming.read(range).await?
+        };
+        if let Some(chunks) = chunks {
             let slot =
                 permits::acquire(&shared.streaming_permits, 1, "blobs that are read").await?;
             let chunks = chunks.inspect(move |_| {

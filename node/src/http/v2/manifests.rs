@@ -53,7 +53,7 @@ async fn pull(
             .unwrap_or_default(),
         accepts_several: accepted.filter(|it| !it.contains(&b'*')).count() > 1,
         body_max: (request.method() != Method::HEAD).then_some(SMALL_BYTES),
-        is_recorded: sites::is_pull(request),
+        is_recorded: sites::is_pull(request) && !shared.is_watcher(request),
     };
     shared.puller.pull(&pull).await
 }
