@@ -20,8 +20,6 @@ CONFIG = """root = "{folder}/root"
   networkMode = "host"
 [worker.containerd]
   enabled = false
-[registry."{address}"]
-  http = true
 """
 # Only a cache with mode=max contains the first stage.
 DOCKERFILE = """FROM scratch AS first
@@ -32,10 +30,11 @@ COPY text /
 """
 
 
-def start(stage):
-    """Starts a daemon and returns the command for it."""
+def start(stage, registries: dict[str, str]):
+    """Starts a daemon with these settings for each registry, and returns the command for it."""
     config, socket = stage.folder / "buildkitd.toml", stage.folder / "buildkit.sock"
-    config.write_text(CONFIG.format(folder=stage.folder, address=stage.address))
+    sections = [f'[registry."{address}"]\n  {settings}\n' for address, settings in registries.items()]
+    config.write_text(CONFIG.format(folder=stage.folder) + "".join(sections))
     buildctl = ("buildctl", "--addr", f"unix://{socket}")
     stage.hide(*buildctl[1:])
 
@@ -47,7 +46,7 @@ def start(stage):
 
 
 def play(stage):
-    buildctl = start(stage)
+    buildctl = start(stage, {stage.address: "http = true"})
     context = stage.folder / stage.context("context", "hello", content.random_bytes(1, 1 << 20))
     (context / "Dockerfile").write_text(DOCKERFILE)
 
