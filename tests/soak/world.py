@@ -151,6 +151,8 @@ class World:
                 {"repositories": ["local/**"], "actions": ["push"], "users": [DEVELOPER]},
             ]
             config["access"] = {"rules": rules}
+            if "access" in self.features and self.supports("robot", "renew"):
+                config["policy"] = {"watchers": [DEVELOPER]}
             if "teams" in self.features and self.supports("robot", "renew"):
                 config["access"]["projects"] = {"creators": {"users": [CREATOR]}}
                 config["notifications"] = {"allow": {"networks": [f"{self._host}/32"]}}
