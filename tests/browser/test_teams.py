@@ -109,7 +109,7 @@ class Teams(PageTest):
         for name, path in (("deploy", "/hooks/deploy"), ("notify", "/broken")):
             self.fill(Name=name, URL=self.receiver + path, Signing_secret="s3cret", Events="push")
             self.submit("Create webhook", path)
-        self.submit("Test deploy", "accepted the test event")
+        self.submit("Send a test to deploy", "accepted the test event")
         self.assertNotIn("s3cret", self.browser.evaluate("document.body.innerHTML"))
 
     def push_as_robot_and_developer(self):

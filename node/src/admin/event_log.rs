@@ -42,6 +42,19 @@ impl Service {
         }
         Ok(())
     }
+
+    /// Like [`Self::check_member`], for a call that sends or discards an event.
+    async fn check_action(
+        &self,
+        member: Option<members::Member>,
+        name: &str,
+    ) -> Result<(), Status> {
+        if member.is_some() {
+            self.check_member(member, name).await?;
+            self.notifier.require_in_project(name).map_err(failed)?;
+        }
+        Ok(())
+    }
 }
 
 #[tonic::async_trait]
@@ -69,7 +82,7 @@ impl Events for Service {
     ) -> RpcResult<TestEndpointResponse> {
         let (member, name) = (members::member(&request), request.into_inner().name);
         arguments(format!("endpoint={name}"));
-        self.check_member(member, &name).await?;
+        self.check_action(member, &name).await?;
         let http_status = self.notifier.test(&name).await.map_err(failed)?.into();
         Ok(Response::new(TestEndpointResponse { http_status }))
     }
@@ -98,12 +111,7 @@ impl Events for Service {
                  again instead",
             ));
         }
-        let is_member = member.is_some();
-        self.check_member(member, &name).await?;
-        // A disabled webhook has no filter, so the oldest event could be another project's.
-        if is_member && !self.notifier.is_configured(&name) {
-            return Err(failed(Error::Unknown(name)));
-        }
+        self.check_action(member, &name).await?;
         let skipped = self.notifier.skip(&name, all).await.map_err(failed)?;
         Ok(Response::new(SkipEventsResponse { skipped }))
     }

@@ -10,7 +10,7 @@ use roadstead_proto::rpc::resources::{Kind, Settings};
 use serde_json::{Value, json};
 
 pub(crate) use self::keys::{Keyring, Keys};
-use crate::config::resources::settings::secrets::{self, QUERY, STORED, Secrets};
+use crate::config::resources::settings::secrets::{self, IN_URL, STORED, Secrets};
 
 /// Identifies the resource that secrets belong to.
 #[derive(Debug, Clone, Copy)]
@@ -66,14 +66,13 @@ pub(crate) fn seal(
     let current = current.unwrap_or(&nothing);
     let mut before = keys_of(current).unwrap_or_default();
     let (held, stored) = (secrets::take(&mut before), decrypt(keys, owner, current));
-    // A new query is a new destination too.
-    let keeps_query = given.get(QUERY).is_none_or(|query| {
-        query == STORED
-            || stored
-                .as_ref()
-                .is_ok_and(|it| it.0.get(QUERY) == Some(query))
+    // A new path or query is a new destination too.
+    let keeps_url = IN_URL.iter().all(|name| {
+        let former = stored.as_ref().ok().and_then(|it| it.0.get(*name));
+        let part = given.get(*name);
+        part.is_none_or(|it| it == STORED || Some(it) == former)
     });
-    let keeps_destination = keeps_query && owner.binding(&before) == binding;
+    let keeps_destination = keeps_url && owner.binding(&before) == binding;
     // This needs no key, so a resource can be edited while the key is missing.
     if keeps_destination && given == held && !matches!(stored, Ok((_, false))) {
         wanted.sealed = current.sealed.clone();

@@ -25,7 +25,7 @@ pub(super) struct Arguments {
 enum Command {
     /// Show the backlog and last error of each endpoint.
     Status,
-    /// List the last deliveries to an endpoint, newest first.
+    /// List the last deliveries to an endpoint and its answers to failed ones, newest first.
     Deliveries {
         /// Endpoint name.
         name: String,

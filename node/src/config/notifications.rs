@@ -1,5 +1,7 @@
 //! The `notifications` section: webhook endpoints.
 
+mod format;
+
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,6 +10,7 @@ use roadstead_cluster::metadata::notices;
 use roadstead_proto::RepositoryGlob;
 use url::Url;
 
+pub(crate) use self::format::WebhookFormat;
 use super::destinations::{self, Destinations};
 use super::headers::{self, Header};
 use super::reader::{Section, expected};
@@ -43,8 +46,17 @@ pub(super) const ENDPOINT: &[Key] = &[
         "url",
         "`http` or `https` URL that receives events. Required.",
     ),
+    Key::string(
+        "format",
+        "Format of the requests: `distribution`, `harbor`, `slack`, `teams` or `cloudevents`.",
+    )
+    .default("distribution"),
     Key::headers("headers", "Request headers."),
-    Key::duration("timeout", "Timeout of one request.").default("1s"),
+    Key::duration(
+        "timeout",
+        "Timeout of one request. With a `format` other than `distribution`, the default is 10s.",
+    )
+    .default("1s"),
     Key::integer(
         "threshold",
         "Consecutive failures before `backoff` applies.",
@@ -58,7 +70,8 @@ pub(super) const ENDPOINT: &[Key] = &[
     Key::strings(
         "actions",
         "Actions to send: `push`, `pull`, `mount`, `delete`, `quota.exceeded`, \
-         `replication.failed` or `scan.finished`.",
+         `replication.failed`, `scan.finished` or `credential.expiring`. With a `format` other \
+         than `distribution`, the default is `push`.",
     )
     .default("the first four"),
     Key::strings("ignoredmediatypes", "Same as `ignore.mediatypes`."),
@@ -97,6 +110,7 @@ pub struct Notifications {
 pub(crate) struct Webhook {
     pub(crate) name: String,
     pub(crate) url: Url,
+    pub(crate) format: WebhookFormat,
     pub(crate) headers: Vec<Header>,
     pub(crate) secret: Option<String>,
     pub(crate) ca: Option<PathBuf>,
@@ -161,9 +175,16 @@ pub(super) fn all_actions() -> Vec<&'static str> {
     [&ACTIONS[..], notices::ACTIONS].concat()
 }
 
-/// Reads an endpoint, which receives `default_actions` unless it lists its own.
+/// Reads an endpoint. In Distribution's format, it receives `default_actions` unless it lists its
+/// own.
 pub(super) fn endpoint(section: &mut Section<'_>, default_actions: &[&str]) -> Option<Webhook> {
     let (name, url) = (name(section), url(section));
+    let format = WebhookFormat::read(section);
+    // Argo CD Image Updater and Kargo reject everything but a push.
+    let default_actions = match format {
+        WebhookFormat::Distribution => default_actions,
+        _ => &["push"],
+    };
     let wanted = expected("a list of media types", "[application/octet-stream]");
     let mut ignore = section.section("ignore");
     let mut ignored_media_types = section.strings("ignoredmediatypes", wanted);
@@ -178,6 +199,12 @@ pub(super) fn endpoint(section: &mut Section<'_>, default_actions: &[&str]) -> O
         actions.extend(default_actions.iter().map(|it| (*it).to_owned()));
     }
     actions.retain(|it| !ignored_actions.contains(it));
+    if let Some(action) = actions.iter().find(|it| !format.has(it)) {
+        let problem = format!("contains {action:?}, which this format cannot send");
+        invalid(section, "actions", &problem);
+    }
+    let timeout = section.interval("timeout", Duration::from_secs(1));
+    let is_default = section.node("timeout").is_none();
     let wanted = expected("a non-negative integer", "10");
     let threshold = section.integer("threshold", 0..=u32::MAX, THRESHOLD, wanted);
     let ca = section.string("ca", expected("a path", "/etc/roadstead/ca.pem"));
@@ -185,7 +212,8 @@ pub(super) fn endpoint(section: &mut Section<'_>, default_actions: &[&str]) -> O
         headers: headers::read(section, "headers"),
         secret: secret(section),
         ca: ca.map(PathBuf::from),
-        timeout: section.interval("timeout", Duration::from_secs(1)),
+        format,
+        timeout: format.timeout().filter(|_| is_default).unwrap_or(timeout),
         threshold: if threshold == 0 { THRESHOLD } else { threshold },
         backoff: section.interval("backoff", Duration::from_secs(1)),
         repositories: globs(section),

@@ -1,13 +1,17 @@
-//! Webhooks in Distribution's format.
+//! Webhooks.
 //!
 //! The leader delivers changes from the replicated event log, with one worker and one cursor per
 //! endpoint. The worker runs only for events that the endpoint wants. Pulls are not logged: each
 //! node sends its own from a bounded queue.
 
+mod answer;
 mod clients;
 mod delivery;
+mod encoder;
 mod endpoint;
 mod envelope;
+mod formats;
+mod limits;
 pub(crate) mod metrics;
 
 use std::sync::Arc;
@@ -24,8 +28,9 @@ use tokio::runtime::Handle;
 
 use self::clients::Clients;
 use self::delivery::open_cursor;
+use self::encoder::Encoder;
 use self::endpoint::{Builder, Endpoint};
-use self::envelope::Encoder;
+use self::formats::Site;
 use crate::base::integrity::ownership;
 use crate::base::live_settings::{Live, Source};
 use crate::base::net::outbound;
@@ -104,6 +109,36 @@ pub(crate) struct Backlog {
     pub(crate) oldest_age_ms: u64,
 }
 
+/// The failed delivery that later events wait behind.
+#[derive(Debug)]
+pub(crate) struct Rejection {
+    /// The cursor's position. It changes when the event is delivered or skipped.
+    pub(crate) position: u64,
+    /// Such as `push shop/app:v1`; empty if the delivery is no longer recorded.
+    pub(crate) event: String,
+    pub(crate) error: String,
+}
+
+fn rejection(view: &dyn View, name: &str) -> Result<Option<Rejection>, Fault> {
+    let Some(cursor) = events::cursor(view, name)?.filter(|it| !it.error.is_empty()) else {
+        return Ok(None);
+    };
+    let mut rejection = Rejection {
+        position: cursor.position,
+        event: String::new(),
+        error: cursor.error,
+    };
+    let mut recent = deliveries::recent(view, name)?.into_iter();
+    if let Some(last) = recent.find(|it| it.sequence > cursor.position && !it.error.is_empty()) {
+        let event = format!("{} {}:{}", last.action, last.repository, last.tag);
+        event
+            .trim_end_matches([':', ' '])
+            .clone_into(&mut rejection.event);
+        rejection.error = last.error;
+    }
+    Ok(Some(rejection))
+}
+
 fn backlogs(view: &dyn View) -> Result<Vec<Backlog>, Fault> {
     let last = events::bounds(view)?.last;
     let mut backlogs = Vec::new();
@@ -133,7 +168,11 @@ impl Notifier {
     /// A notifier without endpoints.
     pub(crate) fn idle(metadata: Metadata) -> Self {
         Self {
-            encoder: Encoder::new(metadata.clone(), false),
+            encoder: Encoder {
+                metadata: metadata.clone(),
+                includes_references: false,
+                site: Site::default(),
+            },
             metadata,
             endpoints: Live::empty(),
         }
@@ -143,13 +182,22 @@ impl Notifier {
     pub(crate) fn start(
         metadata: Metadata,
         (files, source): (Endpoints, Option<Source>),
-        config: &config::Notifications,
+        node: &config::NodeConfig,
         runtime: &Handle,
     ) -> Self {
+        let config = &node.notifications;
+        let has_format = |it: &config::Webhook| it.format != config::WebhookFormat::Distribution;
+        if node.http.host.is_none() && config.endpoints.iter().any(has_format) {
+            tracing::warn!("webhook events lack links and the registry's name; set http.host");
+        }
         let builder = Builder::new(&config.allowed);
         let kind = resources::Kind::Webhook;
         let notifier = Self {
-            encoder: Encoder::new(metadata.clone(), config.includes_references),
+            encoder: Encoder {
+                metadata: metadata.clone(),
+                includes_references: config.includes_references,
+                site: Site::new(node),
+            },
             endpoints: Live::new(source, kind, files.0, move |it| builder.build(it)),
             metadata: metadata.clone(),
         };
@@ -199,6 +247,21 @@ impl Notifier {
         self.find(name).is_some()
     }
 
+    /// Checks that an endpoint is limited to its project, as it must be for the project's owners to
+    /// act on it. A disabled one has no filter, and one of the file receives all events.
+    pub(crate) fn require_in_project(&self, name: &str) -> Result<(), Error> {
+        let endpoint = self.find(name).filter(|it| it.project.is_some());
+        endpoint
+            .map(drop)
+            .ok_or_else(|| Error::Unknown(name.to_owned()))
+    }
+
+    /// Why an endpoint makes no progress, according to this node's state. It does not check access.
+    pub(crate) fn rejection(&self, name: &str) -> Result<Option<Rejection>, Error> {
+        let cursor = cursor_name(name);
+        Ok(self.metadata.read_local(|view| rejection(view, &cursor))?)
+    }
+
     /// The backlog of every endpoint that any node has registered.
     pub(crate) async fn backlogs(&self) -> Result<Vec<Backlog>, Error> {
         self.metadata.require_feature_level(events::LEVEL).await?;
@@ -232,7 +295,7 @@ impl Notifier {
         let allowed = ownership::check(&self.metadata).await;
         allowed.map_err(|refusal| Error::Delivery(refusal.to_string()))?;
         let event = envelope::test();
-        let body = self.encoder.encode(&endpoint.view(&event));
+        let body = self.encoder.encode(&endpoint, &event);
         let sent = endpoint.send(&event, body.map_err(Error::Delivery)?).await;
         let recorded = delivery::record(&self.metadata, &endpoint, vec![sent.clone()], None);
         if let Err(error) = recorded.await {

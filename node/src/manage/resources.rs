@@ -44,6 +44,7 @@ use self::plan::{Plan, Request};
 pub(crate) use self::queries::Summary;
 pub(crate) use self::settings::SettingsHandler;
 use crate::auth::{Authenticator, Principal};
+use crate::config::WebhookFormat;
 use crate::maintenance::repository_policy::Policies;
 
 /// What one kind of resource adds to the common steps of a change.
@@ -194,6 +195,9 @@ impl Resources {
             let command = ChangeResources { revision, changes };
             if needs_level_4(&command) {
                 Box::pin(self.metadata.require_feature_level(TEAMS_LEVEL)).await?;
+            }
+            if command.changes.iter().any(settings::sets_format) {
+                Box::pin(self.metadata.require_feature_level(WebhookFormat::LEVEL)).await?;
             }
             if request.is_dry_run || command.changes.is_empty() {
                 return Ok(results);

@@ -34,7 +34,7 @@ pub(super) fn start(
     runtime.spawn(leader::run(metadata.clone(), trimmer));
     let source = Source::new(config, metadata, &environment.keyring);
     let endpoints = (environment.webhooks.clone(), source);
-    let notifier = Notifier::start(metadata.clone(), endpoints, &config.notifications, runtime);
+    let notifier = Notifier::start(metadata.clone(), endpoints, config, runtime);
     notifier.export_metrics(&environment.metrics);
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let address = match socket {

@@ -163,8 +163,9 @@ kinds! {
         "follow `roadstead gc status` (docs/guides/garbage-collection.md)";
     WEBHOOK_FAILING: "webhook_failing", "backlogs", Warning,
         "A webhook fails, or is more than 15 minutes behind.",
-        "fix the receiver and run `roadstead notifications test NAME`, or discard the undelivered \
-         events with `roadstead notifications skip NAME --all`";
+        "read the receiver's answer with `roadstead notifications deliveries NAME`; fix it and run \
+         `roadstead notifications test NAME`, or discard the oldest event with `roadstead \
+         notifications skip NAME`, to which an operator can add `--all`";
     REPLICATION_FAILING: "replication_failing", "backlogs", Warning,
         "A replication rule fails, is suspended or is more than 15 minutes behind.",
         "check the remote with `roadstead upstream test NAME CONFIG`, or with `--file` for a \

@@ -11,9 +11,9 @@ use roadstead_proto::rpc::metadata::{AdvanceCursor, OpenCursor, RecordDeliveries
 use roadstead_proto::rpc::state::{Delivery, Event};
 use tokio::time::{Instant, sleep};
 
+use super::encoder::Encoder;
 use super::endpoint::Endpoint;
-use super::envelope::Encoder;
-use super::{Error, cursor_name};
+use super::{Error, answer, cursor_name};
 use crate::base::conditions::Job;
 use crate::base::error::{Source, outcome};
 use crate::base::integrity::ownership;
@@ -52,6 +52,7 @@ pub(super) async fn run(metadata: Metadata, endpoint: Arc<Endpoint>, encoder: En
         endpoint: Arc::clone(&endpoint),
         encoder: encoder.clone(),
         failures: 0,
+        attempts: 0,
         counted: 0,
         subscription: feed.subscribe(Arc::<Endpoint>::clone(&endpoint)),
     };
@@ -98,6 +99,8 @@ struct LogDelivery {
     endpoint: Arc<Endpoint>,
     encoder: Encoder,
     failures: u32,
+    /// The attempts for the newest event. After a skip, they are fewer than the failures.
+    attempts: u32,
     /// The newest event in the metrics, so that retries are not counted as events.
     counted: u64,
     subscription: Subscription,
@@ -106,13 +109,14 @@ struct LogDelivery {
 impl LogDelivery {
     async fn deliver(&mut self, event: &Event) -> Result<Delivery, String> {
         if event.sequence > self.counted {
-            self.counted = event.sequence;
+            (self.counted, self.attempts) = (event.sequence, 0);
             self.endpoint.counts().events += 1;
         }
-        let body = self.encoder.encode(&self.endpoint.view(event))?;
+        let body = self.encoder.encode(&self.endpoint, event)?;
         let mut delivery = self.endpoint.send(event, body).await;
-        delivery.attempts = self.failures.saturating_add(1);
-        let (endpoint, error) = (self.endpoint.name(), &delivery.error);
+        self.attempts = self.attempts.saturating_add(1);
+        delivery.attempts = self.attempts;
+        let (endpoint, error) = (self.endpoint.name(), answer::omit(&delivery));
         match (error.is_empty(), self.failures) {
             (false, 0) => tracing::warn!(endpoint, error, "webhook delivery failed; retrying"),
             (true, 1..) => tracing::info!(endpoint, "webhook delivery recovered"),
@@ -121,7 +125,7 @@ impl LogDelivery {
         self.failures = if error.is_empty() {
             0
         } else {
-            delivery.attempts
+            self.failures.saturating_add(1)
         };
         Ok(delivery)
     }
@@ -163,7 +167,7 @@ impl LeaderWorker for LogDelivery {
             }
             if self.endpoint.wants(event) {
                 let delivery = self.deliver(event).await?;
-                error.clone_from(&delivery.error);
+                answer::omit(&delivery).clone_into(&mut error);
                 sent.push(delivery);
             }
             if error.is_empty() {
@@ -203,7 +207,7 @@ async fn deliver_pulls(metadata: &Metadata, endpoint: &Endpoint, encoder: &Encod
     let mut failures = 0_u32;
     while let Some(event) = queue.recv().await {
         ownership::wait(metadata).await;
-        let body = encoder.encode(&endpoint.view(&event));
+        let body = encoder.encode(endpoint, &event);
         loop {
             if let Ok(body) = &body
                 && endpoint.send(&event, body.clone()).await.error.is_empty()

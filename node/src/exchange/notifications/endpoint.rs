@@ -8,7 +8,7 @@ use aws_lc_rs::hmac;
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
-use reqwest::{Client, StatusCode};
+use reqwest::{Client, Response};
 use roadstead_cluster::resources::{PROJECT_SEPARATOR, is_within, project_of};
 use roadstead_cluster::unix_ms;
 use roadstead_proto::RepositoryGlob;
@@ -19,17 +19,20 @@ use tokio::time::Instant;
 
 use super::clients::Clients;
 use super::metrics::Counts;
-use super::{PULL_QUEUE, envelope};
+use super::{PULL_QUEUE, answer, envelope, formats};
 use crate::base::error::with_causes;
 use crate::base::live_settings::{Opened, Version};
 use crate::base::net::egress::Guard;
 use crate::base::net::outbound;
 use crate::base::runtime::lock;
 use crate::config::resources::settings;
-use crate::config::{Destinations, Webhook};
+use crate::config::{Destinations, Webhook, WebhookFormat};
 use crate::content::audit::field;
 
 const SIGNATURE: &str = "x-roadstead-signature-256";
+
+/// The same signature under the name that Flux's `generic-hmac` receiver reads.
+const FLUX_SIGNATURE: &str = "x-signature";
 
 /// Delay between attempts until `threshold` is reached.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -120,6 +123,10 @@ impl Endpoint {
         &self.config.name
     }
 
+    pub(super) fn format(&self) -> WebhookFormat {
+        self.config.format
+    }
+
     pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
         lock(&self.counts)
     }
@@ -169,6 +176,7 @@ impl Endpoint {
         let is_in = |globs: &[RepositoryGlob]| globs.iter().any(|it| it.matches(&event.repository));
         let media_type = envelope::media_type(event);
         !self.is_foreign(event)
+            && (config.format == WebhookFormat::Distribution || formats::reports(event))
             && envelope::action(event).is_some_and(|action| !self.ignores_action(action))
             && !config.ignored_media_types.iter().any(|it| it == media_type)
             && (config.repositories.is_empty() || is_in(&config.repositories))
@@ -188,13 +196,12 @@ impl Endpoint {
         }
     }
 
-    /// Sends one request about `event`. An error in the result contains neither the URL nor the
-    /// response body, so it is safe to log and replicate.
+    /// Sends one request about `event`. An error in the result contains neither the URL nor a
+    /// secret, so it is safe to replicate. It may end with the receiver's [`answer`].
     pub(super) async fn send(&self, event: &Event, body: Bytes) -> Delivery {
         let (at_unix_ms, started) = (unix_ms(), Instant::now());
         let (status, error) = match self.post(body).await {
-            Ok(status) if status.is_success() => (status.as_u16(), String::new()),
-            Ok(status) => (status.as_u16(), format!("endpoint returned {status}")),
+            Ok(response) => (response.status().as_u16(), self.judge(response).await),
             Err(error) => (0, field(error)),
         };
         Delivery {
@@ -211,26 +218,39 @@ impl Endpoint {
         }
     }
 
-    async fn post(&self, body: Bytes) -> Result<StatusCode, String> {
+    async fn post(&self, body: Bytes) -> Result<Response, String> {
         let client = self.client.as_ref().map_err(String::clone)?;
+        let media_type = match self.config.format {
+            WebhookFormat::Distribution => envelope::MEDIA_TYPE,
+            WebhookFormat::CloudEvents => "application/cloudevents+json",
+            _ => "application/json",
+        };
         let request = client.post(self.config.url.clone());
         let mut request = request
             .timeout(self.config.timeout)
-            .header(CONTENT_TYPE, envelope::MEDIA_TYPE)
+            .header(CONTENT_TYPE, media_type)
             .headers(self.headers.clone());
         if let Some(secret) = &self.config.secret {
             let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), &body);
-            request = request.header(
-                SIGNATURE,
-                format!("sha256={}", HEXLOWER.encode(tag.as_ref())),
-            );
+            let signature = format!("sha256={}", HEXLOWER.encode(tag.as_ref()));
+            if !self.headers.contains_key(FLUX_SIGNATURE) {
+                request = request.header(FLUX_SIGNATURE, &signature);
+            }
+            request = request.header(SIGNATURE, signature);
         }
         let response = request.body(body).send().await.map_err(|error| {
             self.counts().errors += 1;
             outbound::describe(error)
         })?;
-        let status = response.status();
-        *self.counts().statuses.entry(status).or_default() += 1;
+        *self.counts().statuses.entry(response.status()).or_default() += 1;
+        Ok(response)
+    }
+
+    /// Returns the error of a response, which is empty if it accepts the event.
+    async fn judge(&self, response: Response) -> String {
+        if !response.status().is_success() {
+            return answer::describe(response, &self.config).await;
+        }
         if response
             .content_length()
             .is_some_and(|it| it <= RESPONSE_BYTES_MAX)
@@ -238,6 +258,6 @@ impl Endpoint {
             // The status alone decides the result.
             let _ = response.bytes().await;
         }
-        Ok(status)
+        String::new()
     }
 }

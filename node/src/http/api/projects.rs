@@ -13,7 +13,8 @@ use crate::config::resources::{check_types, json_schema, policy_from_text};
 use crate::http::limits::ROBOT_LIFETIME_MS_MAX;
 use crate::http::web::WebError;
 use crate::http::web::console::{AuditEntry, Robot};
-use crate::http::web::projects::{self, Delivery, Preview, ProjectSummary};
+use crate::http::web::projects::{Preview, ProjectSummary};
+use crate::http::web::webhooks::{Delivery, Hook};
 use crate::manage::browse::{Batch, present};
 
 #[derive(OpenApi)]
@@ -27,7 +28,8 @@ use crate::manage::browse::{Batch, present};
     issue_secret,
     renew_robot,
     deliveries,
-    test_webhook
+    test_webhook,
+    skip_event
 ))]
 pub(super) struct Operations;
 
@@ -54,6 +56,12 @@ struct Secret {
 struct Tested {
     /// The HTTP status with which the endpoint accepted the event.
     status: u16,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Skipped {
+    /// 1, or 0 if no event was waiting.
+    skipped: u64,
 }
 
 #[derive(Default, Deserialize, ToSchema)]
@@ -202,7 +210,8 @@ pub(super) async fn renew_robot(
     ("name" = String, Path, example = "team+deploy"),
 ))]
 pub(super) async fn deliveries(call: &Call<'_>, name: &str) -> Result<Reply, WebError> {
-    Reply::json(&projects::deliveries(call.shared, call.web, &call.principal, name).await?)
+    let hook = Hook::open(call.shared, call.web, &call.principal, name).await?;
+    Reply::json(&hook.deliveries().await?)
 }
 
 /// Sends a test event to a webhook. If the endpoint does not accept it, the status is 409.
@@ -210,6 +219,17 @@ pub(super) async fn deliveries(call: &Call<'_>, name: &str) -> Result<Reply, Web
     ("name" = String, Path, example = "team+deploy"),
 ))]
 pub(super) async fn test_webhook(call: &Call<'_>, name: &str) -> Result<Reply, WebError> {
-    let status = projects::test_webhook(call.shared, call.web, &call.principal, name).await?;
+    let hook = Hook::open(call.shared, call.web, &call.principal, name).await?;
+    let status = hook.test().await?;
     Reply::json(&Tested { status })
+}
+
+/// Discards the oldest undelivered event of a webhook.
+#[utoipa::path(post, path = "/webhooks/{name}/skip", responses((status = OK, body = Skipped)), params(
+    ("name" = String, Path, example = "team+deploy"),
+))]
+pub(super) async fn skip_event(call: &Call<'_>, name: &str) -> Result<Reply, WebError> {
+    let hook = Hook::open(call.shared, call.web, &call.principal, name).await?;
+    let skipped = hook.skip().await?.into();
+    Reply::json(&Skipped { skipped })
 }

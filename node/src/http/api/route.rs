@@ -28,6 +28,7 @@ pub(in crate::http) enum Route<'a> {
     RobotRenewal(&'a str),
     Deliveries(&'a str),
     WebhookTest(&'a str),
+    WebhookSkip(&'a str),
 }
 
 /// Returns the path of a kind's resources, such as `replication-rules`.
@@ -74,6 +75,7 @@ impl<'a> Route<'a> {
             (Kind::Robot, Some((name, "renew"))) => Self::RobotRenewal(name),
             (Kind::Webhook, Some((name, "deliveries"))) => Self::Deliveries(name),
             (Kind::Webhook, Some((name, "test"))) => Self::WebhookTest(name),
+            (Kind::Webhook, Some((name, "skip"))) => Self::WebhookSkip(name),
             _ => Self::Resource(kind, name),
         })
     }
@@ -96,7 +98,8 @@ impl<'a> Route<'a> {
             | Self::Apply
             | Self::RobotSecret(_)
             | Self::RobotRenewal(_)
-            | Self::WebhookTest(_) => "POST",
+            | Self::WebhookTest(_)
+            | Self::WebhookSkip(_) => "POST",
             Self::Image => "DELETE",
         }
     }
@@ -144,6 +147,7 @@ impl<'a> Route<'a> {
             Self::RobotRenewal(name) => projects::renew_robot(call, name, body).await,
             Self::RobotSecret(name) => projects::issue_secret(call, name, body).await,
             Self::WebhookTest(name) => projects::test_webhook(call, name).await,
+            Self::WebhookSkip(name) => projects::skip_event(call, name).await,
             _ => Err(WebError::NotFound),
         }
     }

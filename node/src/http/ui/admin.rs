@@ -1,6 +1,7 @@
 //! The administration pages.
 
 mod accounts;
+mod delivery;
 mod robots;
 
 use actix_web::HttpResponse;
@@ -8,7 +9,7 @@ use askama::Template;
 
 use super::format::{DigestText, Number};
 use super::{Layout, Visit, WebError, render};
-use crate::http::web::console::{AuditEntry, Cluster, Collection, Console, Queue, Quota};
+use crate::http::web::console::{AuditEntry, Cluster, Collection, Console, Quota};
 use crate::manage::browse::Batch;
 
 #[derive(Template)]
@@ -24,14 +25,6 @@ struct StoragePage {
     layout: Layout,
     gc: Collection,
     quotas: Vec<Quota>,
-}
-
-#[derive(Template)]
-#[template(path = "admin/delivery.html")]
-struct DeliveryPage {
-    layout: Layout,
-    /// A title, the configuration key and the queues.
-    sections: [(&'static str, &'static str, Vec<Queue>); 2],
 }
 
 #[derive(Template)]
@@ -63,13 +56,7 @@ pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse,
                 "admin/storage"
             }))
         }
-        (["delivery"], false) => render(&DeliveryPage {
-            layout: visit.layout("Delivery"),
-            sections: [
-                ("Webhooks", "notifications", console.webhooks().await?),
-                ("Replication", "replication", console.replication().await?),
-            ],
-        }),
+        (["delivery"], _) => Box::pin(delivery::serve(visit, &console)).await,
         (["audit"], false) => render(&AuditPage {
             layout: visit.layout("Audit log"),
             entries: console.audit(&visit.query).await?,

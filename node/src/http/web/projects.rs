@@ -1,7 +1,6 @@
 //! Projects and other resources in the form that pages and JSON responses show. `Resources` decides
 //! all access.
 
-use roadstead_cluster::resources::project_of;
 use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::resources::{Entry, Kind, ListResourcesRequest};
 use serde::Serialize;
@@ -10,14 +9,11 @@ use utoipa::ToSchema;
 use super::console::{AuditEntry, Robot};
 use super::{Web, WebError};
 use crate::auth::Principal;
-use crate::base::error::RegistryError;
 use crate::config::resources::{role_name, visibility_name};
 use crate::content::audit;
-use crate::exchange::notifications::{self, Notifier};
-use crate::http::Shared;
 use crate::http::request::Query;
 use crate::manage::browse::{Batch, Parameters, present};
-use crate::manage::resources::{self, Operation, Summary};
+use crate::manage::resources::Summary;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct ProjectSummary {
@@ -69,22 +65,6 @@ pub(crate) struct Expired {
     /// Bytes by which the repository shrinks.
     pub(crate) size: u64,
     pub(crate) pushed_at_unix_ms: Option<u64>,
-}
-
-/// The latest attempt to send an event. Fields that do not apply to the action are empty.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Delivery {
-    pub(crate) at_unix_ms: u64,
-    pub(crate) action: String,
-    pub(crate) repository: String,
-    pub(crate) tag: String,
-    pub(crate) digest: String,
-    /// The HTTP status; null if there was no response.
-    pub(crate) status: Option<u32>,
-    /// Null if the endpoint accepted the event.
-    pub(crate) error: Option<String>,
-    pub(crate) duration_ms: u64,
-    pub(crate) attempts: u32,
 }
 
 impl Web {
@@ -187,57 +167,5 @@ impl Web {
             is_truncated,
             undated_tags: groups.iter().map(|it| it.undated_tags).sum(),
         })
-    }
-}
-
-/// Returns the last deliveries of a webhook that the principal may read.
-pub(in crate::http) async fn deliveries(
-    shared: &Shared,
-    web: &Web,
-    principal: &Principal,
-    name: &str,
-) -> Result<Vec<Delivery>, WebError> {
-    web.resources.get(principal, Kind::Webhook, name).await?;
-    let rows = match notifier(shared)?.deliveries(name).await {
-        // A disabled webhook has no history.
-        Err(notifications::Error::Unknown(_)) => Vec::new(),
-        rows => rows.map_err(failed)?,
-    };
-    let deliveries = rows.into_iter().map(|row| Delivery {
-        at_unix_ms: row.at_unix_ms,
-        action: row.action,
-        repository: row.repository,
-        tag: row.tag,
-        digest: row.digest,
-        status: present(row.status),
-        error: present(row.error),
-        duration_ms: row.duration_ms,
-        attempts: row.attempts,
-    });
-    Ok(deliveries.collect())
-}
-
-/// Sends a test event, and returns the status with which the endpoint accepted it.
-pub(in crate::http) async fn test_webhook(
-    shared: &Shared,
-    web: &Web,
-    principal: &Principal,
-    name: &str,
-) -> Result<u16, WebError> {
-    web.resources.get(principal, Kind::Webhook, name).await?;
-    let project = project_of(Kind::Webhook, name);
-    resources::require(principal, Operation::ManageWebhooks, project)?;
-    notifier(shared)?.test(name).await.map_err(failed)
-}
-
-fn notifier(shared: &Shared) -> Result<&Notifier, RegistryError> {
-    let notifier = shared.events.as_ref().map(|it| &it.notifier);
-    notifier.ok_or_else(|| RegistryError::internal("this node sends no events"))
-}
-
-fn failed(error: notifications::Error) -> WebError {
-    match error {
-        notifications::Error::Metadata(error) => error.into(),
-        error => WebError::Conflict(error.to_string()),
     }
 }

@@ -6,15 +6,21 @@ use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::read;
 use roadstead_cluster::resources::{is_within, kind_name, project_of, pushed_in_trash};
-use roadstead_proto::rpc::resources::{Kind, Resource, Settings};
+use roadstead_proto::rpc::resources::resource::Spec;
+use roadstead_proto::rpc::resources::{Change, Kind, Resource, Settings};
+use serde_json::Value;
+use url::Url;
 
 use super::limits::{PROJECT_WEBHOOKS_MAX, SCAN_ROWS, WEBHOOKS_MAX};
 use super::prefixes::is_specific;
 use super::{Context, Handler, ResourceError};
 use crate::base::net::egress::Guard;
 use crate::base::secrets::{self, Keyring, Owner};
+use crate::config::resources::settings::secrets::{STORED, has_stray_placeholder};
 use crate::config::resources::settings::{self, Declared};
-use crate::config::{Direction, NodeConfig, Proxy, RULES_MAX, ReplicationRule, UPSTREAMS_MAX};
+use crate::config::{
+    Direction, NodeConfig, Proxy, RULES_MAX, ReplicationRule, UPSTREAMS_MAX, WebhookFormat,
+};
 
 /// The handler of one of these kinds.
 pub(crate) struct SettingsHandler {
@@ -25,10 +31,27 @@ pub(crate) struct SettingsHandler {
     proxy: Proxy,
     rules: Vec<ReplicationRule>,
     has_data_directory: bool,
+    has_external_url: bool,
 }
 
 fn keys_of(resource: &Resource) -> Option<&Settings> {
     resource.spec.as_ref().and_then(settings::of)
+}
+
+/// Returns whether a change stores a webhook that has the key `format`.
+pub(super) fn sets_format(change: &Change) -> bool {
+    let Some(Spec::Webhook(keys)) = change.resource.as_ref().and_then(|it| it.spec.as_ref()) else {
+        return false;
+    };
+    serde_json::from_str::<Value>(&keys.json).is_ok_and(|it| it.get("format").is_some())
+}
+
+/// Returns the format that a well-known chat service requires.
+fn chat_format(url: &Url) -> Option<&'static str> {
+    match url.host_str()? {
+        "hooks.slack.com" => Some("slack"),
+        host => host.ends_with(".webhook.office.com").then_some("teams"),
+    }
 }
 
 impl SettingsHandler {
@@ -43,6 +66,7 @@ impl SettingsHandler {
             proxy: config.proxy.clone(),
             rules: config.replication.rules.clone(),
             has_data_directory: !config.archive.is_only_copy,
+            has_external_url: config.http.host.is_some(),
         }
     }
 
@@ -70,15 +94,43 @@ impl SettingsHandler {
         )))
     }
 
-    /// Refuses a project's URL that can never be allowed. Its address is checked on each connection.
-    fn check_webhook(&self, name: &str, wanted: &Settings) -> Result<(), ResourceError> {
-        match settings::webhook(name, &wanted.json).map_err(ResourceError::Invalid)? {
-            Some(webhook) if project_of(self.kind, name).is_some() => self
-                .guard
-                .check(&webhook.url)
-                .map_err(ResourceError::Forbidden),
-            _ => Ok(()),
+    /// Refuses a URL that can never work. A project's address is checked on each connection.
+    fn check_webhook(
+        &self,
+        context: &Context<'_>,
+        name: &str,
+        wanted: &Settings,
+        is_new: bool,
+    ) -> Result<(), ResourceError> {
+        if has_stray_placeholder(serde_json::from_str(&wanted.json).unwrap_or_default()) {
+            return Err(ResourceError::Conflict(format!(
+                "url contains {STORED}, but no secret of this format is stored there; give its \
+                 value again"
+            )));
         }
+        let webhook = settings::webhook(name, &wanted.json).map_err(ResourceError::Invalid)?;
+        let Some(webhook) = webhook else {
+            return Ok(());
+        };
+        if is_new
+            && !webhook.format.is_chat()
+            && let Some(format) = chat_format(&webhook.url)
+        {
+            return Err(ResourceError::Invalid(format!(
+                "this URL needs `format: {format}`, which also keeps its path secret"
+            )));
+        }
+        if project_of(self.kind, name).is_some() {
+            let allowed = self.guard.check(&webhook.url);
+            allowed.map_err(ResourceError::Forbidden)?;
+        }
+        if is_new && webhook.format != WebhookFormat::Distribution && !self.has_external_url {
+            context.warn(format!(
+                "the events of webhook {name} have no link, and may lack the registry's name, \
+                 until an administrator sets `http.host`"
+            ));
+        }
+        Ok(())
     }
 
     /// Checks an upstream against the others, as they will be after the request.
@@ -191,7 +243,7 @@ impl Handler for SettingsHandler {
             self.check_count(context, name)?;
         }
         match kind {
-            Kind::Webhook => self.check_webhook(name, &keys)?,
+            Kind::Webhook => self.check_webhook(context, name, &keys, current.is_none())?,
             Kind::Upstream => self.check_upstream(context, name, &keys)?,
             _ => keys.waits_if_unverified = keys.is_push && self.has_data_directory,
         }

@@ -4,11 +4,19 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use crate::config::WebhookFormat;
+
 /// Stands for a secret that is stored.
 pub(crate) const STORED: &str = "(stored)";
 
 /// The name of the secret in a webhook's URL.
-pub(crate) const QUERY: &str = "the query of url";
+const QUERY: &str = "the query of url";
+
+/// The name of the secret in the URL of a chat: everything after the host.
+const PATH: &str = "the path of url";
+
+/// The secrets that are part of the destination.
+pub(crate) const IN_URL: [&str; 2] = [QUERY, PATH];
 
 /// Secrets by a description of their key.
 pub(crate) type Secrets = BTreeMap<String, String>;
@@ -37,15 +45,36 @@ pub(crate) fn destination(keys: &Value) -> Value {
     json!(["url", "remoteurl", "trustedrealms", "username"].map(|key| &keys[key]))
 }
 
+/// Returns whether a URL has [`STORED`] where it stands for no secret, as after a change of `format`.
+pub(crate) fn has_stray_placeholder(mut keys: Value) -> bool {
+    let has_placeholder = keys["url"].as_str().is_some_and(|it| it.contains(STORED));
+    let secrets = take(&mut keys);
+    let is_stored = |name: &&str| secrets.get(*name).is_some_and(|it| it == STORED);
+    has_placeholder && !IN_URL.iter().any(is_stored)
+}
+
+/// Returns where the host and port of a URL end, in every spelling that the parser accepts.
+fn authority_end(url: &str) -> Option<usize> {
+    let (_, rest) = url.split_once(':')?;
+    let authority = rest.trim_start_matches(['/', '\\', '\t', '\n', '\r']);
+    Some(url.len() - authority.len() + authority.find(['/', '\\', '?'])?)
+}
+
 /// Returns the name of each secret, the text that contains it, and where it starts in that text.
 fn places(keys: &mut Value) -> Vec<(String, &mut String, usize)> {
-    let mut places = Vec::new();
+    let format = keys["format"].as_str().and_then(WebhookFormat::named);
+    let (mut places, is_chat) = (Vec::new(), format.is_some_and(WebhookFormat::is_chat));
     for (key, value) in keys.as_object_mut().into_iter().flatten() {
         match (key.as_str(), value) {
             ("password" | "secret", Value::String(text)) => places.push((key.clone(), text, 0)),
             ("url", Value::String(text)) => {
-                if let Some(mark) = text.find('?') {
-                    places.push((QUERY.to_owned(), text, mark + 1));
+                let (name, mark) = if is_chat {
+                    (PATH, authority_end(text).filter(|it| it + 1 < text.len()))
+                } else {
+                    (QUERY, text.find('?'))
+                };
+                if let Some(mark) = mark {
+                    places.push((name.to_owned(), text, mark + 1));
                 }
             }
             ("headers", Value::Object(headers)) => {

@@ -6,12 +6,14 @@ use roadstead_proto::rpc::resources::{Entry, Kind};
 use serde_json::{Value, json};
 
 use super::Frame;
+use crate::config::WebhookFormat;
 use crate::config::resources::{from_json, to_json};
+use crate::exchange::notifications::Rejection;
 use crate::http::ui::confirm::Question;
 use crate::http::ui::feedback::{Changed, Feedback};
 use crate::http::ui::format::{DigestText, Number};
 use crate::http::ui::{Layout, WebError};
-use crate::http::web::projects::{Delivery, deliveries, test_webhook};
+use crate::http::web::webhooks::{Delivery, Hook};
 use crate::manage::browse::{Batch, present};
 
 #[derive(Template)]
@@ -23,16 +25,28 @@ struct WebhooksPage<'a> {
     webhooks: Batch<Webhook>,
 }
 
+impl WebhooksPage<'_> {
+    /// Returns the URL of a form that failed, unless it is a secret.
+    fn entered_url(&self) -> &str {
+        match WebhookFormat::named(self.feedback.entered("format", "")) {
+            Some(format) if format.is_chat() => "",
+            _ => self.feedback.entered("url", ""),
+        }
+    }
+}
+
 struct Webhook {
     /// Without the project.
     name: String,
     version: u64,
     url: String,
+    format: Option<String>,
     /// The actions and repositories that it is limited to.
     filters: Vec<String>,
     is_signed: bool,
     is_disabled: bool,
     deliveries: Vec<Delivery>,
+    rejection: Option<Rejection>,
 }
 
 pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
@@ -50,7 +64,7 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
     let feedback = Feedback::of(visit, change(frame)).await?;
     if feedback.is_done() {
         return Ok(match visit.field("action") {
-            "test" => visit.redirect(&format!("{}&tested=true", frame.path())),
+            done @ ("test" | "skip") => visit.redirect(&format!("{}&done={done}", frame.path())),
             _ => frame.saved().await,
         });
     }
@@ -61,8 +75,9 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
     let Batch { items, next } = page.await?;
     let mut webhooks = Vec::new();
     for entry in items {
-        let found = deliveries(visit.shared, visit.web, principal, entry.name()).await?;
-        webhooks.push(describe(entry, found));
+        let hook = Hook::open(visit.shared, visit.web, principal, entry.name()).await?;
+        let (deliveries, rejection) = (hook.deliveries().await?, hook.rejection()?);
+        webhooks.push(describe(entry, deliveries, rejection));
     }
     feedback.render(&WebhooksPage {
         layout: frame.layout(),
@@ -75,7 +90,7 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
     })
 }
 
-fn describe(entry: Entry, deliveries: Vec<Delivery>) -> Webhook {
+fn describe(entry: Entry, deliveries: Vec<Delivery>, rejection: Option<Rejection>) -> Webhook {
     let resource = entry.resource.unwrap_or_default();
     let document = to_json(&resource);
     let lists = ["actions", "repositories"].map(|key| document[key].as_array());
@@ -85,10 +100,12 @@ fn describe(entry: Entry, deliveries: Vec<Delivery>) -> Webhook {
         name: name.unwrap_or_default().to_owned(),
         version: entry.version,
         url: document["url"].as_str().unwrap_or_default().to_owned(),
+        format: document["format"].as_str().map(str::to_owned),
         filters: Vec::from_iter(filters.filter_map(Value::as_str).map(str::to_owned)),
         is_signed: !document["secret"].is_null(),
         is_disabled: document["disabled"] == true,
         deliveries,
+        rejection,
     }
 }
 
@@ -102,8 +119,13 @@ async fn change(frame: &Frame<'_>) -> Changed {
                 "name": frame.qualify(visit.field("name")),
                 "url": visit.field("url"),
             });
-            if let Some(secret) = visit.form.given("secret") {
-                document["secret"] = secret.into();
+            for key in ["format", "secret"] {
+                if let Some(value) = visit.form.given(key) {
+                    document[key] = value.into();
+                }
+            }
+            if let Some(value) = visit.form.given("authorization") {
+                document["headers"] = json!({ "Authorization": [value] });
             }
             for key in ["actions", "repositories"] {
                 if let Some(list) = present(visit.list(key)) {
@@ -119,7 +141,13 @@ async fn change(frame: &Frame<'_>) -> Changed {
             save(frame, &document, visit.version()?).await
         }
         "test" => {
-            test_webhook(visit.shared, visit.web, principal, &existing).await?;
+            let hook = Hook::open(visit.shared, visit.web, principal, &existing).await?;
+            hook.test().await?;
+            Ok(Vec::new())
+        }
+        "skip" => {
+            let hook = Hook::open(visit.shared, visit.web, principal, &existing).await?;
+            hook.skip_shown(visit.field("position")).await?;
             Ok(Vec::new())
         }
         _ => Err(WebError::BadRequest("unknown action".to_owned())),

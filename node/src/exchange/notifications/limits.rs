@@ -1,0 +1,17 @@
+//! Bounds of webhook messages and responses.
+
+/// Bytes that are read of a response that rejects an event.
+pub(super) const ANSWER_BYTES_READ: usize = 2 << 10;
+
+/// Characters of that response that are kept.
+pub(super) const ANSWER_CHARS_MAX: usize = 200;
+
+/// A segment of a URL's path may be a token from this length.
+pub(super) const PATH_TOKEN_BYTES_MIN: usize = 9;
+
+/// A value in a URL's query may be a token from this length.
+pub(super) const QUERY_TOKEN_BYTES_MIN: usize = 4;
+
+/// Characters of one name or error in a chat message. It fits the longest repository with the
+/// longest tag, and keeps a message below the 3,000 characters that Slack accepts.
+pub(super) const CHAT_VALUE_CHARS_MAX: usize = 400;

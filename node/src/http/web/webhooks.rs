@@ -1,0 +1,135 @@
+//! What owners and operators do with a webhook, in pages and in the JSON API.
+
+use roadstead_proto::rpc::events::SkipEventsRequest;
+use roadstead_proto::rpc::events::events_client::EventsClient;
+use roadstead_proto::rpc::resources::Kind;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::{Web, WebError};
+use crate::auth::Principal;
+use crate::base::error::RegistryError;
+use crate::config::Role;
+use crate::exchange::notifications::{self, Notifier, Rejection};
+use crate::http::Shared;
+use crate::manage::browse::present;
+
+/// The latest attempt to send an event. Fields that do not apply to the action are empty.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Delivery {
+    pub(crate) at_unix_ms: u64,
+    pub(crate) action: String,
+    pub(crate) repository: String,
+    pub(crate) tag: String,
+    pub(crate) digest: String,
+    /// The HTTP status; null if there was no response.
+    pub(crate) status: Option<u32>,
+    /// Null if the endpoint accepted the event. It ends with the start of the endpoint's answer.
+    pub(crate) error: Option<String>,
+    pub(crate) duration_ms: u64,
+    pub(crate) attempts: u32,
+}
+
+/// One webhook, for an operator or an owner of its project.
+pub(in crate::http) struct Hook<'a> {
+    notifier: &'a Notifier,
+    web: &'a Web,
+    name: &'a str,
+    is_operator: bool,
+}
+
+impl<'a> Hook<'a> {
+    pub(in crate::http) async fn open(
+        shared: &'a Shared,
+        web: &'a Web,
+        principal: &Principal,
+        name: &'a str,
+    ) -> Result<Self, WebError> {
+        // An operator needs no right to read the webhook's keys.
+        let is_operator = principal.role() >= Some(Role::Operator);
+        let admin = Principal::trusted(Role::Admin);
+        let reader = if is_operator { &admin } else { principal };
+        web.resources.get(reader, Kind::Webhook, name).await?;
+        let notifier = shared.events.as_ref().map(|it| &it.notifier);
+        Ok(Self {
+            notifier: notifier
+                .ok_or_else(|| RegistryError::internal("this node sends no events"))?,
+            web,
+            name,
+            is_operator,
+        })
+    }
+
+    /// Returns the last deliveries, newest first.
+    pub(in crate::http) async fn deliveries(&self) -> Result<Vec<Delivery>, WebError> {
+        let rows = match self.notifier.deliveries(self.name).await {
+            // A disabled webhook has no history.
+            Err(notifications::Error::Unknown(_)) => Vec::new(),
+            rows => rows.map_err(failed)?,
+        };
+        let deliveries = rows.into_iter().map(|row| Delivery {
+            at_unix_ms: row.at_unix_ms,
+            action: row.action,
+            repository: row.repository,
+            tag: row.tag,
+            digest: row.digest,
+            status: present(row.status),
+            error: present(row.error),
+            duration_ms: row.duration_ms,
+            attempts: row.attempts,
+        });
+        Ok(deliveries.collect())
+    }
+
+    /// Returns the failure that later events wait behind.
+    pub(in crate::http) fn rejection(&self) -> Result<Option<Rejection>, WebError> {
+        match self.require_active() {
+            Ok(()) => self.notifier.rejection(self.name).map_err(failed),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// Sends a test event, and returns the status with which the endpoint accepted it.
+    pub(in crate::http) async fn test(&self) -> Result<u16, WebError> {
+        self.require_active()?;
+        self.notifier.test(self.name).await.map_err(failed)
+    }
+
+    /// Discards the oldest undelivered event, and returns whether there was one.
+    pub(in crate::http) async fn skip(&self) -> Result<bool, WebError> {
+        self.require_active()?;
+        // The admin API records the call in the audit log.
+        let mut client = EventsClient::new(self.web.admin.for_role(Role::Operator));
+        let request = SkipEventsRequest {
+            name: self.name.to_owned(),
+            all: false,
+        };
+        Ok(client.skip_events(request).await?.into_inner().skipped > 0)
+    }
+
+    /// Like [`Self::skip`], but only for the rejection that a form showed. A repeated submission
+    /// therefore discards no other event.
+    pub(in crate::http) async fn skip_shown(&self, position: &str) -> Result<(), WebError> {
+        let rejection = self.rejection()?;
+        if rejection.is_none_or(|it| it.position.to_string() != position) {
+            return Err(WebError::Stale(
+                "that event was already delivered or skipped".to_owned(),
+            ));
+        }
+        self.skip().await.map(drop)
+    }
+
+    fn require_active(&self) -> Result<(), WebError> {
+        if self.is_operator {
+            return Ok(());
+        }
+        self.notifier.require_in_project(self.name).map_err(failed)
+    }
+}
+
+fn failed(error: notifications::Error) -> WebError {
+    match error {
+        notifications::Error::Metadata(error) => error.into(),
+        error => WebError::Conflict(error.to_string()),
+    }
+}
