@@ -131,7 +131,7 @@ class Recipes(PolicyCase):
         config["hostRules"][0]["enabled"] = True
         config["hostRules"].insert(0, {"enabled": False})
         plain = {"hostRules": config["hostRules"]}
-        brief = json.loads(json.dumps(config).replace("3 days", "1 second"))
+        brief = {**json.loads(json.dumps(config).replace("3 days", "1 second")), "minimumReleaseAgeBuffer": "0 seconds"}
         for settings, is_pending in ((plain, False), (config, True), (brief, False)):
             settings = {**settings, "onboarding": False, "requireConfig": "ignored", "enabledManagers": ["dockerfile"]}
             variables = {"RENOVATE_CONFIG": json.dumps(settings), "LOG_LEVEL": "debug", "LOG_FORMAT": "json"}
