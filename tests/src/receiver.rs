@@ -13,6 +13,8 @@ use crate::wait::{LONG, until};
 /// One request, and the status of the response.
 #[derive(Debug, Clone)]
 pub struct Delivery {
+    /// The path and the query.
+    pub target: String,
     /// The headers, with lowercase names.
     pub headers: BTreeMap<String, String>,
     /// The exact body.
@@ -23,9 +25,20 @@ pub struct Delivery {
     pub status: u16,
 }
 
+impl Delivery {
+    /// Returns the body as JSON, or null if it is not JSON.
+    pub fn json(&self) -> Value {
+        serde_json::from_slice(&self.body).unwrap_or_default()
+    }
+}
+
+/// Decides whether a request is valid. The error is the body of a response with status 400.
+pub type Check = fn(&Delivery) -> Result<(), String>;
+
 #[derive(Debug)]
 struct State {
     status: u16,
+    check: Check,
     location: String,
     deliveries: Vec<Delivery>,
     is_stopped: bool,
@@ -48,6 +61,13 @@ impl Receiver {
         Self::start_with(status, |stream| stream)
     }
 
+    /// Starts a receiver that accepts the requests that pass `check`.
+    pub fn checking(check: Check) -> Self {
+        let receiver = Self::start(200);
+        lock(&receiver.state).check = check;
+        receiver
+    }
+
     /// Starts a receiver that wraps each connection, for example in TLS.
     pub fn start_with<S: Read + Write + Send + 'static>(
         status: u16,
@@ -57,6 +77,7 @@ impl Receiver {
         let address = listener.local_addr().expect("a bound listener");
         let state = Arc::new(Mutex::new(State {
             status,
+            check: |_| Ok(()),
             location: "/".to_owned(),
             deliveries: Vec::new(),
             is_stopped: false,
@@ -122,7 +143,10 @@ impl Drop for Receiver {
 
 fn serve(stream: impl Read + Write, state: &Mutex<State>) -> io::Result<()> {
     let mut stream = BufReader::new(stream);
-    while stream.read_line(&mut String::new())? > 0 {
+    let mut first_line = String::new();
+    while stream.read_line(&mut first_line)? > 0 {
+        let target = first_line.split(' ').nth(1).unwrap_or_default().to_owned();
+        first_line.clear();
         let mut headers = BTreeMap::new();
         for line in stream.by_ref().lines() {
             match line?.split_once(": ") {
@@ -135,15 +159,20 @@ fn serve(stream: impl Read + Write, state: &Mutex<State>) -> io::Result<()> {
         stream.read_exact(&mut body)?;
         let event = serde_json::from_slice::<Value>(&body).unwrap_or_default()["events"][0].clone();
         let mut state = lock(state);
-        let (status, location) = (state.status, &state.location);
-        let response =
-            format!("HTTP/1.1 {status} \r\nlocation: {location}\r\ncontent-length: 0\r\n\r\n");
-        state.deliveries.push(Delivery {
+        let mut delivery = Delivery {
+            target,
             headers,
             body,
             event,
-            status,
-        });
+            status: state.status,
+        };
+        let answer = (state.check)(&delivery).inspect_err(|_| delivery.status = 400);
+        let answer = answer.err().unwrap_or_default();
+        let (status, location, length) = (delivery.status, &state.location, answer.len());
+        let response = format!(
+            "HTTP/1.1 {status} \r\nlocation: {location}\r\ncontent-length: {length}\r\n\r\n{answer}"
+        );
+        state.deliveries.push(delivery);
         stream.get_mut().write_all(response.as_bytes())?;
         stream.get_mut().flush()?;
     }

@@ -10,3 +10,4 @@ mod ownership;
 mod policy;
 mod roles;
 mod users;
+mod webhooks;

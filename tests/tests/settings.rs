@@ -1,9 +1,12 @@
 //! Webhooks, upstreams and replication rules as resources.
 
+mod chat;
 mod documents;
+mod formats;
 mod idle;
 mod notices;
 mod projects;
+mod receivers;
 mod replication;
 mod scenario;
 mod secrets;
