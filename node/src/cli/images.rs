@@ -9,6 +9,7 @@ use roadstead_proto::rpc::admin::{
     DeleteImagesRequest, DeleteImagesResponse, GetImageRequest, ListImagesRequest,
 };
 use serde_json::{Value, json};
+use tonic::Code;
 
 use super::audit::or_dash;
 use super::browse::{self, TagList};
@@ -39,7 +40,7 @@ enum Command {
     },
     /// Show the tags, platforms, layers and attachments of an image, and where it runs.
     Inspect {
-        /// REPOSITORY:TAG or REPOSITORY@DIGEST.
+        /// REPOSITORY:TAG or REPOSITORY@DIGEST, with or without the registry's host.
         image: String,
     },
     /// Move images to the trash, each with all its tags, platforms and attachments.
@@ -156,7 +157,16 @@ async fn list(
 
 async fn inspect(node: &Node, output: Output, image: String) -> Result<(), CliError> {
     let mut client = BrowseClient::new(node.channel.clone()).max_decoding_message_size(usize::MAX);
-    let details = client.get_image(GetImageRequest { image }).await;
+    let first = image.split_once('/');
+    let without_host = first.filter(|(host, _)| host.contains(['.', ':']) || *host == "localhost");
+    let without_host = without_host.map(|(_, rest)| rest.to_owned());
+    let mut details = client.get_image(GetImageRequest { image }).await;
+    // A repository's name may begin like a host, as in a cache of `docker.io`, so it is tried first.
+    if let (Err(status), Some(image)) = (&details, without_host)
+        && matches!(status.code(), Code::NotFound | Code::InvalidArgument)
+    {
+        details = client.get_image(GetImageRequest { image }).await;
+    }
     let details = details.map_err(|status| node.failed(&status))?.into_inner();
     let document: Value = serde_json::from_str(&details.json)
         .map_err(|error| CliError::general(error.to_string()))?;

@@ -66,6 +66,10 @@ fn nothing_automatic_removes_an_image_that_runs() {
         .expect_error(403, "DENIED")
         .mentions("in use");
     let used_by = json(&registry, "image inspect team/app:v1")["used_by"].take();
+    for host in ["registry.example.com", "localhost:5000"] {
+        let inspected = json(&registry, &format!("image inspect {host}/team/app:v1"));
+        assert_eq!(inspected["repository"], "team/app");
+    }
     assert_eq!(
         used_by,
         json!([{ "source": "prod", "workloads": ["shop/statefulset/web"] }])

@@ -121,7 +121,8 @@ fn images_are_deleted_in_bulk_with_a_warning_and_restored() {
     forms.post(&reader, &path, "confirm=team/app").expect(403);
     forms
         .post(&cleaner, "/ui/delete-images/team/app", "confirm=team/app")
-        .expect(400);
+        .expect(303);
+    assert!(page(&cleaner, "/ui/r/team/app?selected=none").contains("Nothing was deleted"));
     forms.post(&cleaner, &path, "confirm=team/app").expect(303);
     app.get_manifest(&untagged).expect(404);
 

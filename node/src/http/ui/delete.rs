@@ -69,6 +69,9 @@ pub(super) async fn images<'d>(
         .into_iter()
         .map(|it| it.parse().map(Version::Digest));
     let versions: Vec<_> = versions.collect::<Result<_, _>>()?;
+    if versions.is_empty() {
+        return Ok(visit.redirect(&format!("r/{name}?selected=none")));
+    }
     let plan = editor.plan_deletion(name, &versions).await?;
     let (mut details, mut warnings) = (Vec::new(), Vec::new());
     for image in &plan.images {
