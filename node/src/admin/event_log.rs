@@ -103,16 +103,26 @@ impl Events for Service {
     ) -> RpcResult<SkipEventsResponse> {
         let member = members::member(&request);
         let SkipEventsRequest { name, all } = request.into_inner();
-        arguments(format!("endpoint={name} all={all}"));
-        // The length of the backlog includes the events of other projects.
-        if all && member.is_some() {
-            return Err(Status::permission_denied(
-                "skipping all events requires the operator role; delete the webhook and create it \
-                 again instead",
-            ));
+        let skipping = async {
+            // The length of a long backlog can include the events of other projects.
+            if all && member.is_some() {
+                return Err(Status::permission_denied(
+                    "skipping all events requires the operator role; delete the webhook and \
+                     create it again instead",
+                ));
+            }
+            self.check_action(member, &name).await?;
+            self.notifier.skip(&name, all).await.map_err(failed)
+        };
+        let result = skipping.await;
+        let mut text = format!("endpoint={name} all={all}");
+        if let Ok((_, Some(event))) = &result {
+            let (action, image) = (audit::action(event), [&*event.repository, &*event.tag]);
+            let image = image.join(":");
+            text += &format!(" event={action} image={}", image.trim_end_matches(':'));
         }
-        self.check_action(member, &name).await?;
-        let skipped = self.notifier.skip(&name, all).await.map_err(failed)?;
+        arguments(text);
+        let (skipped, _) = result?;
         Ok(Response::new(SkipEventsResponse { skipped }))
     }
 

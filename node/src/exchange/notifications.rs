@@ -5,6 +5,7 @@
 //! node sends its own from a bounded queue.
 
 mod answer;
+mod backlog;
 mod clients;
 mod delivery;
 mod encoder;
@@ -23,9 +24,10 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{AdvanceCursor, DeleteCursor};
 use roadstead_proto::rpc::resources;
 use roadstead_proto::rpc::state::event::Kind;
-use roadstead_proto::rpc::state::{Cursor, Delivery, Event};
+use roadstead_proto::rpc::state::{Delivery, Event};
 use tokio::runtime::Handle;
 
+pub(crate) use self::backlog::Backlog;
 use self::clients::Clients;
 use self::delivery::open_cursor;
 use self::encoder::Encoder;
@@ -99,16 +101,6 @@ impl Endpoints {
     }
 }
 
-/// The replicated delivery state of an endpoint.
-#[derive(Debug, Default)]
-pub(crate) struct Backlog {
-    pub(crate) endpoint: String,
-    pub(crate) cursor: Cursor,
-    /// Unprocessed log entries, before filtering.
-    pub(crate) length: u64,
-    pub(crate) oldest_age_ms: u64,
-}
-
 /// The failed delivery that later events wait behind.
 #[derive(Debug)]
 pub(crate) struct Rejection {
@@ -137,23 +129,6 @@ fn rejection(view: &dyn View, name: &str) -> Result<Option<Rejection>, Fault> {
         rejection.error = last.error;
     }
     Ok(Some(rejection))
-}
-
-fn backlogs(view: &dyn View) -> Result<Vec<Backlog>, Fault> {
-    let last = events::bounds(view)?.last;
-    let mut backlogs = Vec::new();
-    for (name, cursor) in events::cursors(view)? {
-        if let Some(endpoint) = name.strip_prefix(WEBHOOK_PREFIX) {
-            let oldest = events::after(view, cursor.position, 1)?.pop();
-            backlogs.push(Backlog {
-                endpoint: endpoint.to_owned(),
-                length: last - cursor.position,
-                oldest_age_ms: oldest.map_or(0, |it| unix_ms().saturating_sub(it.at_unix_ms)),
-                cursor,
-            });
-        }
-    }
-    Ok(backlogs)
 }
 
 /// The handle to this node's webhook delivery.
@@ -265,7 +240,8 @@ impl Notifier {
     /// The backlog of every endpoint that any node has registered.
     pub(crate) async fn backlogs(&self) -> Result<Vec<Backlog>, Error> {
         self.metadata.require_feature_level(events::LEVEL).await?;
-        Ok(self.metadata.read(backlogs).await?)
+        let read = |view: &dyn View| backlog::read(view, &self.endpoints.get());
+        Ok(self.metadata.read(read).await?)
     }
 
     /// The most recent deliveries to an endpoint, newest first. It does not check access.
@@ -307,23 +283,21 @@ impl Notifier {
         }
     }
 
-    /// Skips the oldest pending event or `all` of them, and returns how many were skipped.
-    pub(crate) async fn skip(&self, name: &str, all: bool) -> Result<u64, Error> {
+    /// Skips the oldest pending event or `all` of them. Returns how many were skipped, and the event
+    /// if it was one.
+    pub(crate) async fn skip(&self, name: &str, all: bool) -> Result<(u64, Option<Event>), Error> {
         let backlog = self
             .backlogs()
             .await?
             .into_iter()
             .find(|it| it.endpoint == name);
         let backlog = backlog.ok_or_else(|| Error::Unknown(name.to_owned()))?;
-        let last = backlog.cursor.position + backlog.length;
-        let (position, skipped) = if all {
-            (last, backlog.length)
-        } else {
-            let oldest = self
-                .oldest_pending(name, backlog.cursor.position, last)
-                .await?;
-            oldest.map_or((last, 0), |sequence| (sequence, 1))
-        };
+        let (mut position, mut skipped, mut oldest) = (backlog.last, backlog.length, None);
+        if !all {
+            let pending = self.oldest_pending(name, backlog.cursor.position, backlog.last);
+            oldest = pending.await?;
+            (position, skipped) = oldest.as_ref().map_or((position, 0), |it| (it.sequence, 1));
+        }
         let resources = self.metadata.resources()?;
         let is_resource = resources.get(resources::Kind::Webhook, name).is_some();
         let action = if all && !is_resource && !self.is_configured(name) {
@@ -339,7 +313,7 @@ impl Notifier {
             })
         };
         self.metadata.propose(action).await?;
-        Ok(skipped)
+        Ok((skipped, oldest))
     }
 
     /// The first event after `position`, up to `last`, that would be sent to the endpoint.
@@ -348,7 +322,7 @@ impl Notifier {
         name: &str,
         mut position: u64,
         last: u64,
-    ) -> Result<Option<u64>, Error> {
+    ) -> Result<Option<Event>, Error> {
         let endpoint = self.find(name);
         loop {
             let next = self
@@ -361,7 +335,7 @@ impl Notifier {
             if envelope::action(&event).is_some()
                 && endpoint.as_ref().is_none_or(|it| it.wants(&event))
             {
-                return Ok(Some(event.sequence));
+                return Ok(Some(event));
             }
             position = event.sequence;
             tokio::task::yield_now().await;

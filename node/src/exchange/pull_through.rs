@@ -197,6 +197,9 @@ impl Cache {
         // Read-only mode stops garbage collection, so eviction would free nothing.
         let evicts = transfers.registry.policy().check_write().is_ok();
         transfers.registry = transfers.registry.writable();
+        if config.bytes_max.is_some() {
+            (transfers.registry.pulls()).limit_resolution(limits::SIZE_RESOLUTION);
+        }
         let (registry, tasks) = (
             transfers.registry.clone(),
             (runtime.clone(), context.clone()),

@@ -220,6 +220,7 @@ fn skip_does_not_count_filtered_entries() {
         push(&registry, "filtered", &[tag]);
     }
     last_error(&registry, "ci");
+    status(&registry, "ci", |it| it["backlog"] == 3);
     for _ in 0..2 {
         run_cli(&registry, &["notifications", "skip", "ci"]).expect_exit(0);
     }

@@ -92,7 +92,11 @@ fn an_owner_sees_the_answer_and_skips_only_the_rejected_event() {
         let last = receiver.deliveries().pop()?.json();
         (last["event_data"]["resources"][0]["tag"] == "good").then_some(())
     });
+    let again = auth::user(&registry, "olga").request("POST", "/api/v1/webhooks/shop+ci/skip");
+    let skipped = again.header("content-type", "application/json").send();
+    assert_eq!(skipped.expect(200).json(), json!({ "skipped": 0 }));
     let audit = admin_json(&registry, "audit list --action skipevents --user olga");
+    assert!(audit.to_string().contains(":bad2"), "{audit}");
     assert_eq!(audit.to_string().matches("shop+ci").count(), 2, "{audit}");
 }
 

@@ -59,10 +59,13 @@ fn a_message_is_one_line_in_which_names_stay_text() {
     root.repository("shop/app")
         .delete_manifest("v1")
         .expect(202);
-    let upload = root.repository("q/app").start_upload();
-    upload
-        .put(fixture::digest(&[0; 10]).as_str(), &[0; 10])
-        .expect(403);
+    // A retry adds no message.
+    for _ in 0..2 {
+        let upload = root.repository("q/app").start_upload();
+        upload
+            .put(fixture::digest(&[0; 10]).as_str(), &[0; 10])
+            .expect(403);
+    }
 
     let shown = "'‹!channel›'＆‹at›@all‹/at›[x](a.example)((DATE))  .";
     let host = registry.address().replace("127.0.0.1", "localhost");

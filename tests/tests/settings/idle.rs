@@ -60,7 +60,20 @@ fn silent_webhooks_share_their_commits_and_miss_no_event() {
             ]);
         }
         apply(&registry, json!(documents));
-        let cost = cost_of_unrelated_pushes(&registry, ("notifications", "endpoints"));
+        let before = commits(&registry) + PUSHES;
+        for tag in 0..PUSHES {
+            push(&user(&registry, "root"), "other", &tag.to_string());
+        }
+        // No event waits for them, although their cursors have not been saved yet.
+        let status = run_cli_json(&registry, &["notifications", "status"]);
+        let endpoints = status["endpoints"].as_array().expect("a list");
+        assert_eq!(endpoints.len() as u64, CONSUMERS);
+        assert!(endpoints.iter().all(|it| it["backlog"] == 0), "{status}");
+        let saves = if level == "4" { 1 } else { CONSUMERS };
+        eventually("the cursors are saved", || {
+            commits(&registry) >= before + saves
+        });
+        let cost = commits(&registry) - before;
         assert_eq!(cost < CONSUMERS, level == "4", "{cost} at level {level}");
 
         let tags = Vec::from_iter((0..PUSHES).map(|it| it.to_string()));

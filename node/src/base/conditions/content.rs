@@ -141,6 +141,13 @@ fn webhook(endpoint: &Endpoint, found: &mut Found) {
         );
         let condition = found.add(&WEBHOOK_FAILING, CLUSTER, cause);
         condition.key.clone_from(&endpoint.name);
+        if !endpoint.is_configured {
+            condition.remedy = format!(
+                "it is disabled, or missing from this node's configuration; enable or delete it, or \
+                 have an operator discard its events with `roadstead notifications skip {} --all`",
+                endpoint.name
+            );
+        }
         condition.project = project_of(Kind::Webhook, &endpoint.name)
             .unwrap_or_default()
             .to_owned();

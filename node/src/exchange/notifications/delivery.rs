@@ -1,9 +1,11 @@
 //! The tasks that send events to an endpoint.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_cluster::metadata::limits::DELIVERIES_MAX;
+use roadstead_cluster::metadata::notices::QUOTA_EXCEEDED;
 use roadstead_cluster::metadata::{View, deliveries};
 use roadstead_cluster::{Metadata, events};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -13,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::encoder::Encoder;
 use super::endpoint::Endpoint;
+use super::limits::CHAT_QUOTA_QUIET_MS;
 use super::{Error, answer, cursor_name};
 use crate::base::conditions::Job;
 use crate::base::error::{Source, outcome};
@@ -54,6 +57,7 @@ pub(super) async fn run(metadata: Metadata, endpoint: Arc<Endpoint>, encoder: En
         failures: 0,
         attempts: 0,
         counted: 0,
+        quotas: HashMap::new(),
         subscription: feed.subscribe(Arc::<Endpoint>::clone(&endpoint)),
     };
     tokio::select! {
@@ -103,10 +107,28 @@ struct LogDelivery {
     attempts: u32,
     /// The newest event in the metrics, so that retries are not counted as events.
     counted: u64,
+    /// When a chat was last told about each quota.
+    quotas: HashMap<String, u64>,
     subscription: Subscription,
 }
 
 impl LogDelivery {
+    /// Returns the prefix of the quota that an event tells a chat about.
+    fn quota_of<'e>(&self, event: &'e Event) -> Option<&'e String> {
+        let notice = event.notice.as_ref()?;
+        (notice.action == QUOTA_EXCEEDED && self.endpoint.format().is_chat())
+            .then_some(&notice.scope)
+    }
+
+    /// Whether people have just been told the same. A client retries a refused upload many times.
+    fn is_repetition(&mut self, event: &Event) -> bool {
+        self.quota_of(event).is_some_and(|prefix| {
+            let since_ms = event.at_ms.saturating_sub(CHAT_QUOTA_QUIET_MS);
+            self.quotas.retain(|_, at_ms| *at_ms >= since_ms);
+            self.quotas.contains_key(prefix)
+        })
+    }
+
     async fn deliver(&mut self, event: &Event) -> Result<Delivery, String> {
         if event.sequence > self.counted {
             (self.counted, self.attempts) = (event.sequence, 0);
@@ -121,6 +143,9 @@ impl LogDelivery {
             (false, 0) => tracing::warn!(endpoint, error, "webhook delivery failed; retrying"),
             (true, 1..) => tracing::info!(endpoint, "webhook delivery recovered"),
             _ => {}
+        }
+        if let Some(prefix) = self.quota_of(event).filter(|_| error.is_empty()) {
+            self.quotas.insert(prefix.clone(), event.at_ms);
         }
         self.failures = if error.is_empty() {
             0
@@ -165,7 +190,7 @@ impl LeaderWorker for LogDelivery {
                 // The worker of the next version continues from the cursor.
                 return Ok(PAUSE);
             }
-            if self.endpoint.wants(event) {
+            if self.endpoint.wants(event) && !self.is_repetition(event) {
                 let delivery = self.deliver(event).await?;
                 answer::omit(&delivery).clone_into(&mut error);
                 sent.push(delivery);

@@ -17,6 +17,7 @@ use roadstead_proto::rpc::state::{Delivery, Event};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::backlog::Tally;
 use super::clients::Clients;
 use super::metrics::Counts;
 use super::{PULL_QUEUE, answer, envelope, formats};
@@ -47,6 +48,7 @@ pub(super) struct Endpoint {
     pub(super) version: Option<Version>,
     /// The project whose events the endpoint is limited to.
     pub(super) project: Option<String>,
+    pub(super) tally: Mutex<Tally>,
     /// The client, or why nothing may be sent.
     client: Result<Client, String>,
     headers: HeaderMap,
@@ -114,6 +116,7 @@ impl Endpoint {
             project: None,
             client,
             counts: Mutex::default(),
+            tally: Mutex::default(),
             pulls,
             queue: Mutex::new(Some(queue)),
         })

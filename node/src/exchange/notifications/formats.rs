@@ -10,6 +10,7 @@ use roadstead_proto::rpc::state::event::Kind;
 use url::{Position, Url};
 
 use crate::config::NodeConfig;
+use crate::exchange::pull_through::AGENT;
 
 /// Stands for the registry if its name is unknown. Without one, receivers would assume Docker Hub.
 const UNKNOWN_REGISTRY: &str = "registry.invalid";
@@ -21,7 +22,11 @@ const TEST_DIGEST: &str = "sha256:0000000000000000000000000000000000000000000000
 
 /// Whether these formats report an event.
 pub(super) fn reports(event: &Event) -> bool {
+    // A client can send any user agent, but it always has an address.
+    let caller = event.caller.as_ref();
+    let is_cache = caller.is_some_and(|it| it.user_agent == AGENT && it.address.is_empty());
     match event.kind() {
+        Kind::ManifestPush | Kind::TagDelete if is_cache => false,
         Kind::ManifestPush => is_chosen(&event.tag) && event.digest != event.previous_digest,
         Kind::ManifestPull | Kind::TagDelete => is_chosen(&event.tag),
         Kind::Notice => true,
@@ -125,5 +130,30 @@ impl<'a> Report<'a> {
 
     fn action(&self) -> &str {
         super::envelope::action(self.event).unwrap_or(super::envelope::TEST)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use roadstead_proto::rpc::state::Caller;
+
+    use super::*;
+
+    #[test]
+    fn a_cache_fill_is_no_push_but_a_client_cannot_pose_as_the_cache() {
+        for (address, is_reported) in [("", false), ("192.0.2.1", true)] {
+            let event = Event {
+                kind: Kind::ManifestPush.into(),
+                tag: "v1".into(),
+                digest: TEST_DIGEST.into(),
+                caller: Some(Caller {
+                    user_agent: AGENT.into(),
+                    address: address.into(),
+                    ..Caller::default()
+                }),
+                ..Event::default()
+            };
+            assert_eq!(reports(&event), is_reported);
+        }
     }
 }

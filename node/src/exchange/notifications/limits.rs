@@ -15,3 +15,10 @@ pub(super) const QUERY_TOKEN_BYTES_MIN: usize = 4;
 /// Characters of one name or error in a chat message. It fits the longest repository with the
 /// longest tag, and keeps a message below the 3,000 characters that Slack accepts.
 pub(super) const CHAT_VALUE_CHARS_MAX: usize = 400;
+
+/// Events in one read for a count of backlogs, and the reads of one count. The next count continues.
+pub(super) const TALLY_READ_EVENTS: usize = 2_048;
+pub(super) const TALLY_READS_MAX: usize = 8;
+
+/// How long a chat gets no further message about the same quota, in milliseconds.
+pub(super) const CHAT_QUOTA_QUIET_MS: u64 = 10 * 60 * 1_000;

@@ -9,7 +9,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use reqwest::StatusCode;
 
-use super::{Backlog, Notifier, PULL_QUEUE, backlogs};
+use super::{Backlog, Notifier, PULL_QUEUE};
 use crate::base::telemetry::metrics::{Metrics, Scrape};
 
 type Labeled<M> = Family<Vec<(&'static str, String)>, M>;
@@ -45,8 +45,13 @@ impl Notifier {
             let counts = endpoint.map(|it| it.counts().clone());
             (backlog, counts.unwrap_or_default())
         };
-        let backlogs = self.metadata.read_local(backlogs).unwrap_or_default();
-        backlogs.into_iter().map(sample).collect()
+        let endpoints = self.endpoints.get();
+        let backlogs = (self.metadata).read_local(|view| super::backlog::read(view, &endpoints));
+        backlogs
+            .unwrap_or_default()
+            .into_iter()
+            .map(sample)
+            .collect()
     }
 }
 

@@ -45,6 +45,9 @@ pub(super) const HOLDERS_MAX: usize = 100;
 /// Delay between the notices that a node records for one upstream about a full quota.
 pub(super) const QUOTA_NOTICE_INTERVAL: Duration = Duration::from_secs(60);
 
+/// How precisely pulls are recorded under `maxsize`, which evicts in their order.
+pub(super) const SIZE_RESOLUTION: Duration = Duration::from_secs(10);
+
 /// Bounds of the delay between eviction scans.
 pub(super) const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(250);
 pub(super) const SCAN_INTERVAL_MAX: Duration = Duration::from_secs(60);

@@ -60,7 +60,7 @@ struct Tested {
 
 #[derive(Serialize, ToSchema)]
 struct Skipped {
-    /// 1, or 0 if no event was waiting.
+    /// 1, or 0 if no delivery had failed.
     skipped: u64,
 }
 
@@ -224,7 +224,7 @@ pub(super) async fn test_webhook(call: &Call<'_>, name: &str) -> Result<Reply, W
     Reply::json(&Tested { status })
 }
 
-/// Discards the oldest undelivered event of a webhook.
+/// Discards the event whose delivery to a webhook has failed.
 #[utoipa::path(post, path = "/webhooks/{name}/skip", responses((status = OK, body = Skipped)), params(
     ("name" = String, Path, example = "team+deploy"),
 ))]

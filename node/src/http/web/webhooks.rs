@@ -95,9 +95,14 @@ impl<'a> Hook<'a> {
         self.notifier.test(self.name).await.map_err(failed)
     }
 
-    /// Discards the oldest undelivered event, and returns whether there was one.
+    /// Discards the event whose delivery has failed, and returns whether there was one. A repeated
+    /// request therefore discards no event that was never sent.
     pub(in crate::http) async fn skip(&self) -> Result<bool, WebError> {
         self.require_active()?;
+        self.web.metadata.read(|_| Ok(())).await?;
+        if self.rejection()?.is_none() {
+            return Ok(false);
+        }
         // The admin API records the call in the audit log.
         let mut client = EventsClient::new(self.web.admin.for_role(Role::Operator));
         let request = SkipEventsRequest {

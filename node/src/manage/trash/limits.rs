@@ -17,3 +17,9 @@ pub(super) const SURVIVORS_MAX: usize = 20;
 
 /// Entries that a listing examines on each side of its page, to count the items there.
 pub(super) const ENTRIES_COUNTED_MAX: usize = 1_000;
+
+/// Removals of others that a team's listing passes over, before it reads the team's entries instead.
+pub(super) const PASSES_MAX: usize = 1_000;
+
+/// Entries that it reads in that way. With more, it searches the queue to its end.
+pub(super) const ENTRIES_READ_MAX: usize = 50_000;

@@ -14,7 +14,7 @@ use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::admin::TrashedItem;
 use roadstead_proto::rpc::state::TrashEntry;
 
-use super::limits::ENTRIES_COUNTED_MAX;
+use super::limits::{ENTRIES_COUNTED_MAX, ENTRIES_READ_MAX, PASSES_MAX};
 use crate::auth::Principal;
 use crate::base::error::OperationError;
 use crate::config::Action;
@@ -52,30 +52,42 @@ fn page(
     listing: &Listing,
     now_ms: u64,
 ) -> Result<Page<TrashedItem>, Fault> {
-    let mut search = Search {
+    let pattern = filter.repositories.as_ref();
+    let pattern = pattern.map_or("**", RepositoryGlob::as_str);
+    let reach = principal.reach(Action::Delete).within(pattern);
+    let start = |passes_left| Search {
         view,
         principal,
         filter,
         listing,
         selection: Selection::new(listing),
         deletions: HashSet::new(),
+        passes_left,
     };
-    let pattern = filter.repositories.as_ref();
-    let pattern = pattern.map_or("**", RepositoryGlob::as_str);
-    let reach = principal.reach(Action::Delete).within(pattern);
-    // A team's few entries may lie far back in the queue, so they are found by repository.
-    let few = match reach.is_everything() {
-        true => None,
-        false => trash::entries_within(view, &reach, ENTRIES_COUNTED_MAX)?,
-    };
-    let mut is_partial = false;
-    match few {
-        Some(entries) => (entries.iter()).try_for_each(|it| search.offer(it).map(drop))?,
-        None => {
-            is_partial = search.walk(true)?;
-            is_partial |= listing.position().is_some() && search.walk(false)?;
+    // A team's entries may lie far back in the queue. They are read by repository if they are few,
+    // or if the queue begins with too many of others.
+    let mut found = None;
+    for (limit, passes) in [(ENTRIES_COUNTED_MAX, PASSES_MAX), (ENTRIES_READ_MAX, 0)] {
+        if found.is_some() || reach.is_everything() {
+            break;
+        }
+        let mut search = start(passes);
+        if let Some(entries) = trash::entries_within(view, &reach, limit)? {
+            (entries.iter()).try_for_each(|it| search.offer(it).map(drop))?;
+            found = Some((search, false));
+        } else if passes > 0 {
+            let is_partial = search.around_cursor()?;
+            found = (search.passes_left > 0).then_some((search, is_partial));
         }
     }
+    let (search, is_partial) = match found {
+        Some(found) => found,
+        None => {
+            let mut search = start(usize::MAX);
+            let is_partial = search.around_cursor()?;
+            (search, is_partial)
+        }
+    };
     let page = search.selection.finish(|at_ms, name| {
         let [repository, tag, digest] = parts(name);
         let entry = trash::entry(view, at_ms, repository, tag, digest)?;
@@ -99,9 +111,17 @@ struct Search<'a> {
     selection: Selection<'a>,
     /// The deleted repositories that have been offered, with their times.
     deletions: HashSet<(u64, String)>,
+    /// How many more removals a walk may pass over before it gives up.
+    passes_left: usize,
 }
 
 impl Search<'_> {
+    /// Offers the entries near the cursor. Returns whether there are further ones.
+    fn around_cursor(&mut self) -> Result<bool, Fault> {
+        let has_more = self.walk(true)?;
+        Ok(self.listing.position().is_some() && self.walk(false)? || has_more)
+    }
+
     /// Offers the entries on one side of the cursor. Returns whether it stopped before their end.
     fn walk(&mut self, is_ahead: bool) -> Result<bool, Fault> {
         let (listing, mut counted) = (self.listing, 0);
@@ -114,10 +134,12 @@ impl Search<'_> {
                 return Ok(Next::Stop);
             }
             counted += usize::from(self.selection.has_enough(is_ahead));
-            if counted > ENTRIES_COUNTED_MAX {
+            if counted > ENTRIES_COUNTED_MAX || self.passes_left == 0 {
                 return Ok(Next::Stop);
             }
-            self.offer(entry)
+            let next = self.offer(entry)?;
+            self.passes_left -= usize::from(next == Next::Removal && counted == 0);
+            Ok(next)
         })?;
         Ok(counted > ENTRIES_COUNTED_MAX)
     }

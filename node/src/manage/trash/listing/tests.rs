@@ -76,6 +76,20 @@ fn a_first_page_costs_the_same_in_a_larger_trash() {
 }
 
 #[test]
+fn a_team_with_one_large_item_does_not_read_the_entries_of_others() {
+    let [small, large] = [1_100, 2_200].map(|others| {
+        let mut state = State::with_projects();
+        delete_repository(&mut state, "shop/app", 600);
+        delete_images(&mut state, "bank/app", others);
+        let mia = Principal::in_projects(Some("mia"), &state);
+        let (page, rows) = read(&state, &mia, "", Parameters::default());
+        (names(&page), page.is_partial, rows)
+    });
+    assert_eq!((&*small.0, small.1), (&["shop/app:".to_owned()][..], false));
+    assert_eq!(small, large);
+}
+
+#[test]
 fn pages_lead_through_every_item_in_both_directions() {
     let mut state = State::with_projects();
     delete_images(&mut state, "shop/old", 3);
