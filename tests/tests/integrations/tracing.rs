@@ -124,7 +124,7 @@ fn one_trace_covers_http_storage_and_the_forwarded_proposal() {
 }
 
 #[test]
-fn an_authenticated_pull_on_a_follower_takes_one_read_barrier() {
+fn a_lookup_reuses_the_read_barrier_of_its_authentication() {
     let collector = Collector::start();
     let mut group = Group::prepare(3);
     for node in &mut group.nodes {
@@ -137,24 +137,28 @@ fn an_authenticated_pull_on_a_follower_takes_one_read_barrier() {
         node.spawn();
     }
     group.wait_until_ready();
-    // With a resource, authentication has to wait for the latest state.
-    let project = tempfile::NamedTempFile::new().expect("a temporary file");
-    std::fs::write(&project, "kind: Project\nname: shop\n").expect("a writable file");
-    let path = project.path().to_str().expect("a plain path");
-    run_cli(&group.nodes[0], &["apply", "-f", path]).expect_exit(0);
     let follower = group
         .client((group.leader() + 1) % 3)
         .repository("shop/app");
     follower.push_image("v1", 1);
-    let get = follower.request("GET", "manifests/v1");
-    get.header("traceparent", &traceparent(1, true))
-        .send()
-        .expect(200);
-    collector.wait_for(
-        1,
-        &["GET /v2/{name}/manifests/{reference}", "raft read barrier"],
-    );
-    assert_eq!(collector.count(1, "raft read barrier"), 1);
+    // Only the barriers of the lookup are traced.
+    let barriers_of_lookup = |trace| {
+        let get = follower.request("GET", "manifests/v1");
+        get.header("traceparent", &traceparent(trace, true))
+            .send()
+            .expect(200);
+        collector.wait_for(trace, &["GET /v2/{name}/manifests/{reference}"]);
+        collector.count(trace, "raft read barrier")
+    };
+    assert_eq!(barriers_of_lookup(1), 1);
+
+    // With a resource, authentication has to wait for the latest state.
+    let project = tempfile::NamedTempFile::new().expect("a temporary file");
+    std::fs::write(&project, "kind: Project\nname: bank\n").expect("a writable file");
+    let path = project.path().to_str().expect("a plain path");
+    run_cli(&group.nodes[0], &["apply", "-f", path]).expect_exit(0);
+    follower.tags("").expect(200);
+    assert_eq!(barriers_of_lookup(2), 0);
 }
 
 #[test]
