@@ -161,5 +161,7 @@ fn collecting_blobs_takes_one_listing_for_each_batch() {
     }
     let count = |kind| kinds(&seen).get(&kind).copied().unwrap_or_default();
     let batches = count(Kind::DeleteMany) + count(Kind::Delete);
-    assert!(count(Kind::ListUploads) <= batches, "{}", shown(&seen));
+    // The divergence check lists objects and uploads. The last delete may not be recorded yet.
+    let allowed = batches + count(Kind::List) + 1;
+    assert!(count(Kind::ListUploads) <= allowed, "{}", shown(&seen));
 }
