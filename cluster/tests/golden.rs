@@ -9,6 +9,7 @@
 //! Each sample sets every field. A new variant does not compile until it has a sample, because the
 //! samples are listed by matches without a wildcard.
 
+mod command_encodings;
 mod commands;
 mod descriptions;
 mod fields;
