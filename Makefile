@@ -218,6 +218,11 @@ mirror: ## Test the cache and replication with Docker, containerd, cosign and Di
 	$(if $(ONLY),,$(suite) mirror --ignored)
 	tests/clients/mirror $(addprefix -k ,$(ONLY))
 
+harbor: ## Test the import from Harbor against a mock of it
+	@deploy/setup harbor $(if $(ROADSTEAD),,build)
+	$(if $(ROADSTEAD),,$(build_test))
+	tests/harbor/run $(addprefix -k ,$(ONLY))
+
 supply-chain: ## Test the pull gate with cosign, notation, Trivy, Grype, BuildKit and Ollama; requires root
 	@deploy/setup supply-chain
 	$(build_test)
@@ -328,6 +333,7 @@ nightly-clients: ## Test with clients, browsers, scanners and Keycloak
 	$(MAKE) integrations
 	$(MAKE) keycloak
 	$(MAKE) mirror
+	$(MAKE) harbor
 
 nightly-deploy: ## Test the deployment files and the tutorials
 	$(MAKE) deploy-test deploy-test-install

@@ -122,6 +122,7 @@ needs_soak() {
     need_python
     need_distribution
 }
+needs_harbor() { need_python; }
 needs_conformance() {
     needs_test
     need_python
