@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 
+use openraft::EntryPayload;
 use openraft::impls::leader_id_std;
 use openraft::vote::RaftLeaderId;
-use openraft::{EntryPayload, StoredMembership};
 use prost::Message;
 use roadstead_proto::rpc::metadata::{Command, Response};
 use roadstead_proto::rpc::raft;
@@ -32,10 +32,8 @@ pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type Entry = openraft::alias::EntryOf<TypeConfig>;
 pub(crate) type Membership = openraft::Membership<u64, Peer>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
-pub(crate) type Applied = (
-    Option<LogId>,
-    StoredMembership<CommittedLeaderId, u64, Peer>,
-);
+pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
+pub(crate) type Applied = (Option<LogId>, StoredMembership);
 
 /// The command in a log entry.
 #[derive(Debug, Clone, PartialEq)]

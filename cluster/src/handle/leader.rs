@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use futures::StreamExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
+use openraft::raft::WriteOption;
 use prost::Message;
 use roadstead_crash::{Point, point};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -169,7 +170,10 @@ impl Metadata {
 async fn append(raft: StateRaft, commands: Vec<Command>) -> Vec<Result<Response, Error>> {
     let count = commands.len();
     let proposals: Vec<_> = commands.into_iter().map(Proposal).collect();
-    let results = match raft.client_write_many(proposals).await {
+    let results = match raft
+        .client_write_many(proposals, WriteOption::default())
+        .await
+    {
         Ok(results) => results,
         Err(fatal) => return (0..count).map(|_| Err(stopped(fatal.clone()))).collect(),
     };

@@ -12,8 +12,8 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, OptionalSend, RaftNetworkFactory};
 use roadstead_proto::rpc::peer;
@@ -160,7 +160,7 @@ impl NetStreamAppend<TypeConfig> for Client {
     ) -> BoxFuture<
         's,
         Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
+            BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>,
             RPCError<TypeConfig>,
         >,
     >
@@ -186,7 +186,9 @@ impl NetStreamAppend<TypeConfig> for Client {
                 let result = or_unreachable(wire::appended_of(response))?;
                 match &result {
                     Ok(Some(last)) => self.local.followers.record(node, term, last.index),
-                    Err(StreamAppendError::Conflict(at)) if Some(at.index) <= acknowledged => {
+                    Err(AppendError::Conflict { log_id, .. })
+                        if Some(log_id.index) <= acknowledged =>
+                    {
                         self.local.followers.exclude(node);
                         self.check_excluded()?;
                     }

@@ -13,6 +13,7 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt, future};
 use openraft::Snapshot;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest as Transfer;
 use prost::Message;
 use roadstead_proto::rpc::metadata::Command;
@@ -315,7 +316,8 @@ impl Raft for Server {
         let metadata = self.validate_call(request.metadata())?;
         let message = request.into_inner();
         let is_trial = message.is_trial;
-        let request = wire::vote_request_of(message).map_err(|error| malformed(&error))?;
+        let own = metadata.raft().server_metrics().borrow_watched().vote;
+        let request = wire::vote_request_of(message, own).map_err(|error| malformed(&error))?;
         let reply = if is_trial {
             metadata.raft().pre_vote(request).await
         } else {
@@ -348,8 +350,8 @@ impl Raft for Server {
             let installed = metadata.raft().install_full_snapshot(vote, snapshot).await;
             drop(received);
             let installed = installed.map_err(|fatal| failed(&fatal))?;
-            // openraft 0.10.0-alpha.37 skips a snapshot whose entries are already committed here,
-            // and responds without waiting for their fsync. The leader counts them as durable.
+            // openraft skips a snapshot whose entries are already committed here. The leader counts
+            // them as durable, so they must be synced before the response.
             let synced = metadata.sync_log().await;
             synced.map(|()| installed).map_err(|error| failed(&error))
         });

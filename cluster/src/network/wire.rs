@@ -3,10 +3,7 @@
 
 use std::io;
 
-use openraft::StoredMembership;
-use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use roadstead_proto::rpc::peer;
 use roadstead_proto::rpc::peer::append_response::Result as Appended;
 
@@ -33,10 +30,9 @@ fn log_id(message: Option<raft::LogId>) -> Option<LogId> {
 
 /// Returns a request's commit position, unless it is from a later term than the request.
 ///
-/// openraft 0.10.0-alpha.37 checks the leader before it reads that position. If the node is elected
-/// again in between, a stream of its old term carries the new term's position, and a follower would
-/// commit old entries that the new term has replaced. A leader commits only entries of its own
-/// term, so the term identifies such a position. Both sides filter it, for mixed clusters.
+/// A leader on release 0.2.0 or older can send such a position if it is elected again while a
+/// stream of its old term is open. A follower would then commit old entries that the new term has
+/// replaced. A leader commits only entries of its own term, so the term identifies the position.
 fn committed_in_term(vote: &Vote, committed: Option<LogId>) -> Option<LogId> {
     committed.filter(|committed| committed.leader_id.term <= vote.leader_id.term)
 }
@@ -78,26 +74,29 @@ fn known_entry(entry: raft::Entry) -> io::Result<Entry> {
     entry_of(entry)
 }
 
-pub(super) fn appended(result: StreamAppendResult<TypeConfig>) -> peer::AppendResponse {
+pub(super) fn appended(result: AppendResult<TypeConfig>) -> peer::AppendResponse {
     let result = match result {
         Ok(matched) => Appended::Matched(peer::Matched {
             log_id: matched.as_ref().map(encode_log_id),
         }),
-        Err(StreamAppendError::Conflict(at)) => Appended::Conflict(encode_log_id(&at)),
-        Err(StreamAppendError::HigherVote(vote)) => Appended::HigherVote(vote_message(&vote)),
+        Err(AppendError::Conflict { log_id, hint: _ }) => {
+            Appended::Conflict(encode_log_id(&log_id))
+        }
+        Err(AppendError::HigherVote(vote)) => Appended::HigherVote(vote_message(&vote)),
     };
     peer::AppendResponse {
         result: Some(result),
     }
 }
 
-pub(super) fn appended_of(
-    message: peer::AppendResponse,
-) -> io::Result<StreamAppendResult<TypeConfig>> {
+pub(super) fn appended_of(message: peer::AppendResponse) -> io::Result<AppendResult<TypeConfig>> {
     Ok(match message.result.ok_or_else(|| missing("result"))? {
         Appended::Matched(matched) => Ok(log_id(matched.log_id)),
-        Appended::Conflict(at) => Err(StreamAppendError::Conflict(decode_log_id(&at))),
-        Appended::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote_of(&vote))),
+        Appended::Conflict(at) => Err(AppendError::Conflict {
+            log_id: decode_log_id(&at),
+            hint: None,
+        }),
+        Appended::HigherVote(vote) => Err(AppendError::HigherVote(vote_of(&vote))),
     })
 }
 
@@ -105,14 +104,21 @@ pub(super) fn vote(request: &VoteRequest<TypeConfig>, is_trial: bool) -> peer::V
     peer::VoteRequest {
         vote: Some(vote_message(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(encode_log_id),
-        is_transfer: request.leadership_transfer,
+        is_transfer: request.leadership_transfer_from.is_some(),
         is_trial,
     }
 }
 
-pub(super) fn vote_request_of(message: peer::VoteRequest) -> io::Result<VoteRequest<TypeConfig>> {
-    let mut request = VoteRequest::new(some_vote(message.vote)?, log_id(message.last_log_id));
-    request.leadership_transfer = message.is_transfer;
+/// A transfer does not name the leader that authorized it, which is that of the previous term. It
+/// therefore overrides the lease only if `own`, the receiver's vote, is for that leader.
+pub(super) fn vote_request_of(
+    message: peer::VoteRequest,
+    own: Vote,
+) -> io::Result<VoteRequest<TypeConfig>> {
+    let mut request =
+        VoteRequest::<TypeConfig>::new(some_vote(message.vote)?, log_id(message.last_log_id));
+    let is_previous = own.leader_id.term.checked_add(1) == Some(request.vote.leader_id.term);
+    request.leadership_transfer_from = (message.is_transfer && is_previous).then_some(own);
     Ok(request)
 }
 
@@ -144,8 +150,7 @@ pub(super) fn head(vote: &Vote, meta: &SnapshotMeta) -> peer::SnapshotHead {
 
 pub(super) fn head_of(message: peer::SnapshotHead) -> io::Result<(Vote, Applied)> {
     let applied = message.applied.ok_or_else(|| missing("position"))?;
-    let applied: (_, StoredMembership<_, _, _>) = applied_of(applied)?;
-    Ok((some_vote(message.vote)?, applied))
+    Ok((some_vote(message.vote)?, applied_of(applied)?))
 }
 
 pub(super) fn installed_of(message: peer::InstallSnapshotResponse) -> io::Result<Vote> {

@@ -220,7 +220,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotDirectory;
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembershipOf)> {
+    async fn applied_state(&mut self) -> io::Result<Applied> {
         Ok(self.applied.clone())
     }
 
@@ -283,6 +283,3 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         built.map_err(io::Error::other)?
     }
 }
-
-type StoredMembershipOf =
-    StoredMembership<crate::consensus::CommittedLeaderId, u64, crate::consensus::Peer>;

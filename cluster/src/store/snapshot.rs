@@ -14,9 +14,7 @@ use openraft::Snapshot;
 use roadstead_crash::{Point, point};
 
 use super::directory;
-use crate::consensus::{
-    Applied, CommittedLeaderId, Peer, SnapshotMeta, decode_applied, encode_applied,
-};
+use crate::consensus::{Applied, SnapshotMeta, TypeConfig, decode_applied, encode_applied};
 
 /// The file with the snapshot's log position, next to the database directory.
 const POSITION: &str = "position";
@@ -27,7 +25,7 @@ const PARTIAL: &str = "new.partial";
 const OBSOLETE: &str = "obsolete";
 
 /// A snapshot with its position.
-pub(crate) type SnapshotOf = Snapshot<CommittedLeaderId, u64, Peer, SnapshotDirectory>;
+pub(crate) type SnapshotOf = openraft::alias::SnapshotOf<TypeConfig, SnapshotDirectory>;
 
 /// A local directory that contains a snapshot.
 #[derive(Debug, Clone)]

@@ -7,9 +7,7 @@ use serde_json::{Value, json};
 use super::source::{assert_none, root};
 
 /// Each package, with the workspace packages that it may depend on.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 11] = [
-    // This replaces a dependency of openraft.
-    ("base2histogram", &[]),
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 10] = [
     ("roadstead-crash", &[]),
     ("roadstead-fuzz", &["roadstead"]),
     ("roadstead-malloc", &[]),
@@ -122,7 +120,6 @@ fn forbidden_dependencies_are_detected() {
     };
     let with = |storage: &[&str], proto: &[&str]| {
         json!({ "packages": [
-            package("base2histogram", &[]),
             package("roadstead-crash", &[]),
             package("roadstead-fuzz", &["roadstead"]),
             package("roadstead-malloc", &[]),
