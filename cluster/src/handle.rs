@@ -202,8 +202,8 @@ struct Shared {
     changing: tokio::sync::Mutex<()>,
     // Held while a member is replaced automatically.
     replacing: tokio::sync::Mutex<()>,
-    // Held while a step of a long operation is proposed.
-    stepping: tokio::sync::Mutex<()>,
+    // Held while a step of a long operation is proposed. The next step waits until this time.
+    stepping: tokio::sync::Mutex<Option<Instant>>,
     leadership: failover::Leadership,
     peers: peers::Peers,
     // Notified when a drain is requested.

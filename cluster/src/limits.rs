@@ -121,6 +121,12 @@ pub(crate) const RECENT_BYTES_MAX: usize = 512 << 10;
 /// Removals up to which a command does not wait for its turn among the steps of long operations.
 pub(crate) const LIGHT_REMOVALS_MAX: usize = 8;
 
+/// On a cluster, a step of a long operation is followed by a pause of this many times its duration.
+pub(crate) const STEP_PAUSE_FACTOR: u32 = 2;
+
+/// The longest such pause. A step that waited for an election does not delay the next one.
+pub(crate) const STEP_PAUSE_MAX: Duration = Duration::from_millis(250);
+
 /// The sliding window, in rows, in which [`QUEUE_TOMBSTONES`] tombstones trigger the immediate
 /// compaction of a file.
 pub(crate) const QUEUE_ROWS: usize = 256;

@@ -7,14 +7,16 @@ use futures::FutureExt as _;
 use prost::Message;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ChangeSettings, Command, Origin, Response};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Metadata;
 use super::archive::is_acknowledged;
 use super::group::{Leader, no_leader};
 use crate::context::{RequestContext, Span};
 use crate::error::Error;
-use crate::limits::{COMMAND_BYTES_MAX, LIGHT_REMOVALS_MAX, RETRY_AFTER};
+use crate::limits::{
+    COMMAND_BYTES_MAX, LIGHT_REMOVALS_MAX, RETRY_AFTER, STEP_PAUSE_FACTOR, STEP_PAUSE_MAX,
+};
 use crate::metadata::{events, level};
 use crate::outcome::{self, CommandError, FromOutcome};
 
@@ -55,11 +57,18 @@ impl Metadata {
             let waiting = timeout(self.shared.proposal_timeout, self.shared.stepping.lock());
             turn = Box::pin(waiting).await.ok();
         }
+        if let Some(resume) = turn.as_deref().copied().flatten() {
+            Box::pin(sleep_until(resume)).await;
+        }
         let started = Instant::now();
         let awaits_archive = self.archive().delays(&action);
         // Without type erasure, the compiler checks Raft's and tonic's futures again for each caller.
         let response = self.propose_with_retries(action).boxed().await;
-        drop(turn);
+        if let Some(mut resume) = turn {
+            // Reads on a cluster wait for the log, so followers need time to catch up.
+            let pause = (started.elapsed() * STEP_PAUSE_FACTOR).min(STEP_PAUSE_MAX);
+            *resume = (!self.is_sole_voter()).then(|| Instant::now() + pause);
+        }
         if let Some(observer) = self.shared.local.recorder.observer.get() {
             observer.proposal(started.elapsed());
         }
