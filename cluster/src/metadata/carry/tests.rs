@@ -143,6 +143,15 @@ fn carried_verdicts_survive_a_worker_with_the_restored_database() {
 }
 
 #[test]
+fn a_restore_does_not_claim_that_the_newest_database_is_lost() {
+    let [mut restored, mut later] = [4; 2].map(Cluster::scanned);
+    later.find("trivy", 2, &["A"]);
+    restored.carry(&later);
+    let database = scans::status(&restored.state).unwrap().unwrap().databases["trivy"];
+    assert_eq!((database.built_unix_ms, database.lost_unix_ms), (2, 0));
+}
+
+#[test]
 fn level_3_gets_the_findings_of_all_scanners_and_no_later_field() {
     let [mut restored, mut later] = [3; 2].map(Cluster::scanned);
     later.run(Action::RaiseFeatureLevel(rpc::RaiseFeatureLevel {

@@ -174,21 +174,23 @@ impl<V: View + ?Sized> Change<'_, '_, V> {
         if self.is_shared()
             && let Some(current) = later.queue.databases.get(scanner)
         {
-            let has_capacity = self.queue.databases.len() < SCANNERS_MAX;
-            match self.queue.databases.get_mut(scanner) {
-                Some(own) if built_unix_ms > own.built_unix_ms => {
-                    own.lost_unix_ms = own.lost_unix_ms.max(built_unix_ms);
+            let own = self.queue.databases.get(scanner).copied();
+            let is_needed = match own {
+                Some(own) => built_unix_ms > verdicts::newest_unix_ms(&own),
+                None => self.queue.databases.len() < SCANNERS_MAX,
+            };
+            if is_needed {
+                // The workers outlive the restore, so the later state knows their database. Its
+                // cluster time means nothing here.
+                let mut database = Database {
+                    seen_ms: 0,
+                    ..*current
+                };
+                if built_unix_ms > verdicts::newest_unix_ms(&database) {
+                    database.lost_unix_ms = built_unix_ms;
                 }
-                None if has_capacity => {
-                    // The cluster time of the later state means nothing here.
-                    let database = Database {
-                        seen_ms: 0,
-                        ..*current
-                    };
-                    self.queue.databases.insert(scanner.to_owned(), database);
-                    begin_generation(&mut self.queue);
-                }
-                _ => {}
+                self.queue.databases.insert(scanner.to_owned(), database);
+                begin_generation(&mut self.queue);
             }
         }
         (verdict.generation, verdict.report) = (0, String::new());
