@@ -79,7 +79,9 @@ def image(seed: str, size: int = 256, architecture: str = "amd64") -> Manifest:
 
 def index(seed: str, architectures: Sequence[str] = ("amd64", "arm64")) -> Manifest:
     children = [image(seed, architecture=architecture) for architecture in architectures]
-    entries = [{**it.descriptor, "platform": {key: it.config[key] for key in ("architecture", "os")}} for it in children]
+    entries = [
+        {**it.descriptor, "platform": {key: it.config[key] for key in ("architecture", "os")}} for it in children
+    ]
     return Manifest(to_json({"schemaVersion": 2, "mediaType": INDEX, "manifests": entries}), children=children)
 
 

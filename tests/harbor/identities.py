@@ -43,7 +43,8 @@ class Identity:
 
     def sees(self, project: Project) -> bool:
         namespaces = {it["namespace"] for it in self.robot.get("permissions", [])}
-        return bool(self.is_admin or project.is_on("public") or self.membership(project) or namespaces & {"*", project.name})
+        is_granted = self.membership(project) or namespaces & {"*", project.name}
+        return bool(self.can("list", "project") or project.is_on("public") or is_granted)
 
     def can(self, action: str, resource: str, project: Project | None = None) -> bool:
         """Decides on a read or a pull. Without a project, the resource belongs to the system."""
@@ -52,7 +53,9 @@ class Identity:
         if project and (role := self.membership(project).get("role_name")):
             return role in ROLE_NAMES_BY_RESOURCE.get(resource, {role})
         namespaces = ("*", project.name) if project else ("/",)
-        granted = [it for one in self.robot.get("permissions", []) if one["namespace"] in namespaces for it in one["access"]]
+        granted = [
+            it for one in self.robot.get("permissions", []) if one["namespace"] in namespaces for it in one["access"]
+        ]
         # The right to push includes the right to pull.
         actions = ("pull", "push") if action == "pull" else (action,)
         return any(it["resource"] == resource and it["action"] in actions for it in granted)

@@ -57,4 +57,6 @@ class Refusal(Exception):
 
     def __init__(self, status: int, message: str, code: str = "", headers: dict[str, str] | None = None) -> None:
         super().__init__(message)
-        self.response = json_response({"errors": [{"code": code or CODES[status], "message": message}]}, headers, status)
+        self.response = json_response(
+            {"errors": [{"code": code or CODES[status], "message": message}]}, headers, status
+        )

@@ -21,6 +21,10 @@
 
 state.py has all seeding methods, faults.py the faults and seed.py ready-made sites. case.py starts a mock and a
 Roadstead node for each test.
+
+The responses for `seed_site` were compared with those of Harbor's core, built from its main branch after 2.15.2.
+Unlike Harbor, the mock accepts no writes, does not resolve group membership or lock a user after a wrong password,
+never marks a tag as immutable, and omits `extra_attrs` and `addition_links`. Its error messages are its own.
 """
 
 from __future__ import annotations
@@ -121,10 +125,10 @@ class Connection(socketserver.StreamRequestHandler):
         if not self.rfile.peek(1)[:1].isalpha():
             return None
         words = self.rfile.readline().decode("latin-1").split()
-        headers = {}
+        headers: dict[str, str] = {}
         while line := self.rfile.readline().decode("latin-1").strip():
             name, _, value = line.partition(":")
-            headers[name.lower()] = value.strip()
+            headers[name.lower()] = ", ".join(filter(None, (headers.get(name.lower()), value.strip())))
         self.rfile.read(int(headers.get("content-length", 0)))
         return Request(words[0], words[1], headers) if len(words) == 3 else None
 
@@ -139,7 +143,9 @@ class Connection(socketserver.StreamRequestHandler):
         if response.status == DROP:
             return False
         lines = [f"HTTP/1.1 {response.status} {HTTPStatus(response.status).phrase}"]
-        lines += [f"{name}: {value}" for name, value in {**response.headers, "Content-Length": len(response.body)}.items()]
+        lines += [
+            f"{name}: {value}" for name, value in {**response.headers, "Content-Length": len(response.body)}.items()
+        ]
         head = "\r\n".join([*lines, "", ""]).encode()
         body = b"" if request.method == "HEAD" else response.body
         if body and isinstance(fault, Stall):

@@ -33,7 +33,9 @@ def violations(value: Any, schema: Json, path: str = "$") -> Iterator[str]:
     elif kind == "object":
         fields = fields or {}
         present = [name for name, field in fields.items() if field.get("x-omitempty") is False]
-        yield from (f"{path}.{name} is missing" for name in [*schema.get("required", []), *present] if name not in value)
+        yield from (
+            f"{path}.{name} is missing" for name in [*schema.get("required", []), *present] if name not in value
+        )
         for name, item in value.items():
             if field := fields.get(name, other):
                 yield from violations(item, {} if field is True else field, f"{path}.{name}")

@@ -57,7 +57,9 @@ class PullApi:
         name, kind, reference = match.groups()
         project = self._authorize(request, name)
         if not (repository := project.repositories.get(name)):
-            raise Refusal(404, f"repository {name} not found")
+            if kind in ("tags", "manifests"):
+                raise Refusal(404, f"repository {name} not found")
+            repository = Repository(0, name, now(), iter(()))
         if kind == "tags":
             return listing(request, "tags", [*repository.tags, *repository.upstream_tags], name=name)
         if kind == "blobs":
@@ -71,8 +73,10 @@ class PullApi:
 
     def _authorize(self, request: Request, name: str) -> Project:
         project = self.state.projects.get(name.partition("/")[0])
-        if not project or "authorization" not in request.headers:
+        if "authorization" not in request.headers:
             raise challenge(request, name)
+        if not project:
+            raise Refusal(401, f"project of {name} not found", headers={"Www-Authenticate": ""})
         token = self._token(request)
         if not (identify(self.state, request).can("pull", "repository", project) if token is None else name in token):
             raise challenge(request, name)
@@ -83,6 +87,8 @@ class PullApi:
             raise Refusal(404, f"artifact {repository.name}:{reference} not found")
         if reason := self._violation(project, repository, artifact):
             raise Refusal(412, reason)
+        if artifact.manifest.media_type not in request.headers.get("accept", ""):
+            raise Refusal(404, "the Accept header lacks the manifest's media type", "MANIFEST_UNKNOWN")
         if request.method == "GET" and request.agent != REPLICATION_AGENT:
             artifact.pulled = now()
             repository.pull_count += 1
@@ -105,7 +111,9 @@ class PullApi:
         threshold = project.metadata.get("severity", "none")
         policy = f"cannot be pulled due to configured policy (severity {threshold} or higher)"
         if not artifact.severity:
-            is_scannable = self.state.scanners and not artifact.subject and artifact.manifest.config_type in (CONFIG, INDEX)
+            is_scannable = (
+                self.state.scanners and not artifact.subject and artifact.manifest.config_type in (CONFIG, INDEX)
+            )
             return f"current image without vulnerability scanning {policy}" if is_scannable else ""
         rank = SEVERITIES.index(artifact.severity.lower())
         is_blocked = rank >= max(SEVERITIES.index(threshold), 1) and not artifact.manifest.children
@@ -126,7 +134,9 @@ def listing(request: Request, key: str, names: list[str], **more: str) -> Respon
     last = request.query.get("last", "")
     names = sorted({name for name in names if name > last})
     count = number(request, "n", len(names))
-    headers = {"Link": f'<{request.path}?last={names[count - 1]}&n={count}>; rel="next"'} if 0 < count < len(names) else {}
+    headers = (
+        {"Link": f'<{request.path}?last={names[count - 1]}&n={count}>; rel="next"'} if 0 < count < len(names) else {}
+    )
     return json_response({**more, key: names[:count]}, headers)
 
 

@@ -87,7 +87,9 @@ class Repository:
             self.blobs.update(manifest.blobs)
             artifact = self.artifacts[manifest.digest] = Artifact(next(self.ids), manifest, pushed)
             if subject := manifest.fields.get("subject"):
-                self._attach(artifact, subject["digest"], ACCESSORY_TYPES.get(manifest.artifact_type, "subject.accessory"))
+                self._attach(
+                    artifact, subject["digest"], ACCESSORY_TYPES.get(manifest.artifact_type, "subject.accessory")
+                )
         return self.artifacts[manifest.digest]
 
     def tag(self, name: str, artifact: Artifact, pushed: datetime) -> Tag:

@@ -38,7 +38,7 @@ def route(path: str) -> Callable[[Callable[..., Response]], Callable[..., Respon
 
 
 def respond(state: State, request: Request) -> Response:
-    # Harbor decodes the path before routing, so a slash in a repository name must be encoded twice.
+    # A proxy in front of Harbor may decode the path, so slashes in a repository name must be encoded twice.
     path = unquote(request.path)
     for template, pattern in PATTERNS.items():
         if match := pattern.fullmatch(path):
@@ -74,7 +74,9 @@ class Call:
             raise Refusal(404, f"artifact {project}/{name}:{reference} not found")
         return owner, repository, artifact
 
-    def rows(self, rows: Iterable[Json], columns: str, sort: str, render: Callable[[Json], Json] = views.compact) -> Response:
+    def rows(
+        self, rows: Iterable[Json], columns: str, sort: str, render: Callable[[Json], Json] = views.compact
+    ) -> Response:
         return page(self.request, rows, render, {key: itemgetter(key) for key in columns.split()}, sort)
 
 
@@ -138,7 +140,8 @@ def robots(call: Call) -> Response:
         call.require("robot")
         rows = [it.row for it in call.state.robots.values() if it.row["level"] == "system"]
     elif terms["Level"] == "project" and terms.get("ProjectID", "").isdigit():
-        rows = call.project(terms["ProjectID"], "robot").robots
+        is_gone = call.identity.is_admin and int(terms["ProjectID"]) not in call.state.projects_by_id
+        rows = [] if is_gone else call.project(terms["ProjectID"], "robot").robots
     else:
         raise Refusal(400, "Level must be system, or project with a ProjectID")
     return call.rows(rows, "id name creation_time", "name", lambda it: views.robot(call.state, it))
@@ -203,7 +206,7 @@ def members(call: Call, key: str) -> Response:
 
 @route(PROJECT + "/immutabletagrules")
 def immutability(call: Call, key: str) -> Response:
-    return call.rows(call.project(key, "immutable-tag").immutability, "id", "id")
+    return call.rows(call.project(key, "immutable-tag").immutability, "", "")
 
 
 @route(PROJECT + "/webhook/policies")
@@ -219,7 +222,7 @@ def preheat_policies(call: Call, name: str) -> Response:
 @route("/retentions/{id}")
 def retention(call: Call, key: str) -> Response:
     if not key.isdigit() or not (policy := call.state.retentions.get(int(key))):
-        raise Refusal(400, f"no such Retention policy with id {key}")
+        raise Refusal(500, "internal server error", "UNKNOWN")
     call.project(str(policy["scope"]["ref"]), "tag-retention", "read")
     return json_response(views.compact(policy))
 
@@ -265,7 +268,9 @@ def artifacts(call: Call, project: str, name: str) -> Response:
     rows = parent.listed(with_platforms=terms.get("base") == "*")
     if wanted := terms.get("tags"):
         rows = [it for it in rows if {"*": it.tags, "nil": not it.tags}.get(wanted, wanted in it.tags)]
-    return page(call.request, rows, lambda it: views.artifact(owner, parent, it, query), ARTIFACT_COLUMNS, "-push_time -id")
+    return page(
+        call.request, rows, lambda it: views.artifact(owner, parent, it, query), ARTIFACT_COLUMNS, "-push_time -id"
+    )
 
 
 @route(REPOSITORY + "/artifacts/{reference}")

@@ -27,11 +27,11 @@ def retain(
     disabled: bool = False,
 ) -> Json:
     """The templates are latestPushedK, latestPulledN, latestActiveK, nDaysSinceLastPush, nDaysSinceLastPull,
-    lastXDays, always and nothing. The last two take no count.
+    lastXDays and always, which takes no count.
     """
     rule = {"action": "retain", "template": template, **selectors(repositories, tags), "disabled": disabled}
     rule["tag_selectors"][0]["extras"] = '{"untagged":true}' if untagged else '{"untagged":false}'
-    return {**rule, "params": {} if count is None else {template: count}}
+    return rule if count is None else {**rule, "params": {template: count}}
 
 
 def permission(kind: str, namespace: str, rights: str) -> Json:

@@ -10,7 +10,16 @@ from state import State
 PASSWORDS = {name: f"{name.title()}-pass-1" for name in ("alice", "bob", "carol", "dave", "erin", "olga", "gone")}
 ROBOT_SECRETS = {
     f"robot${name}": f"Secret-1-{name.replace('+', '-')}"
-    for name in ("shop+ci", "shop+deploy", "shop+old", "shop+uploader", "platform+janitor", "puller", "builder", "auditor")
+    for name in (
+        "shop+ci",
+        "shop+deploy",
+        "shop+old",
+        "shop+uploader",
+        "platform+janitor",
+        "puller",
+        "builder",
+        "auditor",
+    )
 }
 
 
@@ -34,7 +43,13 @@ def seed_accounts(harbor: State) -> None:
     versions = {"alice": "pbkdf2_sha256", "carol": "sha1"}
     for name, password in PASSWORDS.items():
         harbor.add_user(name, password, name == "olga", versions.get(name, "sha256"), deleted=name == "gone")
-    roles = {"alice": "projectAdmin", "bob": "maintainer", "carol": "developer", "dave": "guest", "erin": "limitedGuest"}
+    roles = {
+        "alice": "projectAdmin",
+        "bob": "maintainer",
+        "carol": "developer",
+        "dave": "guest",
+        "erin": "limitedGuest",
+    }
     for name, role in roles.items():
         harbor.add_member("shop", name, role)
     harbor.add_member("payments", "bob", "developer")
@@ -73,7 +88,9 @@ def seed_rules(harbor: State, elsewhere: str) -> None:
     events = ("PUSH_ARTIFACT", "SCANNING_COMPLETED", "QUOTA_EXCEED")
     harbor.add_webhook("shop", "chat", f"{elsewhere}/services/T0/B0/slack-secret-1", events, type="slack")
     harbor.add_webhook("platform", "events", f"{elsewhere}/events", enabled=False, payload_format="CloudEvents")
-    harbor.add_replication("to-standby", "", "standby", "shop/**", "v*", "event_based", deletion=True, replicate_deletion=True)
+    harbor.add_replication(
+        "to-standby", "", "standby", "shop/**", "v*", "event_based", deletion=True, replicate_deletion=True
+    )
     flattened = {"dest_namespace": "library", "dest_namespace_replace_count": 1}
     harbor.add_replication("base-images", "hub", "", "library/alpine", "3.*", "scheduled", "0 0 2 * * *", **flattened)
     harbor.add_label("approved")

@@ -82,7 +82,13 @@ class State:
     # Accounts
 
     def add_user(
-        self, name: str, password: str, sysadmin: bool = False, version: str = "sha256", deleted: bool = False, **more: Any
+        self,
+        name: str,
+        password: str,
+        sysadmin: bool = False,
+        version: str = "sha256",
+        deleted: bool = False,
+        **more: Any,
     ) -> Json:
         """`version` is sha1, sha256 or pbkdf2_sha256. A deleted user remains in the database under another name."""
         number = next(self._ids["users"])
@@ -139,13 +145,19 @@ class State:
     def add_project(
         self, name: str, public: bool = False, quota: int = -1, proxy: str = "", **metadata: str
     ) -> Project:
-        """`proxy` names the registry that the project caches. As in Harbor, the creator becomes a member."""
+        """`proxy` names the registry that the project caches.
+
+        As in Harbor, the creator becomes a member, and a proxy cache gets a retention policy.
+        """
         number = next(self._ids["projects"])
         allowlist = {"id": number + 1, "project_id": number, "items": [], **self.times}
         project = Project(number, name, {"public": str(public).lower(), **metadata}, quota, allowlist)
         project.registry_id = self.registries[proxy]["id"] if proxy else 0
         self.projects[name] = self.projects_by_id[number] = project
         self.add_member(name, ADMIN, "projectAdmin")
+        if proxy:
+            rule = {"id": 1, "priority": 1, "action": "retain", "template": "nDaysSinceLastPull"}
+            self.set_retention(name, [{**rule, "params": {"nDaysSinceLastPull": 7}, **rules.selectors("**", "**")}])
         return project
 
     def delete_project(self, name: str) -> None:
@@ -159,7 +171,9 @@ class State:
         if project:
             self.projects[project].metadata["reuse_sys_cve_allowlist"] = "false"
 
-    def add_immutability(self, project: str, repositories: str = "**", tags: str = "**", disabled: bool = False) -> Json:
+    def add_immutability(
+        self, project: str, repositories: str = "**", tags: str = "**", disabled: bool = False
+    ) -> Json:
         """A pattern that starts with `!` excludes."""
         row = {"id": next(self._ids["immutability"]), "action": "immutable", "template": "immutable_template"}
         row.update(rules.selectors(repositories, tags), disabled=disabled)
@@ -228,7 +242,7 @@ class State:
         row = self._row("replications", name=name, filters=filters or None, enabled=True, override=True)
         row["src_registry"] = self.registries[source] if source else local
         row["dest_registry"] = self.registries[destination] if destination else local
-        row["trigger"] = {"type": trigger, "trigger_settings": {"cron": cron}}
+        row["trigger"] = {"type": trigger, "trigger_settings": {"cron": cron} if cron else {}}
         row.update(dest_namespace_replace_count=-1, speed=0, copy_by_chunk=False, single_active_replication=False)
         row.update(more)
         self.replications.append(row)
@@ -279,7 +293,9 @@ class State:
 
     def sign(self, repository: str, subject: Manifest, **times: Any) -> Manifest:
         """Pushes a cosign signature under its tag. For the referrer form, attach a `COSIGN_BUNDLE`."""
-        return self.push(f"{repository}:{artifacts.signature_tag(subject)}", artifacts.tagged_signature(subject), **times)
+        return self.push(
+            f"{repository}:{artifacts.signature_tag(subject)}", artifacts.tagged_signature(subject), **times
+        )
 
     def artifact(self, name: str) -> Artifact:
         """Looks up "shop/web:1.0" or "shop/web@sha256:…"."""
@@ -303,7 +319,9 @@ class State:
     def pull_times(self) -> dict[str, datetime]:
         """Returns the pull time of every tag and artifact, to compare before and after a copy."""
         tags = {f"{it.name}:{name}": tag.pulled for it in self.repositories() for name, tag in it.tags.items()}
-        return tags | {f"{it.name}@{key}": one.pulled for it in self.repositories() for key, one in it.artifacts.items()}
+        return tags | {
+            f"{it.name}@{key}": one.pulled for it in self.repositories() for key, one in it.artifacts.items()
+        }
 
 
 def split(name: str) -> tuple[str, str]:

@@ -12,6 +12,7 @@ from typing import Any
 import artifacts
 import rest_api
 from case import basic
+from content import INDEX, MANIFEST
 from faults import DROP
 from mock_harbor import Harbor
 from openapi import DESCRIPTION, violations
@@ -37,7 +38,7 @@ class MockTest(unittest.TestCase):
         stack.callback(self.connection.close)
 
     def start(self, path: str, headers: dict[str, str] | None = None, method: str = "GET") -> http.client.HTTPResponse:
-        headers = {**basic(ADMIN, ADMIN_PASSWORD), **(headers or {})}
+        headers = {"Accept": f"{MANIFEST}, {INDEX}", **basic(ADMIN, ADMIN_PASSWORD), **(headers or {})}
         path = path if path.startswith(("/v2", "/service")) else PREFIX + path
         self.connection.request(method, path, headers={name: value for name, value in headers.items() if value})
         return self.connection.getresponse()
@@ -69,7 +70,9 @@ class Description(MockTest):
             values = [{"id": it} for it in self.harbor.retentions]
         if "{repository_name}" in template:
             names = [(*it.name.split("/", 1), digest) for it in repositories for digest in it.artifacts]
-            values = [{"project_name": p, "repository_name": r.replace("/", "%252F"), "reference": d} for p, r, d in names]
+            values = [
+                {"project_name": p, "repository_name": r.replace("/", "%252F"), "reference": d} for p, r, d in names
+            ]
         return sorted({template.format(**it) + "?" for it in values})
 
     def test_every_route_matches_the_description(self) -> None:
@@ -123,6 +126,10 @@ class Listings(MockTest):
         self.assertEqual([it["type"] for it in signed["accessories"] + index["accessories"]], ["signature.cosign"] * 2)
         self.assertEqual((len(index["references"]), untagged["tags"]), (2, None))
         self.assertEqual(len(self.get(f"{WEB}?q=base%3D*")), 5)
+
+    def test_descriptions_are_escaped(self) -> None:
+        self.harbor.repository("shop/web").description = "> It's <b>"
+        self.assertEqual(self.get("/projects/shop/repositories/web")["description"], "&gt; It&#39;s &lt;b&gt;")
 
     def test_deleting_an_index_deletes_its_parts(self) -> None:
         self.harbor.delete(f"shop/web@{self.harbor.artifact('shop/web:v2.0').manifest.digest}")
@@ -190,11 +197,21 @@ class Pulls(MockTest):
         sbom = self.harbor.attach("payments/api", signed)
         self.harbor.push("scanned/app:vulnerable", severity="Critical")
         passed = ["payments/api:signed", f"payments/api:{artifacts.signature_tag(signed)}", "scanned/app:clean"]
-        refused = ["payments/api:unsigned", f"payments/api:{sbom.digest}", "scanned/app:unscanned", "scanned/app:vulnerable"]
+        refused = [
+            "payments/api:unsigned",
+            f"payments/api:{sbom.digest}",
+            "scanned/app:unscanned",
+            "scanned/app:vulnerable",
+        ]
         for name in passed + refused:
             for method in ("GET", "HEAD"):
-                response = self.send("/v2/" + name.replace(":", "/manifests/", 1), {"User-Agent": REPLICATION_AGENT}, method)
+                response = self.send(
+                    "/v2/" + name.replace(":", "/manifests/", 1), {"User-Agent": REPLICATION_AGENT}, method
+                )
                 self.assertEqual(response.status, 200 if name in passed else 412, name)
+
+    def test_a_manifest_needs_an_accept_header(self) -> None:
+        self.assertEqual(self.send("/v2/shop/web/manifests/v2.0", {"Accept": MANIFEST}).status, 404)
 
     def test_a_proxy_cache_lists_the_upstream_tags(self) -> None:
         self.assertEqual(self.get("/v2/dockerhub/library/nginx/tags/list")["tags"], ["1.25", "1.26", "1.27", "latest"])
