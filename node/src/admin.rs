@@ -14,6 +14,7 @@ mod cache;
 mod cluster;
 mod collection;
 mod connections;
+mod contents;
 mod credentials;
 mod descriptions;
 mod diagnostics;
@@ -91,8 +92,8 @@ use self::reflection::reflection;
 use crate::base::net::Bound;
 use crate::base::net::traffic::Traffic;
 use crate::base::telemetry::{Metrics, logs};
-use crate::content::registry::WriteAccess;
 use crate::content::registry::upload::Uploads;
+use crate::content::registry::{Registry, WriteAccess};
 use crate::exchange::import::Importer;
 use crate::exchange::notifications::Notifier;
 use crate::exchange::replication::Replicator;
@@ -101,6 +102,7 @@ use crate::maintenance::repository_policy::Policies;
 use crate::maintenance::verify::Verifier;
 use crate::maintenance::verify::scrub::Scrub;
 use crate::manage::browse::Browser;
+use crate::manage::promotion::Promoter;
 use crate::manage::resources::Resources;
 use roadstead_proto::rpc::admin::descriptions_server::DescriptionsServer;
 use roadstead_proto::rpc::admin::images_server::ImagesServer;
@@ -147,8 +149,9 @@ pub(crate) struct Features {
     pub(crate) policies: Policies,
     pub(crate) resources: Resources,
     pub(crate) replicator: Replicator,
-    pub(crate) importer: Option<Importer>,
+    pub(crate) importer: Option<(Importer, Registry)>,
     pub(crate) browser: Option<Arc<Browser>>,
+    pub(crate) promoter: Option<Arc<Promoter>>,
     pub(crate) warmer: Option<crate::content::cache_warming::Warmer>,
     pub(crate) mover: Option<Arc<crate::maintenance::store_move::Mover>>,
     pub(crate) scrub: Scrub,
@@ -163,6 +166,8 @@ pub(crate) struct Exposure {
     pub(crate) remote: Option<RemoteListener>,
     /// Receives the client connections that sick members forward to the peer port.
     pub(crate) traffic: Traffic,
+    /// Where commands reach the registry API.
+    pub(crate) registry_url: String,
 }
 
 /// Returns the page length for a requested limit. A limit of 0 selects the maximum.
@@ -207,6 +212,7 @@ impl Administration {
             replicator: Replicator::idle(tools.metadata.clone()),
             importer: None,
             browser: None,
+            promoter: None,
             warmer: None,
             mover: None,
             scrub: Scrub::new(tools.metadata.clone(), Default::default()),
@@ -227,6 +233,7 @@ impl Administration {
             requires_auth,
             remote,
             traffic,
+            registry_url,
         } = exposure;
         let Features {
             notifier,
@@ -235,6 +242,7 @@ impl Administration {
             replicator,
             importer,
             browser,
+            promoter,
             warmer,
             mover,
             scrub,
@@ -247,9 +255,10 @@ impl Administration {
             resources: resources.clone(),
             notifier,
         });
-        let migration = importer.map(|importer| migration::Service {
+        let migration = importer.map(|(importer, registry)| migration::Service {
             tools: tools.clone(),
             importer,
+            registry,
             stopped: stopped.clone(),
         });
         let store_move = mover.map(|mover| store_move::Service {
@@ -269,7 +278,11 @@ impl Administration {
         });
         let diagnostics = DiagnosticsServer::new(diagnostics::Service(tools.clone(), scrub));
         let descriptions = DescriptionsServer::new(descriptions::Service(tools.clone()));
-        let images = ImagesServer::new(images::Service(tools.clone()));
+        let images = ImagesServer::new(images::Service {
+            tools: tools.clone(),
+            promoter,
+            registry_url: registry_url.clone(),
+        });
         let in_use = InUseServer::new(in_use::Service(tools.clone()))
             .max_decoding_message_size(REPORT_MESSAGE_BYTES_MAX);
         let trash = TrashServer::new(trash::Service {
@@ -329,7 +342,10 @@ impl Administration {
             let service = CacheServer::new(cache::Service { warmer, stopped });
             routes = routes.add_service(Audited::new(service, &metadata));
         }
-        let routes = routes.add_service(SessionsServer::new(sessions::Service(accounts)));
+        let routes = routes.add_service(SessionsServer::new(sessions::Service {
+            accounts,
+            registry_url,
+        }));
         let probe = ProbeServer::new(sessions::Quorum(metadata.clone()));
         let v1 = reflection().build_v1().map_err(io::Error::other)?;
         let v1alpha = reflection().build_v1alpha().map_err(io::Error::other)?;

@@ -8,6 +8,7 @@
 mod access;
 mod audit;
 mod browse;
+mod bundle;
 mod cache;
 mod cluster;
 mod collection;
@@ -18,6 +19,7 @@ mod doctor;
 mod examples;
 mod export;
 mod garbage_collect;
+mod harbor;
 mod health;
 mod htpasswd;
 mod images;
@@ -32,6 +34,7 @@ mod progress;
 mod prompt;
 #[cfg(test)]
 mod reference;
+mod registry;
 mod remote;
 mod replication;
 mod repositories;
@@ -117,8 +120,10 @@ enum Command {
     Repository(repositories::Arguments),
     /// List tags, show the history of a tag, or restore an earlier value.
     Tag(tags::Arguments),
-    /// List, inspect and delete images.
+    /// List, inspect, copy and delete images.
     Image(images::Arguments),
+    /// Carry images to a registry without a network link, whole or as increments.
+    Bundle(bundle::Arguments),
     /// List, restore and purge deleted tags, images and repositories.
     Trash(trash::Arguments),
     /// Report the images that clusters run, so that the registry keeps them.
@@ -229,6 +234,7 @@ fn dispatch(arguments: Vec<OsString>) -> ExitCode {
         Command::Access(arguments) => remote::run(access::run(arguments)),
         Command::Tag(arguments) => remote::run(tags::run(arguments)),
         Command::Image(arguments) => remote::run(images::run(arguments)),
+        Command::Bundle(arguments) => remote::run(bundle::run(arguments)),
         Command::Trash(arguments) => remote::run(trash::run(arguments)),
         Command::InUse(arguments) => remote::run(in_use::run(arguments)),
         Command::Cache(arguments) => remote::run(cache::run(arguments)),

@@ -23,6 +23,7 @@ PAGES = {
     "history": ("r/shop/checkout:latest?tab=history", "Moved", "Created"),
     "manifest": ("r/shop/checkout:latest?tab=manifest", "schemaVersion"),
     "chart": ("r/charts/shop:1.2.0_build5", "Helm chart", "App version"),
+    "chart-values": ("r/charts/shop:1.2.0_build5?tab=values", "replicaCount"),
     "markup": ("r/sandbox/markup:1", "<script>alert(1)</script>", "are shortened"),
     "delete": ("delete/platform/base", "restore it from the trash"),
     "delete-in-use": ("delete/shop/checkout:latest", "in use by prod-eu", "frees no space"),
@@ -87,6 +88,24 @@ class Pages(PageTest):
 
     def tags(self, repository):
         return self.site.stage.run("crane", "ls", f"{self.site.address}/{repository}").stdout.split()
+
+    def test_copy_an_image(self):
+        self.site.push("staging/web:1.4", ("amd64", "arm64"), steps=STEPS[4:])
+        self.sign_in(self.site.url, "r/staging/web:1.4")
+        self.browser.activate("Copy image", "The tag defaults to 1.4")
+        self.check_layout("copy")
+        self.browser.tab_to("Target")
+        self.browser.press("platform/<b>" + ENTER)
+        self.browser.wait_for("`platform/<b>` is not a repository name")
+        self.assertRegex("".join(self.browser.errors()), "status of 400")
+        self.browser.tab_to("Target")
+        self.browser.evaluate("document.activeElement.select()")
+        self.browser.press("platform/web" + ENTER)
+        self.browser.wait_for("The image was copied to platform/web:1.4")
+        self.assertIn("Refused by a signatures rule", self.browser.text())
+        self.check_layout("copied")
+        self.browser.activate("platform/web:1.4", "linux/arm64")
+        self.assertEqual(self.tags("platform/web"), ["1.4"])
 
     def test_delete_a_tag_and_a_repository_and_restore_it(self):
         self.site.stage.run("crane", "tag", self.site.push("scratch:old", steps=STEPS[4:]), "new")

@@ -16,6 +16,7 @@ mod migration;
 mod mirror;
 mod policies;
 mod projects;
+mod promotion;
 mod restore;
 mod scanning;
 mod settings;

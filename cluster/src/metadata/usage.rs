@@ -10,7 +10,7 @@ pub(super) mod invariant;
 mod quota;
 
 pub(super) use self::quota::{check_manifest, check_quotas, check_upload, is_detailed};
-pub use self::quota::{headroom, upload_excess};
+pub use self::quota::{headroom, image_excess, upload_excess};
 
 use std::collections::BTreeSet;
 

@@ -153,6 +153,11 @@ impl Gateway {
                 let principal = authenticated.map_err(|error| self.refuse(head, caller, error))?;
                 caller.user = field(principal.name().unwrap_or_default());
                 caller.credential = principal.credential();
+                if need.is_rate_limited {
+                    let clients = &self.identities.clients;
+                    let counted = clients.limit(principal.name(), self.client(head));
+                    counted.map_err(|error| self.refuse(head, caller, error))?;
+                }
                 let role = principal.role();
                 if role >= Some(required) && principal.uses_token() && !need.accepts_tokens {
                     return Err(Status::permission_denied(

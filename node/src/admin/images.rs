@@ -1,18 +1,58 @@
 //! The `Images` service.
 
+use std::sync::Arc;
+
+use roadstead_cluster::RequestContext;
 use roadstead_proto::rpc::admin::images_server::Images;
-use roadstead_proto::rpc::admin::{DeleteImagesRequest, DeleteImagesResponse, DeletedImage};
+use roadstead_proto::rpc::admin::{
+    CopyImageRequest, CopyImageResponse, DeleteImagesRequest, DeleteImagesResponse, DeletedImage,
+};
+use serde_json::json;
 use tonic::{Request, Response, Status};
+use url::{Position, Url};
 
 use super::{RpcResult, Tools, audit, members};
 use crate::config::Action;
 use crate::content::image_deletion::{Plan, Target};
+use crate::manage::promotion::Promoter;
 
 #[derive(Debug)]
-pub(super) struct Service(pub(super) Tools);
+pub(super) struct Service {
+    pub(super) tools: Tools,
+    pub(super) promoter: Option<Arc<Promoter>>,
+    pub(super) registry_url: String,
+}
+
+impl Service {
+    /// Returns the call's context with the registry's address, which receivers of a push event need.
+    fn push_context(&self) -> RequestContext {
+        let mut context = RequestContext::current();
+        if let Some(caller) = context.caller.as_mut().map(Arc::make_mut)
+            && let Ok(url) = Url::parse(&self.registry_url)
+            && !matches!(url.host_str(), Some("0.0.0.0" | "[::]"))
+        {
+            url[Position::BeforeHost..Position::AfterPort].clone_into(&mut caller.host);
+            caller.base_url = format!("{}/", url.as_str().trim_end_matches('/'));
+        }
+        context
+    }
+}
 
 #[tonic::async_trait]
 impl Images for Service {
+    async fn copy_image(&self, request: Request<CopyImageRequest>) -> RpcResult<CopyImageResponse> {
+        let principal = members::principal(&request)?;
+        let CopyImageRequest { source, target } = request.into_inner();
+        audit::arguments(format!("source={source} target={target}"));
+        let promoter = self.promoter.as_ref();
+        let promoter = promoter.ok_or_else(|| Status::unimplemented("no registry is running"))?;
+        let (source, target) = promoter.parse(&principal, &source, &target).await?;
+        let copy = promoter.copy(&principal, &source, &target);
+        let copied = self.push_context().scope(copy).await?;
+        let json = json!(copied).to_string();
+        Ok(Response::new(CopyImageResponse { json }))
+    }
+
     async fn delete_images(
         &self,
         request: Request<DeleteImagesRequest>,
@@ -38,7 +78,13 @@ impl Images for Service {
         if let Some(member) = &member {
             member.require(Action::Delete, repository)?;
         }
-        let plan = Plan::new(&self.0.metadata, repository, &versions, member.is_none()).await?;
+        let plan = Plan::new(
+            &self.tools.metadata,
+            repository,
+            &versions,
+            member.is_none(),
+        )
+        .await?;
         let images = Vec::from_iter(plan.images.iter().map(|image| DeletedImage {
             digest: image.deletion.digest.clone(),
             tags: image.tags(),
@@ -53,7 +99,7 @@ impl Images for Service {
             if !force {
                 plan.check_unused("--force")?;
             }
-            plan.execute(self.0.write_access()?, &self.0.metadata)
+            plan.execute(self.tools.write_access()?, &self.tools.metadata)
                 .await?
         };
         let repository = repository.to_string();

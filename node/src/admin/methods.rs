@@ -22,6 +22,8 @@ pub(super) struct Need {
     /// Whether members and creators of projects may call it without the role. The handler must then
     /// confine them to their projects.
     pub(super) admits_members: bool,
+    /// Whether `http.ratelimit` applies, because the method does what a registry client does.
+    pub(super) is_rate_limited: bool,
 }
 
 const fn need(role: Option<Role>) -> Need {
@@ -29,12 +31,20 @@ const fn need(role: Option<Role>) -> Need {
         role,
         accepts_tokens: true,
         admits_members: false,
+        is_rate_limited: false,
     }
 }
 
 const fn or_member(need: Need) -> Need {
     Need {
         admits_members: true,
+        ..need
+    }
+}
+
+const fn rate_limited(need: Need) -> Need {
+    Need {
+        is_rate_limited: true,
         ..need
     }
 }
@@ -112,11 +122,13 @@ const SERVICES: &[(&str, Methods)] = &[
     ]),
     ("roadstead.admin.v1.Images", &[
         ("DeleteImages", or_member(ADMIN), Any),
+        ("CopyImage", rate_limited(or_member(ADMIN)), Any),
     ]),
     ("roadstead.admin.v1.InUse", &[
         ("BindSource", ADMIN, Any),
         ("ReportInUse", ADMIN, Any),
         ("ListSources", VIEWER, Any),
+        ("ListImagesInUse", VIEWER, Any),
         ("ForgetSource", ADMIN, Any),
     ]),
     ("roadstead.admin.v1.Migration", &[
@@ -125,6 +137,8 @@ const SERVICES: &[(&str, Methods)] = &[
         ("FinalizeImport", ADMIN, Any),
         ("Export", ADMIN, Any),
         ("GetBlob", ADMIN, Any),
+        ("ListContents", ADMIN, Any),
+        ("SetOriginTimes", ADMIN, Any),
     ]),
     ("roadstead.admin.v1.Probe", &[
         ("GetQuorum", PUBLIC, Any),

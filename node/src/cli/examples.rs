@@ -51,7 +51,14 @@ tag history team/app:latest
 tag restore team/app:latest
 image list team/app --untagged
 image inspect team/app:1.4
+image copy staging/app:1.4 prod/app
 image delete team/app:1.4 --dry-run
+bundle inventory
+bundle create 'prod/**' --without site.inventory --split 4GiB --sign key.pem -o week-12
+bundle create 'prod/**:v*' --since week-12 -o week-13.tar
+bundle import week-12 --verify key.pub --dry-run
+bundle import haul.tar.zst --prefix vendor
+bundle inspect week-12 --verify key.pub
 trash list team/app
 trash restore team/app:1.4
 trash purge team/app --dry-run
@@ -109,6 +116,7 @@ verify --hash
 import --dry-run
 import status
 import finalize
+import harbor https://harbor.example.com --username admin --password-stdin --plan harbor/
 export /var/lib/distribution
 health /etc/roadstead/config.yml
 htpasswd alice < password.txt >> /etc/roadstead/htpasswd

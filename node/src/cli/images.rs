@@ -1,4 +1,6 @@
-//! `roadstead image`: lists, inspects and deletes images.
+//! `roadstead image`: lists, inspects, copies and deletes images.
+
+mod copy;
 
 use std::io;
 
@@ -6,7 +8,7 @@ use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::browse_client::BrowseClient;
 use roadstead_proto::rpc::admin::images_client::ImagesClient;
 use roadstead_proto::rpc::admin::{
-    DeleteImagesRequest, DeleteImagesResponse, GetImageRequest, ListImagesRequest,
+    CopyImageRequest, DeleteImagesRequest, DeleteImagesResponse, GetImageRequest, ListImagesRequest,
 };
 use serde_json::{Value, json};
 use tonic::Code;
@@ -43,6 +45,13 @@ enum Command {
         /// REPOSITORY:TAG or REPOSITORY@DIGEST, with or without the registry's host.
         image: String,
     },
+    /// Copy an image with its platforms and signatures to another repository or tag.
+    Copy {
+        /// REPOSITORY:TAG or REPOSITORY@DIGEST, with or without the registry's host.
+        source: String,
+        /// REPOSITORY or REPOSITORY:TAG. The tag defaults to that of the source.
+        target: String,
+    },
     /// Move images to the trash, each with all its tags, platforms and attachments.
     Delete {
         /// REPOSITORY:TAG or REPOSITORY@DIGEST, all in one repository.
@@ -68,6 +77,9 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             untagged,
         } => list(&node, output, &which, untagged).await,
         Command::Inspect { image } => inspect(&node, output, image).await,
+        Command::Copy { source, target } => {
+            copy::run(&node, output, CopyImageRequest { source, target }).await
+        }
         Command::Delete {
             images,
             dry_run,
@@ -155,6 +167,18 @@ async fn list(
     browse::print(output, "images", &items, total, &table)
 }
 
+/// Describes a decision of the pull gate.
+fn pull_fields(pull: &Value) -> Vec<(&'static str, String)> {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let mut fields = vec![("pull", text(&pull["result"]))];
+    for violation in pull["violations"].as_array().into_iter().flatten() {
+        let [result, check, reason] = ["result", "check", "reason"].map(|it| text(&violation[it]));
+        fields.push(("rule", format!("{check} ({result}): the manifest {reason}")));
+        fields.push(("what to do", text(&violation["remedy"])));
+    }
+    fields
+}
+
 async fn inspect(node: &Node, output: Output, image: String) -> Result<(), CliError> {
     let mut client = BrowseClient::new(node.channel.clone()).max_decoding_message_size(usize::MAX);
     let first = image.split_once('/');
@@ -196,13 +220,8 @@ async fn inspect(node: &Node, output: Output, image: String) -> Result<(), CliEr
         ("part of", joined(&document["indexes"])),
         ("attached to", text(&document["subject"])),
         ("unsupported", text(&summary["scan"]["unsupported_os"])),
-        ("pull", text(&summary["pull"]["result"])),
     ];
-    for violation in all(&summary["pull"]["violations"]) {
-        let [result, check, reason] = ["result", "check", "reason"].map(|it| text(&violation[it]));
-        fields.push(("rule", format!("{check} ({result}): the manifest {reason}")));
-        fields.push(("what to do", text(&violation["remedy"])));
-    }
+    fields.extend(pull_fields(&summary["pull"]));
     fields.extend(all(&document["used_by"]).iter().map(|it| {
         (
             "in use by",

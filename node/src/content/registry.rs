@@ -19,7 +19,7 @@ pub(crate) mod replicas;
 pub(crate) mod repositories;
 mod repository_actor;
 pub(crate) mod room;
-mod signature_tags;
+pub(crate) mod signature_tags;
 mod transfer;
 pub mod upload;
 mod visibility;

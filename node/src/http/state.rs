@@ -38,7 +38,7 @@ pub struct Shared {
     pub(crate) registry: Registry,
     pub(super) health: Health,
     pub(crate) guard: Guard,
-    pub(super) gate: Gate,
+    pub(crate) gate: Gate,
     pub(super) puller: Puller,
     pub(super) metrics: Arc<Metrics>,
     pub(super) locations: Locations,

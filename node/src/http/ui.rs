@@ -7,6 +7,7 @@ mod admin;
 mod artifact;
 mod assets;
 mod confirm;
+mod copy;
 mod delete;
 mod description;
 mod feedback;
@@ -110,6 +111,7 @@ async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
         ("admin", page) => admin::serve(visit, page).await,
         ("projects", "") => Box::pin(projects::serve(visit)).await,
         ("p", name) => Box::pin(project::serve(visit, name.trim_end_matches('/'))).await,
+        ("copy", source) => Box::pin(copy::serve(visit, source)).await,
         ("describe", name) => Box::pin(description::edit(visit, &name.parse()?)).await,
         ("delete", target) => match parse_target(target)? {
             (name, None) => delete::repository(visit, name).await,

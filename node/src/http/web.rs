@@ -20,12 +20,14 @@ use crate::base::error::RegistryError;
 use crate::content::audit::field;
 use crate::content::registry::limits::QUOTED_PATH_MAX;
 use crate::manage::browse::{Browser, Parameters, present};
+use crate::manage::promotion::Promoter;
 use crate::manage::resources::Resources;
 
 #[derive(Debug)]
 pub(crate) struct Web {
     pub(crate) metadata: Metadata,
     pub(crate) browser: Arc<Browser>,
+    pub(crate) promoter: Arc<Promoter>,
     pub(crate) resources: Resources,
     /// The gRPC admin services, which are called in process.
     pub(crate) admin: Gateway,

@@ -45,6 +45,7 @@ use crate::maintenance::gc::limits::UNTAGGED_SCAN_INTERVAL;
 use crate::maintenance::gc::{Collector, CollectorOptions};
 use crate::maintenance::store_move::{self, Mover, Pair};
 use crate::maintenance::verify::Verifier;
+use crate::manage::promotion::Promoter;
 use crate::supply_chain::scan_queue;
 
 /// The running components of a node.
@@ -191,7 +192,7 @@ impl Serving {
         let scrub = super::diagnostics::start_scrub(
             environment,
             tools.verifier.clone(),
-            transfers,
+            transfers.clone(),
             cache.clone(),
             replicator.clone(),
         );
@@ -205,7 +206,7 @@ impl Serving {
         metrics.show_dropped("access", access_log.dropped());
         metrics.show_dropped("main", logs.dropped());
         let shared = Shared::new(
-            registry,
+            registry.clone(),
             health,
             Arc::clone(metrics),
             access_log.clone(),
@@ -216,6 +217,13 @@ impl Serving {
             shared.traffic.enable_tunnels(metadata.clone(), address);
         }
         let browser = Arc::new(shared.browser(metadata.clone()));
+        let promoter = Arc::new(Promoter::new(
+            transfers,
+            shared.gate.clone(),
+            cache.clone(),
+            importer.clone(),
+            events.notifier.clone(),
+        ));
         let exposure = admin::Exposure {
             identities: admin::Identities {
                 authenticator: http_guard.authenticator.clone(),
@@ -226,6 +234,7 @@ impl Serving {
             requires_auth: config.cluster.admin_access.requires_auth,
             remote: listeners.remote_administration,
             traffic: shared.traffic.clone(),
+            registry_url: super::listeners::registry_url(&config.http, &listeners.http),
         };
         let administration = Administration::start_with(
             listeners.administration,
@@ -236,8 +245,9 @@ impl Serving {
                 policies,
                 resources: resources.clone(),
                 replicator: replicator.clone(),
-                importer: Some(importer.clone()),
+                importer: Some((importer.clone(), registry)),
                 browser: Some(Arc::clone(&browser)),
+                promoter: Some(Arc::clone(&promoter)),
                 warmer: Some(warmer),
                 mover: Some(mover),
                 scrub: scrub.clone(),
@@ -248,6 +258,7 @@ impl Serving {
         let web = config.ui.is_enabled.then(|| Web {
             metadata: metadata.clone(),
             browser,
+            promoter,
             admin: administration.services.clone(),
             resources,
         });

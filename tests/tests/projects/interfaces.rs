@@ -9,7 +9,7 @@ use crate::web::fixture::page;
 /// A stranger, and then the roles of `shop` from guest to owner.
 const PEOPLE: [&str; 5] = ["boris", "gus", "dev", "mia", "olga"];
 
-/// The first of `PEOPLE` who may do it, a command, a request, and a page with the form that does it.
+/// The first of `PEOPLE` who may do it, a command, a request with its body, and a page with the form that does it.
 #[rustfmt::skip]
 const TABLE: &[(&str, &str, &str, &str, &str)] = &[
     ("gus",  "tag list shop/web",               "GET tags?repository=shop/web",                   "r/shop/web", ""),
@@ -18,6 +18,7 @@ const TABLE: &[(&str, &str, &str, &str, &str)] = &[
     ("gus",  "tag history shop/web:v1",         "GET history?repository=shop/web&tag=v1",         "r/shop/web:v1?tab=history", ""),
     ("gus",  "get project shop",                "GET projects/shop",                              "p/shop?tab=members", ""),
     ("gus",  "usage shop",                      "GET project-summary?project=shop",               "p/shop", ""),
+    ("dev",  "image copy shop/web:v1 shop/live", r#"POST image/copy {"source":"shop/web:v1","target":"shop/live"}"#, "copy/shop/web:v1@DIGEST", "target=shop/live"),
     ("mia",  "image delete shop/web:v1 --yes",  "DELETE image?repository=shop/web&reference=v1",  "delete/shop/web:v1", "confirm=shop/web:v1"),
     ("olga", "audit list --repository shop/**", "GET project-audit?project=shop",                 "p/shop?tab=audit", ""),
     ("olga", "robot renew shop+ci",             "POST robots/shop+ci/renew",                      "p/shop?tab=robots&renew=ci", "confirm=shop+ci days=9"),
@@ -41,13 +42,16 @@ fn every_interface_follows_one_table() {
             signed_in(&registry, name),
         );
         for (first, command, request, page, form) in TABLE {
-            let ((method, path), page) = (request.split_once(' ').unwrap(), format!("/ui/{page}"));
+            let (method, path) = request.split_once(' ').unwrap();
+            let (path, body) = path.split_once(' ').unwrap_or((path, ""));
+            let page = format!("/ui/{page}").replace("DIGEST", image.manifest.digest().as_str());
             let form = Vec::from_iter(form.split(' ').filter_map(|it| it.split_once('=')));
             let results = [
                 reset(operator.run(command).code == Some(0)),
                 reset(
                     api.request(method, &format!("/api/v1/{path}"))
                         .header("content-type", "application/json")
+                        .body(body)
                         .send()
                         .status
                         < 300,

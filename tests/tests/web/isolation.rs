@@ -75,6 +75,7 @@ fn body(method: &str, path: &str, url: &str) -> Value {
         ("PUT", Some("webhooks")) => json!({ "url": url }),
         ("PUT", Some("description")) => json!({ "text": "defaced" }),
         ("POST", Some("apply")) => json!({ "resources": [{ "kind": "Project", "name": "team" }] }),
+        ("POST", Some("image")) => json!({ "source": "team/app:1.0", "target": "rival/app" }),
         ("PUT" | "POST", _) => json!({}),
         _ => Value::Null,
     }

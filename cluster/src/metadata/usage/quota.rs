@@ -60,7 +60,8 @@ fn refusal<V: View + ?Sized>(
         .transpose()
 }
 
-fn image_excess<V: View + ?Sized>(
+/// Returns the quota that referencing these distinct blobs, given with their sizes, would exceed.
+pub fn image_excess<V: View + ?Sized>(
     view: &V,
     repository: &str,
     blobs: &[(&str, u64)],

@@ -6,7 +6,7 @@ use roadstead_proto::rpc::metadata::QuotaExcess;
 use super::RegistryError;
 
 /// Builds the error for `Reason::Immutable` from the refusal's `details`.
-pub(super) fn immutable(details: &[String]) -> RegistryError {
+pub(crate) fn immutable(details: &[String]) -> RegistryError {
     RegistryError::Denied(match details.first() {
         Some(tag) => format!(
             "tag `{tag}` is immutable: the repository policy does not allow moving it or deleting \

@@ -229,6 +229,20 @@ impl Registry {
 }
 
 impl Push<'_> {
+    /// Applies `policy.repository.classes` to a manifest, unless an operator configured the copy.
+    pub(crate) fn check_class(
+        &self,
+        repository: &RepositoryName,
+        declared: Option<&MediaType>,
+        body: &[u8],
+    ) -> Result<(), RegistryError> {
+        let Some(client) = self.client else {
+            return Ok(());
+        };
+        let is_granted = |class: &str| client.may_push_class(repository.as_str(), class);
+        self.registry.policy.check_class(body, declared, is_granted)
+    }
+
     /// Stores a manifest and sets `tags` (end-7). If `expected` is set, the body must have that
     /// digest.
     pub(crate) async fn put_manifest(
@@ -241,10 +255,7 @@ impl Push<'_> {
         body: Bytes,
     ) -> Result<Pushed, RegistryError> {
         let registry = self.registry;
-        if let Some(client) = self.client {
-            let is_granted = |class: &str| client.may_push_class(repository.as_str(), class);
-            registry.policy.check_class(&body, declared, is_granted)?;
-        }
+        self.check_class(repository, declared, &body)?;
         let algorithm = expected.map_or(Algorithm::Sha256, Digest::algorithm);
         let digest = algorithm.digest(&body);
         if let Some(expected) = expected.filter(|expected| **expected != digest) {

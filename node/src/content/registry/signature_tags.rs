@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::Registry;
 use crate::base::error::RegistryError;
 
-fn layers(body: &[u8]) -> Vec<Value> {
+pub(crate) fn layers(body: &[u8]) -> Vec<Value> {
     match serde_json::from_slice::<Value>(body)
         .unwrap_or_default()
         .get_mut("layers")
@@ -23,7 +23,7 @@ fn layers(body: &[u8]) -> Vec<Value> {
 }
 
 /// Returns what identifies a signature. Tools differ in the other fields that they write back.
-fn signature(layer: &Value) -> String {
+pub(crate) fn signature(layer: &Value) -> String {
     format!("{} {}", layer["digest"], layer["annotations"])
 }
 

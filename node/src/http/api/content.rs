@@ -1,4 +1,4 @@
-//! The operations that delete and restore images, and those on descriptions.
+//! The operations that copy, delete and restore images, and those on descriptions.
 
 use actix_web::http::StatusCode;
 use roadstead_proto::rpc::admin::TrashedItem;
@@ -15,9 +15,10 @@ use crate::http::web::WebError;
 use crate::http::web::content::{Editor, list_trash};
 use crate::manage::browse::{Page, present};
 use crate::manage::descriptions;
+use crate::manage::promotion::ImageCopy;
 
 #[derive(OpenApi)]
-#[openapi(paths(description, set_description, delete_image, trash, restore))]
+#[openapi(paths(description, set_description, copy_image, delete_image, trash, restore))]
 pub(super) struct Operations;
 
 #[derive(Serialize, ToSchema)]
@@ -35,6 +36,17 @@ struct NewDescription {
     text: String,
     /// The version that the description must have, like `If-Match`.
     version: Option<u64>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct NewCopy {
+    /// `REPOSITORY:TAG` or `REPOSITORY@DIGEST`, with or without the registry's host.
+    #[schema(example = "team/app:1.0")]
+    source: String,
+    /// `REPOSITORY` or `REPOSITORY:TAG`. The tag defaults to that of the source.
+    #[schema(example = "team/release")]
+    target: String,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -103,6 +115,15 @@ fn describe(row: state::Description) -> Result<Reply, WebError> {
         updated_at_unix_ms: present(row.updated_at_unix_ms),
     });
     Ok(reply?.with_version(row.version))
+}
+
+/// Copies an image with its platforms and attachments to another repository or tag.
+#[utoipa::path(post, path = "/image/copy", request_body = NewCopy, responses((status = OK, body = ImageCopy)))]
+pub(super) async fn copy_image(call: &Call<'_>, body: &[u8]) -> Result<Reply, WebError> {
+    let NewCopy { source, target } = parse(body)?;
+    let (promoter, principal) = (&call.web.promoter, &call.principal);
+    let (source, target) = promoter.parse(principal, &source, &target).await?;
+    Reply::json(&promoter.copy(principal, &source, &target).await?)
 }
 
 /// Deletes an image with all its tags, platforms and attachments.

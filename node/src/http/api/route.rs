@@ -14,6 +14,7 @@ pub(in crate::http) enum Route<'a> {
     Query(&'a str),
     Description,
     Image,
+    ImageCopy,
     Trash,
     Restore,
     Apply,
@@ -48,6 +49,7 @@ impl<'a> Route<'a> {
         match path {
             "description" => Self::Description,
             "image" => Self::Image,
+            "image/copy" => Self::ImageCopy,
             "trash" => Self::Trash,
             "trash/restore" => Self::Restore,
             "apply" => Self::Apply,
@@ -95,6 +97,7 @@ impl<'a> Route<'a> {
             Self::Resource(..) => "GET, HEAD, PUT, DELETE",
             Self::RetentionPreview => "GET, HEAD, POST",
             Self::Restore
+            | Self::ImageCopy
             | Self::Apply
             | Self::RobotSecret(_)
             | Self::RobotRenewal(_)
@@ -137,6 +140,7 @@ impl<'a> Route<'a> {
         match self {
             Self::Description => content::set_description(call, body).await,
             Self::Image => content::delete_image(call, editor).await,
+            Self::ImageCopy => content::copy_image(call, body).await,
             Self::Restore => content::restore(call, editor).await,
             Self::Apply => resources::apply(call, body).await,
             Self::Resource(kind, name) if call.request.method() == Method::DELETE => {

@@ -9,7 +9,9 @@ use super::format::{DigestText, Number};
 use super::{Layout, Visit, WebError, delete, render};
 use crate::base::error::RegistryError;
 use crate::config::Action;
-use crate::manage::browse::{Artifact, Batch, Child, Kind, Layer, Pair, Sbom, Scan, TagChange};
+use crate::manage::browse::{
+    Artifact, Batch, ChartFile, ChartText, Child, Kind, Layer, Pair, Sbom, Scan, TagChange,
+};
 use crate::supply_chain::vulnerabilities::Packages;
 
 #[derive(Template)]
@@ -26,8 +28,10 @@ struct ArtifactPage<'a> {
     packages: Option<Packages>,
     history: Batch<TagChange>,
     manifest: Option<String>,
+    chart_file: Option<ChartText>,
     /// The sources that run the image.
     users: Vec<(String, InUseImage)>,
+    may_copy: bool,
     may_delete: bool,
 }
 
@@ -51,7 +55,9 @@ pub(super) async fn show(
             next: None,
         },
         manifest: None,
+        chart_file: None,
         users: Vec::new(),
+        may_copy: super::copy::is_offered(visit),
         may_delete: delete::authorize(visit, Action::Delete, name).is_ok(),
     };
     page.users = browser
@@ -77,6 +83,14 @@ pub(super) async fn show(
                 page.packages = browser.packages(principal, name, &sbom).await?;
             }
         }
+        (tab @ ("readme" | "values"), _) if page.artifact.summary.kind == Kind::Chart => {
+            let file = match tab {
+                "readme" => ChartFile::Readme,
+                _ => ChartFile::Values,
+            };
+            let text = Box::pin(browser.chart_file(principal, name, &digest, file));
+            page.chart_file = Some(text.await?);
+        }
         ("manifest", _) => page.manifest = browser.source(principal, name, &digest).await?,
         ("history", Reference::Tag(tag)) => {
             page.history = browser
@@ -94,6 +108,8 @@ impl ArtifactPage<'_> {
         let summary = &self.artifact.summary;
         let tabs = [
             ("overview", "Overview", true),
+            ("readme", "README", summary.kind == Kind::Chart),
+            ("values", "Values", summary.kind == Kind::Chart),
             (
                 "vulnerabilities",
                 "Vulnerabilities",

@@ -1,0 +1,52 @@
+//! Copies an image to another repository or tag.
+
+use actix_web::HttpResponse;
+use askama::Template;
+
+use super::feedback::Feedback;
+use super::format::DigestText;
+use super::{Layout, Visit, WebError};
+use crate::content::image_deletion::{Target, Version};
+use crate::manage::promotion::ImageCopy;
+
+#[derive(Template)]
+#[template(path = "copy.html")]
+struct CopyPage<'a> {
+    layout: Layout,
+    feedback: &'a Feedback<'a>,
+    source: &'a Target,
+    digest: String,
+    copied: Option<ImageCopy>,
+}
+
+pub(super) fn is_offered(visit: &Visit<'_>) -> bool {
+    visit.editor().is_ok() && visit.shared.registry.policy().check_write().is_ok()
+}
+
+/// `source` has a digest, so that the image which the user saw is copied even if its tag has moved.
+pub(super) async fn serve(visit: &Visit<'_>, source: &str) -> Result<HttpResponse, WebError> {
+    visit.editor()?;
+    let source: Target = source.parse()?;
+    let Some(Version::Digest(digest)) = &source.version else {
+        return Err(WebError::NotFound);
+    };
+    let (mut feedback, mut copied) = (Feedback::none(visit), None);
+    if visit.is_post() {
+        match copy(visit, &source).await {
+            Ok(result) => copied = Some(result),
+            Err(failure) => feedback = Feedback::failed(visit, &failure),
+        }
+    }
+    feedback.render(&CopyPage {
+        layout: visit.layout("Copy image"),
+        feedback: &feedback,
+        source: &source,
+        digest: digest.to_string(),
+        copied,
+    })
+}
+
+async fn copy(visit: &Visit<'_>, source: &Target) -> Result<ImageCopy, WebError> {
+    let (principal, target) = (visit.principal()?, visit.field("target").parse()?);
+    Ok(visit.web.promoter.copy(principal, source, &target).await?)
+}

@@ -1,0 +1,264 @@
+//! Copies an image to another repository or tag of this registry.
+//!
+//! A copy is a pull of the source and a push to the target by the caller. `source` reads the whole
+//! image through the pull gate, and `target` checks all of it before the first write, so that a
+//! refusal leaves nothing behind. The target's tag is a new push, with the time of the copy.
+
+mod limits;
+mod names;
+mod signatures;
+mod source;
+mod target;
+
+use std::fmt;
+
+use futures::future::BoxFuture;
+use roadstead_cluster::RequestContext;
+use roadstead_cluster::metadata::import;
+use roadstead_proto::rpc::state::Event;
+use roadstead_proto::rpc::state::event::Kind;
+use roadstead_proto::rpc::state::import::Phase;
+use roadstead_proto::{Reference, RepositoryName, Tag};
+use serde::Serialize;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use utoipa::ToSchema;
+
+use self::limits::COPIES_MAX;
+use self::source::Image;
+use crate::auth::Principal;
+use crate::base::error::{OperationError, RegistryError, with_causes};
+use crate::config::Action;
+use crate::content::image_deletion::{Target, Version};
+use crate::content::registry::limits::CAPACITY_TIMEOUT;
+use crate::content::registry::{Registry, Transfers};
+use crate::exchange::import::Importer;
+use crate::exchange::notifications::Notifier;
+use crate::exchange::pull_through::{Cache, CachedRepository};
+use crate::manage::resources::ResourceError;
+use crate::supply_chain::gate::{Decision, Gate};
+use crate::supply_chain::manifest_pull::Puller;
+
+/// The result of a copy.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct ImageCopy {
+    /// The repository that was read.
+    pub(crate) source: String,
+    /// The repository that was written.
+    pub(crate) repository: String,
+    pub(crate) tag: String,
+    pub(crate) digest: String,
+    /// The image that the tag pointed to before, if it was another one.
+    pub(crate) previous_digest: Option<String>,
+    /// False if the target already had the tag, the image and all its attachments.
+    pub(crate) is_changed: bool,
+    /// The image, its platforms and its attachments.
+    pub(crate) manifests: usize,
+    /// Those of them that the target did not have.
+    pub(crate) added_manifests: usize,
+    /// The manifests that an index lists but the source lacks, where validation allows that.
+    pub(crate) missing_manifests: Vec<String>,
+    /// What the target's pull gate does now.
+    pub(crate) pull: Decision,
+    /// The platform manifest that `pull` is about, if the gate stops it but serves its index.
+    pub(crate) stopped_platform: Option<String>,
+}
+
+/// Copies images for the CLI, the JSON API and the web UI.
+pub(crate) struct Promoter {
+    transfers: Transfers,
+    gate: Gate,
+    puller: Puller,
+    cache: Option<Cache>,
+    importer: Importer,
+    notifier: Notifier,
+    slots: Semaphore,
+}
+
+impl fmt::Debug for Promoter {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Promoter").finish_non_exhaustive()
+    }
+}
+
+fn may(principal: &Principal, action: Action, name: &RepositoryName) -> bool {
+    principal.is_admin() || principal.may(action, name.as_str())
+}
+
+/// Also the error for an image that the caller may not see.
+fn not_found(source: &Target) -> OperationError {
+    OperationError::NotFound(format!(
+        "image {source} does not exist, or you do not have access to it"
+    ))
+}
+
+impl Promoter {
+    pub(crate) fn new(
+        transfers: Transfers,
+        gate: Gate,
+        cache: Option<Cache>,
+        importer: Importer,
+        notifier: Notifier,
+    ) -> Self {
+        Self {
+            puller: Puller::new(transfers.registry.clone(), gate.clone()),
+            transfers,
+            gate,
+            cache,
+            importer,
+            notifier,
+            slots: Semaphore::new(COPIES_MAX),
+        }
+    }
+
+    fn registry(&self) -> &Registry {
+        &self.transfers.registry
+    }
+
+    /// Copies an image with its platforms and attachments, and then tags it.
+    pub(crate) fn copy<'a>(
+        &'a self,
+        principal: &'a Principal,
+        source: &'a Target,
+        target: &'a Target,
+    ) -> BoxFuture<'a, Result<ImageCopy, ResourceError>> {
+        Box::pin(async move {
+            let (version, tag) = names::versions(source, target)?;
+            let name = &target.repository;
+            if !may(principal, Action::Push, name) {
+                return Err(ResourceError::Forbidden(format!(
+                    "copying an image to {name} requires push access to it"
+                )));
+            }
+            if !may(principal, Action::Pull, &source.repository) {
+                return Err(not_found(source).into());
+            }
+            Ok(self.run(principal, (source, version), (name, tag)).await?)
+        })
+    }
+
+    async fn run(
+        &self,
+        principal: &Principal,
+        (source, version): (&Target, &Version),
+        (name, tag): (&RepositoryName, &Tag),
+    ) -> Result<ImageCopy, OperationError> {
+        let (registry, from) = (self.registry(), &source.repository);
+        let push = registry.push_as(principal)?;
+        let slot = timeout(CAPACITY_TIMEOUT, self.slots.acquire()).await;
+        let _slot = slot.map_err(|_| RegistryError::TooMany("image copies"))?;
+        registry.check_metadata().await?;
+        if self.cached(name).await?.is_some() {
+            return Err(RegistryError::CacheReadOnly.into());
+        }
+        names::check_not_a_host(registry, name)?;
+        self.check_imported(from).await?;
+        let reference = match version {
+            Version::Tag(tag) => Reference::Tag(tag.clone()),
+            Version::Digest(short) => {
+                let digest = short.in_repository(registry.metadata(), from).await?;
+                Reference::Digest(digest.parse().map_err(RegistryError::from)?)
+            }
+        };
+        let image = Box::pin(source::read(self, principal, from, &reference)).await?;
+        let image = image.ok_or_else(|| not_found(source))?;
+        let writer = target::Writer {
+            transfers: &self.transfers,
+            push,
+            from,
+            name,
+        };
+        let written = Box::pin(writer.write(&image, tag)).await?;
+        let digest = image.root().digest.to_string();
+        self.record_pull(from, &reference, &digest);
+        let decided = Box::pin(self.decide(name, tag, &image)).await;
+        let (pull, stopped_platform) = decided.unwrap_or_else(|error| {
+            tracing::warn!(
+                error = with_causes(&error),
+                "cannot apply the pull gate to a copied image"
+            );
+            (Decision::UNKNOWN, None)
+        });
+        Ok(ImageCopy {
+            source: from.to_string(),
+            repository: name.to_string(),
+            tag: tag.to_string(),
+            digest,
+            previous_digest: written.previous_digest,
+            is_changed: written.is_changed,
+            manifests: image.parts.len(),
+            added_manifests: written.manifests,
+            missing_manifests: image.missing,
+            pull,
+            stopped_platform,
+        })
+    }
+
+    async fn cached(
+        &self,
+        name: &RepositoryName,
+    ) -> Result<Option<CachedRepository>, RegistryError> {
+        match &self.cache {
+            Some(cache) => cache.current_repository(name).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Fails while an import may still add signatures or platforms to a repository.
+    async fn check_imported(&self, name: &RepositoryName) -> Result<(), RegistryError> {
+        let import = self.registry().read_rows(|view| import::state(view))?;
+        if import.phase() == Phase::Images {
+            let tree = self.importer.tree(&import);
+            let is_pending = tree.has_directory(name.as_str()).await;
+            if is_pending.map_err(RegistryError::store)? {
+                return Err(RegistryError::Importing);
+            }
+        }
+        Ok(())
+    }
+
+    /// Tells retention and webhooks that the source was pulled.
+    fn record_pull(&self, name: &RepositoryName, reference: &Reference, digest: &str) {
+        self.registry().pulls().record(name.as_str(), digest);
+        if self.notifier.wants_pulls() {
+            self.notifier.pulled(Event {
+                kind: Kind::ManifestPull.into(),
+                caller: RequestContext::current().caller.as_deref().cloned(),
+                repository: name.to_string(),
+                digest: digest.to_owned(),
+                tag: match reference {
+                    Reference::Tag(tag) => tag.to_string(),
+                    Reference::Digest(_) => String::new(),
+                },
+                ..Event::default()
+            });
+        }
+    }
+
+    /// Returns the gate's decision on the new tag. The gate serves an index while some platform
+    /// still waits for its scan, so the first platform that it stops is reported instead.
+    async fn decide(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        image: &Image,
+    ) -> Result<(Decision, Option<String>), RegistryError> {
+        self.registry().check_metadata().await?;
+        let (reference, root) = (Reference::Tag(tag.clone()), &image.root().digest);
+        let overall = self.gate.decision(name, &reference, root.as_str()).await?;
+        if !overall.stops() {
+            for part in image.platforms() {
+                let digest = &part.document.digest;
+                let reference = Reference::Digest(digest.clone());
+                let own = self
+                    .gate
+                    .decision(name, &reference, digest.as_str())
+                    .await?;
+                if own.stops() {
+                    return Ok((own, Some(digest.to_string())));
+                }
+            }
+        }
+        Ok((overall, None))
+    }
+}

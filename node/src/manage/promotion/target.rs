@@ -1,0 +1,218 @@
+//! Writes an image as a client that pushes it, after checking that the target will accept all of it.
+//!
+//! The checks only avoid leftovers. `apply` decides each write again.
+
+use std::collections::BTreeMap;
+use std::slice;
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use futures::{StreamExt, stream};
+use roadstead_cluster::metadata::notices;
+use roadstead_cluster::{policy, read, usage};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::{Algorithm, Digest, Reference, RepositoryName, Tag};
+
+use super::limits::BLOBS_IN_FLIGHT_MAX;
+use super::signatures::Update;
+use super::source::{Image, Part};
+use crate::base::error::policy::{immutable, quota_exceeded};
+use crate::base::error::{OperationError, RegistryError};
+use crate::base::remote_registry::Document;
+use crate::content::registry::{Provenance, Push, Registry, Transfers};
+
+/// What a copy changed.
+pub(super) struct Written {
+    pub(super) is_changed: bool,
+    pub(super) manifests: usize,
+    pub(super) previous_digest: Option<String>,
+}
+
+pub(super) struct Writer<'a> {
+    pub(super) transfers: &'a Transfers,
+    pub(super) push: Push<'a>,
+    pub(super) from: &'a RepositoryName,
+    pub(super) name: &'a RepositoryName,
+}
+
+impl Writer<'_> {
+    fn registry(&self) -> &Registry {
+        &self.transfers.registry
+    }
+
+    /// Writes the blobs, the manifests, cosign's tags and then `tag`. Skips what the target has.
+    pub(super) async fn write(&self, image: &Image, tag: &Tag) -> Result<Written, OperationError> {
+        let root = image.root();
+        let current = self.tagged(tag).await?;
+        let is_tagged = current.as_deref() == Some(root.digest.as_str());
+        if !is_tagged {
+            self.check_movable(tag).await?;
+        }
+        let (mut absent, mut blobs) = (Vec::new(), BTreeMap::new());
+        for part in &image.parts {
+            let is_absent = self.check(part).await?;
+            if is_absent {
+                absent.push(part);
+            }
+            // Where validation is relaxed, a manifest can be present without its blobs.
+            if is_absent || part.tag.is_none() {
+                for content in part.document.manifest.requirements() {
+                    blobs.extend(image.blobs.get_key_value(content.digest));
+                }
+            }
+        }
+        self.check_quota(&root.digest, &blobs).await?;
+
+        let mut is_changed = !is_tagged || !absent.is_empty();
+        for batch in Vec::from_iter(blobs.into_keys()).chunks(BLOBS_IN_FLIGHT_MAX) {
+            let mut mounts = Vec::new();
+            for digest in batch {
+                mounts.push(Box::pin(self.mount(digest)));
+            }
+            is_changed |= try_join_all(mounts).await?.contains(&true);
+        }
+        // An image without attachments arrives with its tag, in one event.
+        let arrives_with_tag = !is_tagged && image.root + 1 == image.parts.len();
+        for Part { document, tag } in &absent {
+            if tag.is_none() && !(arrives_with_tag && document.digest == root.digest) {
+                self.put(document, &[]).await?;
+            }
+        }
+        for Part { document, tag } in &absent {
+            if let Some(tag) = tag {
+                self.attach(tag, document).await?;
+            }
+        }
+        if !is_tagged {
+            self.put(root, slice::from_ref(tag)).await?;
+        }
+        Ok(Written {
+            is_changed,
+            manifests: absent.len(),
+            previous_digest: current.filter(|_| !is_tagged),
+        })
+    }
+
+    /// Returns the digest that a tag of the target points to.
+    async fn tagged(&self, tag: &Tag) -> Result<Option<String>, OperationError> {
+        let metadata = self.registry().metadata();
+        let row = metadata.read(|view| read::tag(view, self.name.as_str(), tag.as_str()));
+        Ok(row.await?.map(|row| row.digest))
+    }
+
+    async fn check_movable(&self, tag: &Tag) -> Result<(), OperationError> {
+        let (metadata, name) = (self.registry().metadata(), self.name.as_str());
+        let is_fixed = metadata.read(|view| {
+            Ok(read::tag(view, name, tag.as_str())?.is_some()
+                && policy::is_immutable(view, name, tag.as_str())?)
+        });
+        if is_fixed.await? {
+            return Err(immutable(&[tag.to_string()]).into());
+        }
+        Ok(())
+    }
+
+    /// Fails if the target refuses a manifest. Returns whether it must be written.
+    async fn check(&self, Part { document, tag }: &Part) -> Result<bool, OperationError> {
+        let (registry, name) = (self.registry(), self.name);
+        let rules = registry.pull_rules();
+        rules.check_digest(name, &document.digest)?;
+        for content in document.manifest.requirements() {
+            rules.check_digest(name, content.digest)?;
+        }
+        let media_type = Some(&document.manifest.media_type);
+        self.push.check_class(name, media_type, &document.body)?;
+        registry.policy().check_urls(&document.manifest)?;
+        if let Some(tag) = tag {
+            if self.update(tag, document).await? == Update::Keep {
+                return Ok(false);
+            }
+            self.check_movable(tag).await?;
+            return Ok(true);
+        }
+        // Like a client's `HEAD`, this keeps an untagged manifest from being collected.
+        let reference = Reference::Digest(document.digest.clone());
+        match registry.stat_manifest(name, &reference).await {
+            Ok(found) => Ok(registry.may_lack_blobs(name.as_str(), &found.digest)?),
+            Err(RegistryError::ManifestUnknown(_)) => Ok(true),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn check_quota(
+        &self,
+        image: &Digest,
+        blobs: &BTreeMap<&Digest, &u64>,
+    ) -> Result<(), OperationError> {
+        let (metadata, name) = (self.registry().metadata(), self.name.as_str());
+        let blobs = Vec::from_iter(blobs.iter().map(|(digest, size)| (digest.as_str(), **size)));
+        let excess = metadata.read(|view| usage::image_excess(view, name, &blobs));
+        let Some(excess) = excess.await? else {
+            return Ok(());
+        };
+        // The refusal stands even if no notice can be recorded.
+        let notice = notices::quota_exceeded(name, image.as_str(), &excess);
+        let _ = Box::pin(metadata.propose(Action::RecordNotice(notice))).await;
+        Err(quota_exceeded(&excess).into())
+    }
+
+    /// Returns `false` if the target already has the blob.
+    async fn mount(&self, digest: &Digest) -> Result<bool, OperationError> {
+        match self.registry().stat_blob(self.name, digest).await {
+            Ok(_) => return Ok(false),
+            Err(RegistryError::BlobUnknown(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+        if !self
+            .push
+            .mount_blob(self.name, digest, Some(self.from))
+            .await?
+        {
+            return Err(OperationError::Conflict(format!(
+                "{digest} was deleted, blocked or found damaged in {} during the copy",
+                self.from
+            )));
+        }
+        Ok(true)
+    }
+
+    async fn put(&self, document: &Document, tags: &[Tag]) -> Result<(), RegistryError> {
+        let pushed = self.push.put_manifest(
+            Provenance::Client,
+            self.name,
+            Some(&document.digest),
+            tags,
+            Some(&document.manifest.media_type),
+            document.body.clone(),
+        );
+        Box::pin(pushed).await.map(drop)
+    }
+
+    async fn update(&self, tag: &Tag, incoming: &Document) -> Result<Update, OperationError> {
+        let (metadata, name) = (self.registry().metadata(), self.name.as_str());
+        let existing = metadata.read(|view| match read::tag(view, name, tag.as_str())? {
+            Some(row) => read::manifest_body(view, name, &row.digest).map(Some),
+            None => Ok(None),
+        });
+        let existing = existing.await?;
+        Ok(existing.map_or(Update::Replace, |it| Update::of(tag, &it, &incoming.body)))
+    }
+
+    /// Writes one of cosign's tags. It is read again, in case someone has signed since the check.
+    async fn attach(&self, tag: &Tag, document: &Document) -> Result<(), OperationError> {
+        let tags = slice::from_ref(tag);
+        match self.update(tag, document).await? {
+            Update::Keep => {}
+            Update::Replace => self.put(document, tags).await?,
+            Update::Merge { manifest, config } => {
+                let (digest, size) = (Algorithm::Sha256.digest(&config), config.len() as u64);
+                let chunks = stream::iter([Ok::<Bytes, RegistryError>(config)]).boxed();
+                Box::pin(self.transfers.write(self.name, &digest, size, chunks)).await?;
+                let (push, name) = (self.push, self.name);
+                Box::pin(push.put_manifest(Provenance::Client, name, None, tags, None, manifest))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+}

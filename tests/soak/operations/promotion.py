@@ -1,0 +1,84 @@
+"""`image copy` between the repositories of one site."""
+
+import json
+import time
+
+import writes
+from failure import require
+from images import short, signature_tag
+from ledger import Push
+from operations import SKIPPED, operation
+from operations.content import MOVING_TAGS, any_tag, new_version, target_at
+
+FEATURE = "promotion"
+RELEASES = "local/releases"
+REFUSED = 7
+
+
+def new_image(world, rng):
+    """An image that shares no manifest, so that it has only the attachments which the operation adds."""
+    images = world.ledger.images
+    while True:
+        known = set(images)
+        image = images.index(rng) if rng.random() < 0.5 else images.image(rng)
+        if not images.parts({image.digest}) & known:
+            return image
+
+
+def attach(world, rng, site, repository, subject, is_signature):
+    """Returns an attachment and its tag in a list, which is empty if the push was refused."""
+    images = world.ledger.images
+    attachment = images.signature(rng, subject) if is_signature else images.referrer(rng, subject)
+    tag = signature_tag(subject.digest) if is_signature else None
+    if is_signature:
+        world.notes.setdefault("signed", set()).add((repository, subject.digest))
+    return [(attachment, tag)] if writes.push(world, site, repository, attachment, tag) else []
+
+
+def copy(world, site, source, target, expected):
+    """Records the manifests and tags that the copy must write, and returns its result unless it was refused."""
+    (repository, _, _), began = target.partition(":"), time.time()
+    result = site.admin("image", "copy", source, target, "--output", "json", allow=(REFUSED,))
+    world.log(f"  {site.name} image copy {source[:-56]} {target}: {result.stderr.strip() or 'ok'}")
+    if result.returncode:
+        book = world.ledger.books[site.name]
+        is_over_quota = "quota" in result.stderr and book.has_quota(repository)
+        is_immutable = "immutable" in result.stderr and book.rules("immutability", repository)
+        require(is_over_quota or is_immutable, f"{site.name} refused a copy for no reason: {result.stderr}")
+        world.ledger.changed.add(repository)
+        return None
+    for image, tag in expected:
+        world.ledger.pushed(site.name, repository, tag, Push(image.digest, began), True, False)
+        if tag and image.subject:
+            world.notes["signed"].add((repository, image.subject))
+    return json.loads(result.stdout)
+
+
+@operation(FEATURE)
+def copy_image(world, rng):
+    """The copy must then pull whole, survive what a push survives, and reach the targets of rules."""
+    if not world.supports("image", "copy"):
+        return SKIPPED
+    site = rng.choice(world.sites)
+    if (site, RELEASES) not in world.targets:
+        world.targets.append((site, RELEASES))
+    origin = target_at(world, rng, site)
+    repository = rng.choice([name for registry, name in world.targets if registry is site and name != origin])
+    image, tag = new_image(world, rng), any_tag(world, rng)
+    if not writes.push(world, site, origin, image, new_version(world)):
+        return None
+    parts = [(it, None) for it in (*image.children, image)]
+    for subject in (*image.children, image):
+        if rng.random() < 0.5:
+            parts += attach(world, rng, site, origin, subject, is_signature=rng.random() < 0.5)
+    names = (site, f"{origin}@{image.digest}", f"{repository}:{tag}")
+    if not (copied := copy(world, *names, [*parts, (image, tag)])):
+        return None
+    require(copied["manifests"] == len(parts), f"{site.name} copied another unit than {short(image.digest)}: {copied}")
+    # Another site may move such a tag before the repeat.
+    if tag in MOVING_TAGS:
+        return None
+    later = attach(world, rng, site, origin, image, is_signature=False) if rng.random() < 0.5 else []
+    if again := copy(world, *names, later):
+        require(later or not again["is_changed"], f"a repeated copy changed {repository}: {again}")
+    return None
