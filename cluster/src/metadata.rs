@@ -45,6 +45,7 @@ pub mod events;
 pub mod forced;
 pub mod garbage;
 pub mod import;
+pub mod imported;
 pub mod in_use;
 pub mod invariant;
 pub mod limits;

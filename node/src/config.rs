@@ -44,6 +44,7 @@ mod middleware;
 mod nearest;
 mod notifications;
 mod parameters;
+pub(crate) mod pbkdf2;
 mod policy;
 pub(crate) mod policy_document;
 pub(crate) mod projects;

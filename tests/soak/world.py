@@ -64,7 +64,7 @@ class World:
 
         self.bucket = Bucket()
         self.ledger = Ledger(plan_flows(rng) if "replication" in features else [])
-        has_users = {"access", "administration", "jsonapi", "projects", "teams"} & set(features)
+        has_users = {"access", "administration", "harbor", "jsonapi", "projects", "teams"} & set(features)
         self.authorization = credentials.BASIC if has_users else None
         self.validates = rng.random() < 0.7
         self.cluster, self.single = self.sites = [Site(self, "A", 3), Site(self, "B", 1)]

@@ -16,7 +16,7 @@ use super::apply::Moment;
 use super::refusal::done;
 use super::transaction::{Changes, Transaction};
 use super::view::{Fault, View, ViewExt};
-use super::{events, import, keys, read, scans, store_move, upload, usage};
+use super::{events, import, imported, keys, read, scans, store_move, upload, usage};
 
 /// The feature level from which the review of a restore is stored.
 pub const REVIEW_LEVEL: u64 = 4;
@@ -104,6 +104,7 @@ impl<'a> Amendment<'a> {
         };
         self.accounts(later)?;
         self.robots(later)?;
+        imported::carry_withdrawals(&mut self.state, view)?;
         if self.level >= super::resources::LEVEL {
             self.resources(later)?;
             self.global_blocklist(view)?;

@@ -18,7 +18,7 @@ pub use self::policies::{Policies, policies};
 pub use self::snapshot::Snapshot;
 use super::limits::ROBOTS_MAX;
 use super::view::{Fault, View, ViewExt, for_each};
-use super::{keys, read};
+use super::{imported, keys, read};
 
 /// The feature level of resources.
 pub const LEVEL: u64 = 3;
@@ -85,6 +85,9 @@ pub fn robot_entry(name: &str, row: &Robot) -> Entry {
     let spec = rpc::Robot {
         description: row.description.clone(),
         grants: row.grants.clone(),
+        login: Some(row.login.clone()).filter(|it| !it.is_empty()),
+        is_disabled: row.is_disabled,
+        ..rpc::Robot::default()
     };
     Entry {
         resource: Some(Resource {
@@ -131,7 +134,7 @@ pub(super) fn check<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) ->
             violations.push(format!("{name} has outlived its project"));
         }
     }
-    Ok(())
+    imported::check(view, violations)
 }
 
 /// The feature level of delegated projects, robots as members, renewals and overlapping secrets.
@@ -149,9 +152,14 @@ pub fn needs_level_4(command: &rpc::ChangeResources) -> bool {
                     || it.members.iter().any(|it| it.robot_unix_ms > 0)
                     || it.policy.as_ref().is_some_and(super::policy::names_sources)
             }
-            Some(Spec::User(it)) => !it.superseded_hash.is_empty(),
+            Some(Spec::User(it)) => {
+                !it.superseded_hash.is_empty() || imported::is_hash(it.password_hash.as_bytes())
+            }
+            Some(Spec::Robot(it)) if it.login.is_some() || it.is_disabled => true,
             _ => change.secret.as_ref().is_some_and(|it| {
-                it.overlap_until_unix_ms > 0 || it.credential_id == change.previous_credential_id
+                it.overlap_until_unix_ms > 0
+                    || it.credential_id == change.previous_credential_id
+                    || imported::is_hash(&it.secret_hash)
             }),
         }
     })

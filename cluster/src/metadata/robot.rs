@@ -5,7 +5,6 @@ use roadstead_proto::rpc::metadata::{CreateRobot, Response, RevokeRobot, RotateR
 use roadstead_proto::rpc::state::{Grant, Robot};
 
 use super::apply::Moment;
-use super::keys;
 use super::limits::{
     ROBOT_ACTIONS_MAX, ROBOT_DESCRIPTION_BYTES_MAX, ROBOT_FIELD_BYTES_MAX, ROBOT_GRANTS_MAX,
     ROBOTS_MAX,
@@ -13,6 +12,7 @@ use super::limits::{
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
+use super::{imported, keys};
 
 pub(super) fn create<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
@@ -30,7 +30,7 @@ pub(super) fn create<V: View + ?Sized>(
         created_by: create.created_by.clone(),
         rotated_by: String::new(),
         last_used_unix_ms: 0,
-        previous: None,
+        ..Robot::default()
     };
     if !fits(&create.name) || !keys::is_valid_part(&create.name) || !is_valid(&robot) {
         return Ok(refuse(Reason::Invalid));
@@ -74,7 +74,7 @@ pub(super) fn rotate<V: View + ?Sized>(
     if !is_valid(&robot) {
         return Ok(refuse(Reason::Invalid));
     }
-    transaction.put(&key, &robot);
+    imported::store_robot(transaction, &rotate.name, Some(&robot))?;
     Ok(done())
 }
 
@@ -89,7 +89,7 @@ pub(super) fn revoke<V: View + ?Sized>(
     let mut count = transaction.row(&keys::robot_count())?.unwrap_or_default();
     count.value = count.value.saturating_sub(1);
     transaction.put(&keys::robot_count(), &count);
-    transaction.delete(&key);
+    imported::store_robot(transaction, &revoke.name, None)?;
     Ok(done())
 }
 
@@ -101,6 +101,7 @@ pub(super) fn is_valid(robot: &Robot) -> bool {
     };
     fits(&robot.secret_hash)
         && fits(&robot.credential_id)
+        && (robot.login.is_empty() || fits(&robot.login) && keys::is_valid_part(&robot.login))
         && robot.description.len() <= ROBOT_DESCRIPTION_BYTES_MAX
         && robot.created_by.len().max(robot.rotated_by.len()) <= ROBOT_DESCRIPTION_BYTES_MAX
         && robot.grants.len() <= ROBOT_GRANTS_MAX

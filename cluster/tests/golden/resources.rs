@@ -33,6 +33,7 @@ fn robot(previous_credential_id: &str) -> Change {
             repository: "p".into(),
             actions: vec!["a".into()],
         }],
+        ..Default::default()
     };
     Change {
         summary: "s".into(),
@@ -150,5 +151,66 @@ fn the_rows_and_responses_of_resources_keep_their_encoding() {
         p = 1007
         p/q = 1005
         8219020001"#]]
+    .assert_eq(&lines);
+}
+
+#[test]
+fn imported_credentials_keep_their_encoding() {
+    let change = |revision, changes| Action::ChangeResources(ChangeResources { revision, changes });
+    let spec = Spec::Robot(Robot {
+        login: Some("l".into()),
+        is_disabled: true,
+        ..Default::default()
+    });
+    let with_secret = |hash: &'static str, previous: &str, id: &str| Change {
+        previous_credential_id: previous.into(),
+        secret: Some(RobotSecret {
+            secret_hash: hash.into(),
+            credential_id: id.into(),
+            ..Default::default()
+        }),
+        ..put("r", spec.clone())
+    };
+    let user = |hash: &str| {
+        let user = User {
+            password_hash: hash.into(),
+            ..Default::default()
+        };
+        put("u", Spec::User(user))
+    };
+    let actions = [
+        Action::FoundCluster(rpc::FoundCluster {
+            cluster_id: "c".into(),
+            grace_ms: 100,
+            feature_level: 4,
+        }),
+        change(0, vec![with_secret("pbkdf2:r", "", "b"), user("pbkdf2:u")]),
+        change(1, vec![with_secret("h", "b", "c"), user("h")]),
+    ];
+    let (state, _) = replay(actions);
+    assert_eq!(invariant::check(&state).unwrap(), [] as [&str; 0]);
+    let mut lines = String::new();
+    for prefix in ["robot_login", "withdrawn_hash"] {
+        let rows = state.scan(Table::Counters, prefix.as_bytes(), &[], usize::MAX);
+        for (key, row) in rows.unwrap() {
+            lines += &format!("{} = [{}]\n", key.escape_ascii(), hex(&row));
+        }
+    }
+    let row = roadstead_cluster::read::robot(&state, "r")
+        .unwrap()
+        .unwrap();
+    lines += &encoded(&roadstead_proto::rpc::state::Robot {
+        login: row.login,
+        is_disabled: row.is_disabled,
+        ..Default::default()
+    });
+    lines += "\n";
+    lines += &encoded(&with_secret("h", "", "c").resource.unwrap());
+    expect![[r#"
+        robot_login\x00l = [0804120172]
+        withdrawn_hash\x00568e05bdfd18f82e727d077c7db472f396dbba6e3daaa4890ddc5922fdab84e1 = []
+        withdrawn_hash\x009f3751692ec70166a0f89341b7108e8eb55ff5049652648a35dc5c5bffc90bb4 = []
+        c22a016cc82a01
+        0a01722a07c22a016cc82a01"#]]
     .assert_eq(&lines);
 }

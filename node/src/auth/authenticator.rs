@@ -23,6 +23,7 @@ use crate::config::{Access, ROBOT_PREFIX, Rules};
 
 const REVOKED: AuthError =
     AuthError::InvalidToken("the personal token is unknown, revoked or expired");
+const ENDED: AuthError = AuthError::InvalidToken("the session has expired or was ended");
 
 /// How a client is told to authenticate.
 #[derive(Debug)]
@@ -141,7 +142,19 @@ impl Authenticator {
     pub(crate) fn recognize(&self, name: &str) -> Option<String> {
         match name.strip_prefix(ROBOT_PREFIX) {
             Some(robot) => self.robots.is_known(robot).then(|| name.to_owned()),
-            None => Some(self.backend.users()?.recognize(name)?.name.clone()),
+            None => match self.robot_by_login(name) {
+                Ok(Some(robot)) => Some(format!("{ROBOT_PREFIX}{robot}")),
+                _ => Some(self.backend.users()?.recognize(name)?.name.clone()),
+            },
+        }
+    }
+
+    /// The robot that has a login name. A local user of that name hides it, but one in a directory
+    /// does not, so that a robot's secret is never sent there.
+    fn robot_by_login(&self, name: &str) -> Result<Option<String>, AuthError> {
+        match self.backend.users() {
+            Some(users) if users.local(name).is_none() => self.robots.by_login(name),
+            _ => Ok(None),
         }
     }
 
@@ -242,7 +255,7 @@ impl Authenticator {
         }
     }
 
-    /// Personal and workload tokens name their own user, so `name` is ignored for them.
+    /// Sessions, personal tokens and workload tokens name their own user, so `name` is ignored for them.
     async fn by_password(
         &self,
         name: &str,
@@ -250,16 +263,22 @@ impl Authenticator {
         client: ClientAddress,
         intent: Intent,
     ) -> Result<Principal, AuthError> {
-        if let Some(name) = name.strip_prefix(ROBOT_PREFIX) {
-            let robot = self.robots.by_secret(name, password, intent).await?;
-            return Ok(self.robot(robot));
-        }
         let accounts = self.accounts().ok_or(AuthError::InvalidCredentials)?;
+        let (robots, users) = (&self.robots, &accounts.users);
+        if let Some(name) = name.strip_prefix(ROBOT_PREFIX) {
+            let robot = robots.by_secret(name, password, users, client, intent);
+            return Ok(self.robot(robot.await?));
+        }
         if Kind::PersonalToken.owner(password).is_some() {
             let holder = Box::pin(accounts.by_secret(Kind::PersonalToken, password, intent))
                 .await?
                 .ok_or(REVOKED)?;
             return Ok(self.personal_token(holder));
+        }
+        // Commands that use the registry API have only the session that `roadstead login` saved.
+        if Kind::Session.owner(password).is_some() {
+            let session = Box::pin(accounts.by_secret(Kind::Session, password, intent)).await?;
+            return Ok(self.by_session(&session.ok_or(ENDED)?));
         }
         self.catch_up(intent).await?;
         if let Some(workload) = accounts.users.workloads.verify(password).await {
@@ -269,6 +288,10 @@ impl Authenticator {
                 expires_at: expiry(password),
             };
             return Ok(self.user(user, proof));
+        }
+        if let Some(name) = self.robot_by_login(name)? {
+            let robot = robots.by_secret(&name, password, users, client, intent);
+            return Ok(self.robot(Box::pin(robot).await?));
         }
         let stamp = accounts.password_stamp(name);
         let user = accounts.users.by_password(name, password, client).await?;
@@ -298,7 +321,11 @@ impl Authenticator {
         }
         let accounts = self.accounts().ok_or(UNTRUSTED)?;
         if let Some(id) = &claims.credential {
-            let holder = Box::pin(accounts.by_token_id(name, id, intent)).await?;
+            if let Some(id) = id.strip_prefix("session:") {
+                let session = Box::pin(accounts.by_id(Kind::Session, name, id, intent)).await?;
+                return Ok(self.by_session(&session.ok_or(ENDED)?));
+            }
+            let holder = Box::pin(accounts.by_id(Kind::PersonalToken, name, id, intent)).await?;
             let holder = holder.ok_or(REVOKED)?;
             return Ok(self.personal_token(holder));
         }

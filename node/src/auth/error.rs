@@ -13,6 +13,8 @@ pub(crate) enum AuthError {
     InvalidCredentials,
     #[error("the robot account has expired")]
     RobotExpired,
+    #[error("the robot account is disabled")]
+    RobotDisabled,
     #[error("invalid token: {0}")]
     InvalidToken(&'static str),
     #[error("the token does not grant the requested access")]

@@ -9,6 +9,7 @@ use super::User;
 use super::credentials::is_user_name;
 use crate::config::ROBOT_PREFIX;
 use crate::config::limits::BCRYPT_COSTS;
+use crate::config::pbkdf2::Pbkdf2;
 use crate::config::text::decode;
 
 /// Unusable entries that one warning lists.
@@ -54,13 +55,16 @@ impl Htpasswd {
         Ok(Self::new(entries))
     }
 
-    /// Collects users and their hashes, without those whose hash is not bcrypt.
+    /// Collects users and their hashes, without those whose hash is neither bcrypt nor PBKDF2.
     pub(super) fn of<'a>(users: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
         let entries = users.filter_map(|(name, hash)| {
             let entry = Entry {
                 user: User::named(name),
                 hash: hash.to_owned(),
-                cost: hash.parse::<HashParts>().ok()?.get_cost(),
+                cost: match Pbkdf2::parse(hash) {
+                    Some(imported) => imported.cost(),
+                    None => hash.parse::<HashParts>().ok()?.get_cost(),
+                },
             };
             Some((name.to_owned(), entry))
         });
@@ -88,15 +92,23 @@ impl Htpasswd {
         Some(&self.entries.get(name)?.hash)
     }
 
-    /// Blocks for the duration of one bcrypt hash.
+    /// Blocks for the duration of one hash.
     pub(super) fn verify(&self, name: &str, password: &[u8]) -> Option<Arc<User>> {
         let hash = self
             .entries
             .get(name)
             .map(|entry| &entry.hash)
             .or(self.decoy.as_ref())?;
-        let is_correct = std::hint::black_box(bcrypt::verify(password, hash)).unwrap_or(false);
+        let is_correct = std::hint::black_box(is_match(password, hash));
         self.user(name).filter(|_| is_correct)
+    }
+}
+
+/// Blocks for the duration of the hash.
+pub(super) fn is_match(password: &[u8], hash: &str) -> bool {
+    match Pbkdf2::parse(hash) {
+        Some(imported) => imported.verify(password),
+        None => bcrypt::verify(password, hash).unwrap_or(false),
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::cache::{Cache, Fingerprint, fingerprint};
-use super::htpasswd::Htpasswd;
+use super::htpasswd::{Htpasswd, is_match};
 use super::limits::{FAILURES_PER_ADDRESS, FAILURES_PER_USER, HASH_QUEUE_TIMEOUT};
 use super::local_users::LocalUsers;
 use super::lockout::Lockout;
@@ -32,6 +32,8 @@ pub(crate) struct Passwords {
 enum Origin {
     File(Reloading<Source>),
     Resources(LocalUsers),
+    /// Only a cache. The caller gives the hash.
+    Caller(Arc<Source>),
 }
 
 impl Origin {
@@ -39,6 +41,7 @@ impl Origin {
         match self {
             Self::File(file) => file.get(),
             Self::Resources(users) => users.get(),
+            Self::Caller(source) => Arc::clone(source),
         }
     }
 }
@@ -101,6 +104,12 @@ impl Passwords {
         Self::new(Origin::Resources(LocalUsers::new(metadata)))
     }
 
+    /// Has no users of its own, and is for [`Self::verify_with`].
+    pub(super) fn detached() -> Self {
+        let file = Arc::new(Htpasswd::of(std::iter::empty()));
+        Self::new(Origin::Caller(Arc::new(Source::new(file, None, 0))))
+    }
+
     fn new(source: Origin) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
@@ -123,7 +132,7 @@ impl Passwords {
     /// The stamp of a replicated user's password.
     pub(super) fn replicated_stamp(&self, name: &str) -> Option<String> {
         match &self.source {
-            Origin::File(_) => None,
+            Origin::File(_) | Origin::Caller(_) => None,
             Origin::Resources(users) => users.stamp(name),
         }
     }
@@ -157,12 +166,24 @@ impl Passwords {
         password: &[u8],
         client: ClientAddress,
     ) -> Result<Arc<User>, AuthError> {
-        let guess = fingerprint(name, password);
+        self.verify_with(name, None, password, client).await
+    }
+
+    /// Checks a password against the given hash, or else against the user's own.
+    pub(super) async fn verify_with(
+        &self,
+        name: &str,
+        hash: Option<&str>,
+        password: &[u8],
+        client: ClientAddress,
+    ) -> Result<Arc<User>, AuthError> {
+        // A cached result holds only for its hash.
+        let guess = fingerprint(hash.unwrap_or(name), password);
         let key = (client.network(), name.to_owned());
         let now = Instant::now();
-        let lockout = match self.user(name) {
-            Some(_) => &self.by_user,
-            None => &self.by_unknown_user,
+        let lockout = match hash.is_some() || self.user(name).is_some() {
+            true => &self.by_user,
+            false => &self.by_unknown_user,
         };
         // Before the cache, which would otherwise confirm guesses at full speed.
         lockout.check(&key, guess, now)?;
@@ -171,7 +192,7 @@ impl Passwords {
         }
         // Before hashing, so that concurrent and abandoned guesses count.
         lockout.record(key.clone(), guess, now);
-        let user = Box::pin(self.hash(name, password, guess, key.0)).await?;
+        let user = Box::pin(self.hash(name, hash, password, guess, key.0)).await?;
         lockout.clear(&key);
         Ok(user)
     }
@@ -179,6 +200,7 @@ impl Passwords {
     async fn hash(
         &self,
         name: &str,
+        hash: Option<&str>,
         password: &[u8],
         guess: Fingerprint,
         network: IpAddr,
@@ -201,9 +223,14 @@ impl Passwords {
             password.to_vec(),
             Arc::clone(&self.by_address),
         );
+        let hash = hash.map(str::to_owned);
         let hashed = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            let Some(user) = source.file.verify(&name, &password) else {
+            let user = match hash {
+                Some(hash) => is_match(&password, &hash).then(|| User::named(&name)),
+                None => source.file.verify(&name, &password),
+            };
+            let Some(user) = user else {
                 source.rejected.lock().put(guess, ());
                 by_address.record(network, guess, Instant::now());
                 return Err(AuthError::InvalidCredentials);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use bytes::Bytes;
+use roadstead_cluster::metadata::imported;
 use roadstead_cluster::{Metadata, read, unix_ms};
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::metadata::record_use::Owner;
@@ -12,11 +13,12 @@ use roadstead_proto::rpc::state;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use super::AuthError;
 use super::cache::Cache;
 use super::last_use::Recorder;
 use super::replicated::{self, Intent};
 use super::secret::random;
+use super::users::Users;
+use super::{AuthError, ClientAddress};
 use crate::base::error::RegistryError;
 use crate::config::{Grant, ROBOT_PREFIX};
 
@@ -81,6 +83,14 @@ fn with_previous_secret(mut row: state::Robot) -> Option<state::Robot> {
     })
 }
 
+/// Returns a robot as the first of its valid secrets that matches presents it.
+fn matching(row: state::Robot, matches: impl Fn(&state::Robot) -> bool) -> Option<state::Robot> {
+    match matches(&row) {
+        true => Some(row),
+        false => with_previous_secret(row).filter(matches),
+    }
+}
+
 /// An authenticated robot.
 #[derive(Debug)]
 pub(super) struct Robot {
@@ -114,15 +124,37 @@ impl Robots {
         &self,
         name: &str,
         secret: &[u8],
+        users: &Users,
+        client: ClientAddress,
         intent: Intent,
     ) -> Result<Arc<Robot>, AuthError> {
         let hash = Sha256::digest(secret);
-        let matches = |row: &state::Robot| verify_slices_are_equal(&row.secret_hash, &hash).is_ok();
-        match self.row(name, intent, matches).await? {
+        let is_issued =
+            |row: &state::Robot| verify_slices_are_equal(&row.secret_hash, &hash).is_ok();
+        // An import keeps no previous secret, so an imported one is never ahead of a valid one.
+        let matches = |row: &state::Robot| is_issued(row) || imported::is_hash(&row.secret_hash);
+        let mut found = self.row(name, intent, matches).await?;
+        if let Some(row) = found.take_if(|row| !is_issued(row)) {
+            let username = format!("{ROBOT_PREFIX}{name}");
+            let hash = String::from_utf8_lossy(&row.secret_hash);
+            Box::pin(users.check_imported(&username, &hash, secret, client)).await?;
+            // The check may have waited, and the secret may have been revoked meanwhile.
+            let latest = self.metadata.read_local(|view| read::robot(view, name))?;
+            found = latest.and_then(|it| matching(it, |it| it.credential_id == row.credential_id));
+        }
+        match found {
+            Some(row) if row.is_disabled => Err(AuthError::RobotDisabled),
             Some(row) if is_expired(&row) => Err(AuthError::RobotExpired),
-            Some(row) => Ok(self.compile(name, row)),
+            Some(row) => Ok(self.admit(name, row)),
             None => Err(AuthError::InvalidCredentials),
         }
+    }
+
+    /// The robot that has a login name in this node's state.
+    pub(super) fn by_login(&self, login: &str) -> Result<Option<String>, AuthError> {
+        Ok(self
+            .metadata
+            .read_local(|view| imported::robot_of(view, login))?)
     }
 
     pub(super) async fn by_token(
@@ -133,7 +165,10 @@ impl Robots {
     ) -> Result<Arc<Robot>, AuthError> {
         let matches = |row: &state::Robot| credential_id == Some(&row.credential_id);
         match self.row(name, intent, matches).await? {
-            Some(row) if !is_expired(&row) => Ok(self.compile(name, row)),
+            Some(row) if !is_expired(&row) && !row.is_disabled => Ok(self.admit(name, row)),
+            Some(row) if row.is_disabled => {
+                Err(AuthError::InvalidToken("the robot account is disabled"))
+            }
             _ => Err(AuthError::InvalidToken(
                 "the robot account was revoked or rotated, or has expired",
             )),
@@ -154,20 +189,17 @@ impl Robots {
         matches: impl Fn(&state::Robot) -> bool,
     ) -> Result<Option<state::Robot>, AuthError> {
         let row = replicated::find(&self.metadata, self.local_after, intent, |view| {
-            Ok(
-                read::robot(view, name)?.and_then(|row| match matches(&row) {
-                    true => Some(row),
-                    false => with_previous_secret(row).filter(&matches),
-                }),
-            )
+            Ok(read::robot(view, name)?.and_then(|row| matching(row, &matches)))
         });
-        let row = Box::pin(row).await?;
-        if let Some(row) = row.as_ref().filter(|row| !is_expired(row)) {
-            let owner = || Owner::Robot(name.to_owned());
-            self.uses
-                .record(row.last_used_unix_ms, &row.credential_id, owner);
-        }
-        Ok(row)
+        Ok(Box::pin(row).await?)
+    }
+
+    /// Records the use of a valid secret.
+    fn admit(&self, name: &str, row: state::Robot) -> Arc<Robot> {
+        let owner = || Owner::Robot(name.to_owned());
+        self.uses
+            .record(row.last_used_unix_ms, &row.credential_id, owner);
+        self.compile(name, row)
     }
 
     fn compile(&self, name: &str, row: state::Robot) -> Arc<Robot> {

@@ -19,6 +19,8 @@ pub(crate) struct Users {
     pub(super) file: Option<Passwords>,
     /// Set once the metadata is open, and only with `access`.
     pub(super) replicated: OnceLock<Passwords>,
+    /// The imported secrets of robots, which a person may have chosen.
+    imported: Passwords,
     directory: Option<Directory>,
     pub(crate) oidc: Option<Oidc>,
     /// The settings that users of `oidc` must satisfy.
@@ -45,6 +47,7 @@ impl Users {
                 _ => None,
             },
             replicated: OnceLock::new(),
+            imported: Passwords::detached(),
             directory: sign_in.ldap.as_ref().map(Directory::load).transpose()?,
             oidc: sign_in.oidc.as_ref().map(Oidc::load).transpose()?,
             admission: sign_in.oidc.as_ref().map(|it| admission::of(&it.provider)),
@@ -80,20 +83,49 @@ impl Users {
             Some(_) => name.to_owned(),
             None => Vec::from_iter(name.to_lowercase().split_whitespace()).join(" "),
         };
-        let origin = (client.network(), account);
-        if self.familiar.lock().get(&origin).is_some() {
-            return self.verify(name, password, client).await;
-        }
-        let guessing = match self.recognize(&origin.1) {
+        let guessing = match self.recognize(&account) {
             Some(_) => &self.guessing,
             None => &self.guessing_unknown,
         };
+        let verify = self.verify(name, password, client);
+        self.paced(guessing, (client.network(), account), password, verify)
+            .await
+    }
+
+    /// Checks the imported secret of a robot like a password.
+    pub(super) async fn check_imported(
+        &self,
+        username: &str,
+        hash: &str,
+        secret: &[u8],
+        client: ClientAddress,
+    ) -> Result<(), AuthError> {
+        let origin = (client.network(), username.to_owned());
+        let verify = self
+            .imported
+            .verify_with(username, Some(hash), secret, client);
+        self.paced(&self.guessing, origin, secret, verify)
+            .await
+            .map(drop)
+    }
+
+    /// Runs `verify` when it is the turn of this guess.
+    async fn paced(
+        &self,
+        guessing: &Guessing,
+        origin: Origin,
+        password: &[u8],
+        verify: impl Future<Output = Result<Arc<User>, AuthError>>,
+    ) -> Result<Arc<User>, AuthError> {
+        if self.familiar.lock().get(&origin).is_some() {
+            return verify.await;
+        }
         let guess = fingerprint(&origin.1, password);
         let wait = guessing.admit(&origin, guess, Instant::now())?;
         if !wait.is_zero() {
             Box::pin(tokio::time::sleep(wait)).await;
         }
-        let user = self.verify(name, password, client).await?;
+        let user = verify.await?;
         guessing.accept(&origin.1, guess);
         self.familiar.lock().put(origin, ());
         Ok(user)
@@ -164,7 +196,7 @@ impl Users {
             .or_else(|| self.directory.as_ref()?.last_seen(name))
     }
 
-    fn local(&self, name: &str) -> Option<Arc<User>> {
+    pub(super) fn local(&self, name: &str) -> Option<Arc<User>> {
         self.sources().find_map(|it| it.user(name))
     }
 

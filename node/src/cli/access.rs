@@ -177,6 +177,12 @@ impl Test {
         options: &Options,
     ) -> Result<Decision, CliError> {
         let robots = super::robots::list(&Node::connect(options).await?).await?;
+        if robots.iter().any(|it| it.name == name && it.is_disabled) {
+            return Ok(Decision {
+                is_allowed: false,
+                reasons: vec![format!("robot account {name} is disabled")],
+            });
+        }
         let Some(robot) = robots
             .iter()
             .find(|robot| robot.name == name && !robot.is_expired)

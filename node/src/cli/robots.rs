@@ -234,29 +234,42 @@ fn print_robots(output: Output, robots: &[Robot]) -> Result<(), CliError> {
         ]
         .map(left),
     );
-    let (mut documents, mut overlaps) = (Vec::new(), String::new());
+    let (mut documents, mut notes) = (Vec::new(), String::new());
     for robot in robots {
         if robot.previous_expires_at_unix_ms > 0 {
             let used = match robot.previous_last_used_unix_ms {
                 0 => "has not been used since the rotation".to_owned(),
                 at => format!("was last used at about {}", time(at)),
             };
-            overlaps += &format!(
+            notes += &format!(
                 "\nThe previous secret of {} works until {}, and {used}.",
                 robot.name,
                 time(robot.previous_expires_at_unix_ms)
             );
+        }
+        if !robot.login.is_empty() {
+            notes += &format!("\n{} also logs in as {}.", robot.name, robot.login);
         }
         let grants: Vec<_> = robot
             .grants
             .iter()
             .map(|it| format!("{}:{}", it.repository, it.actions.join(",")))
             .collect();
-        let note = if robot.is_expired { " (expired)" } else { "" };
+        let note = match (robot.is_disabled, robot.is_expired) {
+            (true, _) => " (disabled)",
+            (false, true) => " (expired)",
+            (false, false) => "",
+        };
         table.row([
             robot.name.clone(),
             grants.join(" "),
-            expiry(robot.expires_at_unix_ms) + note,
+            expiry(robot.expires_at_unix_ms)
+                + note
+                + if robot.is_imported {
+                    " (imported secret)"
+                } else {
+                    ""
+                },
             time(robot.last_used_unix_ms),
             or_dash(&robot.created_by),
             robot.description.clone(),
@@ -272,6 +285,9 @@ fn print_robots(output: Output, robots: &[Robot]) -> Result<(), CliError> {
             "created_at_unix_ms": robot.created_at_unix_ms,
             "expires_at_unix_ms": robot.expires_at_unix_ms,
             "is_expired": robot.is_expired,
+            "is_disabled": robot.is_disabled,
+            "is_imported": robot.is_imported,
+            "login": (!robot.login.is_empty()).then_some(&robot.login),
             "previous_expires_at_unix_ms": present(robot.previous_expires_at_unix_ms),
             "previous_last_used_unix_ms": present(robot.previous_last_used_unix_ms),
             "last_used_unix_ms": (robot.last_used_unix_ms > 0).then_some(robot.last_used_unix_ms),
@@ -282,6 +298,6 @@ fn print_robots(output: Output, robots: &[Robot]) -> Result<(), CliError> {
     print_either(
         output,
         &json!({ "robots": documents }),
-        &format!("{table}{overlaps}"),
+        &format!("{table}{notes}"),
     )
 }

@@ -111,6 +111,9 @@ pub(crate) const RESOURCES: Parser = Parser {
             "kind: User\nname: u\npassword: 12345678\ndisabled: true\nversion: 3\n---\n\
              kind: Group\nname: g\nmembers: [u, 'oidc:v']\n",
             "[{kind: Robot, name: a+ci, grants: [{repository: a/**, actions: [push]}]}]",
+            "kind: Robot\nname: ci\nlogin: robot$ci\ndisabled: true\nexpires: 2027-03-01T12:00:00Z\n\
+             secrethash: pbkdf2:sha256:4096$salt$4b007901b765489abead49d926f721d0\n\
+             grants: [{repository: a, actions: [pull]}]\n",
         ])
     },
     check: |input| {

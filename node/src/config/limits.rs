@@ -17,6 +17,16 @@ pub const REDIRECT_LIFETIME: Duration = Duration::from_secs(20 * 60);
 /// The bcrypt costs that `htpasswd -C` accepts.
 pub(crate) const BCRYPT_COSTS: std::ops::RangeInclusive<u32> = 4..=17;
 
+/// Rounds of an imported PBKDF2 hash. The most take about a second, a fraction of the highest bcrypt
+/// cost.
+pub(super) const PBKDF2_ROUNDS: std::ops::RangeInclusive<u32> = 1_000..=2_000_000;
+
+/// Bytes in the salt of a PBKDF2 hash.
+pub(super) const PBKDF2_SALT_BYTES: std::ops::RangeInclusive<usize> = 1..=64;
+
+/// Bytes in the derived key of a PBKDF2 hash.
+pub(super) const PBKDF2_KEY_BYTES: std::ops::RangeInclusive<usize> = 16..=32;
+
 /// Largest configurable page size.
 pub const PAGE_SETTING_MAX: u32 = 1_000_000;
 

@@ -8,6 +8,7 @@ mod difference;
 mod error;
 pub(crate) mod expiry;
 mod explain;
+mod imported;
 pub(crate) mod limits;
 mod operation;
 mod ownership;

@@ -9,7 +9,7 @@ use super::{Amendment, Later};
 use crate::metadata::limits::{ACCOUNTS_MAX, ROBOTS_MAX};
 use crate::metadata::resources::project_of;
 use crate::metadata::view::{Fault, View, ViewExt};
-use crate::metadata::{accounts, events, keys, read};
+use crate::metadata::{accounts, events, imported, keys, read};
 
 impl Amendment<'_> {
     pub(super) fn accounts(&mut self, later: Later<'_>) -> Result<(), Fault> {
@@ -65,15 +65,21 @@ impl Amendment<'_> {
                 Some(current) => {
                     let is_same = (&current.credential_id, current.expires_at_unix_ms)
                         == (&own.credential_id, own.expires_at_unix_ms);
-                    if is_same {
+                    let is_disabled = own.is_disabled || current.is_disabled;
+                    let change = if !is_same {
+                        "current secret and expiry"
+                    } else if is_disabled != own.is_disabled {
+                        "disabling"
+                    } else {
                         continue;
-                    }
+                    };
                     (
-                        "current secret and expiry",
+                        change,
                         Some(Robot {
                             description: own.description,
                             grants: own.grants,
                             version: own.version,
+                            is_disabled,
                             ..current
                         }),
                     )
@@ -86,6 +92,7 @@ impl Amendment<'_> {
                     Some(Robot {
                         secret_hash: "revoked".into(),
                         previous: None,
+                        login: String::new(),
                         credential_id: "revoked".to_owned(),
                         expires_at_unix_ms: self.moment.unix_ms,
                         ..own
@@ -122,8 +129,7 @@ impl Amendment<'_> {
         let value = (count + u64::from(row.is_some())).saturating_sub(self.state.has(&key)?.into());
         self.state.put(&keys::robot_count(), &Counter { value });
         let Some(mut row) = row else {
-            self.state.delete(&key);
-            return Ok(());
+            return imported::store_robot(&mut self.state, name, None);
         };
         row.previous
             .take_if(|_| self.level < crate::resources::TEAMS_LEVEL);
@@ -131,8 +137,21 @@ impl Amendment<'_> {
             (row.version, row.last_used_unix_ms) = (0, 0);
             (row.created_by, row.rotated_by) = Default::default();
         }
-        self.state.put(&key, &row);
-        Ok(())
+        if self.level < imported::LEVEL {
+            row.login.clear();
+            // This level cannot store the flag, so the secret must stop working in another way.
+            if std::mem::take(&mut row.is_disabled) {
+                row.expires_at_unix_ms = self.moment.unix_ms;
+            }
+        }
+        // The login name has moved to this robot since.
+        if let Some(other) = imported::robot_of(&self.state, &row.login)?.filter(|it| it != name)
+            && let Some(mut former) = read::robot(&self.state, &other)?
+        {
+            former.login.clear();
+            imported::store_robot(&mut self.state, &other, Some(&former))?;
+        }
+        imported::store_robot(&mut self.state, name, Some(&row))
     }
 }
 

@@ -10,7 +10,7 @@ use roadstead_proto::rpc::state::Presence;
 use super::{Amendment, Later};
 use crate::metadata::refusal::done;
 use crate::metadata::view::{Fault, View, ViewExt};
-use crate::metadata::{in_use, keys, policy, resources};
+use crate::metadata::{imported, in_use, keys, policy, resources};
 
 impl Amendment<'_> {
     pub(super) fn resources(&mut self, later: Later<'_>) -> Result<(), Fault> {
@@ -170,6 +170,11 @@ fn user(own: &mut User, entry: &Entry, current: Option<&Entry>, level: u64) -> V
             }
             carried.push(format!("the current password of user {name}"));
         }
+    }
+    // The file that imported the hash would otherwise enable the user again, with that password.
+    if current.is_none() && imported::is_hash(own.password_hash.as_bytes()) {
+        own.password_hash.clear();
+        carried.push(format!("the revocation of the password of user {name}"));
     }
     if is_disabled && !std::mem::replace(&mut own.is_disabled, true) {
         carried.push(match is_deleted {

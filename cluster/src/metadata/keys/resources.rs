@@ -1,8 +1,8 @@
 //! Keys of replicated resources, which share the table of counters. Robots have their own table.
 
 use roadstead_proto::rpc::policy::StoredPolicy;
-use roadstead_proto::rpc::resources::{ChangedResources, Entry, Kind};
-use roadstead_proto::rpc::state::Counter;
+use roadstead_proto::rpc::resources::{ChangedResources, Entry, Kind, ResourceName};
+use roadstead_proto::rpc::state::{Counter, Presence};
 
 use super::{Key, Prefix, Table, counter, join, join_prefix};
 use crate::metadata::limits::RESOURCE_JOURNAL_LENGTH;
@@ -40,4 +40,24 @@ pub(crate) fn policy(project: &str) -> Key<StoredPolicy> {
 /// Returns the prefix of the policies of all projects.
 pub(crate) fn policies() -> Prefix<StoredPolicy> {
     Prefix::new(TABLE, join_prefix(["project_policy"]))
+}
+
+/// Returns the key of the robot that has a login name.
+pub(crate) fn login(login: &str) -> Key<ResourceName> {
+    Key::new(TABLE, join(["robot_login", login]))
+}
+
+/// Returns the prefix of all login names.
+pub(crate) fn logins() -> Prefix<ResourceName> {
+    Prefix::new(TABLE, join_prefix(["robot_login"]))
+}
+
+/// Returns the key that marks an imported hash as withdrawn.
+pub(crate) fn withdrawn(fingerprint: &str) -> Key<Presence> {
+    Key::new(TABLE, join(["withdrawn_hash", fingerprint]))
+}
+
+/// Returns the prefix of all withdrawn hashes.
+pub(crate) fn withdrawals() -> Prefix<Presence> {
+    Prefix::new(TABLE, join_prefix(["withdrawn_hash"]))
 }

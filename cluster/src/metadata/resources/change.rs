@@ -18,7 +18,7 @@ use crate::metadata::limits::{RESOURCE_BYTES_MAX, RESOURCE_CHANGES_MAX, ROBOTS_M
 use crate::metadata::refusal::{done, refuse};
 use crate::metadata::transaction::Transaction;
 use crate::metadata::view::{Fault, View, ViewExt};
-use crate::metadata::{accounts, events, keys, policy, robot};
+use crate::metadata::{accounts, events, imported, keys, policy, robot};
 
 pub(in crate::metadata) fn apply<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
@@ -50,7 +50,7 @@ pub(in crate::metadata) fn apply<V: View + ?Sized>(
                 return Ok(refuse(Reason::Invalid));
             }
             count += u64::from(row.is_some());
-            robots.push((keys::robot(&change.name), row));
+            robots.push((&change.name, row));
         }
     }
     if count > ROBOTS_MAX || !cursors::have_capacity(transaction, &command.changes)? {
@@ -71,11 +71,8 @@ pub(in crate::metadata) fn apply<V: View + ?Sized>(
         }
     }
     transaction.put(&keys::resources::journal(revision), &journal);
-    for (key, row) in robots {
-        match row {
-            Some(row) => transaction.put(&key, &row),
-            None => transaction.delete(&key),
-        }
+    for (name, row) in robots {
+        imported::store_robot(transaction, name, row.as_ref())?;
     }
     if count != before.value {
         transaction.put(&keys::robot_count(), &Counter { value: count });
@@ -118,6 +115,8 @@ fn changed_robot(
     if is_new || robot_entry(&change.name, &row).resource != change.resource {
         row.description.clone_from(&spec.description);
         row.grants.clone_from(&spec.grants);
+        row.login = spec.login.clone().unwrap_or_default();
+        row.is_disabled = spec.is_disabled;
         row.version = revision;
     }
     if let Some(secret) = &change.secret {
@@ -181,6 +180,8 @@ fn store<V: View + ?Sized>(
     let key = keys::resources::entry(change.kind(), &change.name);
     let previous = transaction.row(&key)?;
     cursors::update(transaction, moment, previous.as_ref(), change)?;
+    let old = previous.as_ref().and_then(|it| it.resource.as_ref());
+    imported::change_user(transaction, old, change.resource.as_ref())?;
     // A user inherits no session or token from an earlier user of the same name.
     if change.kind() == Kind::User && (previous.is_none() || change.resource.is_none()) {
         accounts::remove(transaction, &change.name)?;

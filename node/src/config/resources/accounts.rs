@@ -3,6 +3,8 @@
 use std::path::Path;
 
 use bcrypt::HashParts;
+use chrono::DateTime;
+use roadstead_cluster::metadata::imported::is_hash;
 use roadstead_cluster::metadata::limits::{ROBOT_ACTIONS_MAX, ROBOT_GRANTS_MAX};
 use roadstead_cluster::resources::{PROJECT_SEPARATOR, project_of};
 use roadstead_proto::RepositoryGlob;
@@ -11,7 +13,7 @@ use roadstead_proto::rpc::resources::{Group, Kind, Robot, User};
 use roadstead_proto::rpc::state::Grant;
 use serde_json::{Value as Json, json};
 
-use super::limits::{MEMBER_BYTES_MAX, NAME_BYTES_MAX, PASSWORD_BYTES};
+use super::limits::{LOGIN_BYTES_MAX, MEMBER_BYTES_MAX, NAME_BYTES_MAX, PASSWORD_BYTES};
 use super::settings::secrets::STORED;
 use super::{
     Checked, DESCRIPTION, Format, KIND, NAME, VERSION, checked, description, is_unprintable,
@@ -19,6 +21,7 @@ use super::{
 };
 use crate::config::access::names;
 use crate::config::limits::BCRYPT_COSTS;
+use crate::config::pbkdf2::Pbkdf2;
 use crate::config::policy_document::invalid;
 use crate::config::reader::{Section, expected};
 use crate::config::schema::{Key, Shape};
@@ -32,7 +35,7 @@ pub(super) const USER: Format = Format {
         NAME,
         VERSION,
         DESCRIPTION,
-        Key::string("passwordhash", "A bcrypt hash."),
+        Key::string("passwordhash", "A bcrypt hash, or an imported PBKDF2 hash."),
         Key::string("password", "A password, which is stored only as a hash."),
         Key::boolean("disabled", "Refuse all credentials of the user."),
     ],
@@ -74,6 +77,13 @@ pub(super) const ROBOT: Format = Format {
         VERSION,
         DESCRIPTION,
         Key::list("grants", &Shape::Section(GRANT)),
+        Key::boolean("disabled", "Refuse the secrets and tokens of the robot."),
+        Key::string("login", "A second user name. An empty one removes it."),
+        Key::string("secrethash", "The PBKDF2 hash of an imported secret."),
+        Key::string(
+            "expires",
+            "When that secret expires: an RFC 3339 time, or `never`.",
+        ),
     ],
     read: robot,
     render,
@@ -111,7 +121,27 @@ fn robot(section: &mut Section<'_>, name: &str, _: Option<&Path>) -> Spec {
     Spec::Robot(Robot {
         grants: grants.collect(),
         description: description(section),
+        is_disabled: section.boolean("disabled", false),
+        login: match section.node("login").map(|node| &node.value) {
+            Some(Value::Scalar(scalar)) if scalar.text.is_empty() => Some(String::new()),
+            _ => section.string("login", expected("a user name", "robot$shop+ci")),
+        },
+        secret_hash: secret(section, "secrethash"),
+        expires_at_unix_ms: section.parsed(
+            "expires",
+            expected("a time or `never`", "2027-03-01T12:00:00Z"),
+            expiry,
+        ),
     })
+}
+
+/// Parses `expires`. Only `never` gives 0.
+fn expiry(text: &str) -> Option<u64> {
+    if text == "never" {
+        return Some(0);
+    }
+    let unix_ms = DateTime::parse_from_rfc3339(text).ok()?.timestamp_millis();
+    u64::try_from(unix_ms.max(1)).ok()
 }
 
 /// Leaves out passwords and their hashes.
@@ -127,7 +157,12 @@ fn render(spec: &Spec) -> Json {
         Spec::Robot(robot) => {
             let grant = |it: &Grant| json!({ "repository": it.repository, "actions": it.actions });
             let grants = Vec::from_iter(robot.grants.iter().map(grant));
-            json!({ "description": present(&robot.description), "grants": grants })
+            json!({
+                "description": present(&robot.description),
+                "grants": grants,
+                "login": robot.login.as_deref().and_then(present),
+                "disabled": robot.is_disabled.then_some(true),
+            })
         }
         _ => json!({}),
     }
@@ -157,6 +192,7 @@ fn validate(name: &str, spec: &Spec) -> Checked {
         Spec::Robot(robot) => {
             validate_owned_name("robot", name)?;
             validate_description(&robot.description)?;
+            validate_imported(robot)?;
             if !(1..=ROBOT_GRANTS_MAX).contains(&robot.grants.len())
                 || robot
                     .grants
@@ -249,6 +285,36 @@ fn validate_grant(robot: &str, grant: &Grant) -> Checked {
     })
 }
 
+fn validate_imported(robot: &Robot) -> Checked {
+    let login = robot.login.as_deref().unwrap_or_default();
+    // Basic authentication ends the user name at a colon.
+    if login.len() > LOGIN_BYTES_MAX
+        || !login.chars().all(|c| c.is_ascii_graphic() && c != ':')
+        || login.starts_with(ROBOT_PREFIX)
+    {
+        return Err(format!(
+            "`login` has at most {LOGIN_BYTES_MAX} ASCII characters other than spaces and `:`, and \
+             does not start with `{ROBOT_PREFIX}`"
+        ));
+    }
+    match (present(&robot.secret_hash), robot.expires_at_unix_ms) {
+        (None, None) => Ok(()),
+        (Some(hash), Some(_)) => validate_pbkdf2("secrethash", hash),
+        (Some(_), None) => Err("`secrethash` needs `expires`, which may be `never`".to_owned()),
+        (None, Some(_)) => Err(
+            "`expires` needs `secrethash`; `roadstead robot renew` changes the expiry of a robot"
+                .to_owned(),
+        ),
+    }
+}
+
+fn validate_pbkdf2(key: &str, hash: &str) -> Checked {
+    match Pbkdf2::parse(hash) {
+        Some(_) => Ok(()),
+        None => Err(format!("{key} must be {}", Pbkdf2::expected())),
+    }
+}
+
 fn validate_password(password: &str) -> Checked {
     if !PASSWORD_BYTES.contains(&password.len()) || password.contains(char::is_control) {
         let (min, max) = PASSWORD_BYTES.into_inner();
@@ -260,6 +326,9 @@ fn validate_password(password: &str) -> Checked {
 }
 
 fn validate_hash(hash: &str) -> Checked {
+    if is_hash(hash.as_bytes()) {
+        return validate_pbkdf2("passwordhash", hash);
+    }
     match hash.parse::<HashParts>() {
         Ok(parts) if BCRYPT_COSTS.contains(&parts.get_cost()) => Ok(()),
         _ => Err(

@@ -19,8 +19,11 @@ pub(super) const NAME_BYTES_MAX: usize = 64;
 /// Bytes in the name of a member, with the prefix of its source.
 pub(super) const MEMBER_BYTES_MAX: usize = 255;
 
+/// Bytes in the login name of a robot. A client cannot send a longer user name.
+pub(super) const LOGIN_BYTES_MAX: usize = 255;
+
 /// Members of one project. Each request to the project is compared with all of them.
-pub(super) const MEMBERS_MAX: usize = 1_000;
+pub(crate) const MEMBERS_MAX: usize = 1_000;
 
 /// Repository patterns of one member.
 pub(super) const MEMBER_PATTERNS_MAX: usize = 32;

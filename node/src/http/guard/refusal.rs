@@ -65,6 +65,7 @@ fn classify(error: &AuthError) -> (StatusCode, ErrorCode) {
         E::Required
         | E::InvalidCredentials
         | E::RobotExpired
+        | E::RobotDisabled
         | E::InvalidToken(_)
         | E::InsufficientScope => (StatusCode::UNAUTHORIZED, ErrorCode::Unauthorized),
         E::Forbidden { .. } | E::RoleRequired(_) => (StatusCode::FORBIDDEN, ErrorCode::Denied),
@@ -195,7 +196,9 @@ fn log(
             .filter(|_| {
                 matches!(
                     error,
-                    AuthError::InvalidCredentials | AuthError::RobotExpired
+                    AuthError::InvalidCredentials
+                        | AuthError::RobotExpired
+                        | AuthError::RobotDisabled
                 )
             })
             .or(user.map(str::to_owned)),

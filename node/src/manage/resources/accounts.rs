@@ -9,7 +9,7 @@ use roadstead_proto::rpc::resources::{Group, Kind, Resource, User};
 
 use super::limits::{PASSWORD_COST, PASSWORDS_MAX};
 use super::plan::Request;
-use super::{Context, Handler, ResourceError, Resources};
+use super::{Context, Handler, ResourceError, Resources, imported};
 use crate::auth::{Authenticator, ClientAddress, Principal};
 use crate::base::error::RegistryError;
 use crate::config::Role;
@@ -48,7 +48,10 @@ impl Handler for Users {
         if is_superseded {
             context.warn(format!("user {} has changed their password, which stays; to reset it, write a different one", wanted.name));
         }
-        if is_stored || is_superseded {
+        let is_withdrawn = !is_superseded
+            && user.password_hash != previous
+            && imported::is_ignored(context, Kind::User, &wanted.name, &user.password_hash)?;
+        if is_stored || is_superseded || is_withdrawn {
             password.clear();
             user.password_hash.clear();
         }

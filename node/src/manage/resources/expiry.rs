@@ -40,7 +40,8 @@ struct Expiring {
 
 impl Expiring {
     fn robot((name, row): (String, Robot)) -> Option<Self> {
-        is_expiring(row.expires_at_unix_ms, row.last_used_unix_ms).then_some(Self {
+        let is_due = !row.is_disabled && is_expiring(row.expires_at_unix_ms, row.last_used_unix_ms);
+        is_due.then_some(Self {
             name,
             token: None,
             at_unix_ms: row.expires_at_unix_ms,

@@ -69,7 +69,7 @@ impl Resources {
         let row = self.metadata.read_local(|view| {
             robot.map_or(Ok(None), |it| roadstead_cluster::read::robot(view, it))
         })?;
-        let row = row.filter(|it| !crate::auth::robots::is_expired(it));
+        let row = row.filter(|it| !it.is_disabled && !crate::auth::robots::is_expired(it));
         let standing = Standing {
             rules: &rules,
             resources: &snapshot,

@@ -25,6 +25,8 @@ pub(crate) enum Operation {
     ReadAudit,
     ExplainAccess,
     ManageRobots,
+    /// Set the login name of a robot, or the hash of its secret.
+    ImportCredentials,
     ManageWebhooks,
     /// Upstreams and replication rules.
     ManageRemotes,
@@ -63,6 +65,7 @@ impl Operation {
             Self::ReadAudit        => (Operator, Members(Owner),      "reading the audit log"),
             Self::ExplainAccess    => (Viewer,   Members(Owner),      "explaining access"),
             Self::ManageRobots     => (Admin,    Members(Owner),      "managing robots"),
+            Self::ImportCredentials => (Admin,   Nobody,              "setting `login` or `secrethash`"),
             Self::ManageWebhooks   => (Admin,    Members(Owner),      "managing webhooks"),
             Self::ManageRemotes    => (Admin,    Nobody,              "managing upstreams and replication"),
             Self::ManageUsers      => (Admin,    Nobody,              "managing users"),

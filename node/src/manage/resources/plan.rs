@@ -16,7 +16,7 @@ use roadstead_proto::rpc::resources::{
 
 use super::limits::{DOCUMENTS_MAX, REQUEST_BYTES_MAX, RESOURCES_MAX, WARNINGS_MAX};
 use super::operation::{Operation, allows, require};
-use super::{ResourceError, Resources, accounts, difference, removal, robots};
+use super::{ResourceError, Resources, accounts, difference, imported, removal, robots};
 use crate::auth::Principal;
 use crate::config::Rules;
 use crate::config::resources::validate;
@@ -166,6 +166,7 @@ pub(super) fn make(
     }
     removal::plan(&context, &mut plan)?;
     robots::check_counts(&context, &plan)?;
+    imported::check_logins(&context, &plan)?;
     plan.check_size(snapshot)?;
     plan.results.warnings = context.warnings.take();
     Ok(plan)
@@ -250,7 +251,7 @@ impl Plan {
             entry.map_or(0, |it| it.version),
             context.snapshot.revision() + 1,
         );
-        let (effect, version) = match (current, &wanted) {
+        let (mut effect, version) = match (current, &wanted) {
             (_, None) => (Effect::Deleted, 0),
             (None, Some(_)) => (Effect::Created, next),
             (Some(current), Some(wanted)) if current == wanted => (Effect::Unchanged, kept),
@@ -270,6 +271,10 @@ impl Plan {
             let previous = context.robots()?.get(name).map(|(_, id)| id.clone());
             change.previous_credential_id = previous.unwrap_or_default();
             robots::add_secret(context, effect, &mut change)?;
+            let is_imported = change.secret.is_some() && context.request.secret.is_none();
+            if is_imported && effect == Effect::Unchanged {
+                effect = Effect::Updated;
+            }
         }
         self.results.results.push(ResourceResult {
             kind: kind.into(),

@@ -137,6 +137,9 @@ impl Reversal {
                     .for_each(|it| widen(format!("member {it}")));
             }
             (before, Some(Spec::Robot(robot))) => {
+                if !robot.is_disabled && matches!(before, Some(Spec::Robot(it)) if it.is_disabled) {
+                    widen("can log in".to_owned());
+                }
                 for grant in &robot.grants {
                     if !matches!(before, Some(Spec::Robot(it)) if it.grants.contains(grant)) {
                         widen(format!("grant {}", show_grant(grant)));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use roadstead_cluster::metadata::imported::is_hash;
 use roadstead_cluster::metadata::limits::ROBOTS_MAX;
 use roadstead_cluster::resources::{project_of, robot_entry, robots_in};
 use roadstead_cluster::{conditions, milliseconds, read, unix_ms};
@@ -21,7 +22,7 @@ use super::limits::{PROJECT_ROBOTS_MAX, ROBOT_PAGE_MAX};
 use super::operation::{Operation, allows, require_visible};
 use super::plan::{Plan, Request};
 use super::prefixes::is_specific;
-use super::{Context, Handler, ResourceError, Resources};
+use super::{Context, Handler, ResourceError, Resources, imported};
 use crate::auth::Principal;
 use crate::auth::limits::ROBOT_LIFETIME;
 use crate::auth::robots::{Secret, is_expired};
@@ -30,6 +31,18 @@ use crate::config::ROBOT_PREFIX;
 pub(super) struct Robots;
 
 impl Handler for Robots {
+    fn prepare(
+        &self,
+        context: &Context<'_>,
+        current: Option<&Resource>,
+        wanted: &mut Resource,
+    ) -> Result<(), ResourceError> {
+        match &mut wanted.spec {
+            Some(Spec::Robot(robot)) => imported::prepare_robot(context, current, robot),
+            _ => Ok(()),
+        }
+    }
+
     fn prefixes(&self, resource: &Resource) -> Vec<String> {
         let Some(Spec::Robot(robot)) = &resource.spec else {
             return Vec::new();
@@ -123,6 +136,9 @@ impl Resources {
         if (1..expiry(overlap_ms)).contains(&row.expires_at_unix_ms) && issued.warning.is_empty() {
             issued.warning +=
                 "the previous secret expires before the overlap ends; see `robot list`";
+        }
+        if row.is_disabled {
+            issued.warning = "the robot is disabled; apply it without `disabled`".to_owned();
         }
         Ok(issued)
     }
@@ -218,16 +234,18 @@ impl Resources {
     }
 }
 
-/// Adds the request's secret to a change. A robot that a document creates gets one that nobody
-/// knows, so that `apply` never prints a secret.
+/// Adds the secret of the request or the document to a change. A new robot without either gets one
+/// that nobody knows, so that `apply` never prints a secret.
 pub(super) fn add_secret(
     context: &Context<'_>,
     effect: Effect,
     change: &mut Change,
 ) -> Result<(), ResourceError> {
-    if let Some(secret) = &context.request.secret {
+    let imported = imported::secret(context, &change.name)?;
+    if let Some(secret) = context.request.secret.as_ref().or(imported.as_ref()) {
         let expiry = match secret.expires_at_unix_ms {
             0 => "never".to_owned(),
+            at if imported.is_some() => crate::base::format::time(at),
             at => format!("in {}s", at.saturating_sub(unix_ms()).div_ceil(1_000)),
         };
         if context.request.is_renewal && secret.credential_id != change.previous_credential_id {
@@ -237,6 +255,8 @@ pub(super) fn add_secret(
         }
         let verb = if context.request.is_renewal {
             "renewed"
+        } else if imported.is_some() {
+            "imported"
         } else {
             "issued"
         };
@@ -317,6 +337,7 @@ pub(crate) fn resource(request: &CreateRobotRequest) -> Resource {
         spec: Some(Spec::Robot(Robot {
             description: request.description.clone(),
             grants: grants(request),
+            ..Robot::default()
         })),
     }
 }
@@ -358,6 +379,9 @@ fn describe((name, row): (String, state::Robot)) -> admin::Robot {
         previous_expires_at_unix_ms: previous.expires_at_unix_ms,
         previous_last_used_unix_ms: previous.last_used_unix_ms,
         is_expired: is_expired(&row),
+        is_disabled: row.is_disabled,
+        is_imported: is_hash(&row.secret_hash),
+        login: row.login,
         last_used_unix_ms: row.last_used_unix_ms,
         description: row.description,
         grants: row.grants.into_iter().map(grant).collect(),

@@ -21,6 +21,11 @@ pub(crate) struct Robot {
     pub(crate) grants: Vec<String>,
     pub(crate) expires_at_unix_ms: Option<u64>,
     pub(crate) is_expired: bool,
+    pub(crate) is_disabled: bool,
+    /// Whether the secret came from another registry.
+    pub(crate) is_imported: bool,
+    /// A second user name.
+    pub(crate) login: Option<String>,
     /// Accurate to an hour.
     pub(crate) last_used_unix_ms: Option<u64>,
     pub(crate) created_by: Option<String>,
@@ -43,7 +48,11 @@ impl From<RobotPage> for Batch<Robot> {
             grants: robot.grants.iter().map(grant).collect(),
             expires_at_unix_ms: present(robot.expires_at_unix_ms),
             is_expired: robot.is_expired,
-            is_expiring: is_expiring(robot.expires_at_unix_ms, robot.last_used_unix_ms),
+            is_disabled: robot.is_disabled,
+            is_imported: robot.is_imported,
+            login: present(robot.login),
+            is_expiring: !robot.is_disabled
+                && is_expiring(robot.expires_at_unix_ms, robot.last_used_unix_ms),
             previous_expires_at_unix_ms: present(robot.previous_expires_at_unix_ms),
             previous_last_used_unix_ms: present(robot.previous_last_used_unix_ms),
             last_used_unix_ms: present(robot.last_used_unix_ms),
