@@ -4,6 +4,7 @@
 mod access;
 mod actions;
 mod artifacts;
+mod charts;
 mod descriptions;
 pub(crate) mod fixture;
 mod image_api;

@@ -10,6 +10,7 @@
 
 mod artifact;
 mod attachments;
+mod chart;
 mod config;
 mod document;
 mod history;
@@ -35,13 +36,14 @@ use lru::LruCache;
 use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::{Fault, Reach, Table, View, keys};
 use roadstead_proto::RepositoryName;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 
 pub(crate) use self::artifact::{Artifact, Child, Layer};
+pub(crate) use self::chart::{ChartFile, ChartText};
 pub(crate) use self::history::TagChange;
 pub(crate) use self::images::{Image, Images};
 pub(crate) use self::kind::Kind;
-use self::limits::{PLATFORMS_CACHED, REPORTS_CACHED, SCAN_ROWS};
+use self::limits::{CHARTS_MAX, PLATFORMS_CACHED, REPORTS_CACHED, SCAN_ROWS};
 pub(crate) use self::overview::{Overview, OverviewQuery};
 pub(crate) use self::paging::{Batch, Listing, Page, Parameters, Selection, Sort};
 pub(crate) use self::queries::Queries;
@@ -83,6 +85,7 @@ pub(crate) struct Browser {
     pub(crate) queries: Queries,
     platforms: Cache<Option<String>>,
     reports: Cache<Report>,
+    charts: Semaphore,
 }
 
 impl Browser {
@@ -94,6 +97,7 @@ impl Browser {
             queries: Queries::default(),
             platforms: Mutex::new(LruCache::sparse(PLATFORMS_CACHED)),
             reports: Mutex::new(LruCache::sparse(REPORTS_CACHED)),
+            charts: Semaphore::new(CHARTS_MAX),
         }
     }
 

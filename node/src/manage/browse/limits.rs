@@ -62,3 +62,15 @@ pub(super) const IMAGE_TAGS_MAX: usize = 10;
 /// Rows of each list in the overview of vulnerabilities, by default and at most.
 pub(super) const OVERVIEW_DEFAULT: usize = 20;
 pub(crate) const OVERVIEW_MAX: usize = 100_000;
+
+/// Bytes of a chart whose files are shown: its archive, that archive unpacked, and one file.
+pub(super) const CHART_BYTES_MAX: u64 = 4 << 20;
+pub(super) const CHART_INFLATED_BYTES_MAX: u64 = 32 << 20;
+pub(super) const CHART_FILE_BYTES_MAX: u64 = 512 << 10;
+
+/// Bytes of a rendered README. One character of Markdown can become a pair of tags.
+pub(super) const CHART_HTML_BYTES_MAX: usize = 2 << 20;
+
+/// Chart archives that a node holds in memory, and the time allowed for unpacking one.
+pub(super) const CHARTS_MAX: usize = 4;
+pub(super) const CHART_UNPACK_TIMEOUT: Duration = Duration::from_secs(2);
