@@ -4,6 +4,7 @@
 //! compare the current state of two sites, so repeating any step is harmless.
 
 mod bandwidth;
+pub(crate) mod copier;
 mod copy;
 mod delete;
 mod follow;
@@ -49,7 +50,7 @@ fn cursor_name(rule: &str) -> String {
 
 /// Why something was not replicated.
 #[derive(Debug, thiserror::Error)]
-enum Error {
+pub(crate) enum Error {
     #[error(transparent)]
     Remote(#[from] remote_registry::Error),
     #[error("{}", with_causes(.0))]
@@ -66,6 +67,9 @@ enum Error {
     Loop,
     #[error("the rule has been changed or deleted")]
     Retired,
+    /// The failure of a site that is not a registry.
+    #[error("{0}")]
+    Other(String),
 }
 
 impl From<roadstead_cluster::Error> for Error {
@@ -76,7 +80,7 @@ impl From<roadstead_cluster::Error> for Error {
 
 impl Error {
     /// How long a rate limit lasts.
-    fn retry_after(&self) -> Option<Duration> {
+    pub(crate) fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Remote(remote_registry::Error::Throttled(delay)) => Some(*delay),
             _ => None,
@@ -84,7 +88,7 @@ impl Error {
     }
 
     /// Whether other images would fail too.
-    fn is_outage(&self) -> bool {
+    pub(crate) fn is_outage(&self) -> bool {
         use RegistryError as E;
         match self {
             Self::Remote(error) => error.is_outage(),
@@ -99,7 +103,7 @@ impl Error {
                     | E::Draining
             ),
             Self::Retired => true,
-            Self::TooDeep | Self::Loop => false,
+            Self::TooDeep | Self::Loop | Self::Other(_) => false,
         }
     }
 }

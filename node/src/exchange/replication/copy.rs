@@ -11,8 +11,9 @@ use futures::FutureExt;
 use roadstead_proto::{Digest, Reference, Tag};
 
 use super::Error;
+use super::copier::{Conflict, Copier, Outcome, Pair, target_has};
 use super::delete::Item;
-use super::rule::{Outcome, Pair, Pass, Rule};
+use super::rule::Pass;
 use super::site::absent_if_denied;
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::sites::TagTimes;
@@ -43,28 +44,19 @@ impl Pass<'_> {
     /// Copies a tag or an untagged manifest, if the rule selects it.
     pub(super) async fn copy(&mut self, pair: &Pair, request: Request<'_>) -> Result<(), Error> {
         let image = pair.describe(request.reference);
+        let copier = Copier::of_rule(self.rule, self.is_dry_run);
         let (result, stale) = loop {
             self.rule.check_current()?;
-            let mut copy = ImageCopy {
-                rule: self.rule,
-                pair,
-                is_dry_run: self.is_dry_run,
-                is_thorough: request.is_thorough,
-                visited: HashSet::new(),
-                completed: HashSet::new(),
-                stale: Vec::new(),
-                bytes: 0,
-                has_changes: false,
-                has_conflict: false,
-                has_repairs: false,
-            };
+            let mut copy = ImageCopy::new(&copier, pair, request.is_thorough);
             // One image can take more requests than a rate limit allows at a time.
             let partial = lock(&self.rule.partial).take_if(|(name, _)| *name == image);
             if let Some((_, completed)) = partial.filter(|_| !self.is_dry_run) {
                 copy.visited.clone_from(&completed);
                 copy.completed = completed;
             }
+            let turn = self.rule.turn.lock().await;
             let result = copy.run(&request).boxed().await;
+            drop(turn);
             if result.as_ref().is_err_and(|it| it.retry_after().is_some()) && !self.is_dry_run {
                 *lock(&self.rule.partial) = Some((image.clone(), copy.completed));
             }
@@ -83,13 +75,17 @@ fn named_digest(tag: &Tag) -> Option<Digest> {
     tag.as_str().replacen('-', ":", 1).parse().ok()
 }
 
+fn is_replica(head: &Head) -> Option<bool> {
+    head.state.as_ref()?.is_replica
+}
+
 /// Whether a tag belongs to a manifest that another tag usually names.
 pub(super) fn is_attached(tag: &Tag) -> bool {
     named_digest(tag).is_some() || cosign_subject(tag.as_str()).is_some()
 }
 
-struct ImageCopy<'a> {
-    rule: &'a Rule,
+pub(super) struct ImageCopy<'a> {
+    copier: &'a Copier<'a>,
     pair: &'a Pair,
     is_dry_run: bool,
     is_thorough: bool,
@@ -105,10 +101,24 @@ struct ImageCopy<'a> {
     has_repairs: bool,
 }
 
-impl ImageCopy<'_> {
-    async fn run(&mut self, request: &Request<'_>) -> Result<Outcome, Error> {
-        let rule = self.rule;
-        let _turn = rule.turn.lock().await;
+impl<'a> ImageCopy<'a> {
+    pub(super) fn new(copier: &'a Copier<'a>, pair: &'a Pair, is_thorough: bool) -> Self {
+        Self {
+            copier,
+            pair,
+            is_dry_run: copier.options.is_dry_run,
+            is_thorough,
+            visited: HashSet::new(),
+            completed: HashSet::new(),
+            stale: Vec::new(),
+            bytes: 0,
+            has_changes: false,
+            has_conflict: false,
+            has_repairs: false,
+        }
+    }
+
+    pub(super) async fn run(&mut self, request: &Request<'_>) -> Result<Outcome, Error> {
         let is_selected = self.is_selected(request.reference).await?;
         match request.reference {
             Reference::Digest(digest) if is_selected => drop(self.manifest(digest, 0).await?),
@@ -138,10 +148,12 @@ impl ImageCopy<'_> {
 
     /// Under a tag filter, an attachment is selected if its subject is at the target.
     async fn is_selected(&self, reference: &Reference) -> Result<bool, Error> {
+        let Some(rule) = self.copier.rule.filter(|it| it.config.filters_tags()) else {
+            return Ok(true);
+        };
         let subject = match reference {
-            _ if !self.rule.config.filters_tags() => return Ok(true),
             Reference::Tag(tag) => match cosign_subject(tag.as_str()) {
-                None => return Ok(self.rule.config.selects(tag)),
+                None => return Ok(rule.config.selects(tag)),
                 subject => subject,
             },
             Reference::Digest(digest) => self
@@ -150,18 +162,22 @@ impl ImageCopy<'_> {
                 .and_then(|it| Some(it.manifest.subject?.digest)),
         };
         match subject {
-            Some(subject) => self.rule.target_has(self.pair, &subject).await,
+            Some(subject) => self.target_has(&subject).await,
             None => Ok(false),
         }
     }
 
+    async fn target_has(&self, digest: &Digest) -> Result<bool, Error> {
+        target_has(self.copier.target, self.pair, digest).await
+    }
+
     async fn at_source(&self, reference: &Reference) -> Result<Option<Head>, Error> {
-        let source = self.rule.source();
+        let source = self.copier.source;
         source.resolve(&self.pair.source, reference).await
     }
 
     async fn at_target(&self, reference: &Reference) -> Result<Option<Head>, Error> {
-        let target = self.rule.target();
+        let target = self.copier.target;
         absent_if_denied(target.resolve(&self.pair.target, reference).await)
     }
 
@@ -171,7 +187,8 @@ impl ImageCopy<'_> {
         let Some(source) = source.filter(|it| !it.is_fallback_index(tag)) else {
             return Ok(());
         };
-        let time = source.tag_time.filter(|_| !self.rule.config.forces);
+        let conflict = self.copier.options.conflict;
+        let time = source.tag_time.filter(|_| conflict != Conflict::Replace);
         let times = TagTimes {
             tag: time.unwrap_or(TagTimes::FORCED.tag),
             push: source.state.as_ref().and_then(|it| it.push_time),
@@ -185,14 +202,15 @@ impl ImageCopy<'_> {
                 }
             }
             Some(target) => {
-                let is_newer =
-                    (target.tag_time, &target.digest) > (Some(times.tag), &source.digest);
+                let is_newer = (target.tag_time, &target.digest)
+                    > (Some(times.tag), &source.digest)
+                    || conflict == Conflict::KeepPushed && is_replica(&target) != Some(true);
                 if self.merge(tag, &source, &target, is_newer, depth).await? {
                     return Ok(());
                 } else if is_newer {
                     self.has_conflict = true;
                     // Deployments may pin the digest that lost.
-                    if self.rule.config.direction == Direction::Push {
+                    if self.copier.rule_that(Direction::Pull).is_none() {
                         self.manifest(&source.digest, depth).await?;
                     }
                     return Ok(());
@@ -217,10 +235,10 @@ impl ImageCopy<'_> {
     /// Whether the target's retention removed this tag, or lacks the image that it is attached to.
     /// An attachment is copied with its image.
     async fn is_unwanted(&self, tag: &Tag, source: &Head, times: TagTimes) -> Result<bool, Error> {
-        let (rule, pair) = (self.rule, self.pair);
+        let (copier, pair) = (self.copier, self.pair);
         if let Some(subject) = cosign_subject(tag.as_str()) {
             // Signatures can be stored in another repository than their image.
-            return Ok(!rule.target_has(pair, &subject).await?
+            return Ok(!self.target_has(&subject).await?
                 && self.at_source(&Reference::Digest(subject)).await?.is_some());
         }
         // `cosign copy` names each manifest after its digest, and tags the image as well.
@@ -229,9 +247,13 @@ impl ImageCopy<'_> {
             && named_digest(tag).as_ref() == Some(&source.digest)
             && source.state.as_ref().is_some_and(|it| it.is_needed)
         {
-            return Ok(!rule.target_has(pair, &source.digest).await?);
+            return Ok(!self.target_has(&source.digest).await?);
         }
-        rule.target()
+        if copier.options.is_push {
+            return Ok(false);
+        }
+        copier
+            .target
             .has_expired(&pair.target, tag, &source.digest, times.push)
             .await
     }
@@ -245,29 +267,30 @@ impl ImageCopy<'_> {
         target: &Head,
         depth: usize,
     ) -> Result<bool, Error> {
-        let (config, states) = (&self.rule.config, (&source.state, &target.state));
-        let (Some(ours), Some(theirs)) = states else {
+        let (Some(ours), Some(theirs)) = (&source.state, &target.state) else {
             if self.is_thorough || target.is_damaged() {
                 self.required(&source.digest, depth).await?;
             }
             return Ok(false);
         };
-        if ours.members == theirs.members && !target.is_damaged() {
+        let is_same = !ours.members.is_empty() && ours.members == theirs.members;
+        if is_same && !target.is_damaged() && !self.copier.checks_blobs {
             self.visited.insert(source.digest.clone());
         } else {
             self.required(&source.digest, depth).await?;
         }
         // Otherwise the source's retention would remove what is pulled only here. Pulls travel only
         // from a copy to its origin, so that two sites do not keep each other's images forever.
-        if config.direction == Direction::Pull
-            && config.deletes
+        if let Some(rule) = self.copier.rule_that(Direction::Pull)
+            && rule.config.deletes
             && !self.is_dry_run
             && theirs.is_replica == Some(true)
             && theirs.pulled > ours.pulled_until
         {
-            self.rule.remote.report_pull(&self.pair.source, tag).await?;
+            rule.remote.report_pull(&self.pair.source, tag).await?;
         }
-        Ok(theirs.stores_push_time && ours.push_time > theirs.push_time)
+        let has_times = theirs.stores_push_time && !self.copier.options.is_push;
+        Ok(has_times && ours.push_time > theirs.push_time)
     }
 
     /// Returns whether `tag` lists referrers. Each site maintains its own such tags, so only the
@@ -281,11 +304,13 @@ impl ImageCopy<'_> {
             return Ok(false);
         };
         let key = (self.pair.target.to_string(), source.digest);
-        let is_known = lock(&self.rule.fallback_indexes).get(&key).is_some();
-        if !is_known && self.rule.target_has(self.pair, &subject).await? {
+        let is_known = lock(&self.copier.memory.fallback_indexes)
+            .get(&key)
+            .is_some();
+        if !is_known && self.target_has(&subject).await? {
             self.attachments(&subject, 1).boxed().await?;
             if !self.is_dry_run {
-                lock(&self.rule.fallback_indexes).put(key, ());
+                lock(&self.copier.memory.fallback_indexes).put(key, ());
             }
         }
         Ok(true)
@@ -302,8 +327,9 @@ impl ImageCopy<'_> {
         if self.is_dry_run {
             return Ok(());
         }
-        self.rule
-            .target()
+        let times = times.filter(|_| !self.copier.options.is_push);
+        self.copier
+            .target
             .put_manifest(&self.pair.target, reference, document, times)
             .await
     }

@@ -9,8 +9,9 @@ use roadstead_cluster::{read, unix_ms};
 use roadstead_proto::{Digest, Reference, Tag};
 
 use super::Error;
+use super::copier::{Outcome, Pair};
 use super::copy::merge::layers;
-use super::rule::{Outcome, Pair, Pass, Rule};
+use super::rule::{Pass, Rule};
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::{Head, cosign_subject, cosign_tags};
 use crate::config::Direction;

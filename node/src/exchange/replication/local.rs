@@ -12,9 +12,10 @@ use roadstead_proto::{Digest, Manifest, Reference, RepositoryName, Tag};
 use tokio::task::yield_now;
 
 use super::Error;
+use super::copier::Pair;
 use super::limits::PAGE_ROWS;
-use super::rule::{Pair, Rule};
-use super::site::{Chunks, LazyBlob, Site};
+use super::rule::Rule;
+use super::site::{Chunks, LazyBlob, RuleSite, Site};
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::sites::TagTimes;
 use crate::base::remote_registry::{Document, Head};
@@ -67,7 +68,7 @@ async fn delete(
 }
 
 #[async_trait]
-impl Site for Transfers {
+impl RuleSite for Transfers {
     async fn repositories(&self) -> Result<Vec<String>, Error> {
         let mut names: Vec<String> = Vec::new();
         loop {
@@ -101,6 +102,21 @@ impl Site for Transfers {
         }
     }
 
+    async fn lacks(&self, name: &RepositoryName, reference: &Reference) -> Result<bool, Error> {
+        Ok(self.resolve(name, reference).await?.is_none())
+    }
+
+    async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
+        delete(self, name, Reference::Tag(tag.clone())).await
+    }
+
+    async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error> {
+        delete(self, name, Reference::Digest(digest.clone())).await
+    }
+}
+
+#[async_trait]
+impl Site for Transfers {
     async fn resolve(
         &self,
         name: &RepositoryName,
@@ -157,10 +173,6 @@ impl Site for Transfers {
 
     async fn has_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, Error> {
         Ok(optional(self.registry.stat_blob(name, digest).await)?.is_some())
-    }
-
-    async fn has_intact_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, Error> {
-        self.has_blob(name, digest).await
     }
 
     async fn read_blob(
@@ -236,26 +248,5 @@ impl Site for Transfers {
             .registry
             .has_expired(name, tag, digest, push_time)
             .await?)
-    }
-
-    async fn lacks(&self, name: &RepositoryName, reference: &Reference) -> Result<bool, Error> {
-        Ok(self.resolve(name, reference).await?.is_none())
-    }
-
-    async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
-        delete(self, name, Reference::Tag(tag.clone())).await
-    }
-
-    async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error> {
-        delete(self, name, Reference::Digest(digest.clone())).await
-    }
-
-    /// Storing the manifest has indexed it.
-    async fn list_referrer(
-        &self,
-        _name: &RepositoryName,
-        _document: &Document,
-    ) -> Result<(), Error> {
-        Ok(())
     }
 }

@@ -7,11 +7,12 @@ use roadstead_cluster::{read, retention, unix_ms};
 use roadstead_proto::{Reference, Tag};
 
 use super::Error;
+use super::copier::{Outcome, Pair};
 use super::copy::{Request, is_attached};
 use super::delete::Item;
 use super::limits::{THOROUGH_MIN, THOROUGH_SHARE};
-use super::rule::{Outcome, Pair, Pass};
-use super::site::Site;
+use super::rule::Pass;
+use super::site::RuleSite;
 use crate::base::runtime::lock;
 use crate::config::Direction;
 

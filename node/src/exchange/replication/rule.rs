@@ -4,18 +4,18 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
-use lru::LruCache;
 use roadstead_cluster::events;
 use roadstead_proto::rpc::replication::Change;
-use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
+use roadstead_proto::{Digest, RepositoryName, Tag};
 use tokio::sync::mpsc;
 
 use super::Error;
 use super::bandwidth::Bandwidth;
-use super::limits::{HISTORY_MAX, LOCATIONS_MAX, PREFIX_REPEATS_MAX};
+use super::copier::{Memory, Outcome, Pair, target_has};
+use super::limits::{HISTORY_MAX, PREFIX_REPEATS_MAX};
 use super::metrics::Counters;
 use super::reconcile::Progress;
-use super::site::{Site, absent_if_denied};
+use super::site::RuleSite;
 use crate::base::error::RegistryError;
 use crate::base::live_settings::Version;
 use crate::base::remote_registry::Client;
@@ -32,10 +32,7 @@ pub(crate) struct Rule {
     pub(super) remote: Arc<Client>,
     pub(super) bandwidth: Option<Bandwidth>,
     pub(super) counters: Counters,
-    /// A repository at the target that has each blob.
-    pub(super) locations: Mutex<LruCache<Digest, RepositoryName>>,
-    /// The source's referrer indexes whose entries are in each repository at the target.
-    pub(super) fallback_indexes: Mutex<LruCache<(String, Digest), ()>>,
+    pub(super) memory: Arc<Memory>,
     /// The image that a rate limit interrupted, and its manifests that are complete.
     pub(super) partial: Mutex<Option<(String, HashSet<Digest>)>>,
     pub(super) progress: Mutex<Progress>,
@@ -49,23 +46,6 @@ pub(crate) struct Rule {
 pub(super) struct History {
     pub(super) changed_at_unix_ms: Option<u64>,
     pub(super) digests: Vec<Digest>,
-}
-
-/// A source repository and its counterpart.
-pub(super) struct Pair {
-    pub(super) source: RepositoryName,
-    pub(super) target: RepositoryName,
-    /// The source's tags, if they were listed.
-    pub(super) tags: Option<BTreeSet<Tag>>,
-}
-
-impl Pair {
-    pub(super) fn describe(&self, reference: &Reference) -> String {
-        match reference {
-            Reference::Tag(tag) => format!("{}:{tag}", self.target),
-            Reference::Digest(digest) => format!("{}@{digest}", self.target),
-        }
-    }
 }
 
 impl Rule {
@@ -83,8 +63,7 @@ impl Rule {
             remote,
             bandwidth: config.bandwidth.map(Bandwidth::new),
             counters: Counters::default(),
-            locations: Mutex::new(LruCache::new(LOCATIONS_MAX)),
-            fallback_indexes: Mutex::new(LruCache::new(LOCATIONS_MAX)),
+            memory: Arc::default(),
             partial: Mutex::default(),
             progress: Mutex::default(),
             turn: tokio::sync::Mutex::new(()),
@@ -104,14 +83,14 @@ impl Rule {
         }
     }
 
-    pub(super) fn source(&self) -> &dyn Site {
+    pub(super) fn source(&self) -> &dyn RuleSite {
         match self.config.direction {
             Direction::Push => &self.local,
             Direction::Pull => &*self.remote,
         }
     }
 
-    pub(super) fn target(&self) -> &dyn Site {
+    pub(super) fn target(&self) -> &dyn RuleSite {
         match self.config.direction {
             Direction::Push => &*self.remote,
             Direction::Pull => &self.local,
@@ -139,12 +118,7 @@ impl Rule {
     }
 
     pub(super) async fn target_has(&self, pair: &Pair, digest: &Digest) -> Result<bool, Error> {
-        let reference = Reference::Digest(digest.clone());
-        match self.target().resolve(&pair.target, &reference).await {
-            // The target may refuse a manifest until it has its signature.
-            Err(Error::Remote(error)) if error.is_forbidden() => Ok(true),
-            found => Ok(absent_if_denied(found)?.is_some()),
-        }
+        target_has(self.target(), pair, digest).await
     }
 
     pub(super) fn history(&self, name: &RepositoryName, tag: &Tag) -> Result<History, Error> {
@@ -168,21 +142,6 @@ impl Rule {
             error => error.is_outage(),
         }
     }
-}
-
-/// What happened to one tag or manifest.
-pub(super) enum Outcome {
-    Unchanged,
-    Copied {
-        bytes: u64,
-    },
-    /// Damaged blobs were replaced with the other site's copies.
-    Repaired {
-        bytes: u64,
-    },
-    Deleted,
-    /// The target's tag is newer, or the target still needs what the source deleted.
-    Kept,
 }
 
 /// One reconciliation, or one batch of events.

@@ -1,4 +1,4 @@
-//! One end of a rule: this registry or a remote one.
+//! One end of a copy, such as this registry or a remote one.
 
 use std::collections::BTreeSet;
 
@@ -13,15 +13,13 @@ use super::Error;
 use crate::base::remote_registry::sites::TagTimes;
 use crate::base::remote_registry::{Client, Document, Head, optional};
 
-pub(super) type Chunks = BoxStream<'static, Result<Bytes, Error>>;
+pub(crate) type Chunks = BoxStream<'static, Result<Bytes, Error>>;
 
 /// The size and content of a blob, which is opened only if it is awaited.
-pub(super) type LazyBlob<'a> = BoxFuture<'a, Result<(u64, Chunks), Error>>;
+pub(crate) type LazyBlob<'a> = BoxFuture<'a, Result<(u64, Chunks), Error>>;
 
 #[async_trait]
-pub(super) trait Site: Send + Sync {
-    async fn repositories(&self) -> Result<Vec<String>, Error>;
-    async fn tags(&self, name: &RepositoryName) -> Result<BTreeSet<Tag>, Error>;
+pub(crate) trait Site: Send + Sync {
     async fn resolve(
         &self,
         name: &RepositoryName,
@@ -40,7 +38,9 @@ pub(super) trait Site: Send + Sync {
     async fn has_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, Error>;
 
     /// Like [`Self::has_blob`], but a blob that is known to be damaged is absent, not an error.
-    async fn has_intact_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, Error>;
+    async fn has_intact_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, Error> {
+        self.has_blob(name, digest).await
+    }
 
     /// `declared` is the size that applies if the site states none.
     async fn read_blob(
@@ -72,23 +72,38 @@ pub(super) trait Site: Send + Sync {
     /// Whether the site's retention removed this push of a tag.
     async fn has_expired(
         &self,
-        name: &RepositoryName,
-        tag: &Tag,
-        digest: &Digest,
-        push_time: Option<u64>,
-    ) -> Result<bool, Error>;
+        _name: &RepositoryName,
+        _tag: &Tag,
+        _digest: &Digest,
+        _push_time: Option<u64>,
+    ) -> Result<bool, Error> {
+        Ok(false)
+    }
+
+    /// Ensures that a stored manifest is among the referrers of its subject, if it has one.
+    async fn list_referrer(
+        &self,
+        _name: &RepositoryName,
+        _document: &Document,
+    ) -> Result<(), Error> {
+        Ok(())
+    }
+}
+
+/// One end of a rule, which also lists and deletes.
+#[async_trait]
+pub(super) trait RuleSite: Site {
+    async fn repositories(&self) -> Result<Vec<String>, Error>;
+    async fn tags(&self, name: &RepositoryName) -> Result<BTreeSet<Tag>, Error>;
 
     /// Whether the site certainly does not have a tag or manifest.
     async fn lacks(&self, name: &RepositoryName, reference: &Reference) -> Result<bool, Error>;
     async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error>;
     async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error>;
-
-    /// Ensures that a stored manifest is among the referrers of its subject, if it has one.
-    async fn list_referrer(&self, name: &RepositoryName, document: &Document) -> Result<(), Error>;
 }
 
 #[async_trait]
-impl Site for Client {
+impl RuleSite for Client {
     async fn repositories(&self) -> Result<Vec<String>, Error> {
         Ok(self.catalog().await?)
     }
@@ -97,6 +112,21 @@ impl Site for Client {
         Ok(Client::tags(self, name).await?)
     }
 
+    async fn lacks(&self, name: &RepositoryName, reference: &Reference) -> Result<bool, Error> {
+        Ok(self.confirms_absence(name, reference).await?)
+    }
+
+    async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
+        Ok(Client::delete_tag(self, name, tag).await?)
+    }
+
+    async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error> {
+        Ok(Client::delete_manifest(self, name, digest).await?)
+    }
+}
+
+#[async_trait]
+impl Site for Client {
     async fn resolve(
         &self,
         name: &RepositoryName,
@@ -180,18 +210,6 @@ impl Site for Client {
         push_time: Option<u64>,
     ) -> Result<bool, Error> {
         Ok(Client::has_expired(self, name, tag, digest, push_time).await?)
-    }
-
-    async fn lacks(&self, name: &RepositoryName, reference: &Reference) -> Result<bool, Error> {
-        Ok(self.confirms_absence(name, reference).await?)
-    }
-
-    async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
-        Ok(Client::delete_tag(self, name, tag).await?)
-    }
-
-    async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error> {
-        Ok(Client::delete_manifest(self, name, digest).await?)
     }
 
     async fn list_referrer(&self, name: &RepositoryName, document: &Document) -> Result<(), Error> {

@@ -16,8 +16,8 @@ use crate::base::runtime::lock;
 use crate::config::Direction;
 use crate::content::registry::damage::damaged_blobs;
 use crate::exchange::replication::Error;
+use crate::exchange::replication::copier::Pair;
 use crate::exchange::replication::limits::{DEPTH_MAX, TRANSFERS_MAX, UPLOAD_ATTEMPTS_MAX};
-use crate::exchange::replication::rule::Pair;
 use crate::exchange::replication::site::{Site, absent_if_denied};
 
 /// What a manifest says about one of its blobs.
@@ -30,13 +30,13 @@ struct Declared {
 impl ImageCopy<'_> {
     /// Prefers the local copy, because downloads count against rate limits.
     pub(super) async fn document(&self, digest: &Digest) -> Result<Option<Document>, Error> {
-        if self.rule.config.direction == Direction::Pull {
-            let local = self.rule.local.manifest(&self.pair.target, digest).await?;
+        if let Some(rule) = self.copier.rule_that(Direction::Pull) {
+            let local = rule.local.manifest(&self.pair.target, digest).await?;
             if local.is_some() {
                 return Ok(local);
             }
         }
-        self.rule.source().manifest(&self.pair.source, digest).await
+        self.copier.source.manifest(&self.pair.source, digest).await
     }
 
     /// Returns `None` if the source lacks the manifest. The target decides whether it accepts an
@@ -77,7 +77,7 @@ impl ImageCopy<'_> {
         }
         let reference = Reference::Digest(document.digest.clone());
         let target = self.at_target(&reference).await?;
-        if target.as_ref().is_none_or(Head::is_damaged) {
+        if self.copier.checks_blobs || target.as_ref().is_none_or(Head::is_damaged) {
             let bytes = self.blobs(&blobs).await?;
             self.bytes = self.bytes.saturating_add(bytes);
             self.has_repairs |= target.is_some() && bytes > 0;
@@ -88,10 +88,10 @@ impl ImageCopy<'_> {
         }
         if !self.is_dry_run {
             for digest in blobs.into_keys() {
-                lock(&self.rule.locations).put(digest, self.pair.target.clone());
+                lock(&self.copier.memory.locations).put(digest, self.pair.target.clone());
             }
-            self.rule
-                .target()
+            self.copier
+                .target
                 .list_referrer(&self.pair.target, document)
                 .await?;
         }
@@ -101,12 +101,11 @@ impl ImageCopy<'_> {
     /// Downloads the blobs that the source of a push rule has lost, given that the target has the
     /// image. A pull rule cannot write to its source.
     pub(super) async fn repair_source(&mut self, source: &Head) -> Result<(), Error> {
-        let (rule, pair) = (self.rule, self.pair);
-        let registry = &rule.local.registry;
-        if !source.is_damaged()
-            || rule.config.direction == Direction::Pull
-            || registry.check_push().is_err()
-        {
+        let Some(rule) = self.copier.rule_that(Direction::Push) else {
+            return Ok(());
+        };
+        let (registry, pair) = (&rule.local.registry, self.pair);
+        if !source.is_damaged() || registry.check_push().is_err() {
             return Ok(());
         }
         let damaged = registry.read_local(|view| {
@@ -137,19 +136,17 @@ impl ImageCopy<'_> {
         depth: usize,
     ) -> Result<(), Error> {
         let referrers = self
-            .rule
-            .source()
+            .copier
+            .source
             .referrers(&self.pair.source, subject)
             .await?;
         for referrer in &referrers {
             self.manifest(referrer, depth).await?;
         }
-        if self.rule.config.direction == Direction::Pull && self.rule.config.deletes {
-            let local = self
-                .rule
-                .local
-                .referrers(&self.pair.target, subject)
-                .await?;
+        if let Some(rule) = self.copier.rule_that(Direction::Pull)
+            && rule.config.deletes
+        {
+            let local = rule.local.referrers(&self.pair.target, subject).await?;
             self.stale
                 .extend(local.into_iter().filter(|it| !referrers.contains(it)));
         }
@@ -182,17 +179,19 @@ impl ImageCopy<'_> {
 
     async fn blob(&self, digest: &Digest, declared: Declared) -> Result<u64, Error> {
         let Declared { size, is_optional } = declared;
-        let (rule, Pair { source, target, .. }) = (self.rule, self.pair);
-        if absent_if_denied(rule.target().has_intact_blob(target, digest).await)? {
+        let (copier, Pair { source, target, .. }) = (self.copier, self.pair);
+        if absent_if_denied(copier.target.has_intact_blob(target, digest).await)? {
             return Ok(0);
         }
-        let from = lock(&rule.locations)
+        let from = lock(&copier.memory.locations)
             .get(digest)
+            .filter(|_| !copier.options.is_same_site)
+            .or(copier.options.is_same_site.then_some(source))
             .filter(|from| *from != target)
             .cloned();
         // Checked before a mount, so that a digest gives no access to another repository.
         if from.is_some() || is_optional || self.is_dry_run {
-            match rule.source().has_blob(source, digest).await? {
+            match copier.source.has_blob(source, digest).await? {
                 false if is_optional => return Ok(0),
                 false => return Err(RegistryError::BlobUnknown(digest.clone()).into()),
                 true if self.is_dry_run => return Ok(size),
@@ -202,20 +201,20 @@ impl ImageCopy<'_> {
         let mut attempts = 1;
         let bytes = loop {
             let content = async move {
-                let (size, chunks) = rule.source().read_blob(source, digest, size).await?;
-                Ok::<_, Error>(match rule.bandwidth.clone() {
+                let (size, chunks) = copier.source.read_blob(source, digest, size).await?;
+                Ok::<_, Error>(match copier.rule.and_then(|it| it.bandwidth.clone()) {
                     Some(bandwidth) => (size, bandwidth.limit(chunks)),
                     None => (size, chunks),
                 })
             };
-            let put = rule
-                .target()
+            let put = copier
+                .target
                 .put_blob(target, digest, from.as_ref(), content.boxed());
             match put.await {
                 // The client sends the next attempt in smaller, resumable chunks.
                 Err(Error::Remote(error))
                     if error.is_interruption()
-                        && rule.config.direction == Direction::Push
+                        && copier.rule_that(Direction::Pull).is_none()
                         && attempts < UPLOAD_ATTEMPTS_MAX =>
                 {
                     attempts += 1;
@@ -223,7 +222,9 @@ impl ImageCopy<'_> {
                 result => break result?,
             }
         };
-        rule.counters.bytes.inc_by(bytes);
+        if let Some(rule) = copier.rule {
+            rule.counters.bytes.inc_by(bytes);
+        }
         Ok(bytes)
     }
 }

@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use roadstead_proto::{Reference, Tag};
 use serde_json::Value;
 
-use super::ImageCopy;
+use super::{ImageCopy, is_replica};
 use crate::base::remote_registry::{Document, Head, cosign_subject};
 use crate::config::Direction;
 use crate::exchange::replication::Error;
+use crate::exchange::replication::copier::Conflict;
 
 /// A manifest's layers by their JSON text, which includes the signature.
 pub(in crate::exchange::replication) fn layers(document: &Document) -> BTreeMap<String, Value> {
@@ -30,25 +31,26 @@ impl ImageCopy<'_> {
         is_target_newer: bool,
         depth: usize,
     ) -> Result<bool, Error> {
-        let (rule, pair) = (self.rule, self.pair);
-        let is_replica = |head: &Head| head.state.as_ref().and_then(|it| it.is_replica);
+        let (copier, pair) = (self.copier, self.pair);
         let is_list = cosign_subject(tag.as_str()).is_some() && !tag.as_str().ends_with(".sbom");
         // An outdated copy must not bring back a signature that was removed.
         let is_outdated = is_target_newer && is_replica(source) == Some(true);
-        if !is_list || rule.config.forces || is_outdated {
+        if !is_list || copier.rule.is_some_and(|it| it.config.forces) || is_outdated {
             return Ok(false);
         }
-        let earlier = match rule.config.direction {
-            Direction::Push => rule.history(&pair.source, tag)?.digests,
-            Direction::Pull if is_replica(target) == Some(true) => return Ok(false),
-            Direction::Pull => Vec::new(),
+        let follows_source = copier.rule_that(Direction::Pull).is_some()
+            || copier.options.conflict == Conflict::KeepPushed;
+        let earlier = match copier.rule_that(Direction::Push) {
+            Some(rule) => rule.history(&pair.source, tag)?.digests,
+            None if follows_source && is_replica(target) == Some(true) => return Ok(false),
+            None => Vec::new(),
         };
         if earlier.contains(&target.digest) {
             return Ok(false);
         }
         let (Some(ours), Some(theirs)) = (
             self.document(&source.digest).await?,
-            rule.target().manifest(&pair.target, &target.digest).await?,
+            copier.target.manifest(&pair.target, &target.digest).await?,
         ) else {
             return Ok(false);
         };

@@ -1,0 +1,174 @@
+//! Copies images between any two sites. Rules and the commands that move images share it.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+
+use futures::FutureExt;
+use lru::LruCache;
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
+
+pub(crate) use super::Error;
+use super::copy::{ImageCopy, Request};
+use super::limits::LOCATIONS_MAX;
+use super::rule::Rule;
+use super::site::absent_if_denied;
+pub(crate) use super::site::{Chunks, LazyBlob, Site};
+use crate::config::Direction;
+
+/// A source repository and its counterpart.
+pub(crate) struct Pair {
+    pub(crate) source: RepositoryName,
+    pub(crate) target: RepositoryName,
+    /// The source's tags, if they were listed.
+    pub(crate) tags: Option<BTreeSet<Tag>>,
+}
+
+impl Pair {
+    pub(crate) fn describe(&self, reference: &Reference) -> String {
+        match reference {
+            Reference::Tag(tag) => format!("{}:{tag}", self.target),
+            Reference::Digest(digest) => format!("{}@{digest}", self.target),
+        }
+    }
+}
+
+/// What happened to one tag or manifest.
+pub(crate) enum Outcome {
+    Unchanged,
+    Copied {
+        bytes: u64,
+    },
+    /// Damaged blobs were replaced with the other site's copies.
+    Repaired {
+        bytes: u64,
+    },
+    Deleted,
+    /// The target's tag is newer, or the target still needs what the source deleted.
+    Kept,
+}
+
+/// What happens to a tag that has another digest at the target.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Conflict {
+    /// The later push wins. So does a source that reports no time.
+    #[default]
+    Newest,
+    Replace,
+    /// Like [`Self::Newest`], but a tag that a client pushed to the target always stays.
+    KeepPushed,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Options {
+    pub(crate) conflict: Conflict,
+    pub(crate) is_dry_run: bool,
+    /// Whether the writes count as a client's pushes, which have no earlier push time.
+    pub(crate) is_push: bool,
+    /// Whether both sites are one registry, so that blobs can be mounted from the source.
+    pub(crate) is_same_site: bool,
+}
+
+/// What earlier copies revealed about the target.
+pub(super) struct Memory {
+    /// A repository that has each blob.
+    pub(super) locations: Mutex<LruCache<Digest, RepositoryName>>,
+    /// The source's referrer indexes whose entries are in each repository.
+    pub(super) fallback_indexes: Mutex<LruCache<(String, Digest), ()>>,
+}
+
+impl Default for Memory {
+    fn default() -> Self {
+        Self {
+            locations: Mutex::new(LruCache::sparse(LOCATIONS_MAX)),
+            fallback_indexes: Mutex::new(LruCache::sparse(LOCATIONS_MAX)),
+        }
+    }
+}
+
+/// Copies images from one site to another. Copies may run concurrently.
+#[derive(Clone)]
+pub(crate) struct Copier<'a> {
+    pub(super) source: &'a dyn Site,
+    pub(super) target: &'a dyn Site,
+    pub(super) options: Options,
+    /// Whether to check the blobs of manifests that the target already has.
+    pub(super) checks_blobs: bool,
+    pub(super) memory: Arc<Memory>,
+    /// Adds what only a rule does: filters, deletion, repair of the source, limits and metrics.
+    pub(super) rule: Option<&'a Rule>,
+}
+
+impl<'a> Copier<'a> {
+    pub(crate) fn new(source: &'a dyn Site, target: &'a dyn Site, options: Options) -> Self {
+        Self {
+            source,
+            target,
+            options,
+            checks_blobs: false,
+            memory: Arc::default(),
+            rule: None,
+        }
+    }
+
+    pub(super) fn of_rule(rule: &'a Rule, is_dry_run: bool) -> Self {
+        let conflict = if rule.config.forces {
+            Conflict::Replace
+        } else {
+            Conflict::Newest
+        };
+        Self {
+            source: rule.source(),
+            target: rule.target(),
+            options: Options {
+                conflict,
+                is_dry_run,
+                ..Options::default()
+            },
+            checks_blobs: false,
+            memory: Arc::clone(&rule.memory),
+            rule: Some(rule),
+        }
+    }
+
+    /// Returns a copier for another source, which can mount the blobs that this one has copied.
+    pub(crate) fn with_source(&self, source: &'a dyn Site) -> Self {
+        Self {
+            source,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a copier that also replaces the absent blobs of manifests that the target has.
+    pub(crate) fn checking_blobs(&self) -> Self {
+        Self {
+            checks_blobs: true,
+            ..self.clone()
+        }
+    }
+
+    /// Copies a tag or manifest with its children and attachments. Nothing changes if the source
+    /// lacks it.
+    pub(crate) async fn copy(&self, pair: &Pair, reference: &Reference) -> Result<Outcome, Error> {
+        let request = Request::new(reference);
+        let mut copy = ImageCopy::new(self, pair, request.is_thorough);
+        copy.run(&request).boxed().await
+    }
+
+    /// The rule, if it copies in this direction.
+    pub(super) fn rule_that(&self, direction: Direction) -> Option<&'a Rule> {
+        self.rule.filter(|it| it.config.direction == direction)
+    }
+}
+
+pub(super) async fn target_has(
+    target: &dyn Site,
+    pair: &Pair,
+    digest: &Digest,
+) -> Result<bool, Error> {
+    let reference = Reference::Digest(digest.clone());
+    match target.resolve(&pair.target, &reference).await {
+        // The target may refuse a manifest until it has its signature.
+        Err(Error::Remote(error)) if error.is_forbidden() => Ok(true),
+        found => Ok(absent_if_denied(found)?.is_some()),
+    }
+}
