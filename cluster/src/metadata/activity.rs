@@ -1,7 +1,7 @@
 //! When each manifest was last pulled, or pushed again by digest, and when a cache last served a
 //! blob that has no manifest.
 
-use roadstead_proto::rpc::metadata::{RecordPulls, Response};
+use roadstead_proto::rpc::metadata::{OriginTimes, RecordPulls, Response};
 use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::state::{Activity, Counter};
 
@@ -14,6 +14,9 @@ use super::view::{Fault, View, ViewExt};
 
 /// The feature level from which pulls of blobs without a manifest are recorded.
 pub const BLOB_LEVEL: u64 = 4;
+
+/// The feature level from which a copied manifest can have the times of its first registry.
+pub const ORIGIN_TIMES_LEVEL: u64 = 4;
 
 /// Returns the recorded activity of a manifest.
 pub fn of<V: View + ?Sized>(view: &V, repository: &str, digest: &str) -> Result<Activity, Fault> {
@@ -79,7 +82,34 @@ pub(super) fn record_pulls<V: View + ?Sized>(
     for pull in &pulls.blobs {
         super::hold::keep_pulled(transaction, moment, pull)?;
     }
+    for times in &pulls.origins {
+        record_origin(transaction, moment, times)?;
+    }
     Ok(done())
+}
+
+/// A claimed pull can only keep an image longer, and no longer than a pull now would.
+fn record_origin<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    times: &OriginTimes,
+) -> Result<(), Fault> {
+    let (repository, digest) = (&times.repository, &times.digest);
+    if !transaction.has(&keys::manifest(repository, digest))? {
+        return Ok(());
+    }
+    let mut row = of(transaction, repository, digest)?;
+    if row.origin_unix_ms == 0 {
+        row.origin_unix_ms = times.pushed_at_unix_ms.min(moment.unix_ms);
+    }
+    let pulled = times.pulled_at_unix_ms.min(moment.unix_ms);
+    if pulled > row.pulled_at_unix_ms {
+        let at_ms = moment.now_ms.saturating_sub(moment.unix_ms - pulled);
+        row.pulled_at_ms = row.pulled_at_ms.max(at_ms);
+        row.pulled_at_unix_ms = pulled;
+    }
+    transaction.put(&keys::policy::activity(repository, digest), &row);
+    Ok(())
 }
 
 pub(super) fn record_repush<V: View + ?Sized>(

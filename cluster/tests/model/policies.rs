@@ -141,7 +141,7 @@ impl History {
                     digest: manifest,
                 }],
                 is_incomplete: extra < 16,
-                blobs: Vec::new(),
+                ..Default::default()
             }),
             15..=16 if is_raised => Action::SetPolicy(document(item, extra)),
             17 if is_raised => return self.run_retention(&repository),

@@ -7,8 +7,9 @@ use roadstead_proto::Digest;
 use roadstead_proto::rpc::admin::import_event::Event;
 use roadstead_proto::rpc::admin::migration_server::Migration;
 use roadstead_proto::rpc::admin::{
-    BlobChunk, ExportItem, ExportRequest, FinalizeImportRequest, GetBlobRequest,
-    GetImportStatusRequest, ImportEvent, ImportStatus, RunImportRequest,
+    BlobChunk, ContentsPage, ExportItem, ExportRequest, FinalizeImportRequest, GetBlobRequest,
+    GetImportStatusRequest, ImportEvent, ImportStatus, ListContentsRequest, RunImportRequest,
+    SetOriginTimesRequest, SetOriginTimesResponse,
 };
 use roadstead_proto::rpc::state::import::Phase;
 use roadstead_storage::Error as StoreError;
@@ -17,10 +18,10 @@ use tonic::{Request, Response, Status};
 
 use super::events::{EventSender, Events, events};
 use super::limits::{EVENTS_BUFFERED, PROGRESS_INTERVAL};
-use super::{RpcResult, Tools, audit, status};
+use super::{RpcResult, Tools, audit, contents, status};
 use crate::base::error::with_causes;
 use crate::base::integrity::marker::StoreGuard;
-use crate::content::registry::{WriteAccess, object, recheck};
+use crate::content::registry::{Registry, WriteAccess, object, recheck};
 use crate::exchange::export;
 use crate::exchange::import::{Error, Importer, Reporter, mark_exported};
 use crate::maintenance::verify::damaged::Damaged;
@@ -29,6 +30,7 @@ use crate::maintenance::verify::damaged::Damaged;
 pub(super) struct Service {
     pub(super) tools: Tools,
     pub(super) importer: Importer,
+    pub(super) registry: Registry,
     pub(super) stopped: watch::Receiver<bool>,
 }
 
@@ -127,6 +129,22 @@ impl Migration for Service {
             async { Err(status.await) }
         };
         Ok(Response::new(Box::pin(chunks.or_else(failed))))
+    }
+
+    async fn list_contents(
+        &self,
+        request: Request<ListContentsRequest>,
+    ) -> RpcResult<ContentsPage> {
+        let page = contents::list(&self.tools, &self.registry, request.into_inner());
+        Ok(Response::new(page.await?))
+    }
+
+    async fn set_origin_times(
+        &self,
+        request: Request<SetOriginTimesRequest>,
+    ) -> RpcResult<SetOriginTimesResponse> {
+        contents::set_times(&self.tools, request.into_inner()).await?;
+        Ok(Response::new(SetOriginTimesResponse {}))
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) use self::manifests::{Document, Head, declared_sizes};
 pub(crate) use self::referrers::{cosign_subject, cosign_tags};
 use crate::base::error::with_causes;
 use crate::base::net::outbound;
-use crate::config::Remote;
+use crate::config::{Login, Remote};
 
 const TIMED_OUT: &str = "timed out";
 
@@ -150,10 +150,26 @@ struct Memory {
 impl Client {
     /// Creates a client whose user agent starts with `product`. Sends nothing.
     pub(crate) fn new(remote: &Remote, product: &str) -> Result<Self, String> {
-        let agent = format!("{product}/{}", env!("CARGO_PKG_VERSION"));
+        Self::with_agent(remote, &format!("{product}/{}", env!("CARGO_PKG_VERSION")))
+    }
+
+    /// Returns a client for the same registry that sends no credentials.
+    pub(crate) fn anonymous(&self) -> Self {
+        let remote = Remote {
+            login: Login::Anonymous,
+            ..self.authorizer.remote().clone()
+        };
+        Self {
+            authorizer: Arc::new(Authorizer::new(remote, self.http.clone())),
+            ..self.clone()
+        }
+    }
+
+    /// Like [`Self::new`], for a registry that compares the whole user agent.
+    pub(crate) fn with_agent(remote: &Remote, agent: &str) -> Result<Self, String> {
         // With HTTP/2, one slow transfer would use up the window that all of them share.
         let http = outbound::http1_client(&remote.url, remote.ca.as_deref(), |builder| {
-            builder.user_agent(&agent).http1_only()
+            builder.user_agent(agent).http1_only()
         });
         let http = http.map_err(|error| format!("{}: {}", remote.url, with_causes(&error)))?;
         Ok(Self {

@@ -66,6 +66,10 @@ impl Authorizer {
         }
     }
 
+    pub(super) fn remote(&self) -> &Remote {
+        &self.remote
+    }
+
     pub(super) fn has_login(&self) -> bool {
         self.remote.login != Login::Anonymous
     }

@@ -128,7 +128,7 @@ impl Pulls {
                 let pulls = RecordPulls {
                     manifests,
                     is_incomplete,
-                    blobs: Vec::new(),
+                    ..RecordPulls::default()
                 };
                 metadata.propose(Action::RecordPulls(pulls)).await?;
             }

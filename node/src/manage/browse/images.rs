@@ -173,10 +173,11 @@ fn select(
                     && (row.subject.is_empty()
                         || read::manifest(view, repository, &row.subject)?.is_none())
                 {
-                    first.insert(
-                        digest.to_owned(),
-                        (time(row.pushed_at_unix_ms), digest.to_owned()),
-                    );
+                    let pushed_at = match activity::of(view, repository, digest)?.origin_unix_ms {
+                        0 => row.pushed_at_unix_ms,
+                        origin => origin.min(row.pushed_at_unix_ms),
+                    };
+                    first.insert(digest.to_owned(), (time(pushed_at), digest.to_owned()));
                 }
                 Ok(())
             },

@@ -75,11 +75,12 @@ impl Summary {
             return Ok(None);
         };
         let is_immutable = policy::is_immutable(view, repository, tag)?;
+        let stored_at = |it: &Self| it.arrived_at_unix_ms.unwrap_or(it.pushed_at_unix_ms);
         Ok(
             Self::of_digest(view, repository, &row.digest)?.map(|summary| Self {
                 tag: Some(tag.to_owned()),
                 pushed_at_unix_ms: pushed_at(&row),
-                arrived_at_unix_ms: arrived_at(&row, summary.pushed_at_unix_ms),
+                arrived_at_unix_ms: arrived_at(&row, stored_at(&summary)),
                 is_immutable,
                 ..summary
             }),
@@ -99,6 +100,8 @@ impl Summary {
         let platforms = document.manifests().iter().filter_map(Entry::platform);
         let mut platforms: Vec<_> = platforms.take(ENTRIES_MAX).collect();
         platforms.dedup();
+        let used = activity::of(view, repository, digest)?;
+        let origin = present(used.origin_unix_ms).filter(|it| *it < row.pushed_at_unix_ms);
         Ok(Some(Self {
             tag: None,
             digest: digest.to_owned(),
@@ -107,9 +110,9 @@ impl Summary {
             artifact_type,
             platforms,
             size: document::size(view, repository, digest)?,
-            pushed_at_unix_ms: row.pushed_at_unix_ms,
-            arrived_at_unix_ms: None,
-            pulled_at_unix_ms: present(activity::of(view, repository, digest)?.pulled_at_unix_ms),
+            pushed_at_unix_ms: origin.unwrap_or(row.pushed_at_unix_ms),
+            arrived_at_unix_ms: origin.map(|_| row.pushed_at_unix_ms),
+            pulled_at_unix_ms: present(used.pulled_at_unix_ms),
             signature: "unknown",
             signature_error: None,
             is_immutable: false,

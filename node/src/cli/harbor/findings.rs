@@ -1,0 +1,187 @@
+//! What a copy or a check found, and its report.
+
+use std::fmt::Write;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::base::format::{count, size};
+use crate::exchange::harbor::api::printable;
+
+/// The report lists findings in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Kind {
+    ProxyCache,
+    OnlyHere,
+    Kept,
+    Description,
+    Expiring,
+    // The kinds from here on are problems.
+    NoProject,
+    NameInUse,
+    Exposed,
+    InvalidName,
+    Withheld,
+    Failed,
+    Missing,
+    Incomplete,
+    Different,
+}
+
+impl Kind {
+    fn is_problem(self) -> bool {
+        self >= Self::NoProject
+    }
+
+    /// Says what the findings of this kind mean, and what to do.
+    fn heading(self) -> &'static str {
+        match self {
+            Self::ProxyCache => "Skipped proxy caches. Their upstreams fill them again on demand.",
+            Self::OnlyHere => {
+                "No longer in Harbor, or never there. The import deletes nothing; delete them here if they are not needed."
+            }
+            Self::Kept => {
+                "Kept, because they were pushed here. --check reports them until both registries have the same digest."
+            }
+            Self::Description => "Descriptions that differ from Harbor's.",
+            Self::Expiring => {
+                "Untagged images expire here. To keep them, set gc.untagged.policy to keep."
+            }
+            Self::NoProject => {
+                "Projects that do not exist here. Write a plan with --plan, apply its access/ directory, and run --images."
+            }
+            Self::NameInUse => {
+                "Projects whose names are in use here. Free the names, then write and apply a new plan."
+            }
+            Self::Exposed => {
+                "Not copied, because they are private in Harbor and anyone could pull them here. Make the project private, and remove anonymous access rules that cover it."
+            }
+            Self::InvalidName => "Names that are invalid here. Rename or delete them in Harbor.",
+            Self::Withheld => {
+                "Withheld by Harbor's gate. Sign or scan them there, or turn off Deployment security in the project's configuration; then run --images again."
+            }
+            Self::Failed => "Failed. Correct the cause, and run the command again.",
+            Self::Missing => "Missing here. Run --images.",
+            Self::Incomplete => "Incomplete here. Run --images.",
+            Self::Different => {
+                "Tags with another digest here. --images updates a copy. To replace a tag that was pushed here, delete it first."
+            }
+        }
+    }
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+struct Finding {
+    kind: Kind,
+    /// A project, a repository or an image.
+    name: String,
+    detail: String,
+}
+
+/// The counts describe what was read from Harbor, so they omit skipped projects.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    pub(super) repositories: usize,
+    pub(super) tags: usize,
+    pub(super) untagged: usize,
+    pub(super) copied_tags: usize,
+    pub(super) copied_manifests: usize,
+    pub(super) copied_bytes: u64,
+    /// Counts each image at once. The other counts wait for the end of their repository.
+    pub(super) written: u64,
+    list: Vec<Finding>,
+}
+
+impl Findings {
+    pub(super) fn add(&mut self, kind: Kind, name: &str, detail: &str) {
+        self.list.push(Finding {
+            kind,
+            name: name.replace(char::is_control, "?"),
+            detail: printable(detail),
+        });
+    }
+
+    pub(super) fn problems(&self) -> usize {
+        self.list.iter().filter(|it| it.kind.is_problem()).count()
+    }
+
+    pub(super) fn progress(&self, is_check: bool) -> String {
+        if is_check {
+            return self.summary(is_check);
+        }
+        let (images, bytes) = (count(self.written, "image"), size(self.copied_bytes));
+        format!("Copied {images} and {bytes}")
+    }
+
+    fn summary(&self, is_check: bool) -> String {
+        let read = format!(
+            "{} and {} in {} {}",
+            count(self.tags as u64, "tag"),
+            count(self.untagged as u64, "untagged image"),
+            self.repositories,
+            if self.repositories == 1 {
+                "repository"
+            } else {
+                "repositories"
+            },
+        );
+        if is_check {
+            return format!("Compared {read}");
+        }
+        format!(
+            "Compared {read}; copied {}, {} and {}",
+            count(self.copied_tags as u64, "tag"),
+            count(self.copied_manifests as u64, "manifest"),
+            size(self.copied_bytes),
+        )
+    }
+
+    /// Returns the report as JSON and as text. `error` is why the run stopped early, if it did.
+    pub(super) fn report(&mut self, is_check: bool, error: Option<&str>) -> (Value, String) {
+        self.list.sort();
+        let (mut text, problems) = (String::new(), self.problems());
+        for group in self.list.chunk_by(|a, b| a.kind == b.kind) {
+            let _ = writeln!(text, "{}", group[0].kind.heading());
+            for Finding { name, detail, .. } in group {
+                let separator = if detail.is_empty() { "" } else { ": " };
+                let _ = writeln!(text, "  {name}{separator}{detail}");
+            }
+            text.push('\n');
+        }
+        let kept = self.list.iter().filter(|it| it.kind == Kind::Kept).count();
+        let verdict = match (error, problems) {
+            (Some(_), _) => "Stopped before the end. Run the command again.".to_owned(),
+            (None, 0) if is_check => "Each has the same digest here, and is complete.".to_owned(),
+            (None, 0) if kept > 0 => {
+                format!(
+                    "All images are here, but Harbor's digest was not given to {}.",
+                    count(kept as u64, "tag")
+                )
+            }
+            (None, 0) => "All images are here.".to_owned(),
+            (None, _) => format!("Not complete: {}.", count(problems as u64, "problem")),
+        };
+        let _ = writeln!(text, "{}.\n{verdict}", self.summary(is_check));
+        let select = |is_problem| {
+            Vec::from_iter(
+                self.list
+                    .iter()
+                    .filter(|it| it.kind.is_problem() == is_problem),
+            )
+        };
+        let document = json!({
+            "is_complete": error.is_none() && problems == 0,
+            "error": error,
+            "repositories": self.repositories,
+            "tags": self.tags,
+            "untagged": self.untagged,
+            "copied_tags": self.copied_tags,
+            "copied_manifests": self.copied_manifests,
+            "copied_bytes": self.copied_bytes,
+            "problems": select(true),
+            "notes": select(false),
+        });
+        (document, text)
+    }
+}

@@ -1,0 +1,465 @@
+//! `--images` and `--check`. Both compare each repository at the two registries, and the first then
+//! copies what differs. Nothing else is remembered, so the next run continues an interrupted one.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::io;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use indicatif::ProgressBar;
+use roadstead_cluster::activity::ORIGIN_TIMES_LEVEL;
+use roadstead_proto::{Reference, RepositoryName};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+use super::findings::{Findings, Kind};
+use super::here;
+use super::target::Target;
+use crate::base::format::{age, count};
+use crate::base::remote_registry::sites::AGENT;
+use crate::base::remote_registry::{self, Client, optional};
+use crate::cli::registry::Location;
+use crate::cli::remote::{CliError, Node, Options, Output, print_either};
+use crate::cli::{progress, write_line};
+use crate::exchange::harbor::api::{self, Harbor, Project, Repository};
+use crate::exchange::harbor::claims::{Claim, Here};
+use crate::exchange::harbor::comparison::{Comparison, Contents, Difference, State};
+use crate::exchange::harbor::inventory::Inventory;
+use crate::exchange::harbor::limits::{
+    BACKOFF, COPIED_PROJECTS_MAX, COPIED_REPOSITORIES_MAX, COPIES_MAX, INTERRUPTED_MAX, PAUSE_MAX,
+    PROGRESS_INTERVAL, RETRIES,
+};
+use crate::exchange::harbor::source::{self, Source};
+use crate::exchange::replication::copier::{self, Conflict, Copier, Error, Outcome, Pair};
+use crate::manage::descriptions::normalize;
+
+/// This registry's own API, which a check does not need.
+struct Writer<'a> {
+    client: &'a Client,
+    anonymous: Client,
+    copier: Copier<'a>,
+}
+
+struct Run<'a> {
+    harbor: &'a Harbor,
+    source: &'a Client,
+    target: Target<'a>,
+    writer: Option<Writer<'a>>,
+    here: Here,
+    findings: RefCell<Findings>,
+    /// The projects that were walked, and their repositories.
+    seen: RefCell<HashSet<String>>,
+    copies: Semaphore,
+    /// Images in a row that failed although both registries responded.
+    interrupted: Cell<u32>,
+    bar: ProgressBar,
+}
+
+/// Copies the images to `registry`, or without one only compares them.
+pub(super) async fn run(
+    harbor: &Harbor,
+    node: &Node,
+    options: &Options,
+    registry: Option<&Location>,
+) -> Result<(), CliError> {
+    let (target, is_check) = (Target(node), registry.is_none());
+    let here = here::read(node).await?;
+    if !is_check && target.feature_level().await? < ORIGIN_TIMES_LEVEL {
+        return Err(CliError::refused(format!(
+            "keeping Harbor's pull times needs feature level {ORIGIN_TIMES_LEVEL}; upgrade every node and run `roadstead cluster raise-feature-level {ORIGIN_TIMES_LEVEL}`"
+        )));
+    }
+    let source = source::client(&harbor.account).map_err(CliError::general)?;
+    let client = match registry {
+        Some(registry) => Some(registry.connect(&options.target()?, AGENT).await?),
+        None => None,
+    };
+    let writer = client.as_ref().map(|client| {
+        let options = copier::Options {
+            conflict: Conflict::KeepPushed,
+            ..copier::Options::default()
+        };
+        Writer {
+            client,
+            anonymous: client.anonymous(),
+            copier: Copier::new(&source, client, options),
+        }
+    });
+    let projects = harbor.projects().await?;
+    let run = Run {
+        harbor,
+        source: &source,
+        target,
+        writer,
+        here,
+        findings: RefCell::default(),
+        seen: RefCell::default(),
+        copies: Semaphore::new(COPIES_MAX),
+        interrupted: Cell::new(0),
+        bar: progress::bar(options.output, projects.len() as u64),
+    };
+    let result = tokio::select! {
+        result = Box::pin(run.all(&projects)) => result,
+        () = run.show_progress(options.output) => Ok(()),
+    };
+    run.bar.finish_and_clear();
+    let mut findings = run.findings.take();
+    let (document, text) = findings.report(is_check, result.as_ref().err().map(CliError::message));
+    print_either(options.output, &document, &text)?;
+    match result {
+        Ok(()) if findings.problems() > 0 => Err(CliError::found()),
+        result => result,
+    }
+}
+
+impl Run<'_> {
+    fn note(&self, kind: Kind, name: &str, detail: &str) {
+        self.findings.borrow_mut().add(kind, name, detail);
+    }
+
+    /// Never returns. Without a terminal, it writes a line now and then for the log.
+    async fn show_progress(&self, output: Output) {
+        let mut logged = Instant::now();
+        loop {
+            sleep(PROGRESS_INTERVAL / 50).await;
+            let text = self.findings.borrow().progress(self.writer.is_none());
+            if output == Output::Table
+                && self.bar.is_hidden()
+                && logged.elapsed() >= PROGRESS_INTERVAL
+            {
+                let (done, total) = (self.bar.position(), self.bar.length().unwrap_or(0));
+                write_line(io::stderr(), &format!("{done}/{total} projects. {text}"));
+                logged = Instant::now();
+            }
+            self.bar.set_message(text);
+        }
+    }
+
+    async fn all(&self, projects: &[Project]) -> Result<(), CliError> {
+        let each = |project| async move {
+            self.project(project).await?;
+            self.bar.inc(1);
+            Ok::<_, CliError>(())
+        };
+        let projects = stream::iter(projects).map(Ok);
+        projects
+            .try_for_each_concurrent(COPIED_PROJECTS_MAX, each)
+            .await?;
+        let seen = self.seen.take();
+        let only_here = |name: &str| {
+            let project = name.split('/').next().unwrap_or_default();
+            if seen.contains(project) && !seen.contains(name) {
+                self.note(Kind::OnlyHere, name, "");
+            }
+        };
+        self.target.repositories(only_here).await?;
+        let untagged = self.findings.borrow().untagged as u64;
+        if untagged > 0
+            && let Some(age_ms) = self.target.untagged_age_ms().await?
+        {
+            let detail = format!(
+                "may be deleted {} after the copy or the last pull",
+                age(age_ms)
+            );
+            self.note(Kind::Expiring, &count(untagged, "image"), &detail);
+        }
+        Ok(())
+    }
+
+    async fn project(&self, project: &Project) -> Result<(), CliError> {
+        if project.is_proxy_cache() {
+            self.note(Kind::ProxyCache, &project.name, "");
+            return Ok(());
+        }
+        let (mut walk, claim) = (
+            self.harbor.repositories(project),
+            self.here.project(project),
+        );
+        while let Some(page) = api::optional(walk.next_page().await)?.flatten() {
+            // A project without repositories lacks nothing.
+            match &claim {
+                Claim::Imported => {}
+                Claim::Free => self.note(Kind::NoProject, &project.name, ""),
+                Claim::InUse(reason) => self.note(Kind::NameInUse, &project.name, reason),
+            }
+            if claim != Claim::Imported {
+                return Ok(());
+            }
+            let names = page.iter().map(|it| it.name.clone());
+            self.seen.borrow_mut().extend(names);
+            let each = |repository| Box::pin(self.repository(project, repository));
+            let page = stream::iter(&page).map(Ok);
+            page.try_for_each_concurrent(COPIED_REPOSITORIES_MAX, each)
+                .await?;
+        }
+        if claim == Claim::Imported {
+            self.seen.borrow_mut().insert(project.name.clone());
+        }
+        Ok(())
+    }
+
+    async fn repository(&self, project: &Project, repository: &Repository) -> Result<(), CliError> {
+        let prefix = format!("{}/", project.name);
+        let name = match repository.name.parse::<RepositoryName>() {
+            Ok(name) if repository.name.starts_with(&prefix) => name,
+            parsed => {
+                let reason = parsed.err().map(|it| it.to_string());
+                let reason = reason.as_deref().unwrap_or("it is outside its project");
+                self.note(Kind::InvalidName, &repository.name, reason);
+                return Ok(());
+            }
+        };
+        let mut here = self.target.contents(&name, self.writer.is_none()).await?;
+        let Some(mut harbor) = self.inventory(repository, &name, &here).await? else {
+            return Ok(());
+        };
+        let mut failures = HashMap::new();
+        let listed = Comparison {
+            harbor: &harbor,
+            here: &here,
+        };
+        let mut differences = listed.differences();
+        if let Some(writer) = &self.writer
+            && differences.iter().any(|it| !it.work().is_empty())
+        {
+            if project.switch("public") != Some(true) && self.is_public(writer, &name).await? {
+                self.note(Kind::Exposed, name.as_str(), "");
+                return Ok(());
+            }
+            let before = listed.present();
+            failures = self.copy(writer, &name, &listed, &differences).await?;
+            // The report describes what the registry has, not what the copier believes.
+            here = self.target.contents(&name, false).await?;
+            let after = Comparison {
+                harbor: &harbor,
+                here: &here,
+            }
+            .present();
+            self.findings.borrow_mut().copied_tags += after.0.saturating_sub(before.0);
+            self.findings.borrow_mut().copied_manifests += after.1.saturating_sub(before.1);
+            // An image that was deleted in Harbor during the copy is no failure.
+            if !failures.is_empty()
+                && let Some(again) = self.inventory(repository, &name, &here).await?
+            {
+                harbor = again;
+            }
+            differences = Comparison {
+                harbor: &harbor,
+                here: &here,
+            }
+            .differences();
+        }
+        let listed = Comparison {
+            harbor: &harbor,
+            here: &here,
+        };
+        if self.writer.is_some() {
+            self.target.set_times(&name, &listed.times()).await?;
+        }
+        self.report(&name, &listed, &differences, &failures);
+        if !repository.description.trim().is_empty() && !here.is_empty() {
+            self.description(&name, &source::description(repository))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Returns `None` after reporting that Harbor cannot list this repository.
+    async fn inventory(
+        &self,
+        repository: &Repository,
+        name: &RepositoryName,
+        here: &Contents,
+    ) -> Result<Option<Inventory>, CliError> {
+        let tags = self.persist(async || Ok(optional(self.source.tags(name).await)?));
+        let reason = match tags.await? {
+            Ok(tags) => {
+                let tags = tags.unwrap_or_default();
+                match Inventory::read(self.harbor, repository, &tags, here).await {
+                    Ok(inventory) => return Ok(Some(inventory)),
+                    Err(error @ (api::Error::Status { .. } | api::Error::Invalid { .. })) => {
+                        error.to_string()
+                    }
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            Err(error) => format!("cannot list its tags in Harbor: {error}"),
+        };
+        self.note(Kind::Failed, name.as_str(), &reason);
+        Ok(None)
+    }
+
+    /// Asks as a stranger would, because the access rules of a node's file add to its projects.
+    async fn is_public(
+        &self,
+        writer: &Writer<'_>,
+        name: &RepositoryName,
+    ) -> Result<bool, CliError> {
+        let probe = async || match optional(writer.anonymous.tags(name).await) {
+            Err(remote_registry::Error::Login(_)) => Ok(false),
+            Err(error) if error.is_denied() => Ok(false),
+            result => Ok(result.map(|_| true)?),
+        };
+        let is_public = self.persist(probe).await?;
+        is_public.map_err(|it| CliError::general(format!("cannot tell who may pull {name}: {it}")))
+    }
+
+    /// Returns the failures by image.
+    async fn copy(
+        &self,
+        writer: &Writer<'_>,
+        name: &RepositoryName,
+        listed: &Comparison<'_>,
+        differences: &[Difference],
+    ) -> Result<HashMap<String, Error>, CliError> {
+        let source = Source {
+            client: self.source,
+            listed,
+        };
+        let copier = writer.copier.with_source(&source);
+        let repairer = copier.checking_blobs();
+        let pair = Pair {
+            source: name.clone(),
+            target: name.clone(),
+            tags: Some(listed.harbor.tags.keys().cloned().collect::<BTreeSet<_>>()),
+        };
+        let failures = RefCell::new(HashMap::new());
+        // The tags of one image take turns, so that its blobs are transferred once.
+        let image = async |differences: &[Difference]| {
+            let _permit = self.copies.acquire().await;
+            for difference in differences {
+                let is_repair = matches!(difference.state, State::Incomplete(..));
+                let copier = if is_repair { &repairer } else { &copier };
+                for reference in difference.work() {
+                    match self
+                        .persist(async || copier.copy(&pair, &reference).await)
+                        .await?
+                    {
+                        Ok(Outcome::Copied { bytes } | Outcome::Repaired { bytes }) => {
+                            let mut findings = self.findings.borrow_mut();
+                            findings.written += 1;
+                            findings.copied_bytes += bytes;
+                        }
+                        Ok(_) => {}
+                        Err(error) => {
+                            let image = pair.describe(&difference.reference);
+                            failures.borrow_mut().insert(image, error);
+                        }
+                    }
+                }
+            }
+            Ok::<_, CliError>(())
+        };
+        let images = stream::iter(differences.chunk_by(|a, b| a.digest == b.digest)).map(Ok);
+        images
+            .try_for_each_concurrent(COPIES_MAX / 4, image)
+            .await?;
+        Ok(failures.into_inner())
+    }
+
+    /// Repeats a step during an outage. The outer error ends the run, and the inner one the step.
+    async fn persist<T>(
+        &self,
+        step: impl AsyncFn() -> Result<T, Error>,
+    ) -> Result<Result<T, Error>, CliError> {
+        let mut retries = 0;
+        let error = loop {
+            match step().await {
+                // Repeating a wrong password can lock the account.
+                Err(Error::Remote(remote_registry::Error::Login(reason))) => {
+                    return Err(CliError::refused(format!(
+                        "cannot log in to the registry API of Harbor or of this registry: {reason}"
+                    )));
+                }
+                Err(error) if error.is_outage() && retries == RETRIES => break error,
+                Err(error) if error.is_outage() => {
+                    let pause = error.retry_after().unwrap_or_default().min(PAUSE_MAX);
+                    sleep(BACKOFF.delay(retries).max(pause)).await;
+                    retries += 1;
+                }
+                result => {
+                    self.interrupted.set(0);
+                    return Ok(result);
+                }
+            }
+        };
+        // One blob that a proxy cuts off must not keep the other images from being copied.
+        self.interrupted.set(self.interrupted.get() + 1);
+        let what = match &self.writer {
+            _ if !self.source.is_reachable().await => "Harbor is unavailable",
+            Some(writer) if !writer.client.is_reachable().await => "this registry is unavailable",
+            _ if self.interrupted.get() >= INTERRUPTED_MAX => "requests keep failing",
+            _ => return Ok(Err(error)),
+        };
+        Err(CliError::unreachable(format!("{what}: {error}")))
+    }
+
+    fn report(
+        &self,
+        name: &RepositoryName,
+        listed: &Comparison<'_>,
+        differences: &[Difference],
+        failures: &HashMap<String, Error>,
+    ) {
+        let mut findings = self.findings.borrow_mut();
+        findings.repositories += 1;
+        findings.tags += listed.harbor.tags.len();
+        findings.untagged += listed.harbor.untagged().count();
+        for tag in &listed.harbor.invalid_tags {
+            findings.add(Kind::InvalidName, &format!("{name}:{tag}"), "");
+        }
+        for tag in listed.deleted_tags() {
+            findings.add(Kind::OnlyHere, &format!("{name}:{tag}"), "");
+        }
+        for Difference {
+            reference,
+            digest,
+            state,
+        } in differences
+        {
+            let image = match reference {
+                Reference::Tag(tag) => format!("{name}:{tag}"),
+                Reference::Digest(digest) => format!("{name}@{digest}"),
+            };
+            let (kind, detail) = match (failures.get(&image), state) {
+                (Some(error), _) => match source::withheld(error) {
+                    Some(reason) => (Kind::Withheld, reason.to_owned()),
+                    None => (Kind::Failed, error.to_string()),
+                },
+                (None, State::Outdated) => continue,
+                (None, State::Missing) => (Kind::Missing, String::new()),
+                (None, State::Incomplete(_, fault)) => (Kind::Incomplete, fault.clone()),
+                (None, State::Moved(ours)) => (
+                    Kind::Different,
+                    format!("{ours} was copied here; Harbor has {digest}"),
+                ),
+                (None, State::Pushed(ours)) => {
+                    let kind = if self.writer.is_some() {
+                        Kind::Kept
+                    } else {
+                        Kind::Different
+                    };
+                    (kind, format!("{ours} was pushed here; Harbor has {digest}"))
+                }
+            };
+            findings.add(kind, &image, &detail);
+        }
+    }
+
+    async fn description(&self, name: &RepositoryName, theirs: &str) -> Result<(), CliError> {
+        let ours = self.target.description(name).await?;
+        let (kind, detail) = match normalize(theirs) {
+            Ok(theirs) if theirs == ours => return Ok(()),
+            _ if !ours.is_empty() => (Kind::Description, "the one here was kept".to_owned()),
+            _ if self.writer.is_none() => (Kind::Description, "there is none here".to_owned()),
+            Err(error) => (Kind::Failed, error.to_string()),
+            Ok(theirs) => match self.target.describe(name, &theirs).await {
+                Ok(()) => return Ok(()),
+                Err(error) if error.is_unreachable() => return Err(error),
+                Err(error) => (Kind::Failed, error.message().to_owned()),
+            },
+        };
+        self.note(kind, name.as_str(), &detail);
+        Ok(())
+    }
+}
