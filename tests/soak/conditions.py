@@ -1,10 +1,13 @@
 """Checks that a site reports a fault while it lasts, and no longer."""
 
 import re
+import shutil
 
 import restores
 from doctor import wait_for
 from operations.collection import is_paused
+
+DISK_LOW_SHARE = 0.15
 
 
 def require_raised(site, name, node_id):
@@ -15,6 +18,10 @@ def require_raised(site, name, node_id):
 def is_unrepaired(world, site, condition):
     """Whether an earlier operation has deliberately left the cause of the condition in place."""
     name, cause = condition["name"], condition["cause"]
+    if name == "disk_low":
+        # The machine's own disk can be this full.
+        disk = shutil.disk_usage(world.directory)
+        return disk.free < disk.total * DISK_LOW_SHARE
     if name == "gc_stalled":
         return is_paused(world, site) and "paused" in cause
     # Scan workers run only during a scanning operation, which leaves Trivy alone, with a recent database.
