@@ -228,6 +228,11 @@ supply-chain: ## Test the pull gate with cosign, notation, Trivy, Grype, BuildKi
 	$(build_test)
 	tests/clients/supply-chain $(ONLY)
 
+bundles: ## Carry signed images between two registries, and exchange layouts with other tools (FULL=1 adds the slow tests)
+	@deploy/setup bundles $(if $(ROADSTEAD),,build)
+	$(if $(ROADSTEAD),,$(build_test))
+	tests/bundles/run $(ONLY)
+
 deploy-test: ## Test the image, Compose files, Helm chart, monitoring and packages; requires root
 	@deploy/setup deploy-test
 	$(build_test)
@@ -330,6 +335,7 @@ nightly-clients: ## Test with clients, browsers, scanners and Keycloak
 	$(MAKE) clients
 	$(MAKE) browser
 	$(MAKE) supply-chain
+	$(MAKE) bundles FULL=1
 	$(MAKE) integrations
 	$(MAKE) keycloak
 	$(MAKE) mirror
@@ -345,6 +351,9 @@ list-nightly: ## Print the names of the parts as a JSON array
 
 ##@ Release (TAG=vX.Y.Z; see docs/guides/releasing.md)
 
+pin-images: ## Pin third-party images to the current digests of their tags
+	deploy/pin-images
+
 release-check: ## Check that TAG matches the versions of the crates and the chart
 	deploy/release/check
 
@@ -354,6 +363,10 @@ release-image: release-check ## Build and save this architecture's image from th
 release-push: release-check ## Write SBOMs and checksums, and push the images and the chart (REPOSITORY=host/name)
 	@deploy/setup release-push
 	deploy/release/push
+
+release-sign: release-check ## Sign the image, the chart and the checksums (as the workflow, or with COSIGN_KEY)
+	@deploy/setup release-push
+	deploy/release/sign
 
 release-page: release-check ## Create the GitHub release and attach the files (GH_REPO, GH_TOKEN)
 	deploy/release/page

@@ -148,6 +148,13 @@ needs_supply_chain() {
     need_python
     need_go has_go_for_clients_or_venv
 }
+needs_bundles() {
+    need_python
+    need_go has_go_for_clients_or_venv
+    need "has openssl" "OpenSSL, to create test certificates" openssl
+    need "has skopeo" "skopeo, a test client" skopeo
+    need "has zstd" "zstd, to compress a test archive" zstd
+}
 needs_clients() {
     need "has openssl" "OpenSSL, to create test certificates" openssl
     needs_build
@@ -185,7 +192,7 @@ needs_release_push() {
     afterwards "install_rust has_rust"
     afterwards fetch_crates
     local name
-    for name in crane kubernetes-helm syft; do need_tool $name; done
+    for name in cosign crane kubernetes-helm syft; do need_tool $name; done
 }
 needs_deploy_check() {
     need_python
@@ -251,6 +258,7 @@ needs_bench_events() {
 }
 needs_bench_features() {
     needs_bench
+    need "has skopeo" "skopeo, the baseline for bundles" skopeo
 }
 needs_bench_store() {
     needs_stores_short

@@ -25,10 +25,11 @@ NODES = "## Cluster\n"
 WEBHOOKS = "## Webhooks\n"
 FEATURES = "## Recovery, import, cache, policies and UI\n"
 TEAMS = "## Trash, projects, scanning and store moves\n"
+BUNDLES = "## Bundles\n"
 COSTS = "## CPU time, commits and memory\n"
 NEIGHBOR = "## Noisy neighbor\n"
 LARGE_NEIGHBOR = "## Noisy neighbor with 100,000 images\n"
-SECTIONS = (REGISTRY, LIMITS, ROLLOUTS, COSTS, NODES, FEATURES, TEAMS, NEIGHBOR, LARGE_NEIGHBOR, GARBAGE, STORES, WEBHOOKS)
+SECTIONS = (REGISTRY, LIMITS, ROLLOUTS, COSTS, NODES, FEATURES, TEAMS, BUNDLES, NEIGHBOR, LARGE_NEIGHBOR, GARBAGE, STORES, WEBHOOKS)
 
 
 @dataclass
@@ -168,6 +169,7 @@ def versions(names):
     commands = {
         "roadstead": lambda: [roadstead(), "version"],
         "docker-registry": lambda: [program("docker-registry", "DISTRIBUTION"), "--version"],
+        "skopeo": lambda: [program("skopeo"), "--version"],
         "nginx": lambda: [program("nginx"), "-v"],
         "etcd": lambda: [program("etcd", "ETCD"), "--version"],
     }

@@ -15,6 +15,8 @@ class Relay:
         self.url = "http://{}:{}".format(*address)
         # Each connection ends after it has carried this many bytes in one direction.
         self.limit = None
+        # The number of connections that the limit has ended.
+        self.cuts = 0
         self._targets = targets
         self._refuses = nobody
         self._clients = set()
@@ -72,6 +74,7 @@ class Relay:
                 if (limit := self.limit) is not None:
                     if carried + len(data) > limit:
                         sink.sendall(data[: max(limit - carried, 0)])
+                        self.cuts += 1
                         break
                     carried += len(data)
                 sink.sendall(data)

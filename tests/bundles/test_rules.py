@@ -1,0 +1,147 @@
+"""A bundle is pulled and pushed by its caller, so every rule applies."""
+
+import content
+import layouts
+from case import INCOMPLETE, REFUSED, BundleCase, reasons, slow
+from sites import MEMBER, NOBODY
+
+
+class Permissions(BundleCase):
+    def test_a_login_is_required(self) -> None:
+        self.push("app:1")
+        self.create("bundle")
+        for command in (("inventory",), ("create", self.app, "-o", "other"), ("import", "bundle")):
+            with self.subTest(command[0]), self.writing_nothing():
+                result = self.receiver.run("bundle", *command, user=NOBODY, status=REFUSED)
+                self.assertIn("roadstead login", result.stderr)
+
+    def test_a_member_imports_only_where_it_may_push(self) -> None:
+        images = {name: self.push(name) for name in ("open:1", "shared:1", "secret:1")}
+        self.create("bundle")
+        expected = {"open:1": "imported", "shared:1": "failed", "secret:1": "failed"}
+        with self.writing_nothing():
+            self.assert_statuses(self.load("bundle", "--dry-run", user=MEMBER, status=INCOMPLETE), expected)
+        self.assert_statuses(self.load("bundle", user=MEMBER, status=INCOMPLETE), expected)
+        self.assert_received({"open:1": images["open:1"]})
+        for repository in ("shared", "secret"):
+            self.assert_absent(repository, "1", images[f"{repository}:1"])
+        pushes = self.receiver.json("audit", "list", "--repository", self.everything)
+        self.assertIn(f'"{MEMBER}"', content.to_json(pushes).decode())
+
+    def test_a_member_reads_only_what_it_may_pull(self) -> None:
+        secret = self.layer()
+        self.push("shared:1")
+        self.push("secret:1", self.image(secret))
+        self.assert_statuses(self.create("bundle", user=MEMBER), {"shared:1": "included"})
+        arguments = ("bundle", "create", f"{self.project}/shared", f"{self.project}/secret", "-o", "named")
+        report = self.sender.json(*arguments, user=MEMBER, status=INCOMPLETE)
+        self.assert_statuses(report, {"shared:1": "included", "secret": "failed"})
+        inventory = self.sender.run("bundle", "inventory", user=MEMBER).stdout
+        self.assertIn(f"{self.project}/shared", inventory)
+        for hidden in (f"{self.project}/secret", content.sha256(secret.data)):
+            self.assertNotIn(hidden, inventory)
+
+    def test_an_increment_gives_no_access_to_the_blobs_of_others(self) -> None:
+        secret = self.layer()
+        self.push("secret:1", self.image(secret), self.receiver)
+        self.push("open:1", self.image(secret))
+        self.create("bundle", "--without", self.inventory())
+        self.assert_statuses(self.load("bundle", user=MEMBER, status=INCOMPLETE), {"open:1": "failed"})
+        self.assertEqual(self.receiver.get(f"/v2/{self.project}/open/blobs/{content.sha256(secret.data)}")[0], 404)
+
+    @slow
+    def test_robots_create_and_import(self) -> None:
+        """A robot that has only grants cannot log in to the admin API."""
+        digest, account = self.push("app:1"), {}
+        for site, action in ((self.sender, "pull"), (self.receiver, "push")):
+            secret = self.directory / action
+            secret.write_text(
+                site.json("robot", "create", self.project, f"--grant={self.everything}:{action}")["secret"]
+            )
+            login = (f"--registry-user=robot+{self.project}", f"--registry-password-file={secret}")
+            account[action] = (f"--registry=https://{site.address}", *login)
+        self.create("bundle", *account["pull"], user=NOBODY)
+        self.load("bundle", *account["push"], user=NOBODY)
+        self.assert_received({"app:1": digest})
+
+
+class Policies(BundleCase):
+    def test_an_immutable_tag_stays(self) -> None:
+        before = self.push("app:v1", site=self.receiver)
+        self.apply(self.receiver, immutability=[{"repositories": [self.everything], "tags": ["v*"]}])
+        self.push("app:v1")
+        new = self.push("app:v2")
+        self.create("bundle")
+        for options, other in ((["--dry-run"], "imported"), ([], "imported"), (["--force"], "unchanged")):
+            report = self.load("bundle", *options, status=INCOMPLETE)
+            self.assert_statuses(report, {"app:v1": "failed", "app:v2": other})
+            self.assertIn("immutable", reasons(report)[f"{self.app}:v1"])
+        self.assert_received({"app:v1": before, "app:v2": new})
+
+    def test_a_quota_limits_uploads_and_mounts(self) -> None:
+        present = self.layer(100_000)
+        self.push("base:1", self.image(present), self.receiver)
+        self.apply(self.receiver, quotas=[{"prefix": self.app, "size": "90KiB"}])
+        self.push("app:mounted", self.image(present))
+        self.push("app:uploaded", self.image(self.layer(100_000)))
+        other = self.push("other:1")
+        self.create("bundle", "--without", self.inventory())
+        report = self.load("bundle", status=INCOMPLETE)
+        self.assert_statuses(report, {"app:mounted": "failed", "app:uploaded": "failed", "other:1": "imported"})
+        for reason in reasons(report).values():
+            self.assertIn("quota", reason)
+        self.assert_absent("app", "mounted", "uploaded")
+        self.assert_received({"other:1": other})
+
+    def test_the_block_list_of_the_receiver(self) -> None:
+        layer, present = self.layer(), self.layer()
+        self.push("base:1", self.image(present), self.receiver)
+        self.push("app:layer", self.image(layer))
+        self.push("app:mounted", self.image(present))
+        blocked = [self.push("app:manifest"), content.sha256(layer.data), content.sha256(present.data)]
+        fine = self.push("app:fine")
+        self.create("bundle", "--without", self.inventory())
+        self.apply(self.receiver, blocklist=[{"digest": digest, "reason": "withdrawn"} for digest in blocked])
+        self.assertEqual(list(reasons(self.load("bundle", status=INCOMPLETE))), [f"{self.app}:mounted"])
+        self.assert_received({"app:fine": fine})
+        self.assert_absent("app", "mounted")
+        # As after any push, blocked content is stored but never served.
+        for tag in ("layer", "manifest"):
+            status, body = self.receiver.pull(self.app, tag)
+            self.assertEqual(status, 403)
+            self.assertIn("withdrawn", body)
+
+    def test_the_gate_of_the_sender(self) -> None:
+        layer = self.layer()
+        self.push("app:blocked", self.index(layer))
+        self.push("app:fine")
+        self.apply(self.sender, blocklist=[{"digest": content.sha256(layer.data), "reason": "withdrawn"}])
+        report = self.create("bundle", status=INCOMPLETE)
+        self.assert_statuses(report, {"app:blocked": "failed", "app:fine": "included"})
+        self.assertIn("withdrawn", reasons(report)[f"{self.app}:blocked"])
+        self.assertNotIn(content.sha256(layer.data), layouts.blobs(self.directory / "bundle"))
+
+    @slow
+    def test_an_old_push_time_does_not_shorten_the_minimum_age(self) -> None:
+        image = self.image()
+        body = self.layout.path(self.push("app", image)).read_bytes()
+        headers = {"Content-Type": content.MANIFEST, "Roadstead-Tag-Time": "1600000000000"}
+        self.assertEqual(self.sender.ask("PUT", f"/v2/{self.app}/manifests/1", headers=headers, body=body)[0], 201)
+        self.apply(self.receiver, minimumage=[{"repositories": [self.everything], "age": "72h"}])
+        self.create("bundle")
+        self.load("bundle")
+        self.assertEqual(self.receiver.push_times(self.app), {"1": 1600000000000})
+        self.assertEqual(self.receiver.pull(self.app, "1")[0], 403)
+
+    def test_a_scan_report_in_a_bundle_is_no_verdict(self) -> None:
+        image = self.image()
+        clean = {"SchemaVersion": 2, "ArtifactType": "container_image", "Results": []}
+        kind = "application/vnd.aquasec.trivy.report+json"
+        reports = [self.referrer(image, kind, clean, annotations=it) for it in ({"io.roadstead.scan": "true"}, {})]
+        entries = [layouts.named(image, {layouts.REF_NAME: f"{self.app}:1"}), *reports]
+        layouts.write_index(self.layout.folder, entries)
+        self.apply(self.receiver, vulnerabilities=[{"repositories": [self.everything], "deny": "high"}])
+        self.assert_statuses(self.load("source"), {"app:1": "imported"})
+        status, body = self.receiver.pull(self.app, "1")
+        self.assertEqual(status, 429, body)
+        self.assert_absent("app", reports[0]["digest"])
