@@ -42,6 +42,8 @@ jobs:
     permissions:
       contents: write
       packages: write
+      # Lets cosign sign as this workflow.
+      id-token: write
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -51,7 +53,7 @@ jobs:
           pattern: dist-*
           merge-multiple: true
           path: dist
-      - run: .github/in-debian make release-push release-page
+      - run: .github/in-debian make release-push release-sign release-page
         env:
           REPOSITORY: ghcr.io/${{ github.repository }}
           PUSH_USER: ${{ github.actor }}

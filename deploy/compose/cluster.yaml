@@ -110,7 +110,7 @@ services:
 
   haproxy:
     <<: *restricted
-    image: ${HAPROXY_IMAGE:-docker.io/library/haproxy:3.2}
+    image: ${HAPROXY_IMAGE:-docker.io/library/haproxy:3.2@sha256:238346e68bb3666194c8efdd27e728cb3aaf1b510e7ad8cf114e26cc24485d1d}
     command: [haproxy, -f, /etc/haproxy.cfg]
     depends_on:
       node1: {condition: service_healthy}

@@ -3,7 +3,7 @@ services:
   # Provides Trivy's program, and generates the secret that the nodes and the scanner share.
   scanner-setup:
     profiles: [scanner]
-    image: ${TRIVY_IMAGE:-docker.io/aquasec/trivy:0.70.0}
+    image: ${TRIVY_IMAGE:-docker.io/aquasec/trivy:0.70.0@sha256:be1190afcb28352bfddc4ddeb71470835d16462af68d310f9f4bca710961a41e}
     user: "0:0"
     network_mode: none
     healthcheck: {disable: true}

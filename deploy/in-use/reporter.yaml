@@ -54,7 +54,7 @@ spec:
           containers:
             - name: report
               # Any image with a POSIX shell and curl works.
-              image: docker.io/curlimages/curl:8.11.1
+              image: docker.io/curlimages/curl:8.11.1@sha256:c1fe1679c34d9784c1b0d1e5f62ac0a79fca01fb6377cdd33e90473c6f9f9a69
               env:
                 - name: LISTS
                   value: >-

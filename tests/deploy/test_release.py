@@ -14,7 +14,7 @@ from engine import debian_image, docker, environment
 from harness import BINARY, HA_VALUES, REPOSITORY, Server, certificates, directory, helm, run, tool, wait_for
 
 VERSION = re.search(r'^version = "(.*)"', (REPOSITORY / "Cargo.toml").read_text(), re.M)[1]
-BASES = dict(re.findall(r"^ARG (\w+_IMAGE)=(.*)", (REPOSITORY / "deploy/Dockerfile").read_text(), re.M))
+BASES = dict(re.findall(r"^ARG (\w+_IMAGE)=([^@\n]*)", (REPOSITORY / "deploy/Dockerfile").read_text(), re.M))
 REGISTRY = "127.0.0.1:5000"
 NAME = f"{REGISTRY}/example/roadstead"
 IMAGE = f"{NAME}:{VERSION}"
@@ -22,6 +22,7 @@ NATIVE = run("dpkg", "--print-architecture")
 FOREIGN = {"amd64": "arm64", "arm64": "amd64"}[NATIVE]
 PASSWORD = "a $ecret 'word'"
 PASSWORD_HASH = "$2b$04$w2bEeZHe218nmbSh1woBqO2G/4vYnGm/uu2ny.QWUTIz.S2Nzdjzm"
+SIGNATURE = "SHA256SUMS.sigstore.json"
 CHART = f"roadstead-{VERSION}.tgz"
 ASSETS = {CHART, f"roadstead-{VERSION}.image.txt"} | {
     name
@@ -41,6 +42,10 @@ def crane(*arguments):
     return run(tool("crane"), *arguments, env=environment())
 
 
+def cosign(*arguments, **options):
+    return run(tool("cosign"), *arguments, env={**environment(), "COSIGN_PASSWORD": PASSWORD}, **options)
+
+
 def archive(dist, architecture):
     return dist / f"roadstead-{VERSION}-linux-{architecture}.image.tar"
 
@@ -55,7 +60,7 @@ def stand_in(dist, *changes):
 
 class Tags(unittest.TestCase):
     def test_every_step_refuses_the_tag_of_another_version(self):
-        for target in ("release-check", "release-image", "release-push", "release-page"):
+        for target in ("release-check", "release-image", "release-push", "release-sign", "release-page"):
             self.assertIn(f"Cargo.toml has version {VERSION}", make(target, directory(), fails=True, TAG="v99.0.0"))
 
     def test_malformed_tags_are_refused(self):
@@ -74,7 +79,8 @@ class BuildContainer(unittest.TestCase):
     def test_commands_get_the_checkout_and_the_settings_but_no_privileges(self):
         clone = directory()
         run("cp", "-r", ".github", "deploy", clone, cwd=REPOSITORY)
-        # One image stands in for the public images of Rust, micromamba and Node.js.
+        # One image stands in for the public images of Rust, micromamba and Node.js. It cannot have their digests.
+        run("sed", "-i", "s/@sha256:[0-9a-f]*//", "deploy/Dockerfile", ".github/Dockerfile", cwd=clone)
         docker("build", "--tag", BASES["BUILD_IMAGE"], "-",
                stdin=f"FROM {debian_image()}\nRUN cp /bin/true /bin/micromamba && cp /bin/true /bin/git")
         for name in re.findall(r"--from=(\S+)", (clone / ".github/Dockerfile").read_text()):
@@ -130,21 +136,25 @@ class Release(unittest.TestCase):
             "access": {"rules": [
                 {"repositories": ["example/**"], "users": ["publisher"], "actions": ["pull", "push"]},
                 {"repositories": ["example/**"], "anonymous": True, "actions": ["pull"]},
-                {"repositories": ["staging"], "anonymous": True, "actions": ["pull", "push"]},
+                {"repositories": ["staging", "mirror/**"], "anonymous": True, "actions": ["pull", "push"]},
             ]},
         }))
         registry = Server(cls.addClassCleanup, BINARY, "serve", home / "config.yml")
         registry.wait_for("the registry", Client(REGISTRY).ready)
 
         cls.dist = dist = directory()
-        docker("tag", debian_image(), BASES["BASE_IMAGE"])
         make("dist", dist, BINARY=str(BINARY))
-        make("release-image", dist, ALLOW_TEST_BINARY="1", **environment())
+        make("release-image", dist, ALLOW_TEST_BINARY="1", BASE_IMAGE=debian_image(), **environment())
         crane("push", archive(dist, NATIVE), f"{REGISTRY}/staging:native")
         stand_in(dist)
         for package in [*dist.glob("*.deb"), *dist.glob("*.tar.gz")]:
             shutil.copy(package, dist / package.name.replace(NATIVE, FOREIGN))
         make("release-push", dist)
+        cls.keys = directory()
+        for name in ("release", "other"):
+            cosign("generate-key-pair", f"--output-key-prefix={cls.keys / name}")
+        cls.signing = {"COSIGN_KEY": str(cls.keys / "release.key"), "COSIGN_PASSWORD": PASSWORD}
+        make("release-sign", dist, **cls.signing)
         cls.digest = crane("digest", IMAGE)
 
     def copy(self):
@@ -157,6 +167,43 @@ class Release(unittest.TestCase):
         verified = run("sha256sum", "--check", "SHA256SUMS", cwd=self.dist).splitlines()
         self.assertCountEqual(verified, [f"{name}: OK" for name in ASSETS])
         self.assertEqual((self.dist / f"roadstead-{VERSION}.image.txt").read_text(), f"{IMAGE}@{self.digest}\n")
+
+    def test_the_checksums_the_image_and_the_chart_verify_only_with_the_key(self):
+        checksums = ("verify-blob", f"--bundle={self.dist / SIGNATURE}", self.dist / "SHA256SUMS")
+        for command in (checksums, ("verify", IMAGE), ("verify", f"{NAME}/charts/roadstead:{VERSION}")):
+            for key in ("release", "other"):
+                cosign(*command, f"--key={self.keys / key}.pub", "--insecure-ignore-tlog", fails=key == "other")
+
+    def test_nothing_changed_is_signed_and_nothing_unsigned_is_released(self):
+        dist = directory()
+        run("cp", "--link", *(self.dist / name for name in (*ASSETS, "SHA256SUMS")), dist)
+        self.assertIn("run make release-sign", make("release-page", dist, fails=True))
+        self.assertIn("set COSIGN_KEY", make("release-sign", dist, fails=True, ACTIONS_ID_TOKEN_REQUEST_TOKEN=""))
+        for name in (CHART, "SHA256SUMS"):
+            (dist / name).unlink()
+        (dist / CHART).write_text("another chart")
+        shutil.copy(self.dist / "SHA256SUMS", dist)
+        self.assertIn("changed after make release-push", make("release-sign", dist, fails=True, **self.signing))
+        (dist / "SHA256SUMS").write_text(run("sha256sum", *ASSETS, cwd=dist) + "\n")
+        self.assertIn("is not the chart in", make("release-sign", dist, fails=True, **self.signing))
+
+    def test_images_are_pinned_only_if_each_is_an_index_for_both_architectures(self):
+        clone, mirror = directory(), f"{REGISTRY}/mirror"
+        run("cp", "-r", ".github", "deploy", clone, cwd=REPOSITORY)
+
+        def named():
+            return set(run("grep", "-rohE", r"docker\.io/[a-z0-9/._-]+:[[:alnum:]._:@-]+", ".", cwd=clone).split())
+
+        before = named()
+        tags = sorted({name.partition("@")[0] for name in before})
+        copies = [tag.replace("docker.io", mirror) for tag in tags]
+        for copy in copies:
+            crane("copy", f"{REGISTRY}/staging:native" if copy == copies[-1] else IMAGE, copy)
+        self.assertIn("is not an index", run(clone / "deploy/pin-images", env={"MIRROR": mirror}, fails=True))
+        self.assertEqual(named(), before)
+        crane("copy", IMAGE, copies[-1])
+        run(clone / "deploy/pin-images", env={"MIRROR": mirror})
+        self.assertEqual(named(), {f"{tag}@{self.digest}" for tag in tags})
 
     def test_sbom_lists_the_linked_crates_and_the_debian_packages(self):
         locked = re.findall(r'name = "(.*)"\nversion = "(.*)"', (REPOSITORY / "Cargo.lock").read_text())
@@ -230,7 +277,8 @@ class Release(unittest.TestCase):
         make("release-page", self.dist, GH_HOST=f"localhost:{server.server_port}", GH_REPO="Example/Roadstead",
              GH_ENTERPRISE_TOKEN="token", GH_CONFIG_DIR=str(directory()), GH_NO_UPDATE_NOTIFIER="1",
              GH_TELEMETRY="false", SSL_CERT_FILE=str(keys / "ca.pem"))
-        self.assertEqual(server.assets, {name: digest((self.dist / name).read_bytes()) for name in {*ASSETS, "SHA256SUMS"}})
+        names = {*ASSETS, "SHA256SUMS", SIGNATURE}
+        self.assertEqual(server.assets, {name: digest((self.dist / name).read_bytes()) for name in names})
         self.assertEqual((server.release["tag_name"], server.release["draft"]), (f"v{VERSION}", False))
         self.assertIn(f"`{IMAGE}@{self.digest}`", server.release["body"])
         self.assertIn(f"`oci://{NAME}/charts/roadstead`", server.release["body"])

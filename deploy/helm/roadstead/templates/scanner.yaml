@@ -47,7 +47,7 @@ spec:
       {{- end }}
       initContainers:
         - name: program
-          image: {{ $scanner.image | default "docker.io/aquasec/trivy:0.70.0" | quote }}
+          image: {{ $scanner.image | default "docker.io/aquasec/trivy:0.70.0@sha256:be1190afcb28352bfddc4ddeb71470835d16462af68d310f9f4bca710961a41e" | quote }}
           command: [cp, {{ $scanner.path | default "/usr/local/bin/trivy" | quote }}, /program/{{ $program }}]
           {{- with $scanner.resources }}
           resources:
