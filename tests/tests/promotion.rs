@@ -367,5 +367,5 @@ fn the_rate_limit_applies_to_the_cli() {
             .stderr
             .contains("rate limit")
     };
-    eventually("a call is refused", is_limited);
+    eventually("a call is refused", || (0..3).any(|_| is_limited()));
 }
