@@ -146,14 +146,14 @@ class Untrusted(BundleCase):
         self.assertRegex(self.refusal("large.tar.gz"), "expand|unpack|large")
 
     def test_names_stay_inside_the_prefix_and_are_printed_as_text(self) -> None:
-        names = ["../escaped:1", "a/../../escaped:1", "a/b:1?x=y", "a/b%2f..:1", "a/\x1b[2Jb:1", "a/b:1\nimported"]
+        names = ["../escaped:1", "a/../../escaped:1", "a/b:1?x=y", "a/b%2f..:1", "a/\x1b[2Jb:1", "a/b:1\nforged"]
         entries = [layouts.named(self.descriptor, {layouts.REF_NAME: name}) for name in names]
         layouts.write_index(self.root, entries)
         arguments = ("source", "--prefix", self.project)
         with self.writing_nothing():
             self.assertEqual(set(statuses(self.load(*arguments, status=INCOMPLETE)).values()), {"failed"})
             result = self.receiver.run("bundle", "import", *arguments, status=INCOMPLETE)
-        self.assertNotRegex(result.stdout + result.stderr, "\x1b|\nimported")
+        self.assertNotRegex(result.stdout + result.stderr, "\x1b|\nforged")
 
     @slow
     def test_files_that_are_no_bundle(self) -> None:
