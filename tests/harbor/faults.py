@@ -65,6 +65,9 @@ class Faults:
         response = Response(status, f"<html><body>{status}</body></html>".encode(), {"Content-Type": "text/html"})
         return self._add(Trigger(pattern, skip, requests, lambda: response))
 
+    def replace(self, pattern: str, response: Response, skip: int = 0, times: int = FOREVER) -> Trigger:
+        return self._add(Trigger(pattern, skip, times, lambda: response))
+
     def before(self, pattern: str, action: Callable[[], object], skip: int = 0, times: int = 1) -> Trigger:
         """Calls `action` before the response is built, for example to push between two pages."""
 

@@ -32,6 +32,7 @@ from __future__ import annotations
 import contextlib
 import socket
 import socketserver
+import ssl
 import threading
 import time
 from http import HTTPStatus
@@ -65,6 +66,10 @@ class Harbor(State):
         for connection in list(self._server.connections):
             with contextlib.suppress(OSError):
                 connection.shutdown(socket.SHUT_RDWR)
+
+    def serve_tls(self, context: ssl.SSLContext) -> None:
+        self._server.socket = context.wrap_socket(self._server.socket, server_side=True)
+        self.url = f"https://{self.address}"
 
     def writes(self) -> list[Request]:
         """Returns the requests that tried to change something. The mock refuses them."""

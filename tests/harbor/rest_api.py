@@ -126,6 +126,15 @@ def current_user(call: Call) -> Response:
     return json_response(views.compact(call.identity.user))
 
 
+@route("/users/{user_id}")
+def user(call: Call, key: str) -> Response:
+    call.require("user", "read")
+    for it in call.state.users.values():
+        if str(it.row["user_id"]) == key and not it.row["deleted"]:
+            return json_response(views.compact(it.row))
+    raise Refusal(404, f"user {key} not found")
+
+
 @route("/usergroups")
 def groups(call: Call) -> Response:
     call.require("user-group")
@@ -140,8 +149,9 @@ def robots(call: Call) -> Response:
         call.require("robot")
         rows = [it.row for it in call.state.robots.values() if it.row["level"] == "system"]
     elif terms["Level"] == "project" and terms.get("ProjectID", "").isdigit():
-        is_gone = call.identity.is_admin and int(terms["ProjectID"]) not in call.state.projects_by_id
-        rows = [] if is_gone else call.project(terms["ProjectID"], "robot").robots
+        owner = call.state.projects_by_id.get(int(terms["ProjectID"]))
+        call.check(call.identity.can("list", "robot", owner) if owner else call.identity.is_admin)
+        rows = owner.robots if owner else []
     else:
         raise Refusal(400, "Level must be system, or project with a ProjectID")
     return call.rows(rows, "id name creation_time", "name", lambda it: views.robot(call.state, it))
@@ -223,7 +233,7 @@ def preheat_policies(call: Call, name: str) -> Response:
 def retention(call: Call, key: str) -> Response:
     if not key.isdigit() or not (policy := call.state.retentions.get(int(key))):
         raise Refusal(500, "internal server error", "UNKNOWN")
-    call.project(str(policy["scope"]["ref"]), "tag-retention", "read")
+    call.check(call.identity.can("read", "tag-retention", call.state.projects_by_id.get(policy["scope"]["ref"])))
     return json_response(views.compact(policy))
 
 

@@ -68,6 +68,8 @@ class Description(MockTest):
         values = [{"project_name": it.name, "project_name_or_id": it.name} for it in projects]
         if "{id}" in template:
             values = [{"id": it} for it in self.harbor.retentions]
+        if "{user_id}" in template:
+            values = [{"user_id": it.row["user_id"]} for it in self.harbor.users.values() if not it.row["deleted"]]
         if "{repository_name}" in template:
             names = [(*it.name.split("/", 1), digest) for it in repositories for digest in it.artifacts]
             values = [

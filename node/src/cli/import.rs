@@ -43,6 +43,8 @@ enum Command {
         #[arg(long)]
         discard_skipped: bool,
     },
+    /// Take over the settings and images of a running Harbor, which is only read.
+    Harbor(Box<super::harbor::Arguments>),
 }
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
@@ -56,10 +58,17 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
             "--dry-run cannot be used with a subcommand",
         ));
     }
-    let (node, output) = (Node::connect(&options).await?, options.output);
-    let mut client = MigrationClient::new(node.channel.clone());
+    let output = options.output;
+    let connect = async || {
+        let node = Node::connect(&options).await?;
+        Ok::<_, CliError>((MigrationClient::new(node.channel.clone()), node))
+    };
     match command {
+        Some(Command::Harbor(arguments)) => {
+            Box::pin(super::harbor::run(&options, *arguments)).await
+        }
         None => {
+            let (mut client, node) = connect().await?;
             let events = client.run_import(RunImportRequest { dry_run }).await;
             let report = follow(&node, output, events).await?;
             print_report(output, &report, dry_run)?;
@@ -70,6 +79,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
             }
         }
         Some(Command::Finalize { discard_skipped }) => {
+            let (mut client, node) = connect().await?;
             let events = client
                 .finalize_import(FinalizeImportRequest { discard_skipped })
                 .await;
@@ -88,6 +98,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
             }
         }
         Some(Command::Status) => {
+            let (mut client, node) = connect().await?;
             let status = client.get_import_status(GetImportStatusRequest {}).await;
             let phase = status
                 .map_err(|error| node.failed(&error))?

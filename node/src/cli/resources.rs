@@ -18,7 +18,7 @@ use roadstead_proto::rpc::resources::{
 use serde_json::json;
 use tonic::{Code, Status};
 
-pub(super) use self::listing::{Get, get};
+pub(super) use self::listing::{Get, get, list};
 use super::print_warning;
 use super::remote::{Channel, CliError, EXIT_CODES, Node, Options, Output, print, print_json};
 use crate::cli::prompt;

@@ -11,8 +11,7 @@ use std::time::Duration;
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::policy::{ImmutabilityRule, Policy, Quota, RetentionRule};
 
-pub(super) use self::render::{block, prune};
-pub(crate) use self::render::{retention_reason, to_json, to_yaml, untagged_reason};
+pub(crate) use self::render::{block, prune, retention_reason, to_json, to_yaml, untagged_reason};
 pub(crate) use self::validate::{prefix as validate_prefix, validate};
 use super::error::{ConfigError, Report};
 use super::limits::{CONFIG_BYTES_MAX, POLICY_RULES_MAX};

@@ -78,16 +78,26 @@ async fn fetch(arguments: &Get) -> Result<Vec<Entry>, CliError> {
             entry.map_err(|status| failed(&node, &status))?.into_inner(),
         ]);
     }
-    let mut entries = Vec::<Entry>::new();
+    let project = arguments.project.as_deref().unwrap_or_default();
+    list(&node, arguments.kind, project).await
+}
+
+/// Returns every resource of a kind, or only those of a project unless its name is empty.
+pub(in crate::cli) async fn list(
+    node: &Node,
+    kind: Kind,
+    project: &str,
+) -> Result<Vec<Entry>, CliError> {
+    let (mut client, mut entries) = (client(node), Vec::<Entry>::new());
     loop {
         let request = ListResourcesRequest {
-            kind,
-            project: arguments.project.clone().unwrap_or_default(),
+            kind: kind.into(),
+            project: project.to_owned(),
             last: entries.last().map_or("", Entry::name).to_owned(),
             limit: 0,
         };
         let page = client.list_resources(request).await;
-        let page = page.map_err(|status| failed(&node, &status))?.into_inner();
+        let page = page.map_err(|status| failed(node, &status))?.into_inner();
         entries.extend(page.entries);
         if !page.has_more {
             return Ok(entries);

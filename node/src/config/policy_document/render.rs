@@ -53,7 +53,7 @@ pub(super) fn window(milliseconds: u64) -> Option<String> {
 }
 
 /// Removes empty values at any depth. Returns whether anything is left.
-pub(in crate::config) fn prune(value: &mut Value) -> bool {
+pub(crate) fn prune(value: &mut Value) -> bool {
     match value {
         Value::Array(items) => {
             items.retain_mut(prune);
@@ -77,7 +77,7 @@ pub(crate) fn to_yaml(policy: &Policy) -> String {
     }
 }
 
-pub(in crate::config) fn block(map: &Value, indent: usize) -> String {
+pub(crate) fn block(map: &Value, indent: usize) -> String {
     let mut fields = Vec::from_iter(map.as_object().into_iter().flatten());
     fields.sort_by_key(|(key, _)| {
         (

@@ -8,7 +8,7 @@ use roadstead_cluster::resources::is_within;
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{Member, Project, ProjectRole, Visibility};
+use roadstead_proto::rpc::resources::{Member, Project, ProjectPart, ProjectRole, Visibility};
 use serde_json::{Value as Json, json};
 
 use super::accounts::validate_identity;
@@ -38,6 +38,10 @@ pub(super) const FORMAT: Format = Format {
         Key::boolean(
             "delegated",
             "Leave members, visibility and policy to the team.",
+        ),
+        Key::string(
+            "only",
+            "Replace only the `access` or the `rules` of the project.",
         ),
         Key::list("members", &Shape::Section(MEMBER)),
         Key::section("policy", policy_document::KEYS),
@@ -127,6 +131,7 @@ fn read(section: &mut Section<'_>, name: &str, directory: Option<&Path>) -> Spec
     );
     let is_delegated = section.boolean("delegated", false);
     Spec::Project(Project {
+        only: part(section).into(),
         description: description(section),
         visibility: visibility.unwrap_or_default().into(),
         is_delegated,
@@ -136,6 +141,37 @@ fn read(section: &mut Section<'_>, name: &str, directory: Option<&Path>) -> Spec
         members,
         policy: Some(policy).filter(|it| it.encoded_len() > 0),
     })
+}
+
+/// Reads `only`, and refuses the keys that the document would then not replace.
+fn part(section: &mut Section<'_>) -> ProjectPart {
+    // An unset template variable must not make the document replace the whole project.
+    if section.entry("only").is_some_and(|it| it.node.is_null()) {
+        invalid(section, "only", "has no value; set one or remove the key");
+    }
+    let part = section.parsed("only", expected("access or rules", "rules"), |text| {
+        let mut parts = [ProjectPart::Access, ProjectPart::Rules].into_iter();
+        parts.find(|part| part_name(*part) == Some(text))
+    });
+    let others: &[&'static str] = match part {
+        Some(ProjectPart::Access) => &["delegated", "quota", "policy"],
+        Some(ProjectPart::Rules) => &["delegated", "description", "visibility", "members"],
+        _ => &[],
+    };
+    for key in others {
+        if section.entry(key).is_some() {
+            invalid(section, key, "is not in the part that `only` names");
+        }
+    }
+    part.unwrap_or_default()
+}
+
+fn part_name(part: ProjectPart) -> Option<&'static str> {
+    match part {
+        ProjectPart::Whole => None,
+        ProjectPart::Access => Some("access"),
+        ProjectPart::Rules => Some("rules"),
+    }
 }
 
 fn member(section: &mut Section<'_>) -> Member {
@@ -181,7 +217,9 @@ fn render(spec: &Spec) -> Json {
     });
     json!({
         "description": present(&project.description),
-        "visibility": visibility_name(project.visibility()),
+        "only": part_name(project.only()),
+        "visibility": (project.only() != ProjectPart::Rules)
+            .then(|| visibility_name(project.visibility())),
         "quota": project.quota.map(size::show),
         "delegated": project.is_delegated.then_some(true),
         "members": Vec::from_iter(members),
@@ -196,6 +234,7 @@ fn validate(name: &str, spec: &Spec) -> Checked {
     validate_name(name)?;
     validate_description(&project.description)?;
     Visibility::try_from(project.visibility).map_err(|_| "the visibility is unknown")?;
+    ProjectPart::try_from(project.only).map_err(|_| "the value of `only` is unknown")?;
     if project.members.len() > MEMBERS_MAX {
         return Err(format!(
             "a project has at most {MEMBERS_MAX} members; use groups"

@@ -18,14 +18,14 @@ pub(super) const PASSWORD_COST: u32 = 10;
 pub(super) const RESOURCES_MAX: usize = 100_000;
 
 /// Robots of one project.
-pub(super) const PROJECT_ROBOTS_MAX: usize = 100;
+pub(crate) const PROJECT_ROBOTS_MAX: usize = 100;
 
 /// Webhook resources in a cluster. With the rules and the file's settings, their cursors stay below
 /// the limit of the event log.
-pub(super) const WEBHOOKS_MAX: usize = 500;
+pub(crate) const WEBHOOKS_MAX: usize = 500;
 
 /// Webhooks of one project.
-pub(super) const PROJECT_WEBHOOKS_MAX: usize = 10;
+pub(crate) const PROJECT_WEBHOOKS_MAX: usize = 10;
 
 /// Rows in one read of the search for pushed images below a new upstream.
 pub(super) const SCAN_ROWS: usize = 256;

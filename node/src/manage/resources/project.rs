@@ -3,7 +3,7 @@
 use prost::Message;
 use roadstead_cluster::resources::CREATED_NOW;
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{Kind, Member, Project, ProjectRole, Resource};
+use roadstead_proto::rpc::resources::{Kind, Member, Project, ProjectPart, ProjectRole, Resource};
 
 use super::accounts::warn_if_unknown;
 use super::operation::{Operation, allows, require};
@@ -28,6 +28,7 @@ impl Handler for Projects {
             return Ok(());
         };
         let (rules, current) = (context.rules()?, context.snapshot.project(name));
+        complete(current, project)?;
         project.policy.take_if(|it| it.encoded_len() == 0);
         let names_private = std::mem::take(&mut project.names_private);
         for member in &mut project.members {
@@ -84,6 +85,36 @@ impl Handler for Projects {
     fn prefixes(&self, resource: &Resource) -> Vec<String> {
         vec![resource.name.clone()]
     }
+}
+
+/// Adds to a document with `only` the part of the stored project that it does not replace.
+fn complete(current: Option<&Project>, project: &mut Project) -> Result<(), ResourceError> {
+    let part = project.only();
+    project.set_only(ProjectPart::Whole);
+    match (part, current) {
+        (ProjectPart::Whole, _) | (ProjectPart::Access, None) => {}
+        (ProjectPart::Rules, None) => {
+            return Err(ResourceError::Conflict(
+                "`only: rules` needs a project that exists; apply its access first".to_owned(),
+            ));
+        }
+        (_, Some(current)) if current.is_delegated => {
+            return Err(ResourceError::Conflict(
+                "`only` cannot change a delegated project; apply a whole document".to_owned(),
+            ));
+        }
+        (ProjectPart::Access, Some(current)) => {
+            (project.quota, project.policy) = (current.quota, current.policy.clone());
+        }
+        (ProjectPart::Rules, Some(current)) => {
+            *project = Project {
+                quota: project.quota,
+                policy: project.policy.take(),
+                ..current.clone()
+            };
+        }
+    }
+    Ok(())
 }
 
 /// Ties a member to the robot that has its name now. An existing member stays tied to the one that it

@@ -1,0 +1,454 @@
+//! A client for Harbor's API. It sends only GET requests, and follows no redirect.
+
+mod models;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use reqwest::StatusCode;
+use reqwest::header::{ACCEPT, HeaderMap, LOCATION, RETRY_AFTER};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use url::Url;
+
+pub(crate) use self::models::{Allowlist, Item, Project, Repository};
+use super::limits::{
+    BACKOFF, FIRST_RETRIES, LOGIN_PAUSE, LOGIN_RETRIES, PAGE_ITEMS, PAGES_MAX, PASSES_MAX,
+    PAUSE_MAX, QUOTED_MAX, RESPONSE_BYTES_MAX, RESPONSE_TIMEOUT, RETRIES,
+};
+use crate::base::error::with_causes;
+use crate::base::net::outbound;
+
+/// Harbor counts a manifest request as a pull unless it has exactly this user agent.
+pub(crate) const USER_AGENT: &str = "harbor-registry-client";
+
+/// The first release that lists signatures as accessories.
+const OLDEST: (u32, u32) = (2, 5);
+
+/// Why Harbor cannot be read. The text is safe for a terminal, and never contains the password.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("{0}")]
+    Setup(String),
+    #[error("Harbor is unavailable: {0}; run the command again when it responds")]
+    Unavailable(String),
+    #[error(
+        "Harbor refused the password of {0}; check the user name and password. \
+         If Harbor uses OpenID Connect, log in as admin"
+    )]
+    Password(String),
+    #[error(
+        "{0} is not a Harbor administrator, and would see only part of the registry; \
+         use an administrator's account"
+    )]
+    NotAdministrator(String),
+    #[error("Harbor {0} is not supported; the import needs version 2.5 or a later 2.x")]
+    Version(String),
+    #[error(
+        "no Harbor 2 API at {0}; give the address of Harbor's portal. \
+         The import needs version 2.5 or a later 2.x"
+    )]
+    NotHarbor(Url),
+    #[error("Harbor returned {status} for {path}{detail}")]
+    Status {
+        path: String,
+        status: StatusCode,
+        detail: String,
+    },
+    #[error("invalid response from Harbor for {path}: {reason}")]
+    Invalid { path: String, reason: String },
+    #[error("Harbor's list {0} changed each time it was read; run the command again")]
+    Unsettled(String),
+}
+
+impl Error {
+    fn has_status(&self, code: u16) -> bool {
+        matches!(self, Self::Status { status, .. } if status.as_u16() == code)
+    }
+
+    pub(crate) fn is_not_found(&self) -> bool {
+        self.has_status(404)
+    }
+
+    fn invalid(path: &str, reason: impl ToString) -> Self {
+        Self::Invalid {
+            path: printable(path),
+            reason: printable(&reason.to_string()),
+        }
+    }
+}
+
+/// Where Harbor is, and who reads it.
+#[derive(Clone)]
+pub(crate) struct Account {
+    /// The portal's address. Ends with a slash, and contains no credentials.
+    pub(crate) url: Url,
+    pub(crate) username: String,
+    pub(crate) password: String,
+    /// A PEM file of additional trusted certificates.
+    pub(crate) ca: Option<PathBuf>,
+}
+
+/// A connection to Harbor as an administrator. Clones share their connections.
+#[derive(Clone)]
+pub(crate) struct Harbor {
+    http: reqwest::Client,
+    pub(crate) account: Account,
+    /// As Harbor reports it. A build from source may report none.
+    pub(crate) version: String,
+    /// Whether Harbor has accepted the password.
+    is_verified: bool,
+}
+
+/// A response of any status.
+struct Reply {
+    status: StatusCode,
+    headers: HeaderMap,
+    body: Vec<u8>,
+}
+
+impl Harbor {
+    /// Connects, and checks the password, the account's role and Harbor's version.
+    pub(crate) async fn connect(account: Account) -> Result<Self, Error> {
+        let http = outbound::http1_client(&account.url, account.ca.as_deref(), |builder| {
+            builder.user_agent(USER_AGENT).timeout(RESPONSE_TIMEOUT)
+        });
+        let mut harbor = Self {
+            http: http.map_err(|error| Error::Setup(with_causes(&error)))?,
+            account,
+            version: String::new(),
+            is_verified: false,
+        };
+        match harbor.require_administrator().await {
+            Err(error) if error.is_not_found() || matches!(error, Error::Invalid { .. }) => {
+                return Err(Error::NotHarbor(harbor.account.url));
+            }
+            checked => checked?,
+        }
+        harbor.is_verified = true;
+        let system: Value = harbor.get("systeminfo", &[]).await?;
+        harbor.version = printable(system["harbor_version"].as_str().unwrap_or_default());
+        if !is_supported(&harbor.version) {
+            return Err(Error::Version(harbor.version));
+        }
+        Ok(harbor)
+    }
+
+    async fn require_administrator(&self) -> Result<(), Error> {
+        let refused = || Error::NotAdministrator(printable(&self.account.username));
+        let user: Value = match self.get("users/current", &[]).await {
+            // Harbor responds to a robot in this way.
+            Err(error) if error.has_status(412) || error.has_status(403) => return Err(refused()),
+            user => user?,
+        };
+        if user["username"].is_null() {
+            return Err(Error::invalid("users/current", "no user name"));
+        }
+        if user["sysadmin_flag"] == true || user["admin_role_in_auth"] == true {
+            return Ok(());
+        }
+        // The flags omit a role that comes from a group of the directory.
+        match self.get::<Value>("configurations", &[]).await {
+            Err(error) if error.has_status(403) => Err(refused()),
+            settings => settings.map(drop),
+        }
+    }
+
+    /// Returns every project, in the order of creation.
+    ///
+    /// If Harbor cannot check a password, it lists only public projects and reports success. The
+    /// list is therefore read until it has lost nothing since the previous pass.
+    pub(crate) async fn projects(&self) -> Result<Vec<Project>, Error> {
+        let mut known: Option<Vec<i64>> = None;
+        for _ in 0..PASSES_MAX {
+            // `with_detail=false` would also omit the metadata.
+            let walk = self.walk("projects", &[]);
+            let projects: Vec<Project> = walk.all().await?;
+            self.require_administrator().await?;
+            let ids = Vec::from_iter(projects.iter().map(Item::id));
+            if known.is_some_and(|known| known.iter().all(|id| ids.binary_search(id).is_ok())) {
+                return Ok(projects);
+            }
+            known = Some(ids);
+        }
+        Err(Error::Unsettled("projects".to_owned()))
+    }
+
+    pub(crate) fn repositories(&self, project: &Project) -> Walk<Repository> {
+        let path = format!("projects/{}/repositories", segment(&project.name));
+        self.walk(&path, &[])
+    }
+
+    /// Starts a walk over a list that supports `q` and `sort`. A `q` in `query` is kept.
+    pub(crate) fn walk<T: Item>(&self, path: &str, query: &[(&str, &str)]) -> Walk<T> {
+        let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+        Walk {
+            harbor: self.clone(),
+            path: path.to_owned(),
+            query: query.iter().map(owned).collect(),
+            next: Some(0),
+            item: std::marker::PhantomData,
+        }
+    }
+
+    /// Reads a list that can only be paged by offset. A deletion between two pages hides an item,
+    /// so a list of several pages is read until two passes agree and have the stated length.
+    pub(crate) async fn settled<T: Item>(&self, path: &str) -> Result<Vec<T>, Error> {
+        let size = PAGE_ITEMS.to_string();
+        let mut previous = BTreeSet::new();
+        for _ in 0..PASSES_MAX {
+            let (mut items, mut stated, mut pages) = (BTreeMap::new(), None, 0);
+            let mut is_last = false;
+            while !is_last {
+                pages += 1;
+                if pages > PAGES_MAX {
+                    return Err(Error::invalid(path, "the list has too many pages"));
+                }
+                let number = pages.to_string();
+                let query = [("page", number.as_str()), ("page_size", size.as_str())];
+                let (page, total) = self.page::<T>(path, &query).await?;
+                let (known, is_short) = (items.len(), page.len() < PAGE_ITEMS);
+                items.extend(page.into_iter().map(|item| (item.id(), item)));
+                is_last = is_short || items.len() == known;
+                stated = total;
+            }
+            let ids = BTreeSet::from_iter(items.keys().copied());
+            if pages == 1 || (ids == previous && stated.is_none_or(|total| total <= ids.len())) {
+                return Ok(items.into_values().collect());
+            }
+            previous = ids;
+        }
+        Err(Error::Unsettled(printable(path)))
+    }
+
+    /// Reads one document. `path` is relative to `/api/v2.0/`, and already encoded.
+    ///
+    /// Fields that are `null` count as absent, because Go writes an empty list that way.
+    pub(crate) async fn get<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: &[(&str, &str)],
+    ) -> Result<T, Error> {
+        parse(path, &self.fetch(path, query).await?.body)
+    }
+
+    /// Returns a page, and the length that Harbor states for the whole list.
+    async fn page<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: &[(&str, &str)],
+    ) -> Result<(Vec<T>, Option<usize>), Error> {
+        let reply = self.fetch(path, query).await?;
+        let items: Option<Vec<T>> = parse(path, &reply.body)?;
+        let total = reply.header("x-total-count").and_then(|it| it.parse().ok());
+        Ok((items.unwrap_or_default(), total))
+    }
+
+    /// Sends a request until it succeeds, or fails in a way that a retry cannot change.
+    async fn fetch(&self, path: &str, query: &[(&str, &str)]) -> Result<Reply, Error> {
+        let url = self.account.url.join(&format!("api/v2.0/{path}"));
+        let mut url = url.map_err(|error| Error::invalid(path, error))?;
+        if !query.is_empty() {
+            url.query_pairs_mut().extend_pairs(query);
+        }
+        let (retries_max, logins_max) = if self.is_verified {
+            (RETRIES, LOGIN_RETRIES)
+        } else {
+            (FIRST_RETRIES, 0)
+        };
+        let (mut retries, mut logins) = (0, 0);
+        loop {
+            let (reason, pause) = match self.send(&url).await {
+                Ok(Some(reply)) if reply.status.is_success() => return Ok(reply),
+                // Harbor also refuses a password while its database or directory is down.
+                Ok(Some(reply)) if reply.status == StatusCode::UNAUTHORIZED => {
+                    if logins == logins_max {
+                        return Err(Error::Password(printable(&self.account.username)));
+                    }
+                    logins += 1;
+                    tokio::time::sleep(LOGIN_PAUSE).await;
+                    continue;
+                }
+                Ok(Some(reply)) if reply.is_transient() => {
+                    let reason = format!("it returned {} for {}", reply.status, printable(path));
+                    (reason, reply.pause())
+                }
+                Ok(Some(reply)) => return Err(reply.refusal(path)),
+                Ok(None) => return Err(Error::invalid(path, "the response is too large")),
+                Err(error) => (printable(&outbound::describe(error)), None),
+            };
+            if reason.contains("invalid peer certificate") {
+                return Err(Error::Setup(format!(
+                    "cannot verify Harbor's certificate: {reason}; \
+                     if a private CA issued it, pass --harbor-ca"
+                )));
+            }
+            if retries == retries_max {
+                return Err(Error::Unavailable(reason));
+            }
+            tokio::time::sleep(BACKOFF.delay(retries).max(pause.unwrap_or_default())).await;
+            retries += 1;
+        }
+    }
+
+    /// Returns `None` if the response is too large.
+    async fn send(&self, url: &Url) -> Result<Option<Reply>, reqwest::Error> {
+        let request = self.http.get(url.clone());
+        let mut response = request
+            .basic_auth(&self.account.username, Some(&self.account.password))
+            .header(ACCEPT, "application/json")
+            // Otherwise Harbor takes a project name that consists of digits for an ID.
+            .header("X-Is-Resource-Name", "true")
+            .send()
+            .await?;
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await? {
+            if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
+                return Ok(None);
+            }
+            body.extend_from_slice(&chunk);
+        }
+        Ok(Some(Reply {
+            status: response.status(),
+            headers: std::mem::take(response.headers_mut()),
+            body,
+        }))
+    }
+}
+
+impl Reply {
+    fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+
+    fn is_transient(&self) -> bool {
+        matches!(self.status.as_u16(), 408 | 429 | 500 | 502..=504)
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        let seconds = self.header(RETRY_AFTER.as_str())?.parse().ok()?;
+        Some(Duration::from_secs(seconds).min(PAUSE_MAX))
+    }
+
+    fn refusal(&self, path: &str) -> Error {
+        let document: Value = serde_json::from_slice(&self.body).unwrap_or_default();
+        let moved = self.header(LOCATION.as_str());
+        let detail = match (moved, document["errors"][0]["message"].as_str()) {
+            (Some(target), _) => format!(": it redirects to {target}; use that server's address"),
+            (None, Some(message)) => format!(": {message}"),
+            (None, None) => String::new(),
+        };
+        Error::Status {
+            path: printable(path),
+            status: self.status,
+            detail: printable(&detail),
+        }
+    }
+}
+
+/// A walk over a list in the order of its IDs.
+///
+/// Each request asks for the items after the last one seen, and never for an offset. Whatever is
+/// pushed or deleted meanwhile, an item that exists throughout the walk is returned exactly once.
+pub(crate) struct Walk<T> {
+    harbor: Harbor,
+    path: String,
+    query: Vec<(String, String)>,
+    /// The lowest ID that has not been seen, or `None` at the end.
+    next: Option<i64>,
+    item: std::marker::PhantomData<fn() -> T>,
+}
+
+impl<T: Item> Walk<T> {
+    /// Returns the next page, which is never empty, or `None` at the end.
+    pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<T>>, Error> {
+        let Some(from) = self.next else {
+            return Ok(None);
+        };
+        let (size, mut filter) = (PAGE_ITEMS.to_string(), format!("{}=[{from}~]", T::COLUMN));
+        let mut query = vec![("sort", T::COLUMN), ("page_size", size.as_str())];
+        for (name, value) in &self.query {
+            if name == "q" {
+                filter = format!("{value},{filter}");
+            } else {
+                query.push((name, value));
+            }
+        }
+        query.push(("q", &filter));
+        let (items, total) = self.harbor.page::<T>(&self.path, &query).await?;
+        // Harbor ignores a column that it does not know, and the walk would then skip items.
+        let mut next = from;
+        for item in &items {
+            if item.id() < next {
+                let reason = format!("the list is not sorted and filtered by {}", T::COLUMN);
+                return Err(Error::invalid(&self.path, reason));
+            }
+            next = item.id().saturating_add(1);
+        }
+        let is_last = items.len() < PAGE_ITEMS && total.is_none_or(|total| total <= items.len());
+        self.next = (!is_last && !items.is_empty()).then_some(next);
+        Ok((!items.is_empty()).then_some(items))
+    }
+
+    /// Returns the rest of the list.
+    pub(crate) async fn all(mut self) -> Result<Vec<T>, Error> {
+        let mut all = Vec::new();
+        for _ in 0..PAGES_MAX {
+            match self.next_page().await? {
+                Some(page) => all.extend(page),
+                None => return Ok(all),
+            }
+        }
+        Err(Error::invalid(&self.path, "the list has too many pages"))
+    }
+}
+
+/// Turns a 404 into `None`.
+pub(crate) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if error.is_not_found() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Encodes text as one segment of a path.
+pub(crate) fn segment(text: &str) -> String {
+    let encoded: String = url::form_urlencoded::byte_serialize(text.as_bytes()).collect();
+    encoded.replace('+', "%20")
+}
+
+/// Makes Harbor's text safe for a terminal.
+pub(crate) fn printable(text: &str) -> String {
+    let visible = |it: char| if it.is_control() { '?' } else { it };
+    text.chars().take(QUOTED_MAX).map(visible).collect()
+}
+
+fn parse<T: DeserializeOwned>(path: &str, body: &[u8]) -> Result<T, Error> {
+    let document = serde_json::from_slice(body).and_then(|mut document| {
+        remove_nulls(&mut document);
+        serde_json::from_value(document)
+    });
+    document.map_err(|error| Error::invalid(path, error))
+}
+
+fn remove_nulls(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+        Value::Object(fields) => {
+            fields.retain(|_, field| !field.is_null());
+            fields.values_mut().for_each(remove_nulls);
+        }
+        _ => {}
+    }
+}
+
+/// Accepts a version without a number, which builds from source report.
+fn is_supported(version: &str) -> bool {
+    let mut numbers = version.trim_start_matches('v').split(['.', '-']);
+    let mut number = || numbers.next()?.parse::<u32>().ok();
+    match (number(), number()) {
+        (Some(major), Some(minor)) => major == OLDEST.0 && minor >= OLDEST.1,
+        _ => true,
+    }
+}

@@ -1,0 +1,334 @@
+//! Translates Harbor's settings to resource documents and a report.
+//!
+//! Where a translation is inexact, it grants less and keeps more than Harbor did. What it cannot
+//! translate costs a line in the report, and never the rest of the plan.
+
+mod members;
+mod patterns;
+mod policy;
+mod remotes;
+mod report;
+mod retention;
+mod robots;
+mod webhooks;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roadstead_cluster::resources::kind_name;
+use roadstead_proto::rpc::resources::resource::Spec;
+use roadstead_proto::rpc::resources::{Kind, Resource};
+use serde_json::{Value, json};
+use url::Url;
+
+pub(crate) use self::report::{Report, Topic};
+pub(crate) use self::webhooks::Candidate;
+use super::claims::{self, Claim, Here};
+use super::hashes::Hashes;
+use super::limits::{DESCRIPTION_BYTES_MAX, FILE_BYTES};
+use super::settings::{ProjectSettings, Source};
+use crate::config::policy_document::{block, prune};
+use crate::config::resources::{self, fields};
+
+const INVALID: &str =
+    "These are not valid here. Create them by hand, under another name if necessary.";
+
+/// What a plan is made from.
+pub(crate) struct Inputs<'a> {
+    pub(crate) source: &'a Source,
+    pub(crate) here: &'a Here,
+    pub(crate) hashes: &'a Hashes,
+    pub(crate) now_unix: i64,
+    /// A public key whose private key nobody has.
+    pub(crate) placeholder_key: &'a str,
+    pub(crate) project_robots_max: usize,
+}
+
+/// A document that the parser of `apply` has accepted.
+#[derive(Debug, Clone)]
+pub(crate) struct Document {
+    pub(crate) kind: Kind,
+    pub(crate) resource: Resource,
+    yaml: String,
+}
+
+impl Document {
+    fn new(kind: Kind, name: &str, fields: Value) -> Result<Self, String> {
+        let yaml = to_yaml(kind, name, fields);
+        let parsed = resources::parse("plan", yaml.as_bytes(), None).map_err(|error| {
+            let first = error.problems().first().map_or("", String::as_str);
+            first.split_once(": ").map_or(first, |it| it.1).to_owned()
+        })?;
+        let resource = parsed.documents.into_iter().find_map(|it| it.resource);
+        // The reader trims text, which must not turn one name into another.
+        match resource.filter(|it| it.name == name) {
+            Some(resource) => Ok(Self {
+                kind,
+                resource,
+                yaml,
+            }),
+            None => Err("the name is invalid".to_owned()),
+        }
+    }
+}
+
+fn to_yaml(kind: Kind, name: &str, mut fields: Value) -> String {
+    prune(&mut fields);
+    if kind == Kind::Upstream {
+        // Harbor selects a cache by its prefix alone, and two may have the same remote.
+        fields["namespaces"] = json!([]);
+    }
+    format!(
+        "kind: {}\nname: {}\n{}",
+        kind_name(kind),
+        json!(name),
+        block(&fields, 0)
+    )
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    /// The content of each file, by its path in the plan.
+    pub(crate) files: BTreeMap<String, String>,
+    /// The number of documents of each kind. A project counts once.
+    pub(crate) counts: BTreeMap<Kind, usize>,
+    pub(crate) report: Report,
+    /// Webhooks that the node has yet to accept.
+    pub(crate) webhooks: Vec<Candidate>,
+    names: BTreeSet<(Kind, String)>,
+}
+
+impl Plan {
+    /// Adds a document to the stage of its kind.
+    pub(crate) fn add(&mut self, document: &Document) {
+        let stem = match document.kind {
+            Kind::Project => "access/projects",
+            Kind::Upstream => "access/upstreams",
+            Kind::User | Kind::Group => "access/users",
+            Kind::Robot => "access/robots",
+            Kind::Webhook => "rules/webhooks",
+            Kind::ReplicationRule | Kind::Unspecified => "rules/replication",
+        };
+        self.append(stem, &document.yaml);
+        *self.counts.entry(document.kind).or_default() += 1;
+        self.names
+            .insert((document.kind, document.resource.name.clone()));
+    }
+
+    /// Appends to the first file of a series that is not full.
+    fn append(&mut self, stem: &str, yaml: &str) {
+        let (mut path, mut number) = (format!("{stem}.yaml"), 1);
+        while self
+            .files
+            .get(&path)
+            .is_some_and(|it| it.len() >= FILE_BYTES)
+        {
+            number += 1;
+            path = format!("{stem}-{number}.yaml");
+        }
+        let text = self.files.entry(path).or_default();
+        text.push_str(if text.is_empty() { "" } else { "---\n" });
+        text.push_str(yaml);
+    }
+
+    pub(crate) fn has(&self, kind: Kind, name: &str) -> bool {
+        self.names.contains(&(kind, name.to_owned()))
+    }
+}
+
+struct Planner<'a> {
+    inputs: &'a Inputs<'a>,
+    source: &'a Source,
+    /// The projects that are imported, by name.
+    projects: BTreeMap<&'a str, &'a ProjectSettings>,
+    plan: Plan,
+}
+
+pub(crate) fn make(inputs: &Inputs<'_>) -> Plan {
+    let mut planner = Planner {
+        inputs,
+        source: inputs.source,
+        projects: BTreeMap::new(),
+        plan: Plan::default(),
+    };
+    for settings in &inputs.source.projects {
+        if planner.admit(settings) {
+            planner.projects.insert(&settings.project.name, settings);
+        }
+    }
+    let users = planner.users();
+    let mut robots = planner.robots();
+    for (name, settings) in planner.projects.clone() {
+        let stored = inputs
+            .here
+            .get(Kind::Project, name)
+            .and_then(|it| it.spec.as_ref());
+        if matches!(stored, Some(Spec::Project(it)) if it.is_delegated) {
+            let advice = "These projects were delegated after their import, so their teams keep the members and the policy.";
+            planner.note(Topic::Conflict, advice, format!("project {name}"));
+            continue;
+        }
+        planner.access(settings, &users, robots.remove(name).unwrap_or_default());
+        planner.rules(settings);
+        planner.webhooks(settings);
+    }
+    planner.replications();
+    planner.remarks();
+    planner.plan
+}
+
+impl Planner<'_> {
+    fn note(&mut self, topic: Topic, advice: &'static str, subject: impl AsRef<str>) {
+        self.plan.report.add(topic, advice, subject);
+    }
+
+    /// Validates a new document, and reports it if it is invalid.
+    fn document(
+        &mut self,
+        kind: Kind,
+        name: &str,
+        fields: Value,
+        subject: &str,
+    ) -> Option<Document> {
+        let document = if self.plan.has(kind, name) {
+            Err("the plan has another of this name".to_owned())
+        } else {
+            Document::new(kind, name, fields)
+        };
+        let report =
+            |reason| self.note(Topic::LeftOut, INVALID, format!("{subject:.128}: {reason}"));
+        document.map_err(report).ok()
+    }
+
+    /// Decides whether a project is imported, and adds the upstream of a proxy cache.
+    fn admit(&mut self, settings: &ProjectSettings) -> bool {
+        let name = &settings.project.name;
+        let subject = format!("project {name}");
+        // The name is also that of a file.
+        if name.contains('/') {
+            self.note(Topic::LeftOut, INVALID, subject);
+            return false;
+        }
+        if self
+            .document(Kind::Project, name, json!({}), &subject)
+            .is_none()
+        {
+            return false;
+        }
+        if let Claim::InUse(reason) = self.inputs.here.project(&settings.project) {
+            let advice = "These projects are left out with their images, robots and rules. Free the name and plan again. To merge one instead, give a project here the description that is shown; the next plan then replaces its members and rules.";
+            let mark = claims::project_mark(&settings.project);
+            self.note(
+                Topic::Conflict,
+                advice,
+                format!("{subject}: {reason}; description: {mark}"),
+            );
+            return false;
+        }
+        !settings.project.is_proxy_cache() || self.upstream(settings)
+    }
+
+    /// Returns whether an account's name is free or was imported, and reports it otherwise.
+    fn claim(&mut self, kind: Kind, name: &str, login: &str, mark: &str) -> bool {
+        let Claim::InUse(reason) = self.inputs.here.account(kind, name, login, mark) else {
+            return true;
+        };
+        let advice = "These accounts are left out, and so is their access. If the account here is the same one, grant it that access by hand.";
+        let kind = kind_name(kind).to_lowercase();
+        self.note(Topic::Conflict, advice, format!("{kind} {login}: {reason}"));
+        false
+    }
+
+    /// Returns whether no webhook, upstream or rule has this name. One that has is never replaced,
+    /// because it may have been given a secret since an earlier plan.
+    fn is_new(&mut self, kind: Kind, name: &str, url: &Url, subject: &str) -> bool {
+        let Some(stored) = self.inputs.here.get(kind, name).map(fields) else {
+            return true;
+        };
+        let other = stored["url"].as_str().or(stored["remoteurl"].as_str());
+        if other
+            .and_then(|it| Url::parse(it).ok())
+            .is_some_and(|it| it.origin() == url.origin())
+        {
+            let advice = "These exist here with the same destination, and stay as they are. To import one again, delete it first.";
+            self.note(Topic::Difference, advice, subject);
+        } else {
+            let advice = "These names belong to settings with another destination. Create them by hand, under other names.";
+            self.note(Topic::Conflict, advice, subject);
+        }
+        false
+    }
+
+    /// Reports what concerns Harbor or this registry as a whole.
+    fn remarks(&mut self) {
+        let (source, here) = (self.source, self.inputs.here);
+        for name in &source.vanished {
+            let advice = "These were deleted in Harbor while it was read.";
+            self.note(Topic::Difference, advice, format!("project {name}"));
+        }
+        for kind in [Kind::Project, Kind::User, Kind::Robot] {
+            for Resource { name, .. } in here.all(kind).filter(|it| claims::is_imported(it)) {
+                if !self.plan.has(kind, name)
+                    && (kind != Kind::Project || !self.projects.contains_key(name.as_str()))
+                {
+                    let advice = "An earlier import created these, but this plan does not have them. If Harbor has deleted them, remove them with `roadstead delete KIND NAME`.";
+                    self.note(
+                        Topic::Action,
+                        advice,
+                        format!("{} {name}", kind_name(kind).to_lowercase()),
+                    );
+                }
+            }
+        }
+        let advice = "These also apply to the imported projects and accounts. Check that they grant and remove no more than you want.";
+        self.note(
+            Topic::Action,
+            advice,
+            "the `access` rules of the configuration",
+        );
+        self.note(
+            Topic::Action,
+            advice,
+            "the global policy, which `roadstead policy show` prints",
+        );
+        let advice = "These are never imported. Where Roadstead has the feature, set it in the configuration.";
+        for subject in [
+            "labels, pull counts, scan results and the audit log",
+            "scanners, preheating, and the schedules of scans and garbage collection",
+            "who may create projects, their default quota, self-registration and the banner",
+        ] {
+            self.note(Topic::LeftOut, advice, subject);
+        }
+    }
+}
+
+/// Joins Harbor's text and the mark of the import into one line.
+fn description(text: &str, mark: &str) -> String {
+    let is_break = |it: char| {
+        it.is_whitespace() || it.is_control() || matches!(it, '\u{feff}' | '\u{fffe}' | '\u{ffff}')
+    };
+    let mut line = Vec::from_iter(text.split(is_break).filter(|it| !it.is_empty())).join(" ");
+    while line.len() > DESCRIPTION_BYTES_MAX {
+        line.pop();
+    }
+    // Harbor's text must not pass for the mark of another account.
+    let line = line.replace("Harbor (", "Harbor(");
+    if line.is_empty() {
+        mark.to_owned()
+    } else {
+        format!("{line} - {mark}")
+    }
+}
+
+/// Turns Harbor's free-form name into one of lowercase letters, digits and dashes.
+fn slug(text: &str, id: i64) -> String {
+    let words = text.split(|it: char| !it.is_ascii_alphanumeric() && !"._".contains(it));
+    let words = Vec::from_iter(words.filter(|it| !it.is_empty()))
+        .join("-")
+        .to_lowercase();
+    match words.trim_start_matches(['.', '_', '-']) {
+        "" => format!("harbor-{id}"),
+        words if words == text && words.len() <= 40 => words.to_owned(),
+        // The ID keeps apart two names that differ only in what was removed.
+        words => format!("{words:.40}-{id}"),
+    }
+}

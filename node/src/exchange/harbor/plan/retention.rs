@@ -1,0 +1,131 @@
+//! Retention rules.
+//!
+//! In Harbor, each rule keeps something, and the rest of a covered repository is deleted. Here, a tag
+//! goes only if a rule selects it and none keeps it. Leaving out one of Harbor's rules would therefore
+//! let the others delete what it kept, so a rule without an equivalent keeps all that it might select.
+
+use serde_json::{Value, json};
+
+use super::patterns::{Selection, within};
+use super::{Planner, Topic};
+use crate::exchange::harbor::settings::{ProjectSettings, Retention, Rule};
+
+/// What one of Harbor's rules keeps of its selection.
+enum Keep {
+    Some(Value),
+    All,
+    Nothing,
+    Unknown,
+}
+
+fn keep(rule: &Rule) -> Keep {
+    let template = rule.template.as_str();
+    let number = rule.params[template].as_u64();
+    match (template, number.and_then(|it| u16::try_from(it).ok())) {
+        ("always", _) => Keep::All,
+        ("nothing", _)
+        | ("latestPushedK" | "nDaysSinceLastPush" | "nDaysSinceLastPull", Some(0)) => Keep::Nothing,
+        ("latestPushedK", Some(count)) => Keep::Some(json!({ "last": count, "count": "images" })),
+        ("nDaysSinceLastPush", Some(days)) => {
+            Keep::Some(json!({ "pushedwithin": format!("{days}d") }))
+        }
+        ("nDaysSinceLastPull", Some(days)) => {
+            Keep::Some(json!({ "pulledwithin": format!("{days}d") }))
+        }
+        _ => Keep::Unknown,
+    }
+}
+
+fn selections(rule: &Rule) -> (Selection, Selection) {
+    (
+        Selection::of_repositories(rule.repository_selectors()),
+        Selection::of_tags(&rule.tag_selectors),
+    )
+}
+
+/// Returns the days after which a policy removes whatever was not pulled, if that is all it does.
+/// Harbor gives each proxy cache such a policy.
+pub(super) fn eviction_days(retention: &Retention) -> Option<u64> {
+    let [rule] = &Vec::from_iter(retention.rules.iter().filter(|it| !it.disabled))[..] else {
+        return None;
+    };
+    let everything = |it: &str| Selection::Only(vec![it.to_owned()]);
+    let is_eviction = retention.is_scheduled()
+        && rule.template == "nDaysSinceLastPull"
+        && selections(rule) == (everything("**"), everything("*"));
+    rule.params[&rule.template]
+        .as_u64()
+        .filter(|days| is_eviction && (1..=36_500).contains(days))
+}
+
+impl Planner<'_> {
+    /// Returns a project's rules, or none if they would remove nothing.
+    pub(super) fn retention(&mut self, settings: &ProjectSettings) -> Vec<Value> {
+        let (name, retention) = (&settings.project.name, &settings.retention);
+        if settings.is_retention_lost {
+            let advice = "Harbor did not return a retention policy of their own for these projects, so they keep everything. If they have one, plan again.";
+            self.note(Topic::LeftOut, advice, format!("project {name}"));
+        }
+        if settings.project.is_proxy_cache() || retention.rules.is_empty() {
+            return Vec::new();
+        }
+        // The tags that some rule may remove, and the rules with the tags that each cannot keep.
+        let (mut removable, mut rules) = (Vec::new(), Vec::new());
+        for (index, rule) in retention.rules.iter().enumerate() {
+            let subject = format!("retention rule {} of project {name}", index + 1);
+            if rule.disabled {
+                let advice = "These are switched off in Harbor, and are not imported.";
+                self.note(Topic::Difference, advice, subject);
+                continue;
+            }
+            let (repositories, tags) = selections(rule);
+            let nothing = Selection::Only(Vec::new());
+            let is_known = repositories != Selection::Unknown && matches!(tags, Selection::Only(_));
+            let (keep, is_removing) = match keep(rule) {
+                _ if repositories == nothing || tags == nothing => continue,
+                Keep::Nothing => continue,
+                Keep::Some(keep) if is_known => (keep, true),
+                Keep::All if is_known => (json!({ "tags": ["*"] }), false),
+                _ => {
+                    let advice = "These retention rules have no equivalent. Here they keep every tag that they might select.";
+                    self.note(
+                        Topic::LeftOut,
+                        advice,
+                        format!("{subject}: {}", rule.template),
+                    );
+                    (json!({ "tags": ["*"] }), false)
+                }
+            };
+            let (repositories, exclude) = match repositories {
+                Selection::Only(patterns) => (within(name, &patterns), Vec::new()),
+                Selection::Except(patterns) => {
+                    (vec![format!("{name}/**")], within(name, &patterns))
+                }
+                Selection::Unknown => (vec![format!("{name}/**")], Vec::new()),
+            };
+            let (tags, spared) = match tags {
+                Selection::Only(patterns) => (patterns, Vec::new()),
+                Selection::Except(patterns) => (Vec::new(), patterns),
+                Selection::Unknown => (Vec::new(), Vec::new()),
+            };
+            removable.extend(tags.iter().filter(|_| is_removing).cloned());
+            let rule = json!({ "repositories": repositories, "exclude": exclude, "tags": tags, "keep": keep });
+            rules.push((rule, spared));
+        }
+        let subject = format!("project {name}");
+        if removable.is_empty() {
+            let advice = "No retention rule of these projects can be translated to one that removes a tag, so they keep everything. Write new rules.";
+            self.note(Topic::LeftOut, advice, subject);
+            return Vec::new();
+        }
+        // A rule for "all but `pr-*`" has nothing to protect if the others remove only `pr-*`.
+        rules.retain(|(_, spared)| !removable.iter().all(|it| spared.contains(it)));
+        let advice = "Retention is switched off. After the rules, run `roadstead retention preview --policy preview/PROJECT.yaml`, and then apply retention/PROJECT.yaml. Untagged images stay, and so do tags that no rule selects. Each tag is judged by itself, whereas Harbor keeps all tags of an image if it keeps one.";
+        self.note(Topic::Difference, advice, &subject);
+        if !retention.is_scheduled() {
+            let advice = "Harbor runs the retention of these projects only by hand. Once applied here, it runs by itself.";
+            self.note(Topic::Difference, advice, subject);
+        }
+        rules.into_iter().map(|it| it.0).collect()
+    }
+}

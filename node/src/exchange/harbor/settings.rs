@@ -1,0 +1,393 @@
+//! Harbor's settings, as its API describes them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::{StreamExt, TryStreamExt, stream};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::api::{Allowlist, Error, Harbor, Item, Project, optional, segment};
+use super::limits::PROJECTS_IN_FLIGHT;
+
+/// Everything that a plan translates.
+#[derive(Debug, Default)]
+pub(crate) struct Source {
+    configuration: Value,
+    pub(super) projects: Vec<ProjectSettings>,
+    /// Projects that were deleted while they were read.
+    pub(super) vanished: Vec<String>,
+    pub(super) users: BTreeMap<i64, User>,
+    pub(super) groups: BTreeMap<i64, Group>,
+    /// The system robots.
+    pub(super) robots: Vec<Robot>,
+    /// Bytes by project. Harbor writes -1 for no limit.
+    pub(super) quotas: BTreeMap<i64, i64>,
+    pub(super) allowlist: Allowlist,
+    pub(super) registries: BTreeMap<i64, Registry>,
+    pub(super) replications: Vec<Replication>,
+}
+
+#[derive(Debug)]
+pub(super) struct ProjectSettings {
+    pub(super) project: Project,
+    pub(super) members: Vec<Member>,
+    pub(super) robots: Vec<Robot>,
+    pub(super) immutability: Vec<Rule>,
+    pub(super) retention: Retention,
+    /// Whether the project names a policy that cannot be read, or that is another project's.
+    pub(super) is_retention_lost: bool,
+    pub(super) webhooks: Vec<Webhook>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct User {
+    #[serde(rename = "user_id")]
+    pub(super) id: i64,
+    pub(super) username: String,
+    pub(super) realname: String,
+    pub(super) sysadmin_flag: bool,
+    pub(super) creation_time: String,
+    /// The `sub` claim of an OpenID Connect user, if it was read.
+    #[serde(skip)]
+    pub(super) subject: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Group {
+    pub(super) id: i64,
+    pub(super) group_name: String,
+    pub(super) group_type: i64,
+    pub(super) ldap_group_dn: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Member {
+    pub(super) id: i64,
+    pub(super) role_id: i64,
+    pub(super) entity_id: i64,
+    pub(super) entity_name: String,
+    /// `u` for a user, or `g` for a group.
+    pub(super) entity_type: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Robot {
+    pub(super) id: i64,
+    /// The login name, with the prefix.
+    pub(super) name: String,
+    pub(super) description: String,
+    pub(super) disable: bool,
+    /// Seconds since 1970, or -1 for never.
+    pub(super) expires_at: i64,
+    pub(super) creation_time: String,
+    pub(super) permissions: Vec<Permission>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Permission {
+    /// `project` or `system`.
+    pub(super) kind: String,
+    /// A project's name, or `*` for all.
+    pub(super) namespace: String,
+    pub(super) access: Vec<Access>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Access {
+    pub(super) resource: String,
+    pub(super) action: String,
+    pub(super) effect: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Quota {
+    id: i64,
+    #[serde(rename = "ref")]
+    project: Value,
+    hard: Value,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Retention {
+    pub(super) rules: Vec<Rule>,
+    scope: Value,
+    trigger: Value,
+}
+
+impl Retention {
+    pub(super) fn is_scheduled(&self) -> bool {
+        self.trigger["settings"]["cron"]
+            .as_str()
+            .is_some_and(|it| !it.is_empty())
+    }
+}
+
+/// A rule of retention or immutability.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Rule {
+    pub(super) id: i64,
+    pub(super) disabled: bool,
+    pub(super) template: String,
+    pub(super) params: Value,
+    pub(super) tag_selectors: Vec<Selector>,
+    scope_selectors: BTreeMap<String, Vec<Selector>>,
+}
+
+impl Rule {
+    pub(super) fn repository_selectors(&self) -> &[Selector] {
+        self.scope_selectors
+            .get("repository")
+            .map_or(&[], Vec::as_slice)
+    }
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Selector {
+    pub(super) kind: String,
+    pub(super) decoration: String,
+    pub(super) pattern: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Webhook {
+    pub(super) id: i64,
+    pub(super) name: String,
+    pub(super) enabled: bool,
+    pub(super) event_types: Vec<String>,
+    pub(super) targets: Vec<Target>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Target {
+    #[serde(rename = "type")]
+    pub(super) kind: String,
+    pub(super) address: String,
+    pub(super) auth_header: String,
+    pub(super) skip_cert_verify: bool,
+    pub(super) payload_format: String,
+}
+
+impl std::fmt::Debug for Target {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Target").finish_non_exhaustive()
+    }
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Registry {
+    /// Zero is Harbor itself.
+    pub(super) id: i64,
+    pub(super) name: String,
+    pub(super) url: String,
+    #[serde(rename = "type")]
+    pub(super) kind: String,
+    pub(super) insecure: bool,
+    pub(super) ca_certificate: String,
+    pub(super) credential: Credential,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Credential {
+    pub(super) access_key: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Replication {
+    pub(super) id: i64,
+    pub(super) name: String,
+    pub(super) enabled: bool,
+    pub(super) src_registry: Registry,
+    pub(super) dest_registry: Registry,
+    pub(super) dest_namespace: String,
+    /// The leading components that `dest_namespace` replaces, or -1 for all but the last.
+    pub(super) dest_namespace_replace_count: Option<i64>,
+    pub(super) filters: Vec<Filter>,
+    pub(super) trigger: Value,
+    pub(super) replicate_deletion: bool,
+    #[serde(rename = "override")]
+    pub(super) overwrites: bool,
+    /// KiB per second.
+    pub(super) speed: i64,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Filter {
+    #[serde(rename = "type")]
+    pub(super) kind: String,
+    pub(super) value: Value,
+    pub(super) decoration: String,
+}
+
+macro_rules! items {
+    ($($item:ty),*) => {$(
+        impl Item for $item {
+            fn id(&self) -> i64 {
+                self.id
+            }
+        }
+    )*};
+}
+
+items!(
+    Group,
+    Member,
+    Robot,
+    Quota,
+    Rule,
+    Webhook,
+    Registry,
+    Replication
+);
+
+impl Item for User {
+    const COLUMN: &'static str = "user_id";
+
+    fn id(&self) -> i64 {
+        self.id
+    }
+}
+
+fn by_id<T: Item>(items: Vec<T>) -> BTreeMap<i64, T> {
+    items.into_iter().map(|it| (it.id(), it)).collect()
+}
+
+impl Source {
+    /// Reads all settings, and calls `progress` with the numbers of read and of all projects.
+    pub(crate) async fn read(harbor: &Harbor, progress: &dyn Fn(u64, u64)) -> Result<Self, Error> {
+        let mut source = Self {
+            configuration: harbor.get("configurations", &[]).await?,
+            ..Self::default()
+        };
+        let projects = harbor.projects().await?;
+        let (mut done, total) = (0, projects.len() as u64);
+        let reads = stream::iter(projects).map(|project| async move {
+            let name = project.name.clone();
+            (name, Box::pin(read_project(harbor, project)).await)
+        });
+        let (mut reads, mut refused) = (reads.buffered(PROJECTS_IN_FLIGHT), Vec::new());
+        while let Some((name, read)) = reads.next().await {
+            match read {
+                Ok(settings) => source.projects.push(settings),
+                Err(error @ Error::Status { .. }) => refused.push((name, error)),
+                Err(error) => return Err(error),
+            }
+            done += 1;
+            progress(done, total);
+        }
+        if !refused.is_empty() {
+            // The calls about a deleted project fail in several ways, so only the list can tell.
+            let remaining = harbor.projects().await?;
+            for (name, error) in refused {
+                if remaining.iter().any(|it| it.name == name) {
+                    return Err(error);
+                }
+                source.vanished.push(name);
+            }
+        }
+        // These come after the projects, so that they have everything that a project refers to.
+        source.users = by_id(harbor.walk("users", &[]).all().await?);
+        // The list omits the built-in administrator.
+        let administrator = optional(harbor.get::<User>("users/1", &[]).await)?;
+        source.users.extend(administrator.map(|it| (it.id, it)));
+        source.groups = by_id(harbor.settled("usergroups").await?);
+        source.robots = harbor.walk("robots", &[]).all().await?;
+        source.registries = by_id(harbor.walk("registries", &[]).all().await?);
+        source.replications = harbor.walk("replication/policies", &[]).all().await?;
+        source.allowlist = harbor.get("system/CVEAllowlist", &[]).await?;
+        let quotas: Vec<Quota> = harbor.settled("quotas").await?;
+        let limit = |it: &Quota| it.project["id"].as_i64().zip(it.hard["storage"].as_i64());
+        source.quotas = quotas.iter().filter_map(limit).collect();
+        if source.text("auth_mode") == "oidc_auth" && source.user_claim().is_none() {
+            source.read_subjects(harbor).await?;
+        }
+        Ok(source)
+    }
+
+    /// Reads the `sub` claim of each member, which Harbor stores joined with the issuer.
+    async fn read_subjects(&mut self, harbor: &Harbor) -> Result<(), Error> {
+        let members = self.projects.iter().flat_map(|it| &it.members);
+        let ids = BTreeSet::from_iter(
+            members
+                .filter(|it| it.entity_type == "u")
+                .map(|it| it.entity_id),
+        );
+        let reads = stream::iter(ids).map(|id| async move {
+            let user = optional(harbor.get::<Value>(&format!("users/{id}"), &[]).await)?;
+            Ok::<_, Error>((id, user.unwrap_or_default()))
+        });
+        let found: Vec<_> = reads.buffered(PROJECTS_IN_FLIGHT).try_collect().await?;
+        let issuer = self.text("oidc_endpoint").to_owned();
+        for (id, details) in found {
+            let joined = details["oidc_user_meta"]["subiss"].as_str();
+            let subject = joined
+                .filter(|_| !issuer.is_empty())
+                .and_then(|it| it.strip_suffix(&issuer));
+            if let Some(user) = self.users.get_mut(&id) {
+                user.subject = subject.map(str::to_owned);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a value of Harbor's configuration.
+    pub(super) fn setting(&self, key: &str) -> &Value {
+        &self.configuration[key]["value"]
+    }
+
+    pub(super) fn text(&self, key: &str) -> &str {
+        self.setting(key).as_str().unwrap_or_default()
+    }
+
+    /// Returns the claim that names OpenID Connect users. Without one, they chose their own names.
+    pub(super) fn user_claim(&self) -> Option<&str> {
+        let claim = self.text("oidc_user_claim");
+        (*self.setting("oidc_auto_onboard") == true && !claim.is_empty()).then_some(claim)
+    }
+}
+
+async fn read_project(harbor: &Harbor, project: Project) -> Result<ProjectSettings, Error> {
+    let path = |rest: &str| format!("projects/{}/{rest}", segment(&project.name));
+    let own_robots = format!("Level=project,ProjectID={}", project.id);
+    // An outage would also fail the requests that follow.
+    let retention = read_retention(harbor, &project).await;
+    let members = harbor.settled(&path("members")).await?;
+    let robots = harbor.walk("robots", &[("q", &own_robots)]).all().await?;
+    let immutability = harbor.walk(&path("immutabletagrules"), &[]).all().await?;
+    let webhooks = harbor.walk(&path("webhook/policies"), &[]).all().await?;
+    Ok(ProjectSettings {
+        project,
+        members,
+        robots,
+        immutability,
+        is_retention_lost: retention.is_none(),
+        retention: retention.unwrap_or_default(),
+        webhooks,
+    })
+}
+
+/// A project can name any policy, and Harbor responds with 500 for one that does not exist.
+async fn read_retention(harbor: &Harbor, project: &Project) -> Option<Retention> {
+    let id = project.metadata.get("retention_id");
+    let Some(id) = id.filter(|it| !matches!(it.as_str(), "" | "0")) else {
+        return Some(Retention::default());
+    };
+    let path = format!("retentions/{}", id.parse::<u64>().ok()?);
+    let retention: Retention = harbor.get(&path, &[]).await.ok()?;
+    (retention.scope["ref"] == project.id).then_some(retention)
+}
