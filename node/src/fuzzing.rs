@@ -11,6 +11,7 @@ use std::io::Write;
 
 use tempfile::NamedTempFile;
 
+use crate::exchange::bundle;
 use crate::maintenance::archive;
 use crate::supply_chain::{signatures, vulnerabilities};
 use crate::{auth, config, http};
@@ -54,6 +55,13 @@ targets! {
         fuzz_markers: storage::MARKERS,
         fuzz_checkpoints: storage::CHECKPOINTS,
         fuzz_hash_states: proto::HASH_STATES,
+    }
+    "bundles" {
+        fuzz_bundle_archives: bundle::fuzzing::ARCHIVES,
+        fuzz_bundle_indexes: bundle::fuzzing::INDEXES,
+        fuzz_bundle_contents: bundle::fuzzing::LISTS_OF_CONTENTS,
+        fuzz_inventories: bundle::fuzzing::INVENTORIES,
+        fuzz_bundle_references: bundle::fuzzing::REFERENCES,
     }
     "configuration" {
         fuzz_configuration: config::fuzzing::FILES,

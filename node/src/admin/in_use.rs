@@ -2,8 +2,9 @@
 
 use roadstead_proto::rpc::admin::in_use_server::InUse;
 use roadstead_proto::rpc::admin::{
-    BindSourceRequest, ForgetSourceRequest, ForgetSourceResponse, ListSourcesRequest,
-    ListSourcesResponse, ReportInUseRequest, ReportInUseResponse, Source,
+    BindSourceRequest, ForgetSourceRequest, ForgetSourceResponse, ListImagesInUseRequest,
+    ListImagesInUseResponse, ListSourcesRequest, ListSourcesResponse, ReportInUseRequest,
+    ReportInUseResponse, Source,
 };
 use tonic::{Request, Response};
 
@@ -61,6 +62,14 @@ impl InUse for Service {
     async fn list_sources(&self, _: Request<ListSourcesRequest>) -> RpcResult<ListSourcesResponse> {
         let sources = in_use::list(&self.0.metadata).await?;
         Ok(Response::new(ListSourcesResponse { sources }))
+    }
+
+    async fn list_images_in_use(
+        &self,
+        request: Request<ListImagesInUseRequest>,
+    ) -> RpcResult<ListImagesInUseResponse> {
+        let images = in_use::images(&self.0.metadata, request.into_inner().source).await?;
+        Ok(Response::new(ListImagesInUseResponse { images }))
     }
 
     async fn forget_source(

@@ -20,7 +20,10 @@ use crate::auth::{Credentials, Principal};
 use crate::config::Role;
 
 /// Its changes are audited as account events, not as calls.
-pub(super) struct Service(pub(super) Option<Accounts>);
+pub(super) struct Service {
+    pub(super) accounts: Option<Accounts>,
+    pub(super) registry_url: String,
+}
 
 #[tonic::async_trait]
 impl Sessions for Service {
@@ -28,7 +31,7 @@ impl Sessions for Service {
         &self,
         request: Request<GetIdentityRequest>,
     ) -> RpcResult<CallerIdentity> {
-        Ok(Response::new(identity(&request)))
+        Ok(Response::new(self.identity(&request)))
     }
 
     async fn sign_in(&self, request: Request<SignInRequest>) -> RpcResult<SignInResponse> {
@@ -37,12 +40,12 @@ impl Sessions for Service {
             .get()
             .and_then(Principal::password_login);
         let mut session = String::new();
-        if let (Some(accounts), Some((user, login))) = (&self.0, login) {
+        if let (Some(accounts), Some((user, login))) = (&self.accounts, login) {
             let started = context(&request).scope(accounts.sign_in(user, login));
             session = started.await.map_err(failed)?;
         }
         Ok(Response::new(SignInResponse {
-            identity: Some(identity(&request)),
+            identity: Some(self.identity(&request)),
             session,
         }))
     }
@@ -50,7 +53,7 @@ impl Sessions for Service {
     async fn sign_out(&self, request: Request<SignOutRequest>) -> RpcResult<SignOutResponse> {
         let headers = request.metadata().clone().into_headers();
         if let (Some(accounts), Credentials::Bearer(secret)) =
-            (&self.0, gateway::credentials(&headers))
+            (&self.accounts, gateway::credentials(&headers))
         {
             let ended = context(&request).scope(accounts.sign_out(secret.as_bytes()));
             ended.await.map_err(failed)?;
@@ -59,13 +62,16 @@ impl Sessions for Service {
     }
 }
 
-fn identity<T>(request: &Request<T>) -> CallerIdentity {
-    let caller: Caller = request.extensions().get().cloned().unwrap_or_default();
-    let role = request.extensions().get().map(Role::to_string);
-    CallerIdentity {
-        user: caller.user,
-        role: role.unwrap_or_default(),
-        credential: caller.credential,
+impl Service {
+    fn identity<T>(&self, request: &Request<T>) -> CallerIdentity {
+        let caller: Caller = request.extensions().get().cloned().unwrap_or_default();
+        let role = request.extensions().get().map(Role::to_string);
+        CallerIdentity {
+            user: caller.user,
+            role: role.unwrap_or_default(),
+            credential: caller.credential,
+            registry_url: self.registry_url.clone(),
+        }
     }
 }
 

@@ -221,14 +221,14 @@ impl Accounts {
             .await
     }
 
-    pub(super) async fn by_token_id(
+    pub(super) async fn by_id(
         &self,
+        kind: Kind,
         name: &str,
         id: &str,
         intent: Intent,
     ) -> Result<Option<Holder>, RegistryError> {
-        self.find(Kind::PersonalToken, name, intent, |it| it.id == id)
-            .await
+        self.find(kind, name, intent, |it| it.id == id).await
     }
 
     async fn find(

@@ -118,6 +118,9 @@ impl Issuer {
             (Proof::PersonalToken(id) | Proof::RobotSecret(id), _) => {
                 claims["roadstead_credential"] = json!(id);
             }
+            (Proof::Session(_), _) => {
+                claims["roadstead_credential"] = json!(principal.credential());
+            }
             (Proof::Password { stamp }, _) => claims["roadstead_stamp"] = json!(stamp),
             (Proof::Workload { stamp, .. }, Identity::User(user)) => {
                 claims["roadstead_stamp"] = json!(stamp);

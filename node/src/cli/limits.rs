@@ -83,3 +83,6 @@ pub(super) const SECRET_BYTES_MAX: u64 = 64 << 10;
 
 /// How often `vulnerabilities scan --wait` checks the scan.
 pub(super) const SCAN_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Maximum size of the list of images that an in-use source reports.
+pub(super) const IN_USE_RESPONSE_BYTES_MAX: usize = 128 << 20;

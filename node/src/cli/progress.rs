@@ -32,6 +32,16 @@ pub(super) fn bar(output: Output, total: u64) -> ProgressBar {
     bar
 }
 
+/// Returns a progress bar for a number of bytes that is set later.
+pub(super) fn bytes(output: Output) -> ProgressBar {
+    let bar = spinner(output);
+    let template = "{spinner} {msg} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec}";
+    if let Ok(style) = ProgressStyle::with_template(template) {
+        bar.set_style(style);
+    }
+    bar
+}
+
 /// Turns a spinner into a bar, once the amount of work is known.
 pub(super) fn show_percentage(bar: &ProgressBar, done: u64, total: u64) {
     if bar.length().is_none()

@@ -191,6 +191,13 @@ impl CliError {
         self.code == 7
     }
 
+    pub(super) fn not_found(message: impl Into<String>) -> Self {
+        Self {
+            message: message.into(),
+            code: 5,
+        }
+    }
+
     pub(super) fn unreachable(message: String) -> Self {
         Self { message, code: 6 }
     }

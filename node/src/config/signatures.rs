@@ -19,7 +19,7 @@ use serde_json::json;
 pub(crate) use self::identity::Identity;
 pub(crate) use self::keyless::Keyless;
 use self::limits::{PEM_BYTES_MAX, TRUSTED_MAX};
-pub(crate) use self::trust::PublicKey;
+pub(crate) use self::trust::{PublicKey, public_keys};
 use super::reader::{Section, expected};
 use super::schema::{Key, Shape};
 use super::text::decode;

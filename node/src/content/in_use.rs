@@ -10,8 +10,8 @@ pub(crate) mod trashed;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_cluster::metadata::View;
 use roadstead_cluster::metadata::limits::{IN_USE_IMAGES_MAX, IN_USE_SOURCES_MAX};
+use roadstead_cluster::metadata::{Table, View, keys};
 use roadstead_cluster::{FromOutcome, Metadata, in_use, milliseconds, unix_ms};
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::admin::{
@@ -92,6 +92,37 @@ pub(crate) async fn list(metadata: &Metadata) -> Result<Vec<Source>, OperationEr
         .into_iter()
         .map(|(name, row)| describe(name, row))
         .collect())
+}
+
+/// Returns the stored images that a source reports, each as `REPOSITORY@DIGEST`.
+pub(crate) async fn images(
+    metadata: &Metadata,
+    name: String,
+) -> Result<Vec<String>, OperationError> {
+    metadata.require_feature_level(in_use::LEVEL).await?;
+    let source = metadata.read(|view| in_use::source(view, &name)).await?;
+    let (source, reader) = (source.ok_or_else(|| unknown(&name))?, metadata.clone());
+    let query = move |view: &dyn View| {
+        let (mut digests, mut images) = (Vec::new(), Vec::new());
+        in_use::for_each_image(view, &name, |digest, _| digests.push(digest))?;
+        for digest in digests {
+            let holders = keys::holders_of_manifest(&digest);
+            for (key, _) in view.scan(Table::ManifestIn, holders.bytes(), &[], IN_USE_IMAGES_MAX)? {
+                let repository = keys::last_part(&key);
+                if images.len() <= IN_USE_IMAGES_MAX && in_use::covers(&source, &repository) {
+                    images.push(format!("{repository}@{digest}"));
+                }
+            }
+        }
+        Ok(images)
+    };
+    let images = tokio::task::spawn_blocking(move || reader.read_local(query)).await??;
+    if images.len() > IN_USE_IMAGES_MAX {
+        return Err(OperationError::Conflict(format!(
+            "the source uses more than {IN_USE_IMAGES_MAX} stored images; narrow its repositories"
+        )));
+    }
+    Ok(images)
 }
 
 /// Creates a source or replaces its settings. Its images stay.

@@ -195,7 +195,7 @@ fn document(code: ErrorCode, message: &str, detail: &Value) -> Value {
 /// Another Roadstead would pause all its requests instead, so it gets an error for this image alone.
 pub(super) fn waiting(request: &HttpRequest, message: &str) -> HttpResponse {
     let agent = request.headers().get(USER_AGENT);
-    let (mut response, code) = if super::v2::sites::is_replication(request) {
+    let (mut response, code) = if super::v2::sites::is_copier(request) {
         (HttpResponse::Forbidden(), ErrorCode::Denied)
     } else if agent.is_some_and(|it| {
         it.as_bytes()

@@ -90,7 +90,7 @@ pub(super) fn pulled(
     };
     let (kind, repository, tag) = match endpoint {
         _ if !request.method().is_safe() || response.status() == StatusCode::NOT_MODIFIED => return,
-        _ if super::v2::sites::is_replication(request) || shared.is_watcher(request) => return,
+        _ if super::v2::sites::is_copier(request) || shared.is_watcher(request) => return,
         Endpoint::Blob(name, _) => (Kind::BlobPull, name, ""),
         Endpoint::Manifest(name, Reference::Tag(tag)) => (Kind::ManifestPull, name, tag.as_str()),
         Endpoint::Manifest(name, Reference::Digest(_)) => (Kind::ManifestPull, name, ""),

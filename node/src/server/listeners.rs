@@ -45,6 +45,16 @@ impl Listeners {
     }
 }
 
+/// Returns the URL of the registry API, or an empty string if it has only a Unix socket.
+pub(super) fn registry_url(http: &Http, listener: &Listener) -> String {
+    let scheme = listener.tls.as_ref().map_or("http", |_| "https");
+    match (&http.host, listener.address()) {
+        (Some(host), _) => host.to_string(),
+        (None, Some(address)) => format!("{scheme}://{address}{}", http.prefix),
+        (None, None) => String::new(),
+    }
+}
+
 /// Binds the registry API. A socket from the service manager takes precedence over the configured
 /// address.
 fn bind_api(http: &Http, inherited: Option<ListenSocket>) -> Result<Listener, Stopped> {

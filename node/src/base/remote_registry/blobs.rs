@@ -46,7 +46,8 @@ impl Client {
         self.call(method, name, &format!("blobs/{digest}"))
     }
 
-    async fn head_size(
+    /// Sends only a `HEAD`, which Roadstead answers with 404 for a damaged blob.
+    pub(crate) async fn head_size(
         &self,
         name: &RepositoryName,
         digest: &Digest,

@@ -5,6 +5,10 @@ use serde::{Deserialize, Serialize};
 /// How the user agent of replication begins. Its reads are not pulls.
 pub(crate) const AGENT: &str = "roadstead-replication";
 
+/// How the user agent of `roadstead bundle` begins. It reads like replication, but has none of its
+/// exemptions from the pull gate.
+pub(crate) const BUNDLE_AGENT: &str = "roadstead-bundle";
+
 /// The time that resolves conflicts over a tag, in Unix milliseconds. Roadstead returns this header
 /// from a `HEAD` that has it, and ignores a `PUT` whose value is older than that of the tag.
 pub(crate) const TAG_TIME: &str = "roadstead-tag-time";
@@ -59,6 +63,8 @@ pub(crate) struct State {
     pub(crate) is_needed: bool,
     /// Whether the image is in use or was restored recently, so that the site keeps it and its tags.
     pub(crate) is_protected: bool,
+    /// Whether the tag cannot be moved.
+    pub(crate) is_immutable: bool,
     /// A digest of the image's manifests and referrers. Sites agree on it if they have the same.
     pub(crate) members: String,
     /// The number of blobs of the image and its referrers that are marked damaged.

@@ -121,6 +121,15 @@ impl Client {
         matches!(self.ping(None).await, Ok(it) if matches!(it.status().as_u16(), 200 | 401))
     }
 
+    /// Whether the registry challenges a client without credentials.
+    pub(crate) async fn has_sign_in(&self) -> Result<bool, Error> {
+        let response = self.ping(None).await?;
+        if self.is_refusal(&response) {
+            return Ok(true);
+        }
+        successful(response).await.map(|_| false)
+    }
+
     fn resume(&self, call: &Call) -> &std::sync::Mutex<Instant> {
         match call.url.path().rsplit('/').nth(1) {
             Some("manifests") => &self.memory.manifests_resume,

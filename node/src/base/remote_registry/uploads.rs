@@ -58,6 +58,13 @@ impl Client {
             .transpose()
     }
 
+    /// Fails unless the client may push to the repository. Writes nothing.
+    pub(crate) async fn check_push(&self, name: &RepositoryName) -> Result<(), Error> {
+        let path = format!("blobs/uploads/{}", uuid::Uuid::new_v4());
+        let call = self.call(Method::PUT, name, &path).with_method(Method::GET);
+        super::optional(self.send(&call).await).map(drop)
+    }
+
     /// Sends a blob. After an error that [`Error::is_interruption`], call it again with a new URL.
     pub(crate) async fn upload<E: Into<Source> + 'static>(
         &self,

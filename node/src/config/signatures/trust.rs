@@ -48,7 +48,7 @@ impl PublicKey {
     }
 }
 
-pub(super) fn public_keys(text: &str) -> Result<Vec<PublicKey>, String> {
+pub(crate) fn public_keys(text: &str) -> Result<Vec<PublicKey>, String> {
     const UNSUPPORTED: &str = "unsupported public key; use ECDSA (P-256, P-384 or P-521), \
                                or RSA with 2048 to 8192 bits";
     let encoded = blocks::<SubjectPublicKeyInfoDer<'static>>(text, "PUBLIC KEY")?;

@@ -3,7 +3,7 @@
 use roadstead_cluster::metadata::limits::REMOVED_EVENTS_SEARCHED;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::retention::{self, PUSH_TIME_LEVEL};
-use roadstead_cluster::{activity, events, image, read, scans};
+use roadstead_cluster::{activity, events, image, policy, read, scans};
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::{Algorithm, Digest, Reference, RepositoryName, Tag};
 
@@ -55,6 +55,10 @@ pub(crate) fn head(
         },
         is_needed: holds.by_tag || holds.by_index || holds.by_platform || holds.by_use,
         is_protected: holds.by_use,
+        is_immutable: match reference {
+            Reference::Tag(tag) => policy::is_immutable(view, repository, tag.as_str())?,
+            Reference::Digest(_) => false,
+        },
         damaged: damaged_blobs(view, repository, &image.members)?.len(),
         members: Algorithm::Sha256
             .digest(image.members.concat().as_bytes())

@@ -6,7 +6,7 @@ use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::sites::{
-    AGENT, EXPIRED, PULLED, PUSH_TIME, STATE, TAG_TIME, TagTimes,
+    AGENT, BUNDLE_AGENT, EXPIRED, PULLED, PUSH_TIME, STATE, TAG_TIME, TagTimes,
 };
 use crate::content::registry::{Provenance, replicas};
 use crate::http::Shared;
@@ -17,9 +17,16 @@ pub(in crate::http) fn is_replication(request: &HttpRequest) -> bool {
     agent.is_some_and(|it| it.as_bytes().starts_with(AGENT.as_bytes()))
 }
 
+/// Returns whether the client copies images between sites, by replication or with a bundle.
+pub(in crate::http) fn is_copier(request: &HttpRequest) -> bool {
+    let agent = request.headers().get(USER_AGENT);
+    is_replication(request)
+        || agent.is_some_and(|it| it.as_bytes().starts_with(BUNDLE_AGENT.as_bytes()))
+}
+
 /// Returns whether a read indicates that a client uses the image.
 pub(super) fn is_pull(request: &HttpRequest) -> bool {
-    !is_replication(request) || request.headers().contains_key(PULLED)
+    !is_copier(request) || request.headers().contains_key(PULLED)
 }
 
 /// Returns whether a pull rule is checking that content is gone before it deletes its copy.
@@ -99,7 +106,7 @@ pub(super) fn describe(
     {
         response.insert_header((TAG_TIME, time));
     }
-    if is_replication(request) {
+    if is_copier(request) {
         let head = registry.read_local(|view| replicas::head(view, name.as_str(), reference))?;
         let state = head
             .filter(|head| head.digest.as_str() == digest)

@@ -1,0 +1,260 @@
+//! `roadstead bundle`: carries images to a registry without a network link.
+
+mod report;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use indicatif::ProgressBar;
+use roadstead_proto::RepositoryName;
+use roadstead_proto::rpc::admin::ListImagesInUseRequest;
+use roadstead_proto::rpc::admin::in_use_client::InUseClient;
+use serde_json::json;
+
+use super::limits::IN_USE_RESPONSE_BYTES_MAX;
+use super::registry::{self, Location};
+use super::remote::{CliError, Node, Options, print_either};
+use super::{format, print_warning, progress};
+use crate::base::remote_registry::Client;
+use crate::base::remote_registry::sites::{AGENT, BUNDLE_AGENT};
+use crate::config::parse_size;
+use crate::exchange::bundle::limits::PART_BYTES_MIN;
+use crate::exchange::bundle::{
+    self, Bundle, Creation, Destination, Error, Inventory, Selector, Signer, TrustedKeys, printable,
+};
+
+const EXIT_CODES: &str = "\
+Exit codes: 0 success; 1 damaged bundle or other failure; 2 invalid usage; 5 nothing selected;
+6 registry unreachable; 7 not logged in, or signature refused; 8 some images failed.";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    #[command(flatten)]
+    registry: Location,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// List the blobs that this registry has, for `create --without` at the sender.
+    Inventory {
+        /// Repositories to list.
+        #[arg(value_name = "PATTERN", default_value = "**")]
+        selectors: Vec<Selector>,
+    },
+    /// Write images, with their signatures and other attachments, to an OCI layout.
+    Create(Create),
+    /// Push the images of a bundle, or of a layout from skopeo, ORAS, Hauler or `docker save`.
+    Import(Import),
+    /// Check a bundle and list its images, without a registry.
+    Inspect(Source),
+}
+
+#[derive(Debug, Args)]
+struct Create {
+    /// REPOSITORY, REPOSITORY:TAG or REPOSITORY@DIGEST. Repositories and tags may be patterns.
+    #[arg(value_name = "IMAGES", required_unless_present_any = ["from_file", "in_use"])]
+    selectors: Vec<Selector>,
+    /// Also select the images in a file, one per line, or - for standard input.
+    #[arg(long, value_name = "FILE")]
+    from_file: Option<PathBuf>,
+    /// Also select the images that an in-use source reports.
+    #[arg(long, value_name = "SOURCE")]
+    in_use: Option<String>,
+    /// New directory to write, or a file if the name ends with .tar.
+    #[arg(short = 'o', long, value_name = "PATH")]
+    to: PathBuf,
+    /// Omit the blobs in the receiver's inventory. Can be repeated.
+    #[arg(long, value_name = "INVENTORY")]
+    without: Vec<PathBuf>,
+    /// Omit the blobs that an earlier bundle has or omits. Can be repeated.
+    #[arg(long, value_name = "BUNDLE")]
+    since: Vec<PathBuf>,
+    /// Write parts of this size, such as 4GiB.
+    #[arg(long, value_name = "SIZE", value_parser = part_size)]
+    split: Option<u64>,
+    /// Sign the bundle with a private key in PEM format, or - for standard input.
+    #[arg(long, value_name = "KEY")]
+    sign: Option<PathBuf>,
+    /// Show the images and their size without writing a bundle.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Debug, Args)]
+struct Source {
+    /// Directory or tar file, which may be compressed with gzip or zstd.
+    bundle: PathBuf,
+    /// Refuse the bundle unless it is signed by a public key in this PEM file.
+    #[arg(long, value_name = "KEY")]
+    verify: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+struct Import {
+    #[command(flatten)]
+    source: Source,
+    /// Put this path before every repository name.
+    #[arg(long, value_name = "PATH", value_parser = prefix)]
+    prefix: Option<RepositoryName>,
+    /// Repository for images of which the layout has only a tag or digest.
+    #[arg(long, value_name = "NAME")]
+    repository: Option<RepositoryName>,
+    /// Also replace tags that are newer in the registry, and restore those that retention removed.
+    #[arg(long)]
+    force: bool,
+    /// Show what would change without changing it.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+fn part_size(text: &str) -> Result<u64, String> {
+    let least = format::size(PART_BYTES_MIN);
+    (parse_size(text).filter(|it| *it >= PART_BYTES_MIN))
+        .ok_or_else(|| format!("expected a size of at least {least}, such as 4GiB"))
+}
+
+fn prefix(text: &str) -> Result<RepositoryName, String> {
+    let name = text.trim_end_matches('/').parse::<RepositoryName>();
+    name.map_err(|error| error.to_string())
+}
+
+impl From<Error> for CliError {
+    fn from(error: Error) -> Self {
+        let message = printable(&error.to_string());
+        match error {
+            Error::Usage(_) => Self::usage(message),
+            Error::Bundle(_) | Error::Image(_) => Self::general(message),
+            Error::Untrusted(_) => Self::refused(message),
+            Error::Registry(error) => registry::failed(&error),
+        }
+    }
+}
+
+impl Source {
+    fn open(
+        &self,
+        repository: Option<&RepositoryName>,
+        bar: &ProgressBar,
+    ) -> Result<Bundle, Error> {
+        let keys = self.verify.as_deref().map(TrustedKeys::load).transpose()?;
+        Bundle::open(&self.bundle, keys.as_ref(), repository, bar)
+    }
+}
+
+pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
+    let output = arguments.options.output;
+    let bar = match &arguments.command {
+        Command::Inventory { .. } => progress::bar(output, 0),
+        _ => progress::bytes(output),
+    };
+    let report = match &arguments.command {
+        Command::Inventory { selectors } => Box::pin(arguments.inventory(selectors, &bar)).await,
+        Command::Create(create) => Box::pin(arguments.create(create, &bar)).await,
+        Command::Import(import) => Box::pin(arguments.import(import, &bar)).await,
+        Command::Inspect(source) => {
+            let bundle = source.open("unnamed".parse().ok().as_ref(), &bar);
+            let inspection = bundle.and_then(|it| it.inspect(&bar));
+            inspection.map(report::inspected).map_err(CliError::from)
+        }
+    };
+    bar.finish_and_clear();
+    let report = report?;
+    report.warnings.iter().for_each(|it| print_warning(it));
+    print_either(output, &report.document, &report.text)?;
+    if report.has_failures {
+        return Err(CliError::found());
+    }
+    Ok(())
+}
+
+impl Arguments {
+    async fn connect(&self, agent: &str) -> Result<Client, CliError> {
+        self.registry.connect(&self.options.target()?, agent).await
+    }
+
+    async fn inventory(
+        &self,
+        selectors: &[Selector],
+        bar: &ProgressBar,
+    ) -> Result<report::Report, CliError> {
+        // Like replication, an account that may push also sees images that wait for their scan.
+        let client = self.connect(AGENT).await?;
+        let (inventory, unread) = Inventory::take(&client, selectors, bar).await?;
+        let warn = |row: &bundle::Row| {
+            let reason = row.reason.as_deref().unwrap_or_default();
+            format!("{} is not listed: {reason}", row.name)
+        };
+        let text = inventory.to_string();
+        Ok(report::Report {
+            document: json!({ "inventory": text, "unlisted": unread }),
+            text,
+            warnings: unread.iter().map(warn).collect(),
+            has_failures: false,
+        })
+    }
+
+    async fn create(&self, create: &Create, bar: &ProgressBar) -> Result<report::Report, CliError> {
+        let mut creation = Creation {
+            selectors: create.selectors.clone(),
+            known: Inventory::default(),
+            destination: Destination::new(&create.to, create.split)?,
+            signer: create.sign.as_deref().map(Signer::load).transpose()?,
+            is_dry_run: create.dry_run,
+        };
+        if let Some(path) = &create.from_file {
+            creation.selectors.extend(Selector::load(path)?);
+        }
+        for path in &create.without {
+            creation.known.add_file(path)?;
+        }
+        for path in &create.since {
+            creation.known.add_bundle(path)?;
+        }
+        if let Some(source) = create.in_use.clone() {
+            let node = Node::connect(&self.options).await?;
+            let mut client = InUseClient::new(node.channel.clone())
+                .max_decoding_message_size(IN_USE_RESPONSE_BYTES_MAX);
+            let listed = client.list_images_in_use(ListImagesInUseRequest { source });
+            for image in listed
+                .await
+                .map_err(|it| node.failed(&it))?
+                .into_inner()
+                .images
+            {
+                creation.selectors.push(Selector::in_use(&image)?);
+            }
+        }
+        if creation.selectors.is_empty() {
+            return Err(CliError::not_found("the file or source names no images"));
+        }
+        let client = self.connect(BUNDLE_AGENT).await?;
+        let created = bundle::create(&client, &creation, bar).await?;
+        if created.is_empty() {
+            return Err(CliError::not_found(
+                "no image that you may pull matches the selection",
+            ));
+        }
+        Ok(report::created(&created))
+    }
+
+    async fn import(&self, import: &Import, bar: &ProgressBar) -> Result<report::Report, CliError> {
+        // Checking the parts takes long, so a missing login is reported first.
+        let client = self.connect(BUNDLE_AGENT).await?;
+        let bundle = import.source.open(import.repository.as_ref(), bar)?;
+        let options = bundle::Import {
+            prefix: import.prefix.clone(),
+            is_forced: import.force,
+            is_dry_run: import.dry_run,
+        };
+        let imported = bundle::import(&client, bundle, &options, bar).await;
+        if matches!(imported, Err(Error::Registry(_))) && !import.dry_run {
+            bar.suspend(|| print_warning("the import is incomplete; run it again to continue"));
+        }
+        Ok(report::imported(imported?))
+    }
+}

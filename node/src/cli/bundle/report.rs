@@ -1,0 +1,182 @@
+//! The output of `roadstead bundle`.
+
+use serde_json::{Value, json};
+
+use crate::base::format::{count, size, time};
+use crate::cli::table::{Table, left, right};
+use crate::exchange::bundle::{Created, Imported, Inspection, Row, Signature, Status};
+
+pub(super) struct Report {
+    pub(super) document: Value,
+    pub(super) text: String,
+    pub(super) warnings: Vec<String>,
+    pub(super) has_failures: bool,
+}
+
+fn number(rows: &[Row], status: Status) -> u64 {
+    rows.iter().filter(|it| it.status == status).count() as u64
+}
+
+fn outcome(row: &Row, is_dry_run: bool) -> String {
+    match row.status {
+        Status::Included => "included".to_owned(),
+        Status::Imported if is_dry_run => "would be imported".to_owned(),
+        Status::Imported => "imported".to_owned(),
+        Status::Unchanged => "unchanged".to_owned(),
+        Status::Kept => "kept: the registry's tag is newer; --force replaces it".to_owned(),
+        Status::Expired => "expired: retention removed it here; --force restores it".to_owned(),
+        Status::Failed => format!("failed: {}", row.reason.as_deref().unwrap_or_default()),
+    }
+}
+
+fn short_digest(row: &Row) -> String {
+    let digest = row.digest.as_ref();
+    digest.map_or("-".to_owned(), |it| format!("{:.19}", it.as_str()))
+}
+
+/// Lists the images that are not unchanged.
+fn table(rows: &[Row], is_dry_run: bool) -> String {
+    let mut table = Table::new(&["IMAGE", "DIGEST", "STATUS"].map(left));
+    for row in rows.iter().filter(|it| it.status != Status::Unchanged) {
+        table.row([
+            row.name.clone(),
+            short_digest(row),
+            outcome(row, is_dry_run),
+        ]);
+    }
+    if number(rows, Status::Unchanged) == rows.len() as u64 {
+        return String::new();
+    }
+    format!("{table}\n")
+}
+
+fn signature(signature: Signature) -> &'static str {
+    match signature {
+        Signature::Verified => "signature: verified",
+        Signature::Unchecked => "signature: not checked; pass --verify to check it",
+        Signature::None => "signature: none",
+    }
+}
+
+pub(super) fn created(created: &Created) -> Report {
+    let rows = &created.images;
+    let content = format!(
+        "{} and {} ({})",
+        count(number(rows, Status::Included), "image"),
+        count(created.blobs, "blob"),
+        size(created.bytes)
+    );
+    let mut text = table(rows, created.is_dry_run);
+    text += &match &created.path {
+        Some(path) => format!("wrote {content} to {path}"),
+        None if created.is_dry_run => format!("dry run: would write {content}"),
+        None => "no bundle was written".to_owned(),
+    };
+    if created.parts > 0 {
+        text += &format!(", in {}", count(created.parts, "part"));
+    }
+    if created.path.is_some() {
+        text += if created.is_signed {
+            ", signed"
+        } else {
+            ", unsigned"
+        };
+    }
+    if created.omitted_blobs > 0 {
+        let (blobs, bytes) = (
+            count(created.omitted_blobs, "blob"),
+            size(created.omitted_bytes),
+        );
+        text += &format!("\nomitted {blobs} ({bytes}) that the receiver has");
+    }
+    let failed = number(rows, Status::Failed);
+    if failed > 0 {
+        text += &format!("\n{} failed and left out", count(failed, "image"));
+    }
+    Report {
+        document: json!(created),
+        text,
+        warnings: Vec::new(),
+        has_failures: failed > 0,
+    }
+}
+
+pub(super) fn imported(imported: Imported) -> Report {
+    let (rows, totals) = (&imported.images, &imported.totals);
+    let mut text = table(rows, imported.is_dry_run);
+    let (import, upload) = match imported.is_dry_run {
+        true => ("dry run: would import", "would upload"),
+        false => ("imported", "uploaded"),
+    };
+    text += &format!(
+        "{import} {}",
+        count(number(rows, Status::Imported), "image")
+    );
+    for (status, name) in [
+        (Status::Unchanged, "unchanged"),
+        (Status::Kept, "kept"),
+        (Status::Expired, "expired"),
+        (Status::Failed, "failed"),
+    ] {
+        if number(rows, status) > 0 {
+            text += &format!(", {} {name}", number(rows, status));
+        }
+    }
+    text += &format!(
+        "; {upload} {} ({})\n{}",
+        count(totals.uploaded_blobs, "blob"),
+        size(totals.uploaded_bytes),
+        signature(imported.signature)
+    );
+    if imported.is_dry_run {
+        text += "\na dry run does not check quotas or read-only mode";
+    }
+    Report {
+        document: json!(imported),
+        text,
+        has_failures: number(rows, Status::Failed) > 0,
+        warnings: imported.warnings,
+    }
+}
+
+pub(super) fn inspected(inspection: Inspection) -> Report {
+    let mut table = Table::new(&[
+        left("IMAGE"),
+        left("DIGEST"),
+        left("PUSHED"),
+        right("ATTACHMENTS"),
+        left("STATUS"),
+    ]);
+    for image in &inspection.images {
+        table.row([
+            image.row.name.clone(),
+            short_digest(&image.row),
+            image.push_time_unix_ms.map_or("-".to_owned(), time),
+            image.attachments.to_string(),
+            outcome(&image.row, false),
+        ]);
+    }
+    let mut text = format!(
+        "{table}\n{} and {} ({})",
+        count(inspection.images.len() as u64, "image"),
+        count(inspection.blobs, "intact blob"),
+        size(inspection.bytes)
+    );
+    if inspection.parts > 0 {
+        text += &format!(", in {}", count(inspection.parts, "part"));
+    }
+    if let Some(created) = inspection.created_at_unix_ms {
+        text += &format!(", created {}", time(created));
+    }
+    if inspection.omitted_blobs > 0 {
+        let omitted = count(inspection.omitted_blobs, "blob");
+        text += &format!("\nan increment: the receiver must have {omitted} more");
+    }
+    let mut images = inspection.images.iter();
+    Report {
+        document: json!(inspection),
+        text: format!("{text}\n{}", signature(inspection.signature)),
+        has_failures: images.any(|it| it.row.status == Status::Failed),
+        warnings: inspection.warnings,
+    }
+}

@@ -1,0 +1,160 @@
+//! Bundles: OCI layouts that carry images to a registry without a network link.
+//!
+//! Everything here runs in the CLI, as a client of the registry API. The registry therefore applies
+//! all its rules, and never parses a bundle.
+
+mod archive;
+mod contents;
+mod create;
+mod files;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzzing;
+mod images;
+mod import;
+mod index;
+mod inventory;
+mod layout;
+pub(crate) mod limits;
+mod output;
+mod selection;
+mod signing;
+mod source;
+#[cfg(test)]
+mod tests;
+mod uploads;
+
+use std::fmt::Display;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use roadstead_proto::Digest;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+pub(crate) use self::create::{Created, Creation, create};
+pub(crate) use self::import::{Import, Imported, import};
+pub(crate) use self::inventory::Inventory;
+pub(crate) use self::layout::{Bundle, Inspection, Signature};
+use self::limits::{MESSAGE_CHARS_MAX, THROTTLED_MAX};
+pub(crate) use self::output::Destination;
+pub(crate) use self::selection::Selector;
+pub(crate) use self::signing::{Signer, TrustedKeys};
+use crate::base::remote_registry::{self, Client};
+
+/// Messages may quote a bundle, so they must pass through [`printable`].
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    /// An argument, or a file that it names, is wrong.
+    #[error("{0}")]
+    Usage(String),
+    /// The bundle is damaged, or cannot be read or written.
+    #[error("{0}")]
+    Bundle(String),
+    /// The bundle is not signed with a trusted key.
+    #[error("{0}")]
+    Untrusted(String),
+    /// One image cannot be copied.
+    #[error("{0}")]
+    Image(String),
+    #[error(transparent)]
+    Registry(#[from] remote_registry::Error),
+}
+
+impl Error {
+    fn in_file<E: Display>(path: &Path) -> impl Fn(E) -> Self {
+        move |error| Self::Bundle(format!("{}: {error}", path.display()))
+    }
+
+    /// Returns why one image failed, or the error itself if every other image would fail too.
+    async fn into_reason(self, client: &Client) -> Result<String, Self> {
+        let is_fatal = match &self {
+            Self::Image(_) => false,
+            Self::Registry(error) if error.is_interruption() => !client.is_reachable().await,
+            Self::Registry(error) => error.is_outage(),
+            _ => true,
+        };
+        if is_fatal {
+            return Err(self);
+        }
+        Ok(self.to_string())
+    }
+}
+
+/// What a command did with an image.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Status {
+    Included,
+    Imported,
+    Unchanged,
+    /// The registry's tag is newer than the bundle's.
+    Kept,
+    /// The registry's retention has removed this push of the tag.
+    Expired,
+    Failed,
+}
+
+/// An image in a command's report.
+#[derive(Debug, Serialize)]
+pub(crate) struct Row {
+    pub(crate) name: String,
+    pub(crate) digest: Option<Digest>,
+    pub(crate) status: Status,
+    pub(crate) reason: Option<String>,
+}
+
+impl Row {
+    fn new(name: &str, digest: Option<&Digest>, result: Result<Status, String>) -> Self {
+        Self {
+            name: printable(name),
+            digest: digest.cloned(),
+            status: *result.as_ref().unwrap_or(&Status::Failed),
+            reason: result.err().as_deref().map(printable),
+        }
+    }
+}
+
+/// Shortens text, and escapes the characters that would control a terminal.
+pub(crate) fn printable(text: &str) -> String {
+    let mut escaped = String::new();
+    for character in text.chars().take(MESSAGE_CHARS_MAX) {
+        match character {
+            '"' | '\'' | '\\' => escaped.push(character),
+            _ => escaped.extend(character.escape_debug()),
+        }
+    }
+    escaped
+}
+
+/// Repeats a request while the registry limits the client's rate.
+async fn unthrottled<T, F>(request: impl Fn() -> F) -> Result<T, remote_registry::Error>
+where
+    F: Future<Output = Result<T, remote_registry::Error>>,
+{
+    let deadline = Instant::now() + THROTTLED_MAX;
+    loop {
+        match Box::pin(request()).await {
+            Err(remote_registry::Error::Throttled(pause)) if Instant::now() + pause < deadline => {
+                sleep(pause).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Reads a text file that an argument names. `-` is standard input.
+fn read_text(path: &Path, bytes_max: u64) -> Result<String, Error> {
+    let mut bytes = Vec::new();
+    let mut read = |input: &mut dyn Read| input.take(bytes_max + 1).read_to_end(&mut bytes);
+    let length = match path.to_str() {
+        Some("-") => read(&mut std::io::stdin()),
+        _ => File::open(path).and_then(|mut file| read(&mut file)),
+    };
+    let problem = match length {
+        Ok(length) if length as u64 <= bytes_max => return Ok(crate::config::text::decode(&bytes)),
+        Ok(_) => format!("larger than {}", crate::base::format::size(bytes_max)),
+        Err(error) => error.to_string(),
+    };
+    Err(Error::Usage(format!("{}: {problem}", path.display())))
+}

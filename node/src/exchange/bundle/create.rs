@@ -1,0 +1,334 @@
+//! Writes the selected images of a registry to a bundle.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use indicatif::ProgressBar;
+use roadstead_cluster::unix_ms;
+use roadstead_proto::{Algorithm, Digest, RepositoryName};
+use serde::Serialize;
+use tokio::sync::mpsc;
+
+use super::contents::{self, CONTENTS, Contents, Entry, Holders, SIGNATURE, add_holder};
+use super::files::blob_path;
+use super::images::{self, Blob, Manifests};
+use super::index::{self, INDEX};
+use super::limits::{
+    CHUNKS_QUEUED, CONTENTS_BYTES_MAX, ENTRIES_MAX, FILES_MAX, INDEX_BYTES_MAX, LOOKUPS_MAX,
+    PARTS_MAX, TRANSFERS_MAX,
+};
+use super::output::{Output, too_many_parts};
+use super::selection::{NO_MATCH, select};
+use super::{Destination, Error, Inventory, Row, Selector, Signer, Status, source, unthrottled};
+use crate::base::remote_registry::{Client, declared_sizes};
+
+const NOT_STORED: &str = "the registry has no intact copy";
+
+/// What to create.
+#[derive(Debug)]
+pub(crate) struct Creation {
+    pub(crate) selectors: Vec<Selector>,
+    /// The blobs to omit.
+    pub(crate) known: Inventory,
+    pub(crate) destination: Destination,
+    pub(crate) signer: Option<Signer>,
+    pub(crate) is_dry_run: bool,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Created {
+    /// `None` if no bundle was written.
+    pub(crate) path: Option<String>,
+    pub(crate) is_dry_run: bool,
+    pub(crate) is_signed: bool,
+    pub(crate) images: Vec<Row>,
+    pub(crate) blobs: u64,
+    pub(crate) bytes: u64,
+    pub(crate) omitted_blobs: u64,
+    pub(crate) omitted_bytes: u64,
+    pub(crate) parts: u64,
+}
+
+impl Created {
+    /// Whether the selectors matched nothing at all.
+    pub(crate) fn is_empty(&self) -> bool {
+        let mut reasons = self.images.iter().map(|it| it.reason.as_deref());
+        reasons.all(|it| it == Some(NO_MATCH))
+    }
+}
+
+struct Image {
+    /// The image itself, then its attachments.
+    entries: Vec<Entry>,
+    manifests: Vec<Digest>,
+    absent: Vec<Digest>,
+}
+
+impl Image {
+    fn blobs<'a>(&'a self, all: &'a Manifests) -> impl Iterator<Item = (&'a Digest, Blob)> {
+        let documents = self.manifests.iter().filter_map(|it| all.get(it));
+        documents.flat_map(|it| images::blobs(it))
+    }
+}
+
+/// For each requested blob, its size or why it is not in the bundle.
+type Copied = HashMap<Digest, Result<u64, String>>;
+
+struct Creator<'a> {
+    client: &'a Client,
+    creation: &'a Creation,
+    progress: &'a ProgressBar,
+    manifests: Manifests,
+    report: Created,
+}
+
+/// Images that cannot be read are reported and left out.
+pub(crate) async fn create(
+    client: &Client,
+    creation: &Creation,
+    progress: &ProgressBar,
+) -> Result<Created, Error> {
+    let mut creator = Creator {
+        client,
+        creation,
+        progress,
+        manifests: Manifests::default(),
+        report: Created::default(),
+    };
+    let output = (!creation.is_dry_run).then(|| Output::create(&creation.destination));
+    let output = output.transpose()?.map(Arc::new);
+    let images = creator.find().await?;
+    let copied = creator.copy_blobs(&images, output.as_ref()).await?;
+    let (contents, manifests) = creator.settle(images, &copied);
+    if let Some(output) = output.filter(|_| !contents.entries.is_empty()) {
+        progress.set_message("finishing");
+        for document in manifests.iter().filter_map(|it| creator.manifests.get(it)) {
+            // A manifest can also be a layer of another.
+            if !matches!(copied.get(&document.digest), Some(Ok(_))) {
+                output.add(&blob_path(&document.digest), &document.body)?;
+            }
+        }
+        creator.finish(&output, contents)?;
+    }
+    creator.report.images.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(Created {
+        is_dry_run: creation.is_dry_run,
+        is_signed: creation.signer.is_some(),
+        ..creator.report
+    })
+}
+
+fn too_large() -> Error {
+    Error::Usage(format!(
+        "a bundle has at most {ENTRIES_MAX} tags and attachments, and {FILES_MAX} files; select \
+         fewer images"
+    ))
+}
+
+impl Creator<'_> {
+    async fn find(&mut self) -> Result<Vec<Image>, Error> {
+        let client = self.client;
+        self.progress.set_message("listing images");
+        let (wanted, failures) = select(client, &self.creation.selectors).await?;
+        self.report.images = failures;
+        if wanted.len() > ENTRIES_MAX {
+            return Err(too_large());
+        }
+        let found = stream::iter(&wanted).map(|it| async move {
+            match source::read(client, it).await {
+                Ok(found) => Ok((it, Ok(found))),
+                Err(error) => error.into_reason(client).await.map(|why| (it, Err(why))),
+            }
+        });
+        let (mut found, mut images) = (found.buffered(LOOKUPS_MAX), Vec::new());
+        while let Some(image) = found.next().await {
+            match image? {
+                (wanted, Err(reason)) => {
+                    let row = Row::new(&wanted.name(), None, Err(reason));
+                    self.report.images.push(row);
+                }
+                (_, Ok(found)) => {
+                    images.push(Image {
+                        entries: found.entries,
+                        manifests: found.documents.iter().map(|it| it.digest.clone()).collect(),
+                        absent: found.absent,
+                    });
+                    let mut documents = found.documents.into_iter();
+                    documents.try_for_each(|it| self.manifests.insert(it))?;
+                }
+            }
+        }
+        // A bundle that no import accepts must not be written.
+        let entries = BTreeSet::from_iter(images.iter().flat_map(|it| it.entries.clone()));
+        let entries = Vec::from_iter(entries);
+        if entries.len() > ENTRIES_MAX
+            || index::write(&entries, &self.manifests).len() as u64 > INDEX_BYTES_MAX
+        {
+            return Err(too_large());
+        }
+        images::group(&self.manifests, (&entries, &[]), None)?;
+        Ok(images)
+    }
+
+    async fn copy_blobs(
+        &self,
+        images: &[Image],
+        output: Option<&Arc<Output>>,
+    ) -> Result<Copied, Error> {
+        let (destination, mut wanted) = (&self.creation.destination, BTreeMap::new());
+        for image in images {
+            for (digest, blob) in image.blobs(&self.manifests) {
+                if !self.creation.known.0.contains_key(digest) {
+                    let repository = &image.entries[0].repository;
+                    wanted.entry(digest).or_insert((repository, blob.size));
+                }
+            }
+        }
+        let bytes = wanted.values().fold(0, |sum, it| it.1.saturating_add(sum));
+        if wanted.len() + self.manifests.all.len() + 8 > FILES_MAX {
+            return Err(too_large());
+        } else if bytes / destination.part_bytes.unwrap_or(u64::MAX) >= PARTS_MAX as u64 {
+            return Err(Error::Usage(too_many_parts()));
+        }
+        self.progress.set_message("writing");
+        self.progress.set_length(bytes);
+        let copies = stream::iter(wanted).map(|(digest, (repository, size))| async move {
+            let result = match self.copy_blob(repository, (digest, size), output).await {
+                Ok(size) => Ok(size),
+                Err(Error::Registry(error)) if error.is_not_found() => Err(NOT_STORED.to_owned()),
+                Err(error) => Err(error.into_reason(self.client).await?),
+            };
+            Ok::<_, Error>((digest.clone(), result))
+        });
+        let is_serial = destination.is_archive() && output.is_some();
+        let concurrency = if is_serial { 1 } else { TRANSFERS_MAX };
+        copies.buffer_unordered(concurrency).try_collect().await
+    }
+
+    /// Downloads on this thread, while another hashes and writes.
+    async fn copy_blob(
+        &self,
+        repository: &RepositoryName,
+        (digest, declared): (&Digest, u64),
+        output: Option<&Arc<Output>>,
+    ) -> Result<u64, Error> {
+        let Some(output) = output.map(Arc::clone) else {
+            let size = unthrottled(|| self.client.head_size(repository, digest)).await?;
+            return Ok(size.unwrap_or(declared));
+        };
+        let download = unthrottled(|| self.client.blob(repository, digest, Some(declared)));
+        let mut download = download.await?;
+        let (size, owned) = (download.size.unwrap_or(declared), digest.clone());
+        let (sender, mut receiver) = mpsc::channel(CHUNKS_QUEUED);
+        let writer = tokio::task::spawn_blocking(move || {
+            let mut chunks = std::iter::from_fn(|| receiver.blocking_recv());
+            output.add_blob((&owned, size), &mut chunks)
+        });
+        let received = async move {
+            while let Some(chunk) = download.chunks.try_next().await? {
+                self.progress.inc(chunk.len() as u64);
+                if sender.send(chunk).await.is_err() {
+                    break;
+                }
+            }
+            Ok::<_, Error>(())
+        };
+        let received = received.await;
+        let written = writer.await;
+        if written.map_err(|error| Error::Bundle(error.to_string()))?? {
+            return Ok(size);
+        }
+        received?;
+        Err(Error::Image("it is damaged in the registry".to_owned()))
+    }
+
+    /// Lists the images that have all their blobs. Also returns their manifests.
+    fn settle(&mut self, images: Vec<Image>, copied: &Copied) -> (Contents, BTreeSet<Digest>) {
+        let (mut blobs, mut omitted) = (Holders::new(), Holders::new());
+        let (mut entries, mut manifests, mut absent) =
+            (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+        for image in images {
+            let problem = |(digest, blob): (&Digest, Blob)| match copied.get(digest)? {
+                Err(reason) if blob.is_optional && reason == NOT_STORED => None,
+                Err(reason) => Some(format!("blob {digest}: {reason}")),
+                Ok(size) if blob.size != *size && blob.size != 0 => {
+                    Some(format!("its manifest has a false size for blob {digest}"))
+                }
+                _ => None,
+            };
+            let (root, problem) = (
+                &image.entries[0],
+                image.blobs(&self.manifests).find_map(problem),
+            );
+            let documents = image
+                .manifests
+                .iter()
+                .filter_map(|it| self.manifests.get(it));
+            let declared = documents.flat_map(|it| declared_sizes(&it.manifest));
+            let child = self.manifests.with_false_size(declared);
+            let problem =
+                problem.or(child.map(|it| format!("its index has a false size for {it}")));
+            let result = problem.map_or(Ok(Status::Included), Err);
+            let is_included = result.is_ok();
+            let row = Row::new(&root.name(), Some(&root.digest), result);
+            self.report.images.push(row);
+            if !is_included {
+                continue;
+            }
+            for (digest, blob) in image.blobs(&self.manifests) {
+                let report = &mut self.report;
+                let (holders, bytes, size) = match copied.get(digest) {
+                    Some(Ok(size)) => (&mut blobs, &mut report.bytes, *size),
+                    Some(Err(_)) => continue,
+                    None => (&mut omitted, &mut report.omitted_bytes, blob.size),
+                };
+                if !holders.contains_key(digest) {
+                    *bytes = bytes.saturating_add(size);
+                }
+                for known in self.creation.known.0.get(digest).into_iter().flatten() {
+                    add_holder(holders, digest, known);
+                }
+                add_holder(holders, digest, root.repository.as_str());
+            }
+            entries.extend(image.entries.into_iter().map(|it| (it.name(), it)));
+            manifests.extend(image.manifests);
+            absent.extend(image.absent);
+        }
+        (self.report.blobs, self.report.omitted_blobs) = (blobs.len() as u64, omitted.len() as u64);
+        let contents = Contents {
+            bundle_version: contents::VERSION,
+            created_at_unix_ms: unix_ms(),
+            index: Algorithm::Sha256.digest(&[]),
+            entries: entries.into_values().collect(),
+            blobs,
+            omitted,
+            absent,
+            parts: Vec::new(),
+        };
+        (contents, manifests)
+    }
+
+    fn finish(&mut self, output: &Output, mut contents: Contents) -> Result<(), Error> {
+        let (creation, report) = (self.creation, &mut self.report);
+        let index = index::write(&contents.entries, &self.manifests);
+        contents.index = Algorithm::Sha256.digest(&index);
+        output.add("oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#)?;
+        output.finish((INDEX, &index), |parts| {
+            report.parts = parts.len() as u64;
+            contents.parts = parts;
+            let list = serde_json::to_vec(&contents);
+            let list = list.map_err(|error| Error::Bundle(error.to_string()))?;
+            if list.len() as u64 > CONTENTS_BYTES_MAX {
+                return Err(too_large());
+            }
+            let signature = creation.signer.as_ref().map(|it| it.sign(&list));
+            let signature = signature
+                .transpose()?
+                .map(|it| (SIGNATURE, it.into_bytes()));
+            Ok(signature.into_iter().chain([(CONTENTS, list)]).collect())
+        })?;
+        report.path = Some(creation.destination.path.display().to_string());
+        Ok(())
+    }
+}

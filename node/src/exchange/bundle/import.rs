@@ -1,0 +1,298 @@
+//! Pushes the images of a bundle.
+//!
+//! Each step compares the bundle with the registry and writes only the difference, so repeating an
+//! import continues it.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use indicatif::ProgressBar;
+use roadstead_proto::{Reference, RepositoryName, Tag};
+use serde::Serialize;
+use serde_json::Value;
+
+use super::contents::Entry;
+use super::images::{self, Image};
+use super::limits::TRANSFERS_MAX;
+use super::uploads::{Totals, Uploads};
+use super::{Bundle, Error, Row, Signature, Status, unthrottled};
+use crate::base::remote_registry::sites::TagTimes;
+use crate::base::remote_registry::{Client, Document, Head, cosign_subject, optional};
+
+/// How to import.
+#[derive(Debug)]
+pub(crate) struct Import {
+    pub(crate) prefix: Option<RepositoryName>,
+    /// Whether the bundle's tags also replace newer ones and those that retention removed.
+    pub(crate) is_forced: bool,
+    pub(crate) is_dry_run: bool,
+}
+
+impl Import {
+    pub(super) fn target(&self, repository: &str) -> Result<RepositoryName, Error> {
+        let name = match &self.prefix {
+            Some(prefix) => format!("{prefix}/{repository}").parse::<RepositoryName>(),
+            None => repository.parse(),
+        };
+        name.map_err(|error| Error::Usage(format!("with --prefix: {error}")))
+    }
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Imported {
+    pub(crate) is_dry_run: bool,
+    pub(crate) signature: Signature,
+    pub(crate) images: Vec<Row>,
+    #[serde(flatten)]
+    pub(crate) totals: Totals,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Images that cannot be imported are reported, and their tags stay as they are.
+pub(crate) async fn import(
+    client: &Client,
+    bundle: Bundle,
+    options: &Import,
+    progress: &ProgressBar,
+) -> Result<Imported, Error> {
+    let mut repositories = BTreeMap::<_, Vec<_>>::new();
+    for image in &bundle.images {
+        let target = options.target(image.root.repository.as_str())?;
+        repositories.entry(target).or_default().push(image);
+    }
+    let uploads = Uploads::new(client, &bundle, options, progress);
+    // The images of one repository share manifests, so they are imported one at a time.
+    let imports = stream::iter(repositories).map(|(name, images)| {
+        let importer = Importer {
+            client,
+            bundle: &bundle,
+            options,
+            uploads: &uploads,
+            name,
+        };
+        importer.run(images)
+    });
+    let mut images: Vec<_> = imports.buffer_unordered(TRANSFERS_MAX).try_concat().await?;
+    let totals = uploads.into_totals();
+    images.extend(bundle.rejected);
+    images.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(Imported {
+        is_dry_run: options.is_dry_run,
+        signature: bundle.signature,
+        images,
+        totals,
+        warnings: bundle.warnings,
+    })
+}
+
+/// What one step has to do.
+#[derive(Default)]
+struct Plan {
+    put: Option<(Reference, Rc<Document>, Option<TagTimes>)>,
+    /// Whether the registry has the manifest, but has lost a blob.
+    is_damaged: bool,
+    /// Why the tag is not set.
+    withheld: Option<Status>,
+}
+
+/// Imports into one repository.
+struct Importer<'a> {
+    client: &'a Client,
+    bundle: &'a Bundle,
+    options: &'a Import,
+    uploads: &'a Uploads<'a>,
+    name: RepositoryName,
+}
+
+/// cosign's signatures by their JSON text.
+fn layers(document: &Document) -> BTreeMap<String, Value> {
+    let manifest: Value = serde_json::from_slice(&document.body).unwrap_or_default();
+    let layers = manifest["layers"].as_array().into_iter().flatten();
+    layers.map(|it| (it.to_string(), it.clone())).collect()
+}
+
+impl Importer<'_> {
+    async fn run(self, mut images: Vec<&Image>) -> Result<Vec<Row>, Error> {
+        images.sort_by_key(|it| it.root.tag_time);
+        let mut rows = Vec::new();
+        for image in images {
+            let result = match Box::pin(self.import(image)).await {
+                Ok(status) => Ok(status),
+                Err(error) => Err(error.into_reason(self.client).await?),
+            };
+            let root = Entry::new(&self.name, image.root.tag.clone(), &image.root.digest);
+            rows.push(Row::new(&root.name(), Some(&root.digest), result));
+        }
+        Ok(rows)
+    }
+
+    async fn resolve(&self, reference: &Reference) -> Result<Option<Head>, Error> {
+        match optional(unthrottled(|| self.client.resolve(&self.name, reference)).await) {
+            // The response to `HEAD` does not say which permission is missing.
+            Err(error) if error.is_denied() => self.check_push().await.and(Err(error.into())),
+            head => Ok(head?),
+        }
+    }
+
+    async fn check_push(&self) -> Result<(), Error> {
+        Ok(unthrottled(|| self.client.check_push(&self.name)).await?)
+    }
+
+    async fn import(&self, image: &Image) -> Result<Status, Error> {
+        let withheld = self.plan(&image.root).await?.withheld;
+        if let Some(status) = withheld.filter(|it| *it != Status::Kept) {
+            return Ok(status);
+        }
+        for digest in self.bundle.lost_manifests(image) {
+            if self
+                .resolve(&Reference::Digest(digest.clone()))
+                .await?
+                .is_none()
+            {
+                return Err(Error::Image(format!(
+                    "the layout lacks the manifest {digest}"
+                )));
+            }
+        }
+        let (mut steps, mut blobs) = (Vec::new(), BTreeMap::new());
+        for step in &image.steps {
+            let plan = self.plan(step).await?;
+            if plan.put.is_some() || plan.is_damaged {
+                for (digest, blob) in images::blobs(self.document(step)?) {
+                    let is_optional = blobs.entry(digest).or_insert(true);
+                    *is_optional &= blob.is_optional;
+                }
+                steps.push(step);
+            }
+        }
+        if steps.is_empty() {
+            return Ok(withheld.unwrap_or(Status::Unchanged));
+        }
+        self.check_push().await?;
+        let transfers = match self.uploads.find(&self.name, blobs).await {
+            // Nothing depends on an image that the registry has replaced.
+            Err(Error::Image(_)) if withheld.is_some() => return Ok(Status::Kept),
+            transfers => transfers?,
+        };
+        self.uploads.transfer(&self.name, transfers).await?;
+        if self.options.is_dry_run {
+            return Ok(withheld.unwrap_or(Status::Imported));
+        }
+        let mut withheld = withheld;
+        for step in steps {
+            // The registry may have changed during the uploads.
+            let plan = self.plan(step).await?;
+            if let Some((reference, document, times)) = &plan.put {
+                unthrottled(|| {
+                    self.client
+                        .put_copy(&self.name, reference, document, *times)
+                })
+                .await?;
+            }
+            if *step == image.root {
+                withheld = plan.withheld;
+            }
+        }
+        Ok(withheld.unwrap_or(Status::Imported))
+    }
+
+    fn document(&self, step: &Entry) -> Result<&Rc<Document>, Error> {
+        let document = self.bundle.manifests.get(&step.digest);
+        document.ok_or_else(|| Error::Image(format!("the layout lacks {}", step.digest)))
+    }
+
+    async fn plan_manifest(&self, step: &Entry) -> Result<Plan, Error> {
+        let (reference, document) = (Reference::Digest(step.digest.clone()), self.document(step)?);
+        let head = self.resolve(&reference).await?;
+        // A copy's manifests must not count as newly pushed.
+        let times = self.bundle.contents.as_ref().map(|_| TagTimes::FORCED);
+        Ok(Plan {
+            put: head
+                .is_none()
+                .then(|| (reference, Rc::clone(document), times)),
+            is_damaged: head.as_ref().is_some_and(Head::is_damaged),
+            withheld: None,
+        })
+    }
+
+    async fn plan(&self, step: &Entry) -> Result<Plan, Error> {
+        let Some(tag) = &step.tag else {
+            return self.plan_manifest(step).await;
+        };
+        let (reference, is_forced) = (Reference::Tag(tag.clone()), self.options.is_forced);
+        let mut document = Rc::clone(self.document(step)?);
+        let mut times = step.tag_time.map(|time| TagTimes {
+            tag: if is_forced { u64::MAX } else { time },
+            push: step.push_time,
+        });
+        let withhold = |status| Plan {
+            withheld: Some(status),
+            ..Plan::default()
+        };
+        let is_cosign = cosign_subject(tag.as_str()).is_some();
+        match self.resolve(&reference).await? {
+            None if times.is_some() && !is_forced && !is_cosign => {
+                let (name, digest) = (&self.name, &step.digest);
+                if unthrottled(|| self.client.has_expired(name, tag, digest, step.push_time))
+                    .await?
+                {
+                    return Ok(withhold(Status::Expired));
+                }
+            }
+            None => {}
+            Some(head) if head.digest == step.digest => {
+                // Without its later time, the tag could lose to a bundle from in between.
+                let state = head.state.as_deref().filter(|it| it.stores_push_time);
+                let is_repushed = state.is_some_and(|it| step.push_time > it.push_time);
+                return Ok(Plan {
+                    put: is_repushed.then_some((reference, document, times)),
+                    is_damaged: head.is_damaged(),
+                    withheld: None,
+                });
+            }
+            Some(head) if self.bundle.originals.get(&step.digest) == Some(&head.digest) => {
+                return Ok(withhold(Status::Unchanged));
+            }
+            Some(head) => {
+                let theirs = (head.tag_time, &head.digest);
+                if is_cosign && !tag.as_str().ends_with(".sbom") {
+                    let Some(merged) = self.merge(tag, document).await? else {
+                        return Ok(Plan::default());
+                    };
+                    (document, times) = (merged, None);
+                } else if times.is_some_and(|it| theirs > (Some(it.tag), &step.digest)) {
+                    // Deployments may pin the digest, and later increments may omit its blobs.
+                    return Ok(Plan {
+                        withheld: Some(Status::Kept),
+                        ..self.plan_manifest(step).await?
+                    });
+                }
+                if head.state.is_some_and(|it| it.is_immutable) {
+                    let reason = format!("the tag {tag} is immutable, and has another image");
+                    return Err(Error::Image(reason));
+                }
+            }
+        }
+        Ok(Plan {
+            put: Some((reference, document, times)),
+            ..Plan::default()
+        })
+    }
+
+    /// Returns a manifest with the signatures of both sides, or `None` if the registry has them all.
+    async fn merge(&self, tag: &Tag, ours: Rc<Document>) -> Result<Option<Rc<Document>>, Error> {
+        let reference = Reference::Tag(tag.clone());
+        let theirs = unthrottled(|| self.client.manifest(&self.name, &reference)).await?;
+        let (existing, added) = (layers(&theirs), layers(&ours));
+        let mut merged = existing.clone();
+        merged.extend(added.clone());
+        Ok(if merged == existing {
+            None
+        } else if merged == added {
+            Some(ours)
+        } else {
+            Some(Rc::new(ours.with_layers(merged.into_values().collect())?))
+        })
+    }
+}

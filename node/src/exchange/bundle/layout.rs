@@ -1,0 +1,384 @@
+//! Opens a bundle, or the OCI layout of another tool, and checks all but the content of its blobs.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
+use std::sync::Arc;
+
+use indicatif::ProgressBar;
+use roadstead_proto::manifest::Content;
+use roadstead_proto::{Algorithm, Descriptor, Digest, RepositoryName};
+use serde::Serialize;
+use serde_json::Value;
+
+use super::archive::LEGACY;
+use super::contents::{CONTENTS, Contents, SIGNATURE, part_name};
+use super::files::{Files, blob_path};
+use super::images::{self, Image, Manifests, children, is_scan_report};
+use super::index::{self, INDEX, Names};
+use super::limits::{CONTENTS_BYTES_MAX, DEPTH_MAX, INDEX_BYTES_MAX, KEY_BYTES_MAX};
+use super::{Error, Row, Status, TrustedKeys};
+use crate::base::error::limits::MANIFEST_BYTES_MAX;
+use crate::base::format::count;
+use crate::base::remote_registry::{Document, declared_sizes};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Signature {
+    Verified,
+    /// There is a signature, but no key was given.
+    Unchecked,
+    None,
+}
+
+#[derive(Debug)]
+pub(crate) struct Bundle {
+    pub(crate) signature: Signature,
+    pub(crate) warnings: Vec<String>,
+    pub(super) files: Arc<Files>,
+    /// `None` for the layout of another tool.
+    pub(super) contents: Option<Contents>,
+    pub(super) manifests: Manifests,
+    pub(super) images: Vec<Image>,
+    pub(super) rejected: Vec<Row>,
+    /// The size of each blob that the layout has and a manifest needs.
+    pub(super) blobs: BTreeMap<Digest, u64>,
+    /// The original of each index from which absent platforms were removed.
+    pub(super) originals: HashMap<Digest, Digest>,
+}
+
+/// The result of [`Bundle::inspect`].
+#[derive(Debug, Serialize)]
+pub(crate) struct Inspection {
+    pub(crate) signature: Signature,
+    pub(crate) created_at_unix_ms: Option<u64>,
+    pub(crate) images: Vec<InspectedImage>,
+    pub(crate) blobs: u64,
+    pub(crate) bytes: u64,
+    pub(crate) omitted_blobs: u64,
+    pub(crate) parts: u64,
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct InspectedImage {
+    #[serde(flatten)]
+    pub(crate) row: Row,
+    pub(crate) push_time_unix_ms: Option<u64>,
+    pub(crate) attachments: usize,
+}
+
+/// Verifies the signature before it parses what is signed.
+fn read_contents(
+    files: &Files,
+    keys: Option<&TrustedKeys>,
+) -> Result<(Option<Contents>, Signature), Error> {
+    let list = files.read(CONTENTS, CONTENTS_BYTES_MAX)?;
+    let signed = list.as_ref().zip(files.read(SIGNATURE, KEY_BYTES_MAX)?);
+    let signature = match (keys, signed) {
+        (None, None) => Signature::None,
+        (None, Some(_)) => Signature::Unchecked,
+        (Some(keys), Some((list, signature))) if keys.verify(list, &signature) => {
+            Signature::Verified
+        }
+        (Some(_), Some(_)) => {
+            return Err(Error::Untrusted(format!(
+                "the signature does not match: the bundle was signed with another key, or \
+                 {CONTENTS} was altered"
+            )));
+        }
+        (Some(_), None) => return Err(Error::Untrusted("the bundle is not signed".to_owned())),
+    };
+    Ok((list.as_deref().map(Contents::parse).transpose()?, signature))
+}
+
+fn read_names(
+    files: &Files,
+    contents: Option<&Contents>,
+    fallback: Option<&RepositoryName>,
+) -> Result<Names, Error> {
+    let Some(bytes) = files.read(INDEX, INDEX_BYTES_MAX)? else {
+        return Err(files.invalid(if files.size("manifest.json").is_some() {
+            LEGACY.to_owned()
+        } else if contents.is_none() && files.size(&part_name(0)).is_some() {
+            format!("{CONTENTS} is missing; copy it next to the parts")
+        } else {
+            format!("{INDEX} is missing, so this is not a complete bundle or OCI layout")
+        }));
+    };
+    let mut names = match contents {
+        None => index::read(&bytes, fallback)?,
+        Some(contents) if contents.index.algorithm().digest(&bytes) != contents.index => {
+            return Err(files.invalid(format!("{INDEX} is altered: it does not match {CONTENTS}")));
+        }
+        Some(contents) => Names {
+            entries: contents.entries.clone(),
+            is_own: true,
+            ..Names::default()
+        },
+    };
+    names.entries.sort();
+    names.entries.dedup();
+    let mut pairs = names.entries.iter().zip(names.entries.iter().skip(1));
+    match pairs.find(|(first, second)| first.name() == second.name()) {
+        Some((entry, _)) => Err(files.invalid(format!("{} is listed twice", entry.name()))),
+        None => Ok(names),
+    }
+}
+
+impl Bundle {
+    /// With `keys`, refuses a bundle that none of them has signed. `fallback` is the repository of
+    /// images for which the layout names none.
+    pub(crate) fn open(
+        path: &Path,
+        keys: Option<&TrustedKeys>,
+        fallback: Option<&RepositoryName>,
+        progress: &ProgressBar,
+    ) -> Result<Self, Error> {
+        progress.set_message("reading");
+        let mut files = Files::open(path)?;
+        let (contents, signature) = read_contents(&files, keys)?;
+        if let Some(contents) = contents.as_ref().filter(|it| !it.parts.is_empty()) {
+            files = files.join(&contents.parts, progress)?;
+        }
+        let mut names = read_names(&files, contents.as_ref(), fallback)?;
+        let mut bundle = Self {
+            signature,
+            warnings: Vec::new(),
+            files: Arc::new(files),
+            contents,
+            manifests: Manifests::default(),
+            images: Vec::new(),
+            rejected: std::mem::take(&mut names.rejected),
+            blobs: BTreeMap::new(),
+            originals: HashMap::new(),
+        };
+        for digest in names
+            .entries
+            .iter()
+            .map(|it| &it.digest)
+            .chain(&names.unnamed)
+        {
+            bundle.load(digest, 0)?;
+        }
+        bundle.check_manifest_sizes(&names)?;
+        bundle.find_blobs()?;
+        bundle.drop_scan_reports(&mut names);
+        if !names.is_own {
+            bundle.drop_absent_platforms(&mut names)?;
+        }
+        let listed = (names.entries.as_slice(), names.unnamed.as_slice());
+        let (images, left) = images::group(&bundle.manifests, listed, fallback)?;
+        bundle.images = images;
+        if left > 0 {
+            let left = count(left as u64, "manifest");
+            let advice = format!("found {left} without a name; pass --repository to import them");
+            if bundle.images.is_empty() {
+                return Err(Error::Usage(advice));
+            }
+            bundle.warnings.push(advice);
+        }
+        if bundle.images.is_empty() && bundle.rejected.is_empty() {
+            return Err(bundle.files.invalid("the layout has no images"));
+        }
+        Ok(bundle)
+    }
+
+    /// Reads a manifest and its children. Their digests are checked, so they cannot form a cycle.
+    fn load(&mut self, digest: &Digest, depth: usize) -> Result<(), Error> {
+        let name = blob_path(digest);
+        if self.manifests.get(digest).is_some() {
+            return Ok(());
+        } else if depth > DEPTH_MAX {
+            return Err(self.files.invalid(images::too_deep()));
+        }
+        let Some(body) = self.files.read(&name, MANIFEST_BYTES_MAX as u64)? else {
+            if depth > 0
+                && self
+                    .contents
+                    .as_ref()
+                    .is_none_or(|it| it.absent.contains(digest))
+            {
+                return Ok(());
+            }
+            return Err(self
+                .files
+                .invalid(format!("the manifest {name} is missing")));
+        };
+        let document = match Document::parse(body.into(), digest.algorithm(), None) {
+            Ok(document) if document.digest == *digest => document,
+            _ => {
+                let problem = format!("{name} is altered, or is not a supported manifest");
+                return Err(self.files.invalid(problem));
+            }
+        };
+        let children = Vec::from_iter(children(&document).cloned());
+        self.manifests.insert(document)?;
+        children.iter().try_for_each(|it| self.load(it, depth + 1))
+    }
+
+    fn check_manifest_sizes(&self, names: &Names) -> Result<(), Error> {
+        let listed = names.sizes.iter().map(|(digest, size)| (digest, *size));
+        let nested = self
+            .manifests
+            .all
+            .values()
+            .flat_map(|it| declared_sizes(&it.manifest));
+        match self.manifests.with_false_size(listed.chain(nested)) {
+            Some(digest) => Err(self
+                .files
+                .invalid(format!("an index has a false size for {digest}"))),
+            None => Ok(()),
+        }
+    }
+
+    fn find_blobs(&mut self) -> Result<(), Error> {
+        for document in self.manifests.all.values() {
+            for (digest, declared) in images::blobs(document) {
+                let name = blob_path(digest);
+                let is_listed = |it: &Contents| it.blobs.contains_key(digest);
+                let problem = match self.files.size(&name) {
+                    Some(size) if declared.size == size || declared.size == 0 => {
+                        self.blobs.insert(digest.clone(), size);
+                        continue;
+                    }
+                    Some(size) => format!(
+                        "{name} is truncated or has a false size: {size} bytes, not {}",
+                        declared.size
+                    ),
+                    None if self.contents.as_ref().is_some_and(is_listed) => {
+                        format!("{name} is missing")
+                    }
+                    None => continue,
+                };
+                return Err(self.files.invalid(problem));
+            }
+        }
+        Ok(())
+    }
+
+    /// The receiver's scanner makes its own.
+    fn drop_scan_reports(&mut self, names: &mut Names) {
+        let all = &mut self.manifests.all;
+        let before = all.len();
+        all.retain(|_, document| !is_scan_report(document));
+        names.entries.retain(|it| all.contains_key(&it.digest));
+        names.unnamed.retain(|it| all.contains_key(it));
+        if all.len() < before {
+            let reports = count((before - all.len()) as u64, "scan report");
+            self.warnings.push(format!("ignored {reports}"));
+        }
+    }
+
+    /// `docker save` writes the whole index, but only the platforms that were pulled.
+    fn drop_absent_platforms(&mut self, names: &mut Names) -> Result<(), Error> {
+        let mut reduced = HashMap::new();
+        for entry in &mut names.entries {
+            if !reduced.contains_key(&entry.digest) {
+                let document = self.reduce(&entry.digest);
+                let digest = document.as_ref().map(|it| it.digest.clone());
+                reduced.insert(entry.digest.clone(), digest);
+                document.map(|it| self.manifests.insert(it)).transpose()?;
+            }
+            if let Some(Some(digest)) = reduced.get(&entry.digest) {
+                self.warnings.push(format!(
+                    "{} lacks some platforms; without them it has another digest, to which its \
+                     signatures do not apply",
+                    entry.name()
+                ));
+                let original = std::mem::replace(&mut entry.digest, digest.clone());
+                self.originals.insert(digest.clone(), original);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns an index with only its present platforms, if some are present and some are not.
+    fn reduce(&self, digest: &Digest) -> Option<Document> {
+        let document = self.manifests.get(digest)?;
+        let Content::Index { manifests } = &document.manifest.content else {
+            return None;
+        };
+        let is_present = |child: &Descriptor| match self.manifests.get(&child.digest) {
+            Some(child) => match &child.manifest.content {
+                Content::Image { config, .. } => self.blobs.contains_key(&config.digest),
+                Content::Index { .. } => true,
+            },
+            None => self.blobs.contains_key(&child.digest),
+        };
+        // BuildKit lists attestations under this platform.
+        let runs = |it: &Descriptor| it.platform.as_ref().is_some_and(|it| it.os != "unknown");
+        if manifests.iter().all(is_present)
+            || !manifests.iter().any(|it| runs(it) && is_present(it))
+        {
+            return None;
+        }
+        let mut index: Value = serde_json::from_slice(&document.body).ok()?;
+        let mut kept = manifests.iter().map(is_present);
+        let listed = index.get_mut("manifests")?.as_array_mut()?;
+        listed.retain(|_| kept.next() == Some(true));
+        Document::parse(index.to_string().into(), Algorithm::Sha256, None).ok()
+    }
+
+    /// The manifests of an image that neither the layout nor, knowingly, its source had.
+    pub(super) fn lost_manifests<'a>(&self, image: &'a Image) -> Vec<&'a Digest> {
+        let contents = self.contents.as_ref();
+        let is_lost = |digest: &&Digest| contents.is_none_or(|it| !it.absent.contains(*digest));
+        image.absent.iter().filter(is_lost).collect()
+    }
+
+    /// Checks the content of every blob.
+    pub(crate) fn inspect(self, progress: &ProgressBar) -> Result<Inspection, Error> {
+        let contents = self.contents.as_ref();
+        let parts = contents.map_or(0, |it| it.parts.len() as u64);
+        // The digests of parts cover their blobs.
+        if parts == 0 {
+            let files = self.blobs.iter();
+            let files = files.map(|(digest, size)| (blob_path(digest), digest.clone(), *size));
+            let problems = self.files.check_all(files.collect(), progress);
+            if !problems.is_empty() {
+                return Err(self.files.invalid(problems.join("; ")));
+            }
+        }
+        let is_accounted = |digest: &Digest| {
+            self.blobs.contains_key(digest)
+                || contents.is_some_and(|it| it.omitted.contains_key(digest))
+        };
+        let describe = |image: &Image| {
+            let documents = image
+                .steps
+                .iter()
+                .filter_map(|it| self.manifests.get(&it.digest));
+            let blobs = documents.flat_map(|it| images::blobs(it));
+            let blobs = blobs.filter(|(digest, it)| !it.is_optional && !is_accounted(digest));
+            let mut lacking = blobs.map(|it| it.0).chain(self.lost_manifests(image));
+            let result = match lacking.next() {
+                Some(digest) => Err(format!("the layout lacks {digest}")),
+                None => Ok(Status::Included),
+            };
+            InspectedImage {
+                row: Row::new(&image.root.name(), Some(&image.root.digest), result),
+                push_time_unix_ms: image.root.push_time,
+                attachments: image.attachments,
+            }
+        };
+        let mut images = Vec::from_iter(self.images.iter().map(describe));
+        images.extend(self.rejected.into_iter().map(|row| InspectedImage {
+            row,
+            push_time_unix_ms: None,
+            attachments: 0,
+        }));
+        Ok(Inspection {
+            signature: self.signature,
+            created_at_unix_ms: contents.map(|it| it.created_at_unix_ms),
+            images,
+            blobs: self.blobs.len() as u64,
+            bytes: self
+                .blobs
+                .values()
+                .fold(0, |sum, it| it.saturating_add(sum)),
+            omitted_blobs: contents.map_or(0, |it| it.omitted.len() as u64),
+            parts,
+            warnings: self.warnings,
+        })
+    }
+}

@@ -1,0 +1,245 @@
+//! Finds the images that patterns and references select.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::Path;
+use std::rc::Rc;
+use std::str::FromStr;
+
+use futures::{StreamExt, stream};
+use roadstead_proto::{Digest, Reference, RepositoryGlob, RepositoryName, Tag, wildcard};
+
+use super::limits::{LIST_BYTES_MAX, LOOKUPS_MAX};
+use super::{Error, Row, read_text, unthrottled};
+use crate::base::remote_registry::{Client, cosign_subject, optional};
+
+/// `REPOSITORY`, `REPOSITORY:TAG` or `REPOSITORY@DIGEST`. Names may have wildcards.
+#[derive(Debug, Clone)]
+pub(crate) struct Selector {
+    text: String,
+    repositories: RepositoryGlob,
+    tags: Option<String>,
+    digest: Option<Digest>,
+    /// Whether the digest is selected by the tags that point to it, if it has any.
+    prefers_tags: bool,
+}
+
+impl FromStr for Selector {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (name, digest) = text
+            .split_once('@')
+            .map_or((text, None), |it| (it.0, Some(it.1)));
+        let (name, tags) = name
+            .split_once(':')
+            .map_or((name, None), |it| (it.0, Some(it.1)));
+        if tags.is_some_and(|it| it.replace(['*', '?'], "a").parse::<Tag>().is_err()) {
+            return Err(
+                "expected REPOSITORY, REPOSITORY:TAG or REPOSITORY@DIGEST, without a host".into(),
+            );
+        } else if digest.is_some() && text.contains(['*', '?']) {
+            return Err("a reference with a digest cannot have wildcards".into());
+        }
+        let (repositories, digest) = (name.parse::<RepositoryGlob>(), digest.map(Digest::from_str));
+        Ok(Self {
+            text: text.to_owned(),
+            repositories: repositories.map_err(|error| error.to_string())?,
+            tags: tags.map(str::to_owned),
+            digest: digest.transpose().map_err(|error| error.to_string())?,
+            prefers_tags: false,
+        })
+    }
+}
+
+impl Selector {
+    /// Selects a digest that an in-use source reports.
+    pub(crate) fn in_use(reference: &str) -> Result<Self, Error> {
+        Ok(Self {
+            prefers_tags: true,
+            ..reference.parse().map_err(Error::Usage)?
+        })
+    }
+
+    pub(crate) fn load(path: &Path) -> Result<Vec<Self>, Error> {
+        let selectors = Self::parse_lines(&read_text(path, LIST_BYTES_MAX)?);
+        selectors.map_err(|reason| Error::Usage(format!("{}: {reason}", path.display())))
+    }
+
+    pub(super) fn parse_lines(text: &str) -> Result<Vec<Self>, String> {
+        let mut selectors = Vec::new();
+        for (number, line) in (1..).zip(text.lines()) {
+            let line = line.split('#').next().unwrap_or_default().trim();
+            if !line.is_empty() {
+                let selector = line.parse::<Self>();
+                selectors.push(selector.map_err(|reason| format!("line {number}: {reason}"))?);
+            }
+        }
+        Ok(selectors)
+    }
+}
+
+/// A selected image.
+pub(super) struct Wanted {
+    pub(super) repository: RepositoryName,
+    pub(super) reference: Reference,
+    /// The digest that a tag must have.
+    pub(super) pinned: Option<Digest>,
+    /// All tags of the repository.
+    pub(super) tags: Rc<BTreeSet<Tag>>,
+}
+
+impl Wanted {
+    pub(super) fn name(&self) -> String {
+        match &self.reference {
+            Reference::Tag(tag) => format!("{}:{tag}", self.repository),
+            Reference::Digest(digest) => format!("{}@{digest}", self.repository),
+        }
+    }
+}
+
+struct Search<'a> {
+    client: &'a Client,
+    catalog: Option<Vec<RepositoryName>>,
+    tags: HashMap<RepositoryName, Rc<BTreeSet<Tag>>>,
+    tags_by_digest: HashMap<RepositoryName, HashMap<Digest, Vec<Tag>>>,
+    found: BTreeMap<String, Wanted>,
+}
+
+pub(super) async fn catalog(client: &Client) -> Result<Vec<RepositoryName>, Error> {
+    let names = unthrottled(|| client.catalog()).await?;
+    Ok(names.iter().filter_map(|it| it.parse().ok()).collect())
+}
+
+impl Search<'_> {
+    async fn repositories(&mut self, glob: &RepositoryGlob) -> Result<Vec<RepositoryName>, Error> {
+        if let Ok(name) = glob.as_str().parse() {
+            return Ok(vec![name]);
+        } else if self.catalog.is_none() {
+            self.catalog = Some(catalog(self.client).await?);
+        }
+        let names = self.catalog.iter().flatten();
+        Ok(names
+            .filter(|it| glob.matches(it.as_str()))
+            .cloned()
+            .collect())
+    }
+
+    async fn tags(&mut self, name: &RepositoryName) -> Result<Rc<BTreeSet<Tag>>, Error> {
+        if let Some(tags) = self.tags.get(name) {
+            return Ok(Rc::clone(tags));
+        }
+        let tags = optional(unthrottled(|| self.client.tags(name)).await)?;
+        let tags = Rc::new(tags.unwrap_or_default());
+        self.tags.insert(name.clone(), Rc::clone(&tags));
+        Ok(tags)
+    }
+
+    async fn tags_of(&mut self, name: &RepositoryName, digest: &Digest) -> Result<Vec<Tag>, Error> {
+        if !self.tags_by_digest.contains_key(name) {
+            let (client, tags) = (self.client, self.tags(name).await?);
+            let heads = stream::iter(tags.iter()).map(|tag| async move {
+                let reference = Reference::Tag(tag.clone());
+                (tag, unthrottled(|| client.resolve(name, &reference)).await)
+            });
+            let (mut heads, mut found) = (heads.buffered(LOOKUPS_MAX), HashMap::<_, Vec<_>>::new());
+            while let Some((tag, head)) = heads.next().await {
+                match head {
+                    Ok(head) => found.entry(head.digest).or_default().push(tag.clone()),
+                    // If the gate refuses an image in use, its digest is reported.
+                    Err(error) if error.is_denied() || error.is_not_found() => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            self.tags_by_digest.insert(name.clone(), found);
+        }
+        let tags = self.tags_by_digest.get(name).and_then(|it| it.get(digest));
+        Ok(tags.cloned().unwrap_or_default())
+    }
+
+    /// cosign's tags travel with their image, unless that is stored elsewhere.
+    async fn is_attached(&self, name: &RepositoryName, tag: &Tag) -> Result<bool, Error> {
+        let Some(subject) = cosign_subject(tag.as_str()).map(Reference::Digest) else {
+            return Ok(false);
+        };
+        match unthrottled(|| self.client.resolve(name, &subject)).await {
+            Err(error) if error.is_outage() => Err(error.into()),
+            head => Ok(!head.is_err_and(|it| it.is_not_found())),
+        }
+    }
+
+    /// Returns whether the selector matches anything in a repository.
+    async fn add(&mut self, selector: &Selector, name: &RepositoryName) -> Result<bool, Error> {
+        let (tags, mut references) = (self.tags(name).await?, Vec::new());
+        let pattern = selector.tags.as_deref().unwrap_or("*");
+        if let Ok(tag) = pattern.parse() {
+            references.push(Reference::Tag(tag));
+        } else if let Some(digest) = &selector.digest {
+            if selector.prefers_tags {
+                let tags = self.tags_of(name, digest).await?;
+                references.extend(tags.into_iter().map(Reference::Tag));
+            }
+            if references.is_empty() {
+                references.push(Reference::Digest(digest.clone()));
+            }
+        } else {
+            for tag in tags
+                .iter()
+                .filter(|it| wildcard::matches(pattern, it.as_str()))
+            {
+                if !self.is_attached(name, tag).await? {
+                    references.push(Reference::Tag(tag.clone()));
+                }
+            }
+        }
+        if selector.repositories.as_str() != name.as_str() {
+            references.retain(|it| matches!(it, Reference::Tag(tag) if tags.contains(tag)));
+        }
+        let is_match = !references.is_empty();
+        for reference in references {
+            let wanted = Wanted {
+                repository: name.clone(),
+                reference,
+                pinned: selector.digest.clone(),
+                tags: Rc::clone(&tags),
+            };
+            if wanted.pinned.is_some() || !self.found.contains_key(&wanted.name()) {
+                self.found.insert(wanted.name(), wanted);
+            }
+        }
+        Ok(is_match)
+    }
+}
+
+/// Returns the images, and a failure for each selector that matches none.
+pub(super) async fn select(
+    client: &Client,
+    selectors: &[Selector],
+) -> Result<(Vec<Wanted>, Vec<Row>), Error> {
+    let mut search = Search {
+        client,
+        catalog: None,
+        tags: HashMap::new(),
+        tags_by_digest: HashMap::new(),
+        found: BTreeMap::new(),
+    };
+    let mut failures = Vec::new();
+    for selector in selectors {
+        let mut is_reported = false;
+        for name in search.repositories(&selector.repositories).await? {
+            is_reported |= match search.add(selector, &name).await {
+                Ok(is_match) => is_match,
+                Err(error) => {
+                    let reason = error.into_reason(client).await?;
+                    failures.push(Row::new(name.as_str(), None, Err(reason)));
+                    true
+                }
+            };
+        }
+        if !is_reported {
+            failures.push(Row::new(&selector.text, None, Err(NO_MATCH.to_owned())));
+        }
+    }
+    Ok((search.found.into_values().collect(), failures))
+}
+
+pub(super) const NO_MATCH: &str = "no such image";

@@ -1,0 +1,76 @@
+//! Reads the manifests of one image from a registry, with its platforms and attachments.
+
+use std::collections::{HashSet, VecDeque};
+
+use roadstead_proto::{Digest, Reference};
+
+use super::contents::Entry;
+use super::images::{children, is_scan_report, too_deep};
+use super::limits::DEPTH_MAX;
+use super::selection::{NO_MATCH, Wanted};
+use super::{Error, unthrottled};
+use crate::base::remote_registry::{Client, Document, cosign_tags, optional};
+
+#[derive(Default)]
+pub(super) struct Found {
+    /// The image itself, then its attachments.
+    pub(super) entries: Vec<Entry>,
+    pub(super) documents: Vec<Document>,
+    /// Manifests that an index lists and the registry does not have.
+    pub(super) absent: Vec<Digest>,
+    /// Whether the registry knows that it has lost one of the blobs.
+    pub(super) is_damaged: bool,
+}
+
+/// Every manifest is requested with `GET`, so that the pull gate decides about each.
+pub(super) async fn read(client: &Client, wanted: &Wanted) -> Result<Found, Error> {
+    let (name, mut found, mut seen) = (&wanted.repository, Found::default(), HashSet::new());
+    // The flag is set for the entries of an index.
+    let mut pending = VecDeque::from([(wanted.reference.clone(), 0, false)]);
+    while let Some((reference, depth, is_child)) = pending.pop_front() {
+        let Some(document) = optional(unthrottled(|| client.manifest(name, &reference)).await)?
+        else {
+            match reference {
+                _ if depth == 0 => return Err(Error::Image(NO_MATCH.to_owned())),
+                Reference::Digest(digest) if is_child => found.absent.push(digest),
+                // The attachment has just been deleted.
+                _ => {}
+            }
+            continue;
+        };
+        let digest = &document.digest;
+        if depth > DEPTH_MAX {
+            return Err(Error::Image(too_deep()));
+        } else if is_scan_report(&document) {
+            return Err(Error::Image("scan reports are not copied".to_owned()));
+        } else if depth == 0 && wanted.pinned.as_ref().is_some_and(|it| it != digest) {
+            return Err(Error::Image(format!("the tag now points to {digest}")));
+        }
+        let mut entry = Entry::new(name, None, digest);
+        if depth == 0 || matches!(reference, Reference::Tag(_)) {
+            let head = unthrottled(|| client.resolve(name, &reference)).await?;
+            if head.digest != *digest {
+                let reason = format!("the tag {reference} has just moved; try again");
+                return Err(Error::Image(reason));
+            }
+            found.is_damaged |= head.is_damaged();
+            if let Reference::Tag(tag) = &reference {
+                (entry.tag, entry.tag_time) = (Some(tag.clone()), head.tag_time);
+                entry.push_time = head.state.and_then(|it| it.push_time);
+            }
+        }
+        found.entries.extend((!is_child).then_some(entry));
+        if !seen.insert(digest.clone()) {
+            continue;
+        }
+        let by_digest = |digest, is_child| (Reference::Digest(digest), depth + 1, is_child);
+        pending.extend(children(&document).map(|it| by_digest(it.clone(), true)));
+        let referrers = unthrottled(|| client.referrers(name, digest)).await?;
+        pending.extend(referrers.into_iter().map(|it| by_digest(it, false)));
+        let tags = cosign_tags(digest).into_iter();
+        let tags = tags.filter(|it| wanted.tags.contains(it));
+        pending.extend(tags.map(|it| (Reference::Tag(it), depth + 1, false)));
+        found.documents.push(document);
+    }
+    Ok(found)
+}
