@@ -35,10 +35,13 @@ pub(crate) fn required_by(action: &Action) -> u64 {
     match action {
         Action::RenewTrash(_) | Action::AcceptRestore(_) => 4,
         Action::RecordPulls(pulls) if !pulls.blobs.is_empty() => super::activity::BLOB_LEVEL,
+        Action::RecordPulls(pulls) if !pulls.origins.is_empty() => {
+            super::activity::ORIGIN_TIMES_LEVEL
+        }
         Action::AdvanceCursors(_) => super::events::BATCH_LEVEL,
         Action::ExpireTrash(expire) if expire.checked_ms.is_some() => 4,
         Action::ChangeResources(command) if super::resources::needs_level_4(command) => 4,
-        Action::SetPolicy(policy) if super::policy::names_sources(policy) => 4,
+        Action::SetPolicy(policy) if super::policy::needs_level_4(policy) => 4,
         Action::RequestScans(request) if request.sweeps || !request.retired_scanner.is_empty() => 4,
         Action::FinishScan(finish) if super::scans::commands::has_details(finish) => 4,
         Action::EvictEvents(_)

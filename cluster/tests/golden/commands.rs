@@ -379,7 +379,7 @@ fn policy_actions() -> Vec<Action> {
                 digest: text("sha256:m"),
             }],
             is_incomplete: true,
-            blobs: Vec::new(),
+            ..Default::default()
         }),
         Action::ApplyRetention(rpc::ApplyRetention {
             revision: 1,

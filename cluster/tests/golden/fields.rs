@@ -228,6 +228,25 @@ fn push_times_and_origins_keep_their_encoding() {
 }
 
 #[test]
+fn origin_times_keep_their_encoding() {
+    let pulls = rpc::RecordPulls {
+        origins: vec![rpc::OriginTimes {
+            repository: text("a"),
+            digest: text("d"),
+            pushed_at_unix_ms: 1,
+            pulled_at_unix_ms: 2,
+        }],
+        ..Default::default()
+    };
+    expect!["c22f0a0a016112016418012002"].assert_eq(&encoded(&pulls));
+    let activity = roadstead_proto::rpc::state::Activity {
+        origin_unix_ms: 1,
+        ..Default::default()
+    };
+    expect!["c02f01"].assert_eq(&encoded(&activity));
+}
+
+#[test]
 fn pulls_of_blobs_keep_their_encoding() {
     let pulls = rpc::RecordPulls {
         blobs: vec![rpc::BlobPull {

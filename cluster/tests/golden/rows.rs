@@ -141,7 +141,7 @@ fn samples(table: Table) -> String {
                 pulled_at_ms: 1,
                 pulled_at_unix_ms: 2,
                 repushed_at_ms: 3,
-                restored_at_ms: 0,
+                ..Default::default()
             };
             line(&keys::policy::activity(repository, "sha256:m"), &row)
         }

@@ -52,3 +52,15 @@ pub(crate) const REPORT_MESSAGE_BYTES_MAX: usize = 128 << 20;
 
 /// Timeout for another member's report of its blob cache.
 pub(crate) const CACHE_STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Tags, and manifests, in a page of a repository's contents.
+pub(crate) const CONTENTS_PAGE: usize = 1_000;
+
+/// The same, if the store is checked for their blobs.
+pub(crate) const CONTENTS_CHECKED_PAGE: usize = 50;
+
+/// Concurrent requests to the store for such a page.
+pub(crate) const CONTENTS_STORE_READS: usize = 8;
+
+/// Manifests whose origin times one request records.
+pub(crate) const ORIGIN_TIMES_MAX: usize = 256;
