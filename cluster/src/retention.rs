@@ -151,8 +151,14 @@ pub fn plan_with(
         }
     }
     drop_newest(&mut tags, 0);
+    let selecting =
+        |tag: &Tagged| Vec::from_iter(groups.iter().filter(|it| selects(it, &tag.name)));
+    let (mut tags, staying): (Vec<_>, Vec<_>) = tags
+        .into_iter()
+        .partition(|tag| votes.get(&tag.name) == Some(&selecting(tag).len()));
+    let staying = HashSet::<&str>::from_iter(staying.iter().map(|tag| graph.digest(tag)));
     tags.retain(|tag| {
-        votes.get(&tag.name) == Some(&groups.iter().filter(|it| selects(it, &tag.name)).count())
+        !staying.contains(graph.digest(tag)) || !selecting(tag).iter().any(|it| it.keeps_aliases)
     });
     graph.keep_signed_indexes(&mut tags);
 

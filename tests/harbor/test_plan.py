@@ -286,6 +286,9 @@ class Settings(PlanTest):
                 self.assertEqual(self.push(f"{name}/{repository}", artifacts.image("untagged")), 201)
                 for tag in ("v1", "pr-1", "pr-2", "latest"):
                     self.assertEqual(self.push(f"{name}/{repository}:{tag}", artifacts.image(tag)), 201)
+        # Harbor would keep this tag, because it keeps the image as v1.
+        self.assertEqual(self.push("always/app:nightly", artifacts.image("v1")), 201)
+        self.assertEqual(self.push("always/app:latest", artifacts.image("newest")), 201)
 
         def expired(*arguments):
             return {f"{it['repository']}:{it['tag']}" for it in self.node.json("retention", "preview", *arguments)["tags"]}

@@ -31,11 +31,12 @@ pub fn has_gate_rules(policy: &Policy) -> bool {
         || !policy.minimum_age.is_empty()
 }
 
-/// Returns whether a rule names in-use sources, which requires feature level 4.
-pub fn names_sources(policy: &Policy) -> bool {
+/// Returns whether a rule names in-use sources or keeps aliases, which requires feature level 4.
+pub fn needs_level_4(policy: &Policy) -> bool {
     let vulnerabilities = policy.vulnerabilities.iter().map(|it| &it.in_use_sources);
     let minimum_age = policy.minimum_age.iter().map(|it| &it.in_use_sources);
     vulnerabilities.chain(minimum_age).any(|it| !it.is_empty())
+        || policy.retention.iter().any(|it| it.keeps_aliases)
 }
 
 /// Returns the revision of the document, or 0 if none was ever applied.

@@ -150,7 +150,7 @@ pub fn needs_level_4(command: &rpc::ChangeResources) -> bool {
             Some(Spec::Project(it)) => {
                 it.is_delegated
                     || it.members.iter().any(|it| it.robot_unix_ms > 0)
-                    || it.policy.as_ref().is_some_and(super::policy::names_sources)
+                    || it.policy.as_ref().is_some_and(super::policy::needs_level_4)
             }
             Some(Spec::User(it)) => {
                 !it.superseded_hash.is_empty() || imported::is_hash(it.password_hash.as_bytes())

@@ -67,6 +67,7 @@ fn merge(union: &mut RetentionRule, rule: &RetentionRule) {
     union.keep_pulled_within_ms = union.keep_pulled_within_ms.max(rule.keep_pulled_within_ms);
     union.keep_tags.extend_from_slice(&rule.keep_tags);
     union.counts_images |= rule.counts_images;
+    union.keeps_aliases |= rule.keeps_aliases;
     union.untagged_ms = union.untagged_ms.max(rule.untagged_ms);
 }
 

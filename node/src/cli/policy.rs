@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use roadstead_cluster::policy::names_sources;
+use roadstead_cluster::policy::needs_level_4;
 use roadstead_cluster::retention::needs_level_3;
 use roadstead_proto::rpc::admin::ListSourcesRequest;
 use roadstead_proto::rpc::admin::in_use_client::InUseClient;
@@ -75,7 +75,7 @@ pub(super) async fn check_support(node: &Node, policy: &Policy) -> Result<(), Cl
             return Err(node.failed(&status));
         }
     }
-    if names_sources(policy) {
+    if needs_level_4(policy) {
         // Likewise. The limit is invalid, so that the node computes nothing.
         let probe = VulnerabilitiesClient::new(node.channel.clone())
             .get_overview(GetOverviewRequest {

@@ -66,6 +66,7 @@ const KEEP: &[Key] = &[
     Key::duration("pushedwithin", "Keep tags pushed within this time."),
     Key::duration("pulledwithin", "Keep tags pulled within this time."),
     Key::strings("tags", "Keep tags that match these patterns."),
+    Key::boolean("aliases", "Also keep tags whose image keeps another tag."),
     Key::boolean("nothing", "Confirm that the rule keeps no tag."),
 ];
 
@@ -183,7 +184,7 @@ fn retention(section: &mut Section<'_>) -> RetentionRule {
     }
     let mut keep = section.section("keep");
     // An unset template variable leaves an empty value. Ignoring it would remove more tags.
-    for key in ["last", "pushedwithin", "pulledwithin", "tags"] {
+    for key in ["last", "pushedwithin", "pulledwithin", "tags", "aliases"] {
         if keep.entry(key).is_some_and(|entry| entry.node.is_null()) {
             invalid(&mut keep, key, "has no value; set one or remove the key");
         }
@@ -205,6 +206,7 @@ fn retention(section: &mut Section<'_>) -> RetentionRule {
             })
             .unwrap_or(false),
         keep_nothing: keep.boolean("nothing", false),
+        keeps_aliases: keep.boolean("aliases", false),
         uses_creation_time: keep
             .parsed("undated", expected("keep or created", "created"), |text| {
                 ["keep", "created"]

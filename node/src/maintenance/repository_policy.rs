@@ -68,7 +68,7 @@ impl Policies {
             let level = self.metadata.require_feature_level(PUSH_TIME_LEVEL).await;
             level.map_err(RegistryError::metadata)?;
         }
-        if policy::names_sources(&document) {
+        if policy::needs_level_4(&document) {
             let level = self
                 .metadata
                 .require_feature_level(in_use::DETAILS_LEVEL)

@@ -21,6 +21,7 @@ pub(crate) fn to_json(policy: &Policy) -> Value {
             "pushedwithin": window(rule.keep_pushed_within_ms),
             "pulledwithin": window(rule.keep_pulled_within_ms),
             "tags": rule.keep_tags,
+            "aliases": rule.keeps_aliases.then_some(true),
             "nothing": rule.keep_nothing.then_some(true),
         });
         json!({

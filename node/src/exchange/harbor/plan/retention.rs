@@ -84,7 +84,11 @@ impl Planner<'_> {
             let (keep, is_removing) = match keep(rule) {
                 _ if repositories == nothing || tags == nothing => continue,
                 Keep::Nothing => continue,
-                Keep::Some(keep) if is_known => (keep, true),
+                Keep::Some(mut keep) if is_known => {
+                    // Harbor keeps or deletes an artifact with all its tags.
+                    keep["aliases"] = true.into();
+                    (keep, true)
+                }
                 Keep::All if is_known => (json!({ "tags": ["*"] }), false),
                 _ => {
                     let advice = "These retention rules have no equivalent. Here they keep every tag that they might select.";
@@ -120,7 +124,7 @@ impl Planner<'_> {
         }
         // A rule for "all but `pr-*`" has nothing to protect if the others remove only `pr-*`.
         rules.retain(|(_, spared)| !removable.iter().all(|it| spared.contains(it)));
-        let advice = "Retention is switched off. After the rules, run `roadstead retention preview --policy preview/PROJECT.yaml`, and then apply retention/PROJECT.yaml. Untagged images stay, and so do tags that no rule selects. Each tag is judged by itself, whereas Harbor keeps all tags of an image if it keeps one.";
+        let advice = "Retention is switched off. After the rules, run `roadstead retention preview --policy preview/PROJECT.yaml`, and then apply retention/PROJECT.yaml. Untagged images stay, and so do tags that no rule selects.";
         self.note(Topic::Difference, advice, &subject);
         if !retention.is_scheduled() {
             let advice = "Harbor runs the retention of these projects only by hand. Once applied here, it runs by itself.";
