@@ -193,6 +193,10 @@ fn a_revoked_signature_leaves_a_target_that_has_signed_too() {
     app.delete_manifest(signature_tag(&image)).expect(202);
     caught_up(&source);
     assert_eq!(signers(&target, &image), ["us"]);
+    // The gate would refuse a config that still names the removed layer.
+    let app = target.repository("app");
+    let manifest = app.get_manifest(signature_tag(&image)).expect(200).json();
+    assert_eq!(manifest["config"]["size"], "{}".len());
 }
 
 #[test]

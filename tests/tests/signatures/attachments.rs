@@ -68,6 +68,14 @@ fn runnable_content_is_denied_whatever_it_claims_to_be() {
     extended["unknown"] = json!(unknown(1));
     for (status, manifest) in [
         (200, with_layer(payload.clone())),
+        // Replication and bundles merge signatures without a new config.
+        (
+            200,
+            with_layer(payload.clone()).with(
+                "layers",
+                json!([payload, blob(&app, SIMPLE_SIGNING, r#"{"a":1}"#)]),
+            ),
+        ),
         (403, with_layer(blob(&app, SIMPLE_SIGNING, tar()))),
         (
             403,

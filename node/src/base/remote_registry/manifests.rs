@@ -53,7 +53,7 @@ pub(crate) struct Document {
 }
 
 impl Document {
-    fn parse(
+    pub(crate) fn parse(
         body: Bytes,
         algorithm: Algorithm,
         media_type: Option<&MediaType>,
@@ -70,6 +70,16 @@ impl Document {
     pub(crate) fn with_layers(&self, layers: Vec<Value>) -> Result<Self, Error> {
         let mut fields: Value = serde_json::from_slice(&self.body).map_err(Error::invalid)?;
         fields["layers"] = layers.into();
+        let media_type = Some(&self.manifest.media_type);
+        Self::parse(fields.to_string().into(), Algorithm::Sha256, media_type)
+    }
+
+    /// The same image manifest with other content in its config.
+    pub(crate) fn with_config(&self, digest: &Digest, size: usize) -> Result<Self, Error> {
+        let mut fields: Value = serde_json::from_slice(&self.body).map_err(Error::invalid)?;
+        let config_type = fields["config"]["mediaType"].take();
+        fields["config"] =
+            json!({ "mediaType": config_type, "digest": digest.as_str(), "size": size });
         let media_type = Some(&self.manifest.media_type);
         Self::parse(fields.to_string().into(), Algorithm::Sha256, media_type)
     }

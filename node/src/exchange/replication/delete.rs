@@ -10,7 +10,7 @@ use roadstead_proto::{Digest, Reference, Tag};
 
 use super::Error;
 use super::copier::{Outcome, Pair};
-use super::copy::merge::layers;
+use super::copy::merge::{layers, with_layers};
 use super::rule::{Pass, Rule};
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::{Head, cosign_subject, cosign_tags};
@@ -228,7 +228,7 @@ impl Deletions<'_> {
         } else if remaining.is_empty() {
             rule.target().delete_tag(&pair.target, tag).await?;
         } else {
-            let document = document.with_layers(remaining.into_values().collect())?;
+            let document = with_layers(rule.target(), &pair.target, &document, remaining).await?;
             let reference = Reference::Tag(tag.clone());
             rule.target()
                 .put_manifest(&pair.target, &reference, &document, None)

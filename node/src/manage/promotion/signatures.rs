@@ -50,7 +50,7 @@ impl Update {
         Self::merge(&merged)
     }
 
-    /// The gate serves a signature only if its config lists exactly its layers, as cosign's does.
+    /// The config lists the layers, as cosign's does.
     fn merge(layers: &[Value]) -> Self {
         let digests = Vec::from_iter(layers.iter().map(|it| &it["digest"]));
         let rootfs = json!({ "type": "layers", "diff_ids": digests });

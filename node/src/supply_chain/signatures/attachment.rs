@@ -202,13 +202,12 @@ fn is_placeholder(content: &[u8], layers: &[Descriptor]) -> bool {
     let Ok(config) = serde_json::from_slice::<Config>(content) else {
         return content.is_empty();
     };
-    // A runtime reuses the layers that it already has by diff ID, without reading the blobs.
+    // A runtime reuses the layers that it already has by diff ID, without reading the blobs. A
+    // merged signature has more layers than its config lists.
+    let is_own = |id: &Digest| layers.iter().any(|layer| layer.digest == *id);
     config.config.is_empty()
         && config.rootfs.is_none_or(|rootfs| {
-            rootfs
-                .diff_ids
-                .iter()
-                .eq(layers.iter().map(|layer| &layer.digest))
+            rootfs.diff_ids.iter().all(is_own)
                 && !layers
                     .iter()
                     .any(|layer| layer.media_type.contains(".image."))

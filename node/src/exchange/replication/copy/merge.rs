@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_proto::{Reference, Tag};
+use bytes::Bytes;
+use futures::{FutureExt, StreamExt, stream};
+use roadstead_proto::{Algorithm, Reference, RepositoryName, Tag};
 use serde_json::Value;
 
 use super::{ImageCopy, is_replica};
@@ -13,12 +15,36 @@ use crate::base::remote_registry::{Document, Head, cosign_subject};
 use crate::config::Direction;
 use crate::exchange::replication::Error;
 use crate::exchange::replication::copier::Conflict;
+use crate::exchange::replication::site::Site;
 
 /// A manifest's layers by their JSON text, which includes the signature.
 pub(in crate::exchange::replication) fn layers(document: &Document) -> BTreeMap<String, Value> {
     let manifest: Value = serde_json::from_slice(&document.body).unwrap_or_default();
     let layers = manifest["layers"].as_array().into_iter().flatten();
     layers.map(|it| (it.to_string(), it.clone())).collect()
+}
+
+/// Returns `base` with other layers. The gate refuses a signature whose config names a layer that
+/// it lacks, so after a removal the target gets an empty config.
+pub(in crate::exchange::replication) async fn with_layers(
+    target: &dyn Site,
+    name: &RepositoryName,
+    base: &Document,
+    wanted: BTreeMap<String, Value>,
+) -> Result<Document, Error> {
+    const EMPTY: &[u8] = b"{}";
+    let has_all = layers(base).keys().all(|it| wanted.contains_key(it));
+    let document = base.with_layers(wanted.into_values().collect())?;
+    if has_all {
+        return Ok(document);
+    }
+    let digest = Algorithm::Sha256.digest(EMPTY);
+    let chunks = stream::iter([Ok(Bytes::from_static(EMPTY))]).boxed();
+    let content = async move { Ok((EMPTY.len() as u64, chunks)) };
+    target
+        .put_blob(name, &digest, None, content.boxed())
+        .await?;
+    Ok(document.with_config(&digest, EMPTY.len())?)
 }
 
 impl ImageCopy<'_> {
@@ -76,7 +102,10 @@ impl ImageCopy<'_> {
         } else {
             &theirs
         };
-        let document = base.with_layers(merged.into_values().collect())?;
+        let document = match copier.options.is_dry_run {
+            true => base.with_layers(merged.into_values().collect())?,
+            false => with_layers(copier.target, &pair.target, base, merged).await?,
+        };
         self.put(&Reference::Tag(tag.clone()), &document, None)
             .await?;
         Ok(true)
