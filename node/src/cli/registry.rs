@@ -140,7 +140,9 @@ fn reachable(reported: &str, admin: &str) -> Option<Url> {
         Host::Ipv6(address) => IpAddr::from(address).is_unspecified(),
         Host::Domain(_) => false,
     };
-    if is_wildcard || is_loopback(&url) && !is_loopback(&admin) {
+    // The certificate is known to be valid only for the name that the login used.
+    let needs_name = url.scheme() == "https" && admin.domain().is_some();
+    if is_wildcard || is_loopback(&url) && (needs_name || !is_loopback(&admin)) {
         url.set_host(admin.host_str()).ok()?;
     }
     Some(url)
@@ -173,6 +175,11 @@ mod tests {
             ("https://[::]:5000/r/", remote, "https://node.test:5000/r/"),
             ("http://127.0.0.1:5000/", remote, "http://node.test:5000/"),
             ("http://127.0.0.2:5000/", local, "http://127.0.0.2:5000/"),
+            (
+                "https://127.0.0.1:1/",
+                "https://localhost:2",
+                "https://localhost:1/",
+            ),
             ("https://r.test/a", remote, "https://r.test/a/"),
         ] {
             assert_eq!(reachable(reported, admin).unwrap().as_str(), expected);
