@@ -101,6 +101,20 @@ class Credentials(unittest.TestCase):
         self.assertEqual([self.status(it) for it in (LOGIN, *names[-2:])], [401, 200, 200])
         self.assertEqual(self.node.ask("GET", "/v2/shop/web/tags/list", headers=token)[0], 401)
 
+    def test_the_expiry_follows_the_file_until_a_renewal(self):
+        self.apply({**SHOP, "members": [{"user": "ann", "role": "owner"}]}, user("ann"), robot())
+        token = self.token(LOGIN)
+        self.assertIn("1 updated", self.apply(robot(expires="2020-01-01T00:00:00Z")))
+        self.assertEqual((self.status(LOGIN), self.node.ask("GET", "/v2/shop/web/tags/list", headers=token)[0]), (401, 401))
+        self.log_in("ann")
+        self.refused("setting `login` or `secrethash`", robot())
+        self.log_in("operator", "correct-horse")
+        self.apply(robot(expires="2099-01-01T00:00:00Z"))
+        self.assertEqual((self.status(LOGIN), self.listed()["expires_at_unix_ms"]), (200, 4070908800000))
+        self.node.run("robot", "renew", "shop+ci", "--expires=1h")
+        self.assertIn("was renewed here", self.apply(robot()))
+        self.assertIn(self.listed()["expires_at_unix_ms"], range(1, 4070908800000))
+
     def test_a_file_does_not_bring_back_a_rotated_or_revoked_secret(self):
         self.apply(SHOP, plain_robot())
         self.assertIn("secret: imported", self.apply(robot()))

@@ -10,6 +10,7 @@ import credentials
 import seed
 from case import ImportTest, basic, import_command
 from messages import json_response
+from mock_harbor import Harbor
 from repositories import days_ago
 from rules import retain
 from state import ADMIN_PASSWORD, LDAP_GROUP, OIDC_GROUP
@@ -59,6 +60,8 @@ class Settings(PlanTest):
         report = (self.directory / "report.txt").read_text()
         self.assertNotIn("slack-secret-1", report)
         self.assertNotIn("pbkdf2", report)
+        files = ["access/robots.yaml: hashes", "access/users.yaml: hashes", "rules/webhooks.yaml: the URLs of webhooks"]
+        self.assertEqual(self.noted("contain secrets").splitlines(), files)
         self.assertIn("needs a project that exists", self.node.run("apply", "-f", "plan/rules", status=7).stderr)
 
         self.apply("access")
@@ -342,6 +345,74 @@ class Settings(PlanTest):
         )
         self.assertEqual(len(self.noted("Write them by hand").splitlines()), 4)
         self.assertIn("replication rule off", self.noted("switched off in Harbor"))
+
+
+class LaterPlans(PlanTest):
+    def remove_robot(self, name):
+        self.harbor.projects["shop"].robots.remove(self.harbor.robots.pop(f"shop+{name}").row)
+
+    def robots(self, *names, secret="Secret-1"):
+        return [self.can(f"robot$shop+{it}", secret, "shop/web") for it in names]
+
+    def test_access_that_harbor_withdrew_ends_here(self):
+        harbor = self.harbor
+        harbor.add_project("shop")
+        harbor.add_project("gone", public=True)
+        harbor.add_project("reused", public=True)
+        for name in ("stays", "left", "namesake"):
+            harbor.add_user(name, "Password-1")
+        harbor.add_member("gone", "stays", "guest")
+        rows = {it: harbor.add_robot("shop", it, "Secret-1", "pull push") for it in ("same", "leaked", "narrow", "short", "redone")}
+        rows["long"] = harbor.add_robot("shop", "long", "Secret-1", expires=days_ago(1))
+        harbor.add_robot("gone", "ci", "Secret-1")
+        self.plan()
+        self.apply("access")
+        self.assertEqual([self.robots("leaked", "long"), self.can("", "", "gone/app")], [["pull push", ""], "pull"])
+
+        rows["short"]["expires_at"], rows["long"]["expires_at"] = int(days_ago(1).timestamp()), -1
+        rows["narrow"]["permissions"][0]["access"] = [{"resource": "artifact", "action": "list"}]
+        for name in ("leaked", "redone"):
+            self.remove_robot(name)
+        harbor.add_robot("shop", "redone", "Secret-2")
+        for name in ("gone", "reused"):
+            harbor.delete_project(name)
+        harbor.add_project("reused")
+        del harbor.robots["gone+ci"], harbor.users["left"]
+        harbor.add_user("namesake", "Password-2")
+
+        # Without hashes, no old secret may outlive Harbor's either.
+        self.plan("bare", hashes=False)
+        self.apply("access")
+        self.assertEqual(self.robots("same", "leaked", "narrow", "short", "redone"), ["pull push", "", "", "", ""])
+        self.assertEqual(self.noted("ones here are disabled"), "user namesake: it exists\nrobot robot$shop+redone: it exists")
+
+        self.plan("last")
+        self.apply("access")
+        self.assertEqual(self.robots("same", "leaked", "narrow", "short", "redone", "long"), ["pull push", "", "", "", "", "pull"])
+        self.assertEqual(self.robots("redone", secret="Secret-2"), ["pull"])
+        self.assertEqual([self.can("", "", f"{it}/app") for it in ("gone", "reused")], ["", ""])
+        self.assertEqual([self.can(*it, "gone/app") for it in (("stays", "Password-1"), ("robot$gone+ci", "Secret-1"))], ["pull", ""])
+        self.assertEqual({name for name, it in self.get("users").items() if it.get("disabled")}, {"left", "namesake"})
+        closed = "project gone,project reused,user left,user namesake,robot gone+ci,robot shop+leaked,robot shop+narrow"
+        self.assertEqual(self.noted("access/ disables").splitlines(), closed.split(","))
+        self.assertIn("0 created, 0 updated", self.apply("access"))
+
+    def test_the_plan_of_another_harbor_changes_nothing_of_the_first(self):
+        self.harbor.add_project("shop", public=True)
+        self.harbor.add_system_robot("ci", "Secret-1", {"*": "pull push"})
+        self.plan()
+        self.apply("access")
+        before = [self.get(it) for it in ("projects", "users", "robots")]
+
+        self.harbor = self.stack.enter_context(Harbor())
+        self.harbor.times["creation_time"] = self.harbor.users["admin"].row["creation_time"] = "2020-01-01T00:00:00.000Z"
+        self.harbor.add_project("other")
+        self.harbor.add_system_robot("ci", "Secret-2", {"*": "pull"})
+        self.plan("second")
+        self.apply("access")
+        self.node.run("delete", "project", "other")
+        self.assertEqual([self.get(it) for it in ("projects", "users", "robots")], before)
+        self.assertEqual(self.can("robot$ci", "Secret-1", "shop/web"), "pull push")
 
 
 class Errors(PlanTest):

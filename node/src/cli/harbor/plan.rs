@@ -95,6 +95,7 @@ pub(super) async fn run(
         project_robots_max: PROJECT_ROBOTS_MAX,
     });
     admit_webhooks(node, &here, &mut plan).await?;
+    plan.report_secrets();
 
     let failed = |error| unwritable(&directory, &error);
     let staged = stage(&directory, &plan.files).map_err(failed)?;

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use data_encoding::HEXLOWER;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Kind, Resource};
 use roadstead_proto::wildcard;
+use sha2::{Digest, Sha256};
 
 use super::api::Project;
 use crate::config::Direction;
@@ -58,8 +60,20 @@ fn description(resource: &Resource) -> &str {
     }
 }
 
-pub(super) fn is_imported(resource: &Resource) -> bool {
+pub(crate) fn is_imported(resource: &Resource) -> bool {
     description(resource).contains(MARK)
+}
+
+/// Returns the text that follows a mark. It tells one Harbor from another by its time of installation.
+pub(crate) fn site(installed: &str) -> String {
+    let digest = Sha256::digest(installed);
+    format!("[site {}]", HEXLOWER.encode(&digest[..4]))
+}
+
+/// Returns whether a plan of this Harbor created the resource.
+pub(crate) fn is_from(resource: &Resource, site: &str) -> bool {
+    let parts = description(resource).rsplit_once(MARK);
+    parts.is_some_and(|(_, rest)| rest.contains(site))
 }
 
 impl Here {

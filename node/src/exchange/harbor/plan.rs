@@ -3,6 +3,7 @@
 //! Where a translation is inexact, it grants less and keeps more than Harbor did. What it cannot
 //! translate costs a line in the report, and never the rest of the plan.
 
+mod leftovers;
 mod members;
 mod patterns;
 mod policy;
@@ -130,6 +131,22 @@ impl Plan {
         text.push_str(yaml);
     }
 
+    /// Names the files that must not be shared. Any webhook's URL may be a secret, as Slack's is.
+    pub(crate) fn report_secrets(&mut self) {
+        let advice = "These files contain secrets. Keep them out of Git, and delete them and the export of hashes after the switch.";
+        for (path, text) in &self.files {
+            let what = if path.starts_with("rules/webhooks") {
+                "the URLs of webhooks"
+            } else if text.contains("\nsecrethash:") || text.contains("\npasswordhash:") {
+                "hashes"
+            } else {
+                continue;
+            };
+            self.report
+                .add(Topic::Action, advice, format!("{path}: {what}"));
+        }
+    }
+
     pub(crate) fn has(&self, kind: Kind, name: &str) -> bool {
         self.names.contains(&(kind, name.to_owned()))
     }
@@ -138,15 +155,19 @@ impl Plan {
 struct Planner<'a> {
     inputs: &'a Inputs<'a>,
     source: &'a Source,
+    /// Ends each description, so that a plan leaves alone what came from another Harbor.
+    site: String,
     /// The projects that are imported, by name.
     projects: BTreeMap<&'a str, &'a ProjectSettings>,
     plan: Plan,
 }
 
 pub(crate) fn make(inputs: &Inputs<'_>) -> Plan {
+    let administrator = inputs.source.users.get(&members::ADMINISTRATOR);
     let mut planner = Planner {
         inputs,
         source: inputs.source,
+        site: claims::site(administrator.map_or("", |it| it.creation_time.as_str())),
         projects: BTreeMap::new(),
         plan: Plan::default(),
     };
@@ -172,6 +193,7 @@ pub(crate) fn make(inputs: &Inputs<'_>) -> Plan {
         planner.webhooks(settings);
     }
     planner.replications();
+    planner.leftovers();
     planner.remarks();
     planner.plan
 }
@@ -227,12 +249,30 @@ impl Planner<'_> {
         !settings.project.is_proxy_cache() || self.upstream(settings)
     }
 
-    /// Returns whether an account's name is free or was imported, and reports it otherwise.
-    fn claim(&mut self, kind: Kind, name: &str, login: &str, mark: &str) -> bool {
+    /// Returns whether an account's name is free or was imported, and reports it otherwise. A robot
+    /// that `has_new_secret` replaces its predecessor in Harbor. A user never does, because it would
+    /// inherit tokens that may be another person's.
+    fn claim(
+        &mut self,
+        kind: Kind,
+        name: &str,
+        login: &str,
+        mark: &str,
+        has_new_secret: bool,
+    ) -> bool {
         let Claim::InUse(reason) = self.inputs.here.account(kind, name, login, mark) else {
             return true;
         };
-        let advice = "These accounts are left out, and so is their access. If the account here is the same one, grant it that access by hand.";
+        let stored = self.inputs.here.get(kind, name);
+        let advice = if !stored.is_some_and(|it| claims::is_from(it, &self.site)) {
+            "These accounts are left out, and so is their access. If the account here is the same one, grant it that access by hand."
+        } else if has_new_secret {
+            let advice = "Harbor has deleted these robots and created them again. They get the new secret and rights.";
+            self.note(Topic::Difference, advice, format!("robot {login}"));
+            return true;
+        } else {
+            "Harbor has deleted these accounts and created them again, so the ones here are disabled. Delete them here, and plan again with --hashes."
+        };
         let kind = kind_name(kind).to_lowercase();
         self.note(Topic::Conflict, advice, format!("{kind} {login}: {reason}"));
         false
@@ -260,24 +300,10 @@ impl Planner<'_> {
 
     /// Reports what concerns Harbor or this registry as a whole.
     fn remarks(&mut self) {
-        let (source, here) = (self.source, self.inputs.here);
+        let source = self.source;
         for name in &source.vanished {
             let advice = "These were deleted in Harbor while it was read.";
             self.note(Topic::Difference, advice, format!("project {name}"));
-        }
-        for kind in [Kind::Project, Kind::User, Kind::Robot] {
-            for Resource { name, .. } in here.all(kind).filter(|it| claims::is_imported(it)) {
-                if !self.plan.has(kind, name)
-                    && (kind != Kind::Project || !self.projects.contains_key(name.as_str()))
-                {
-                    let advice = "An earlier import created these, but this plan does not have them. If Harbor has deleted them, remove them with `roadstead delete KIND NAME`.";
-                    self.note(
-                        Topic::Action,
-                        advice,
-                        format!("{} {name}", kind_name(kind).to_lowercase()),
-                    );
-                }
-            }
         }
         let advice = "These also apply to the imported projects and accounts. Check that they grant and remove no more than you want.";
         self.note(
@@ -302,7 +328,7 @@ impl Planner<'_> {
 }
 
 /// Joins Harbor's text and the mark of the import into one line.
-fn description(text: &str, mark: &str) -> String {
+fn description(text: &str, mark: &str, site: &str) -> String {
     let is_break = |it: char| {
         it.is_whitespace() || it.is_control() || matches!(it, '\u{feff}' | '\u{fffe}' | '\u{ffff}')
     };
@@ -313,9 +339,9 @@ fn description(text: &str, mark: &str) -> String {
     // Harbor's text must not pass for the mark of another account.
     let line = line.replace("Harbor (", "Harbor(");
     if line.is_empty() {
-        mark.to_owned()
+        format!("{mark} {site}")
     } else {
-        format!("{line} - {mark}")
+        format!("{line} - {mark} {site}")
     }
 }
 

@@ -45,6 +45,9 @@ pub(super) fn prepare_robot(
 }
 
 /// Returns the secret that a robot's document sets, unless the robot has it or it was withdrawn.
+///
+/// The ID of an imported secret ends with the document's expiry. A renewal keeps the ID, so the two
+/// then differ, and a document no longer changes the expiry.
 pub(super) fn secret(
     context: &Context<'_>,
     name: &str,
@@ -58,21 +61,26 @@ pub(super) fn secret(
     let metadata = &context.resources.metadata;
     let row = metadata.read_local(|view| read::robot(view, name))?;
     if let Some(row) = row.filter(|it| it.secret_hash == hash.as_bytes()) {
-        if row.expires_at_unix_ms != expires_at_unix_ms {
-            context.warn(format!(
-                "robot {name} keeps its expiry; change that with `roadstead robot renew {name} --expires`"
-            ));
+        if row.expires_at_unix_ms == expires_at_unix_ms {
+            return Ok(None);
         }
-        return Ok(None);
-    }
-    if is_ignored(context, Kind::Robot, name, hash)? {
+        if !row
+            .credential_id
+            .ends_with(&format!(".{}", row.expires_at_unix_ms))
+        {
+            context.warn(format!(
+                "robot {name} was renewed here, and keeps its expiry; change that with `roadstead robot renew {name} --expires`"
+            ));
+            return Ok(None);
+        }
+    } else if is_ignored(context, Kind::Robot, name, hash)? {
         return Ok(None);
     }
     require(context.principal, Operation::ImportCredentials, None)?;
     refuse_token(context.principal)?;
     Ok(Some(RobotSecret {
         secret_hash: hash.clone().into(),
-        credential_id: Uuid::new_v4().to_string(),
+        credential_id: format!("{}.{expires_at_unix_ms}", Uuid::new_v4()),
         expires_at_unix_ms,
         overlap_until_unix_ms: 0,
     }))

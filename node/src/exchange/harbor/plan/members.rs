@@ -11,7 +11,7 @@ use crate::exchange::harbor::claims::{mark, project_mark};
 use crate::exchange::harbor::settings::{Group, Member, ProjectSettings, User};
 
 /// Harbor's `admin`, who is a local user whatever the sign-in mode.
-const ADMINISTRATOR: i64 = 1;
+pub(super) const ADMINISTRATOR: i64 = 1;
 
 const LDAP_GROUP: i64 = 1;
 const OIDC_GROUP: i64 = 3;
@@ -101,10 +101,10 @@ impl Planner<'_> {
     fn local_user(&mut self, user: &User) -> Option<String> {
         let (name, mark) = (&user.username, mark("user", user.id, &user.creation_time));
         let (hash, subject) = (self.inputs.hashes.user(name), format!("user {name}"));
-        let fields =
-            json!({ "description": description(&user.realname, &mark), "passwordhash": hash });
+        let text = description(&user.realname, &mark, &self.site);
+        let fields = json!({ "description": text, "passwordhash": hash });
         let document = self.document(Kind::User, name, fields, &subject)?;
-        if !self.claim(Kind::User, name, name, &mark) {
+        if !self.claim(Kind::User, name, name, &mark, false) {
             return None;
         }
         self.plan.add(&document);
@@ -177,10 +177,11 @@ impl Planner<'_> {
             self.note(Topic::LeftOut, advice, format!("project {name}: {member}"));
         }
         let is_public = project.switch("public") == Some(true);
+        let text = description("", &project_mark(project), &self.site);
         let fields = |members: &[Value]| {
             json!({
                 "only": "access",
-                "description": project_mark(project),
+                "description": text,
                 "visibility": if is_public { "public" } else { "private" },
                 "members": members,
             })

@@ -76,11 +76,14 @@ impl<'a> Planner<'a> {
             mark("robot", robot.id, &robot.creation_time),
         );
         let hash = self.inputs.hashes.robot(bare);
+        // An expiry needs a hash, and a secret from an earlier plan must not outlive Harbor's.
+        let is_stored = self.inputs.here.get(Kind::Robot, &name).is_some();
+        let is_disabled = robot.disable || hash.is_none() && is_stored && self.is_expired(robot);
         let fields = json!({
-            "description": description(&robot.description, &mark),
+            "description": description(&robot.description, &mark, &self.site),
             "grants": Vec::from_iter(grants),
             "login": (!login.starts_with(ROBOT_PREFIX)).then_some(login),
-            "disabled": robot.disable.then_some(true),
+            "disabled": is_disabled.then_some(true),
             "secrethash": hash,
             "expires": hash.map(|_| expiry(robot.expires_at)),
         });
@@ -93,7 +96,8 @@ impl<'a> Planner<'a> {
             );
             return None;
         }
-        self.claim(Kind::Robot, &name, login, &mark).then_some(())?;
+        self.claim(Kind::Robot, &name, login, &mark, hash.is_some())
+            .then_some(())?;
         self.plan.add(&document);
         for (project, actions) in excess {
             // A maintainer could delete, but also do more than Harbor allowed.
@@ -111,10 +115,10 @@ impl<'a> Planner<'a> {
                 }));
         }
         if hash.is_none() && (robot.disable || self.is_expired(robot)) {
-            let advice = "These robots are disabled or expired in Harbor, and have no secret here.";
+            let advice = "These robots are disabled or expired in Harbor, and the plan gives them no secret.";
             self.note(Topic::Difference, advice, subject);
         } else if hash.is_none() {
-            let advice = "The plan has no secret for these robots. Unless an earlier plan had, plan again with --hashes, or rotate each one and give its clients the new secret.";
+            let advice = "The plan has no secret for these robots. Any secret and expiry here stay as they are. Plan again with --hashes, or rotate each one and give its clients the new secret.";
             self.note(
                 Topic::Action,
                 advice,
