@@ -41,8 +41,11 @@ class CopyTest(ImportTest):
     def check(self, status: int = 0) -> Any:
         return self._report("--check", status)
 
-    def _report(self, step: str, status: int) -> Any:
-        report = json.loads(self.run_import(step, "--output", "json", status=status).stdout)
+    def prune(self, status: int = 0) -> Any:
+        return self._report("--images", status, "--prune")
+
+    def _report(self, step: str, status: int, *more: str) -> Any:
+        report = json.loads(self.run_import(step, *more, "--output", "json", status=status).stdout)
         self.assertEqual(report["is_complete"], status == 0)
         return report
 

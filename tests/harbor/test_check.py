@@ -1,7 +1,9 @@
 """`roadstead import harbor --check`."""
 
 import artifacts
+from content import to_json
 from copying import PROBLEMS, CopyTest, names
+from messages import Refusal, json_response
 
 
 class Check(CopyTest):
@@ -69,3 +71,56 @@ class Check(CopyTest):
         self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("no_project", "later"), ("failed", "shop/web")])
         self.harbor.faults.outage(pattern="/projects/shop/repositories[?]", status=403)
         self.assertIn("403", self.check(1)["error"])
+
+    def test_a_404_does_not_hide_an_image(self):
+        self.add_shop()
+        self.harbor.push("shop/old:1")
+        self.copy()
+        image = self.harbor.push("shop/web:1")
+        sbom, faults = self.harbor.attach("shop/web", image), self.harbor.faults
+        for pattern in ("/web/artifacts", "/web/tags/list", f"/artifacts/{sbom.digest}", "/shop/repositories[?]"):
+            faults.outage(pattern=pattern, status=404)
+            report = self.check(PROBLEMS)
+            self.assertEqual(([it["kind"] for it in report["problems"]], report["notes"]), (["failed"], []), pattern)
+            faults.clear()
+
+        faults.replace("/web/artifacts[?]", json_response([]))
+        faults.replace("/web/artifacts/", Refusal(404, "artifact not found").response)
+        (problem,) = self.check(PROBLEMS)["problems"]
+        self.assertEqual(problem["detail"], "Harbor lists the tag 1, but not its image")
+
+    def test_a_project_that_became_private_in_harbor_is_exposed(self):
+        project = self.harbor.add_project("shop", public=True)
+        self.apply_access()
+        self.harbor.push("shop/web:1")
+        self.copy()
+        project.metadata["public"] = "false"
+        for step in (self.copy, self.check):
+            self.assertEqual(names(step(PROBLEMS)["problems"]), [("exposed", "shop")])
+        self.apply_access()
+        self.check()
+
+    def test_signatures_that_were_added_here_pass_unless_one_of_harbors_is_absent(self):
+        self.add_shop()
+        image = self.harbor.push("shop/web:1")
+        name, theirs = f"shop/web:{artifacts.signature_tag(image)}", self.harbor.sign("shop/web", image)
+        self.copy()
+        ours = artifacts.tagged_signature(image, "ours")
+        both = {**ours.fields, "layers": theirs.fields["layers"] + ours.fields["layers"]}
+        self.assertEqual(self.node.push(name, artifacts.Manifest(to_json(both), ours.blobs)), 201)
+        self.check()
+
+        self.harbor.push(name, artifacts.tagged_signature(image, "later"))
+        self.assertIn(("different", name), names(self.check(PROBLEMS)["problems"]))
+        self.assertEqual(self.prune()["notes"], [])
+        self.check()
+
+    def test_what_harbors_gate_withholds_is_not_merely_missing(self):
+        self.add_shop(enable_content_trust_cosign="true")
+        self.harbor.push("shop/web:unsigned")
+        self.harbor.sign("shop/web", self.harbor.push("shop/web:platforms", artifacts.index("platforms")))
+        self.harbor.sign("shop/web", self.harbor.push("shop/web:signed"))
+        pull_times = self.harbor.pull_times()
+        withheld = [("withheld", "shop/web:platforms"), ("withheld", "shop/web:unsigned")]
+        self.assertEqual(names(self.check(PROBLEMS)["problems"]), [*withheld, ("missing", "shop/web:signed")])
+        self.assertEqual(self.harbor.pull_times(), pull_times)

@@ -6,8 +6,10 @@ import re
 import artifacts
 from case import until
 from copying import PROBLEMS, CopyTest, names, unix_ms
-from repositories import days_ago
+from messages import json_response
+from repositories import days_ago, timestamp
 from seed import seed_site
+from state import ADMIN
 
 
 class Site(CopyTest):
@@ -90,8 +92,9 @@ class SecondRun(CopyTest):
         self.assertEqual(names(report["notes"]), [("only_here", "shop/retired"), ("only_here", "shop/web:dropped")])
         self.assertEqual(self.tags("shop/web")["stable"]["pulled_at_unix_ms"], unix_ms(pulled))
         self.assertEqual(self.node.referrers("shop/web", sbom.digest), [artifacts.NOTATION])
-        self.check()
+        self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("stale", "shop/web:dropped")])
         self.harbor.push("shop/web:dropped", dropped)
+        self.check()
         self.require_same_content()
         self.assertEqual(self.node.tags("shop/retired"), ["1"])
 
@@ -138,6 +141,81 @@ class SecondRun(CopyTest):
         self.assertGreater(self.tags("shop/web")["used"]["pulled_at_unix_ms"], unix_ms(days_ago(3)))
 
 
+class Prune(CopyTest):
+    def has(self, repository, manifest):
+        return self.node.get(f"/v2/{repository}/manifests/{manifest.digest}")[0] == 200
+
+    def test_what_harbor_deleted_goes_to_the_trash_and_what_was_pushed_here_stays(self):
+        self.add_shop()
+        self.harbor.push("shop/web:alias", self.harbor.push("shop/web:good"))
+        images = {it: self.harbor.push(f"shop/web:{it}", artifacts.index(it)) for it in ("bad", "retagged", "again")}
+        parts = {
+            name: [it, *it.children, self.harbor.sign("shop/web", it), self.harbor.attach("shop/web", it)]
+            for name, it in images.items()
+        }
+        self.copy()
+        untagged = artifacts.image("ours")
+        for name, image in ((":mine", images["retagged"]), (":again", images["again"]), ("", untagged)):
+            self.assertEqual(self.node.push(f"shop/web{name}", image), 201)
+        self.harbor.delete("shop/web:alias")
+        for image in images.values():
+            self.harbor.delete(f"shop/web@{image.digest}")
+
+        stale = [f"shop/web:{it}" for it in ("alias", "bad", "retagged")]
+        self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("stale", it) for it in stale])
+        self.run_import("--check", "--prune", status=2)
+        pruned = [it["name"] for it in self.prune()["notes"] if it["kind"] == "pruned"]
+        self.assertEqual(pruned, ["shop/web", *stale, f"shop/web:{artifacts.signature_tag(images['bad'])}"])
+        self.check()
+        signatures = [artifacts.signature_tag(images[it]) for it in ("retagged", "again")]
+        self.assertEqual(self.node.tags("shop/web"), sorted(["again", "good", "mine", *signatures]))
+        self.assertEqual([it.digest for it in parts["bad"] if self.has("shop/web", it)], [])
+        for manifest in (*parts["retagged"], *parts["again"], untagged):
+            self.node.check_whole("shop/web", manifest.digest)
+
+        self.node.run("trash", "restore", "shop/web:bad")
+        self.prune()
+        self.assertEqual(self.digest("shop/web:bad"), images["bad"].digest)
+
+    def test_deleted_repositories_and_projects_go_but_not_those_of_another_harbor(self):
+        self.harbor.add_project("gone")
+        self.add_shop()
+        for name in ("shop/old", "shop/mixed", "gone/app"):
+            self.harbor.push(f"{name}:1")
+        self.copy()
+        self.assertEqual(self.node.push("shop/mixed:mine", artifacts.image("ours")), 201)
+        self.harbor.delete("shop/old")
+        self.harbor.delete("shop/mixed")
+        self.harbor.delete_project("gone")
+        self.assertEqual(names(self.check()["notes"]), [("only_here", it) for it in ("gone/app", "shop/mixed", "shop/old")])
+        self.apply_access()
+
+        administrator = self.harbor.users[ADMIN].row
+        installed, administrator["creation_time"] = administrator["creation_time"], timestamp(days_ago(7))
+        self.assertEqual(names(self.prune()["notes"])[-1], ("only_here", "shop/mixed"))
+        self.assertEqual([self.node.tags(it) or [] for it in ("shop/old", "shop/mixed", "gone/app")], [[], ["mine"], ["1"]])
+        administrator["creation_time"] = installed
+        self.prune()
+        self.assertFalse(self.node.tags("gone/app"))
+        self.assertEqual(names(self.check()["notes"]), [("only_here", "shop/mixed")])
+
+    def test_nothing_goes_unless_harbor_itself_reports_it_absent(self):
+        self.add_shop()
+        for tag in ("kept", "deleted"):
+            self.harbor.push(f"shop/web:{tag}")
+        self.copy()
+        self.harbor.delete("shop/web:deleted")
+        for pattern in ("/shop/repositories[?]", "/tags/list", "/artifacts[?]", "/artifacts/deleted"):
+            self.harbor.faults.outage(pattern=pattern, status=404)
+            self.assertEqual([it["kind"] for it in self.prune(PROBLEMS)["problems"]], ["failed"], pattern)
+            self.harbor.faults.clear()
+            self.assertEqual(self.node.tags("shop/web"), ["deleted", "kept"], pattern)
+
+        self.harbor.faults.replace("/shop/repositories[?]", json_response([]))
+        self.prune()
+        self.assertEqual(self.node.tags("shop/web"), ["kept"])
+
+
 class Faults(CopyTest):
     def test_a_killed_copy_resumes_and_leaves_no_partial_tag(self):
         self.add_shop()
@@ -170,6 +248,7 @@ class Faults(CopyTest):
         outages += [faults.outage(1, "/artifacts", status=0), faults.outage(1, "/service/token")]
         self.copy()
         self.assertEqual([it.remaining for it in outages], [0] * 5)
+        self.prune()
         self.check()
         self.assertEqual(self.digest("shop/web:1"), images[1].digest)
         self.assertEqual(len(self.node.json("image", "list", "shop/web", "--untagged", "--limit", 500)["images"]), 104)
@@ -204,7 +283,8 @@ class Access(CopyTest):
         self.harbor.projects["shop"].metadata["public"] = "true"
         self.apply_access()
         self.harbor.projects["shop"].metadata["public"] = "false"
-        self.assertEqual(names(self.copy(PROBLEMS)["problems"]), [("name_in_use", "taken"), ("exposed", "shop/web")])
+        exposed = [("name_in_use", "taken"), ("exposed", "shop"), ("exposed", "shop/web")]
+        self.assertEqual(names(self.copy(PROBLEMS)["problems"]), exposed)
         self.assertEqual(json.loads(self.node.get("/v2/_catalog")[1])["repositories"], [])
 
         self.apply_access()

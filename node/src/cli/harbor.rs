@@ -51,6 +51,9 @@ pub(super) struct Arguments {
     /// Copy the images that are missing here or have changed, with their push and pull times.
     #[arg(long, group = "step")]
     images: bool,
+    /// With --images: move the copies of what Harbor has deleted to the trash.
+    #[arg(long)]
+    prune: bool,
     /// Compare both registries, and succeed only if every image has the same digest and is complete.
     #[arg(long, group = "step")]
     check: bool,
@@ -61,6 +64,9 @@ pub(super) struct Arguments {
 pub(super) async fn run(options: &Options, arguments: Arguments) -> Result<(), CliError> {
     if arguments.hashes.is_some() && arguments.plan.is_none() {
         return Err(CliError::usage("--hashes can only be used with --plan"));
+    }
+    if arguments.prune && !arguments.images {
+        return Err(CliError::usage("--prune can only be used with --images"));
     }
     let account = arguments.account()?;
     let hashes = arguments.hashes.as_deref();
@@ -74,8 +80,12 @@ pub(super) async fn run(options: &Options, arguments: Arguments) -> Result<(), C
     if let Some(prepared) = prepared {
         return Box::pin(plan::run(&harbor, &node, options.output, prepared)).await;
     }
-    let registry = arguments.images.then_some(&arguments.registry);
-    Box::pin(images::run(&harbor, &node, options, registry)).await
+    let step = images::Step {
+        registry: &arguments.registry,
+        is_check: !arguments.images,
+        prunes: arguments.prune,
+    };
+    Box::pin(images::run(&harbor, &node, options, &step)).await
 }
 
 impl From<api::Error> for CliError {

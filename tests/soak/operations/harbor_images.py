@@ -92,7 +92,8 @@ def copy_from_harbor(world, rng):
             require(writes.push(world, site, migration.repository, images.image(rng), tag), "the push was refused")
         migration.push("main", images.image(rng))
         migration.push(None, images.referrer(rng, first))
-        migration.run("--images")
+        # Harbor has deleted nothing, so everything must stay.
+        migration.run("--images", "--prune")
         migration.record(kept)
         problems = json.loads(migration.run("--check", allow=(PROBLEMS_FOUND,)).stdout)["problems"]
         expected = [f"{migration.repository}:{tag}" for tag in kept]

@@ -13,6 +13,7 @@ use crate::exchange::harbor::api::printable;
 #[serde(rename_all = "snake_case")]
 pub(super) enum Kind {
     ProxyCache,
+    Pruned,
     OnlyHere,
     Kept,
     Description,
@@ -27,6 +28,7 @@ pub(super) enum Kind {
     Missing,
     Incomplete,
     Different,
+    Stale,
 }
 
 impl Kind {
@@ -38,8 +40,9 @@ impl Kind {
     fn heading(self) -> &'static str {
         match self {
             Self::ProxyCache => "Skipped proxy caches. Their upstreams fill them again on demand.",
+            Self::Pruned => "Moved to the trash, because Harbor has deleted them.",
             Self::OnlyHere => {
-                "No longer in Harbor, or never there. The import deletes nothing; delete them here if they are not needed."
+                "No longer in Harbor, or never there. Retention counts their tags. --images --prune moves the import's copies to the trash, unless they are in use."
             }
             Self::Kept => {
                 "Kept, because they were pushed here. --check reports them until both registries have the same digest."
@@ -55,17 +58,20 @@ impl Kind {
                 "Projects whose names are in use here. Free the names, then write and apply a new plan."
             }
             Self::Exposed => {
-                "Not copied, because they are private in Harbor and anyone could pull them here. Make the project private, and remove anonymous access rules that cover it."
+                "Private in Harbor, but not here. Nothing is copied to where anyone could pull it. Make the project private, and remove anonymous access rules that cover it."
             }
             Self::InvalidName => "Names that are invalid here. Rename or delete them in Harbor.",
             Self::Withheld => {
-                "Withheld by Harbor's gate. Sign or scan them there, or turn off Deployment security in the project's configuration; then run --images again."
+                "Withheld by Harbor's gate. While Harbor is writable, sign, scan or delete them there. Or turn off Deployment security in the project's configuration, run --images, and turn it on again before the next --plan."
             }
             Self::Failed => "Failed. Correct the cause, and run the command again.",
             Self::Missing => "Missing here. Run --images.",
             Self::Incomplete => "Incomplete here. Run --images.",
             Self::Different => {
                 "Tags with another digest here. --images updates a copy. To replace a tag that was pushed here, delete it first."
+            }
+            Self::Stale => {
+                "Copied tags that Harbor has deleted. Retention would keep them in place of tags that Harbor has. Run --images --prune, or delete them here."
             }
         }
     }

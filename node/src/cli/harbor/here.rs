@@ -1,12 +1,18 @@
 //! Reads what this registry has, so that an import leaves it alone.
 
+use std::collections::HashSet;
+
 use roadstead_cluster::resources::KINDS;
 use roadstead_proto::rpc::admin::trash_client::TrashClient;
 use roadstead_proto::rpc::admin::{ListRepositoriesRequest, ListTrashRequest};
+use roadstead_proto::rpc::resources::resource::Spec;
+use roadstead_proto::rpc::resources::{Kind, Resource, Visibility};
+use serde_json::Value;
 
 use crate::cli::remote::{CliError, Node};
 use crate::cli::resources;
-use crate::exchange::harbor::claims::Here;
+use crate::exchange::harbor::api::{Harbor, Project};
+use crate::exchange::harbor::claims::{Here, is_from, is_imported, site};
 use crate::exchange::harbor::limits::LOCAL_PAGE_ITEMS;
 
 /// Lists the resources, repositories and trash. [`Here::project`] then decides about each project.
@@ -47,4 +53,35 @@ pub(super) async fn read(node: &Node) -> Result<Here, CliError> {
         }
     }
     Ok(here)
+}
+
+fn imported_projects(here: &Here) -> impl Iterator<Item = &Resource> {
+    here.all(Kind::Project).filter(|it| is_imported(it))
+}
+
+/// Returns the imported projects that others than their members can pull from.
+pub(super) fn open_projects(here: &Here) -> HashSet<String> {
+    let open = imported_projects(here).filter(|resource| {
+        matches!(&resource.spec, Some(Spec::Project(it)) if it.visibility() != Visibility::Private)
+    });
+    open.map(|it| it.name.clone()).collect()
+}
+
+/// Returns the projects that were imported from this Harbor, and that it no longer lists.
+pub(super) async fn deleted_projects(
+    here: &Here,
+    harbor: &Harbor,
+    listed: &[Project],
+) -> Result<HashSet<String>, CliError> {
+    let listed: HashSet<_> = listed.iter().map(|it| it.name.as_str()).collect();
+    let unlisted = imported_projects(here).filter(|it| !listed.contains(it.name.as_str()));
+    let unlisted = Vec::from_iter(unlisted);
+    if unlisted.is_empty() {
+        return Ok(HashSet::new());
+    }
+    let administrator: Value = harbor.get("users/1", &[]).await?;
+    let installed = administrator["creation_time"].as_str().map(site);
+    let is_ours = |it: &&Resource| installed.as_deref().is_some_and(|site| is_from(it, site));
+    let deleted = unlisted.into_iter().filter(is_ours);
+    Ok(deleted.map(|it| it.name.clone()).collect())
 }

@@ -1,6 +1,9 @@
 //! `--images` and `--check`. Both compare each repository at the two registries, and the first then
 //! copies what differs. Nothing else is remembered, so the next run continues an interrupted one.
 
+mod causes;
+mod prune;
+
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
@@ -8,8 +11,8 @@ use std::io;
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use roadstead_cluster::activity::ORIGIN_TIMES_LEVEL;
-use roadstead_proto::{Reference, RepositoryName};
-use tokio::sync::Semaphore;
+use roadstead_proto::{RepositoryName, Tag};
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, sleep};
 
 use super::findings::{Findings, Kind};
@@ -33,7 +36,14 @@ use crate::exchange::harbor::source::{self, Source};
 use crate::exchange::replication::copier::{self, Conflict, Copier, Error, Outcome, Pair};
 use crate::manage::descriptions::normalize;
 
-/// This registry's own API, which a check does not need.
+/// What the command line asks for.
+pub(super) struct Step<'a> {
+    pub(super) registry: &'a Location,
+    pub(super) is_check: bool,
+    pub(super) prunes: bool,
+}
+
+/// What only a copy needs.
 struct Writer<'a> {
     client: &'a Client,
     anonymous: Client,
@@ -45,7 +55,15 @@ struct Run<'a> {
     source: &'a Client,
     target: Target<'a>,
     writer: Option<Writer<'a>>,
+    /// Connects on demand, for the few manifests that a check reads.
+    reader: OnceCell<Client>,
+    options: &'a Options,
+    step: &'a Step<'a>,
     here: Here,
+    /// The imported projects that are not private here.
+    open_projects: HashSet<String>,
+    /// The imported projects that Harbor has deleted.
+    deleted_projects: HashSet<String>,
     findings: RefCell<Findings>,
     /// The projects that were walked, and their repositories.
     seen: RefCell<HashSet<String>>,
@@ -55,14 +73,14 @@ struct Run<'a> {
     bar: ProgressBar,
 }
 
-/// Copies the images to `registry`, or without one only compares them.
+/// Copies the images, or only compares them.
 pub(super) async fn run(
     harbor: &Harbor,
     node: &Node,
     options: &Options,
-    registry: Option<&Location>,
+    step: &Step<'_>,
 ) -> Result<(), CliError> {
-    let (target, is_check) = (Target(node), registry.is_none());
+    let (target, is_check) = (Target(node), step.is_check);
     let here = here::read(node).await?;
     if !is_check && target.feature_level().await? < ORIGIN_TIMES_LEVEL {
         return Err(CliError::refused(format!(
@@ -70,9 +88,10 @@ pub(super) async fn run(
         )));
     }
     let source = source::client(&harbor.account).map_err(CliError::general)?;
-    let client = match registry {
-        Some(registry) => Some(registry.connect(&options.target()?, AGENT).await?),
-        None => None,
+    let client = if is_check {
+        None
+    } else {
+        Some(step.registry.connect(&options.target()?, AGENT).await?)
     };
     let writer = client.as_ref().map(|client| {
         let options = copier::Options {
@@ -86,11 +105,17 @@ pub(super) async fn run(
         }
     });
     let projects = harbor.projects().await?;
+    let deleted_projects = here::deleted_projects(&here, harbor, &projects).await?;
     let run = Run {
         harbor,
         source: &source,
         target,
         writer,
+        reader: OnceCell::new(),
+        options,
+        step,
+        open_projects: here::open_projects(&here),
+        deleted_projects,
         here,
         findings: RefCell::default(),
         seen: RefCell::default(),
@@ -115,6 +140,16 @@ pub(super) async fn run(
 impl Run<'_> {
     fn note(&self, kind: Kind, name: &str, detail: &str) {
         self.findings.borrow_mut().add(kind, name, detail);
+    }
+
+    /// Returns the client of this registry's own API.
+    async fn local(&self) -> Result<&Client, CliError> {
+        if let Some(writer) = &self.writer {
+            return Ok(writer.client);
+        }
+        let target = self.options.target()?;
+        let connect = || Box::pin(self.step.registry.connect(&target, AGENT));
+        self.reader.get_or_try_init(connect).await
     }
 
     /// Never returns. Without a terminal, it writes a line now and then for the log.
@@ -145,14 +180,7 @@ impl Run<'_> {
         projects
             .try_for_each_concurrent(COPIED_PROJECTS_MAX, each)
             .await?;
-        let seen = self.seen.take();
-        let only_here = |name: &str| {
-            let project = name.split('/').next().unwrap_or_default();
-            if seen.contains(project) && !seen.contains(name) {
-                self.note(Kind::OnlyHere, name, "");
-            }
-        };
-        self.target.repositories(only_here).await?;
+        Box::pin(self.unlisted_repositories()).await?;
         let untagged = self.findings.borrow().untagged as u64;
         if untagged > 0
             && let Some(age_ms) = self.target.untagged_age_ms().await?
@@ -167,15 +195,29 @@ impl Run<'_> {
     }
 
     async fn project(&self, project: &Project) -> Result<(), CliError> {
+        let claim = self.here.project(project);
+        if claim == Claim::Imported
+            && project.switch("public") != Some(true)
+            && self.open_projects.contains(&project.name)
+        {
+            self.note(Kind::Exposed, &project.name, "");
+        }
         if project.is_proxy_cache() {
             self.note(Kind::ProxyCache, &project.name, "");
             return Ok(());
         }
-        let (mut walk, claim) = (
-            self.harbor.repositories(project),
-            self.here.project(project),
-        );
-        while let Some(page) = api::optional(walk.next_page().await)?.flatten() {
+        let mut walk = self.harbor.repositories(project);
+        loop {
+            let page = match walk.next_page().await {
+                Ok(Some(page)) => page,
+                Ok(None) => break,
+                // If the project was deleted just now, the next run does not list it.
+                Err(error) if error.is_not_found() => {
+                    self.note(Kind::Failed, &project.name, &error.to_string());
+                    return Ok(());
+                }
+                Err(error) => return Err(error.into()),
+            };
             // A project without repositories lacks nothing.
             match &claim {
                 Claim::Imported => {}
@@ -255,8 +297,11 @@ impl Run<'_> {
         };
         if self.writer.is_some() {
             self.target.set_times(&name, &listed.times()).await?;
+        } else {
+            failures = Box::pin(self.withheld(project, &name, &listed, &differences)).await?;
         }
-        self.report(&name, &listed, &differences, &failures);
+        self.report(&name, &listed, &differences, &failures).await?;
+        Box::pin(self.unlisted_images(&name, &listed)).await?;
         if !repository.description.trim().is_empty() && !here.is_empty() {
             self.description(&name, &source::description(repository))
                 .await?;
@@ -271,22 +316,41 @@ impl Run<'_> {
         name: &RepositoryName,
         here: &Contents,
     ) -> Result<Option<Inventory>, CliError> {
-        let tags = self.persist(async || Ok(optional(self.source.tags(name).await)?));
-        let reason = match tags.await? {
-            Ok(tags) => {
-                let tags = tags.unwrap_or_default();
-                match Inventory::read(self.harbor, repository, &tags, here).await {
-                    Ok(inventory) => return Ok(Some(inventory)),
-                    Err(error @ (api::Error::Status { .. } | api::Error::Invalid { .. })) => {
-                        error.to_string()
-                    }
-                    Err(error) => return Err(error.into()),
-                }
+        let Some(tags) = self.tags(name).await? else {
+            return Ok(None);
+        };
+        let reason = match Inventory::read(self.harbor, repository, &tags, here).await {
+            Ok(inventory) if tags.iter().all(|it| inventory.tags.contains_key(it)) => {
+                return Ok(Some(inventory));
             }
-            Err(error) => format!("cannot list its tags in Harbor: {error}"),
+            // Only a tag that was deleted meanwhile may be absent.
+            Ok(inventory) => {
+                let Some(now) = self.tags(name).await? else {
+                    return Ok(None);
+                };
+                let is_absent = |tag: &&Tag| !inventory.tags.contains_key(*tag);
+                let Some(tag) = tags.intersection(&now).find(is_absent) else {
+                    return Ok(Some(inventory));
+                };
+                format!("Harbor lists the tag {tag}, but not its image")
+            }
+            Err(error @ (api::Error::Status { .. } | api::Error::Invalid { .. })) => {
+                error.to_string()
+            }
+            Err(error) => return Err(error.into()),
         };
         self.note(Kind::Failed, name.as_str(), &reason);
         Ok(None)
+    }
+
+    /// The same for the tag list of the registry API.
+    async fn tags(&self, name: &RepositoryName) -> Result<Option<BTreeSet<Tag>>, CliError> {
+        let tags = self.persist(async || source::tags(self.source, name).await);
+        let failed = |error: &Error| {
+            let reason = format!("cannot list its tags in Harbor: {error}");
+            self.note(Kind::Failed, name.as_str(), &reason);
+        };
+        Ok(tags.await?.inspect_err(failed).ok())
     }
 
     /// Asks as a stranger would, because the access rules of a node's file add to its projects.
@@ -342,8 +406,7 @@ impl Run<'_> {
                         }
                         Ok(_) => {}
                         Err(error) => {
-                            let image = pair.describe(&difference.reference);
-                            failures.borrow_mut().insert(image, error);
+                            failures.borrow_mut().insert(difference.image(name), error);
                         }
                     }
                 }
@@ -392,58 +455,6 @@ impl Run<'_> {
             _ => return Ok(Err(error)),
         };
         Err(CliError::unreachable(format!("{what}: {error}")))
-    }
-
-    fn report(
-        &self,
-        name: &RepositoryName,
-        listed: &Comparison<'_>,
-        differences: &[Difference],
-        failures: &HashMap<String, Error>,
-    ) {
-        let mut findings = self.findings.borrow_mut();
-        findings.repositories += 1;
-        findings.tags += listed.harbor.tags.len();
-        findings.untagged += listed.harbor.untagged().count();
-        for tag in &listed.harbor.invalid_tags {
-            findings.add(Kind::InvalidName, &format!("{name}:{tag}"), "");
-        }
-        for tag in listed.deleted_tags() {
-            findings.add(Kind::OnlyHere, &format!("{name}:{tag}"), "");
-        }
-        for Difference {
-            reference,
-            digest,
-            state,
-        } in differences
-        {
-            let image = match reference {
-                Reference::Tag(tag) => format!("{name}:{tag}"),
-                Reference::Digest(digest) => format!("{name}@{digest}"),
-            };
-            let (kind, detail) = match (failures.get(&image), state) {
-                (Some(error), _) => match source::withheld(error) {
-                    Some(reason) => (Kind::Withheld, reason.to_owned()),
-                    None => (Kind::Failed, error.to_string()),
-                },
-                (None, State::Outdated) => continue,
-                (None, State::Missing) => (Kind::Missing, String::new()),
-                (None, State::Incomplete(_, fault)) => (Kind::Incomplete, fault.clone()),
-                (None, State::Moved(ours)) => (
-                    Kind::Different,
-                    format!("{ours} was copied here; Harbor has {digest}"),
-                ),
-                (None, State::Pushed(ours)) => {
-                    let kind = if self.writer.is_some() {
-                        Kind::Kept
-                    } else {
-                        Kind::Different
-                    };
-                    (kind, format!("{ours} was pushed here; Harbor has {digest}"))
-                }
-            };
-            findings.add(kind, &image, &detail);
-        }
     }
 
     async fn description(&self, name: &RepositoryName, theirs: &str) -> Result<(), CliError> {

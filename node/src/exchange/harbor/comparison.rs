@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use roadstead_proto::rpc::admin::set_origin_times_request::Times;
 use roadstead_proto::rpc::admin::{ContentsPage, contents_page};
-use roadstead_proto::{Digest, Reference, Tag};
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
+use serde_json::Value;
 
 use super::inventory::Inventory;
-use crate::base::remote_registry::cosign_subject;
+use crate::base::remote_registry::{Document, cosign_subject};
 
 /// What a repository of this registry contains.
 #[derive(Default)]
@@ -58,6 +59,12 @@ impl Contents {
         found.is_some_and(|it| it.origin_unix_ms > 0)
     }
 
+    /// Returns whether a manifest is here with all of its content.
+    pub(crate) fn is_sound(&self, digest: &str) -> bool {
+        let found = self.manifests.get(digest);
+        found.is_some_and(|it| it.lacking.is_empty())
+    }
+
     /// Describes why a manifest cannot be pulled, if it cannot.
     fn fault(&self, digest: &Digest) -> Option<String> {
         match self.manifests.get(digest.as_str()) {
@@ -87,7 +94,24 @@ pub(crate) enum State {
     Outdated,
 }
 
+/// Returns whether one of cosign's manifests has every signature of another.
+pub(crate) fn has_layers_of(ours: &Document, theirs: &Document) -> bool {
+    let layers = |document: &Document| {
+        let manifest: Value = serde_json::from_slice(&document.body).unwrap_or_default();
+        manifest["layers"].as_array().cloned().unwrap_or_default()
+    };
+    let (ours, theirs) = (layers(ours), layers(theirs));
+    !theirs.is_empty() && theirs.iter().all(|it| ours.contains(it))
+}
+
 impl Difference {
+    pub(crate) fn image(&self, name: &RepositoryName) -> String {
+        match &self.reference {
+            Reference::Tag(tag) => format!("{name}:{tag}"),
+            Reference::Digest(digest) => format!("{name}@{digest}"),
+        }
+    }
+
     /// Returns what to copy.
     pub(crate) fn work(&self) -> Vec<Reference> {
         match (&self.state, &self.reference) {
@@ -198,15 +222,43 @@ impl<'a> Comparison<'a> {
         )
     }
 
-    /// Returns the copied tags that Harbor no longer has.
-    pub(crate) fn deleted_tags(&self) -> impl Iterator<Item = &'a str> + use<'a> {
-        let harbor = self.harbor;
+    /// Returns the manifests of one of Harbor's images that are not here.
+    pub(crate) fn absent_parts(&self, root: &'a Digest) -> Vec<&'a Digest> {
+        let (mut pending, mut seen, mut absent) = (vec![root], HashSet::new(), Vec::new());
+        while let Some(digest) = pending.pop() {
+            if seen.insert(digest) {
+                absent.extend((!self.here.has(digest)).then_some(digest));
+                pending.extend(self.harbor.parts(digest));
+            }
+        }
+        absent
+    }
+
+    /// Returns the copied tags that Harbor does not have, and whether an import copied the image of
+    /// each. A replication rule writes copies too.
+    pub(crate) fn deleted_tags(&self) -> Vec<(Tag, bool)> {
         let copies = self.here.tags.values().filter(|it| it.is_copy);
-        let names = copies.map(|it| it.name.as_str());
-        names.filter(move |it| {
-            it.parse::<Tag>()
-                .is_ok_and(|it| !harbor.tags.contains_key(&it))
-        })
+        let deleted = copies.filter_map(|ours| {
+            let (tag, digest) = (
+                ours.name.parse::<Tag>().ok()?,
+                ours.digest.parse::<Digest>().ok()?,
+            );
+            let is_imported = self.here.has_imported(&digest);
+            (!self.harbor.tags.contains_key(&tag)).then_some((tag, is_imported))
+        });
+        deleted.collect()
+    }
+
+    /// Returns the tags, and then the manifests, that an import saw in Harbor and that Harbor no
+    /// longer lists.
+    pub(crate) fn deleted_copies(&self) -> Vec<Reference> {
+        let tags = self.deleted_tags().into_iter();
+        let tags = tags.filter_map(|(tag, is_imported)| is_imported.then_some(Reference::Tag(tag)));
+        let digests = self.here.manifests.keys();
+        let digests = digests.filter_map(|it| it.parse::<Digest>().ok());
+        let digests = digests
+            .filter(|it| self.here.has_imported(it) && !self.harbor.manifests.contains_key(it));
+        tags.chain(digests.map(Reference::Digest)).collect()
     }
 
     /// Returns the push and pull times that have yet to be recorded here.

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use chrono::{DateTime, Utc};
 use futures::{StreamExt, stream};
-use roadstead_proto::{Digest, Tag};
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
-use super::api::{Error, Harbor, Item, Repository, optional, printable};
+use super::api::{Error, Harbor, Item, Repository, printable};
 use super::comparison::Contents;
 use super::limits::LOOKUPS_MAX;
 use crate::base::remote_registry::cosign_subject;
@@ -59,6 +60,34 @@ fn unix_ms(time: Option<DateTime<Utc>>) -> u64 {
     u64::try_from(time).unwrap_or(0)
 }
 
+/// Turns Harbor's own report that an object does not exist into `None`. A proxy's 404 has no
+/// message, and that of Harbor's router is about the path.
+fn unless_deleted<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(Error::Status { status, detail, .. })
+            if status == 404 && !detail.is_empty() && !detail.starts_with(": path ") =>
+        {
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
+}
+
+/// Asks Harbor for one tag or manifest, and returns whether it reports that it has none.
+pub(crate) async fn confirms_absence(
+    harbor: &Harbor,
+    name: &RepositoryName,
+    reference: &Reference,
+) -> Result<bool, Error> {
+    let repository = Repository {
+        id: 0,
+        name: name.to_string(),
+        description: String::new(),
+    };
+    let path = format!("{}/artifacts/{reference}", repository.path());
+    Ok(unless_deleted(harbor.get::<IgnoredAny>(&path, &[]).await)?.is_none())
+}
+
 pub(crate) struct Tagged {
     pub(super) digest: Digest,
     pub(super) pushed_at_unix_ms: u64,
@@ -97,7 +126,7 @@ impl Inventory {
         let (mut inventory, path) = (Self::default(), format!("{}/artifacts", repository.path()));
         // Without `base`, the list omits the platforms of an index, and with them their accessories.
         let mut walk = harbor.walk(&path, &[DETAILS[0], DETAILS[1], ("q", "base=*")]);
-        while let Some(page) = optional(walk.next_page().await)?.flatten() {
+        while let Some(page) = walk.next_page().await? {
             page.into_iter().for_each(|it| inventory.add(it));
         }
         let mut asked = HashSet::new();
@@ -113,7 +142,7 @@ impl Inventory {
             }
             let path = &path;
             let look_up = |reference| async move {
-                optional(harbor.get(&format!("{path}/{reference}"), &DETAILS).await)
+                unless_deleted(harbor.get(&format!("{path}/{reference}"), &DETAILS).await)
             };
             let mut found = stream::iter(hidden).map(look_up).buffered(LOOKUPS_MAX);
             while let Some(artifact) = found.next().await {

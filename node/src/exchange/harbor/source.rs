@@ -1,8 +1,10 @@
 //! One Harbor repository as the source of a copy. Only manifests and blobs take requests.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
 use roadstead_proto::media_type::OCI_IMAGE_MANIFEST;
-use roadstead_proto::{Digest, Reference, RepositoryName};
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
 use super::api::{Account, Repository, USER_AGENT};
 use super::comparison::Comparison;
@@ -26,6 +28,18 @@ pub(crate) fn client(account: &Account) -> Result<Client, String> {
         trusted_realms: Vec::new(),
     };
     Client::with_agent(&remote, USER_AGENT)
+}
+
+/// Lists a repository's tags. A 404 counts only with an error document, which a proxy omits.
+pub(crate) async fn tags(client: &Client, name: &RepositoryName) -> Result<BTreeSet<Tag>, Error> {
+    match client.tags(name).await {
+        Err(remote_registry::Error::Status { status, detail })
+            if status == 404 && !detail.is_empty() =>
+        {
+            Ok(BTreeSet::new())
+        }
+        result => Ok(result?),
+    }
 }
 
 /// Returns a repository's description as it was written. Harbor stores it with HTML escapes.
