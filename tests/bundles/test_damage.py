@@ -27,6 +27,7 @@ class Parts(BundleCase):
         self.create("bundle", f"--split={PART_BYTES}")
         return sorted(self.directory.glob("bundle/bundle.tar.*"))
 
+    @slow
     def test_parts_have_a_fixed_size_and_join_to_a_layout(self) -> None:
         *full, last = parts = self.split()
         self.assertEqual({part.stat().st_size for part in full}, {PART_BYTES})
@@ -148,6 +149,7 @@ class Signatures(BundleCase):
         (self.bundle / SIGNATURE).unlink()
         self.assert_untrusted("bundle")
 
+    @slow
     def test_an_altered_list_is_refused(self) -> None:
         path = self.bundle / CONTENTS
         contents = json.loads(path.read_text())
@@ -161,6 +163,7 @@ class Signatures(BundleCase):
         layouts.write_index(self.bundle, [*layouts.entries(self.bundle), added])
         self.assertIn("index.json", self.refusal("bundle", "--verify=key.pub"))
 
+    @slow
     def test_the_signature_covers_the_parts(self) -> None:
         self.create("signed", "--sign=key.pem", "--split=64KiB")
         self.push("app:1")
@@ -181,6 +184,7 @@ class Signatures(BundleCase):
             self.assertIn(key, printed)
         self.assertEqual(list(self.directory.glob("new*")), [])
 
+    @slow
     def test_inspect_needs_no_registry(self) -> None:
         with socket.create_server(("127.0.0.1", 0)) as listener:
             variables = {"ROADSTEAD_ADMIN_ADDR": f"127.0.0.1:{listener.getsockname()[1]}"}

@@ -18,6 +18,7 @@ class Readers(BundleCase):
         self.sbom = self.push("app", self.referrer(index, SPDX, {"name": self.project}))
         self.target = f"{self.receiver.address}/{self.project}"
 
+    @slow
     def test_skopeo(self) -> None:
         self.push("other:1")
         for transport, path in (("oci", "bundle"), ("oci-archive", "bundle.tar")):
@@ -28,6 +29,7 @@ class Readers(BundleCase):
             )
             self.assert_received({f"{transport}:1": self.digest})
 
+    @slow
     def test_crane(self) -> None:
         """crane selects no image of a layout: it pushes a single one, or an index of all."""
         digest = self.push("single:1")
@@ -37,6 +39,7 @@ class Readers(BundleCase):
         self.stage.run("crane", "push", "--index", "bundle", f"{self.target}/all:1")
         self.assert_received({"single:1": digest, **{f"all:{it}": it for it in (digest, self.digest, self.sbom)}})
 
+    @slow
     def test_oras(self) -> None:
         """ORAS 1.2 cannot name a tag that has a colon, so it selects by digest."""
         for repository, path in (("directory", "bundle"), ("file", "bundle.tar")):
@@ -48,6 +51,7 @@ class Readers(BundleCase):
 
 
 class Writers(BundleCase):
+    @slow
     def test_skopeo(self) -> None:
         digest, source = self.push("app:1", self.index()), f"docker://{self.sender.address}/{self.app}:1"
         self.stage.run("skopeo", "copy", "--all", source, "oci:tags:1")
@@ -57,6 +61,7 @@ class Writers(BundleCase):
         self.load("named.tar", "--prefix", self.project)
         self.assert_received({"app:1": digest, "web/api:2": digest})
 
+    @slow
     def test_oras(self) -> None:
         index = self.index()
         digest = self.push("app:1", index)
@@ -74,6 +79,7 @@ class Writers(BundleCase):
             self.assert_received({f"{repository}:1": digest, f"{repository}:notes": notes})
             self.assertEqual(self.receiver.referrers(f"{self.project}/{repository}", digest), [SPDX])
 
+    @slow
     def test_crane(self) -> None:
         digest = self.push("app:1", self.index())
         self.stage.run(

@@ -1,12 +1,18 @@
 """A bundle is pulled and pushed by its caller, so every rule applies."""
 
+import base64
+import json
+import re
+from urllib.parse import urlsplit
+
 import content
 import layouts
 from case import INCOMPLETE, REFUSED, BundleCase, reasons, slow
-from sites import MEMBER, NOBODY
+from sites import ADMIN, MEMBER, NOBODY, RUNTIME
 
 
 class Permissions(BundleCase):
+    @slow
     def test_a_login_is_required(self) -> None:
         self.push("app:1")
         self.create("bundle")
@@ -14,6 +20,26 @@ class Permissions(BundleCase):
             with self.subTest(command[0]), self.writing_nothing():
                 result = self.receiver.run("bundle", *command, user=NOBODY, status=REFUSED)
                 self.assertIn("roadstead login", result.stderr)
+
+    def test_logout_ends_the_registry_tokens_of_the_session(self) -> None:
+        site, tokens = self.receiver, []
+        self.push("shared:1", site=site)
+        self.addCleanup(site.log_in, MEMBER)
+
+        def status(authorization: str) -> int:
+            return site.ask("GET", f"/v2/{self.project}/shared/tags/list", headers={"Authorization": authorization})[0]
+
+        challenge = site.ask("GET", "/v2/", headers={"Authorization": "Bearer none"})[1]["WWW-Authenticate"]
+        realm = urlsplit(re.search(r'realm="([^"]+)"', challenge)[1])
+        path = f"{realm.path}?scope=repository:{self.project}/shared:pull"
+        for user in (ADMIN, MEMBER):
+            session = re.search(r'"Bearer ([^"]+)"', (site.home / f"{user}.json").read_text())[1]
+            login = base64.b64encode(f"token:{session}".encode()).decode()
+            issued = site.ask("GET", path, headers={"Authorization": f"Basic {login}"})[2]
+            tokens.append(f"Bearer {json.loads(issued)['token']}")
+        self.assertEqual([status(it) for it in tokens], [200, 200])
+        site.run("logout", user=MEMBER)
+        self.assertEqual([status(it) for it in tokens], [200, 401])
 
     def test_a_member_imports_only_where_it_may_push(self) -> None:
         images = {name: self.push(name) for name in ("open:1", "shared:1", "secret:1")}
@@ -78,6 +104,7 @@ class Policies(BundleCase):
             self.assertIn("immutable", reasons(report)[f"{self.app}:v1"])
         self.assert_received({"app:v1": before, "app:v2": new})
 
+    @slow
     def test_a_quota_limits_uploads_and_mounts(self) -> None:
         present = self.layer(100_000)
         self.push("base:1", self.image(present), self.receiver)
@@ -96,21 +123,75 @@ class Policies(BundleCase):
     def test_the_block_list_of_the_receiver(self) -> None:
         layer, present = self.layer(), self.layer()
         self.push("base:1", self.image(present), self.receiver)
+        before = self.push("app:manifest", site=self.receiver)
         self.push("app:layer", self.image(layer))
         self.push("app:mounted", self.image(present))
         blocked = [self.push("app:manifest"), content.sha256(layer.data), content.sha256(present.data)]
         fine = self.push("app:fine")
         self.create("bundle", "--without", self.inventory())
         self.apply(self.receiver, blocklist=[{"digest": digest, "reason": "withdrawn"} for digest in blocked])
-        self.assertEqual(list(reasons(self.load("bundle", status=INCOMPLETE))), [f"{self.app}:mounted"])
-        self.assert_received({"app:fine": fine})
-        self.assert_absent("app", "mounted")
-        # As after any push, blocked content is stored but never served.
-        for tag in ("layer", "manifest"):
-            status, body = self.receiver.pull(self.app, tag)
-            self.assertEqual(status, 403)
-            self.assertIn("withdrawn", body)
+        for options in (["--dry-run"], [], []):
+            failed = reasons(self.load("bundle", *options, status=INCOMPLETE))
+            self.assertEqual(sorted(failed), [f"{self.app}:{tag}" for tag in ("layer", "manifest", "mounted")])
+            for reason in failed.values():
+                self.assertIn("withdrawn", reason)
+        self.assert_received({"app:fine": fine, "app:manifest": before})
+        self.assert_absent("app", "layer", "mounted", blocked[0])
 
+    def test_a_bundle_replaces_a_blocked_image(self) -> None:
+        blocked = [self.push("app:1", site=self.receiver)]
+        fixed = self.push("app:1")
+        self.push("app:newer")
+        blocked.append(self.push("app:newer", site=self.receiver))
+        self.apply(self.receiver, blocklist=[{"digest": digest, "reason": "withdrawn"} for digest in blocked])
+        self.create("bundle")
+        for options in (["--dry-run"], []):
+            self.assert_statuses(self.load("bundle", *options), {"app:1": "imported", "app:newer": "kept"})
+        self.assert_received({"app:1": fixed})
+        # Only a pusher's `HEAD` is exempt, and only a pusher gets answers from the gate.
+        path, agent = f"/v2/{self.app}/manifests/{blocked[1]}", {"User-Agent": "roadstead-bundle"}
+        self.assertEqual(self.receiver.ask("GET", path, headers=agent)[0], 403)
+        with self.receiver.acting_as(RUNTIME):
+            self.assertEqual(self.receiver.ask("HEAD", path, headers={**agent, "Roadstead-Gate": "blocked"})[0], 403)
+
+    def test_an_import_says_that_the_gate_refuses_an_image(self) -> None:
+        self.require_signatures(self.receiver)
+        self.push("app:unsigned")
+        self.cosign("sign", f"{self.sender.address}/{self.app}@{self.push('app:signed', self.index())}", "tag")
+        self.create("bundle")
+        for options in (["--dry-run"], []):
+            result = self.receiver.run("bundle", "import", "bundle", *options)
+            self.assertRegex(result.stdout, r"app:unsigned .*imported; pull refused: it requires a valid signature")
+            self.assertRegex(result.stdout, r"app:signed .*imported *\n")
+            self.assertIn("the registry's pull gate refuses 1 image", result.stderr)
+
+    @slow
+    def test_a_refused_attachment_is_named(self) -> None:
+        self.require_signatures(self.sender)
+        image = f"{self.sender.address}/{self.app}@{self.push('app:1')}"
+        self.cosign("sign", image, "tag")
+        (self.directory / "notes.txt").write_text("Released on Monday\n")
+        self.stage.run("oras", "attach", "--artifact-type=application/vnd.example.notes", image, "notes.txt:text/plain")
+        listed = self.sender.get(f"/v2/{self.app}/referrers/{image.partition('@')[2]}")[1]
+        (notes,) = [it["digest"] for it in json.loads(listed)["manifests"]]
+        copy = ("image", "copy", f"{self.app}:1", f"{self.project}/copy")
+        bundled = reasons(self.create("refused", status=INCOMPLETE))[f"{self.app}:1"]
+        for message in (bundled, self.sender.run(*copy, status=REFUSED).stderr):
+            for words in ("an attachment (application/vnd.example.notes)", notes, "sign it"):
+                self.assertIn(words, message)
+        self.cosign("sign", f"{self.sender.address}/{self.app}@{notes}", "tag")
+        self.assert_statuses(self.create("bundle"), {"app:1": "included"})
+        self.sender.run(*copy)
+
+    def test_a_pusher_cannot_copy_what_it_may_only_read_back(self) -> None:
+        self.require_signatures(self.sender)
+        self.push("app:1")
+        self.assertIsNotNone(self.sender.manifest(self.app, "1"))
+        self.assertIn("valid signature", reasons(self.create("bundle", status=INCOMPLETE))[f"{self.app}:1"])
+        copied = self.sender.run("image", "copy", f"{self.app}:1", f"{self.project}/copy", status=REFUSED)
+        self.assertIn("valid signature", copied.stderr)
+
+    @slow
     def test_the_gate_of_the_sender(self) -> None:
         layer = self.layer()
         self.push("app:blocked", self.index(layer))
@@ -133,6 +214,7 @@ class Policies(BundleCase):
         self.assertEqual(self.receiver.push_times(self.app), {"1": 1600000000000})
         self.assertEqual(self.receiver.pull(self.app, "1")[0], 403)
 
+    @slow
     def test_a_scan_report_in_a_bundle_is_no_verdict(self) -> None:
         image = self.image()
         clean = {"SchemaVersion": 2, "ArtifactType": "container_image", "Results": []}
@@ -141,7 +223,9 @@ class Policies(BundleCase):
         entries = [layouts.named(image, {layouts.REF_NAME: f"{self.app}:1"}), *reports]
         layouts.write_index(self.layout.folder, entries)
         self.apply(self.receiver, vulnerabilities=[{"repositories": [self.everything], "deny": "high"}])
-        self.assert_statuses(self.load("source"), {"app:1": "imported"})
+        report = self.load("source")
+        self.assert_statuses(report, {"app:1": "imported"})
+        self.assertRegex(report["images"][0]["pull"], "^waiting: ")
         status, body = self.receiver.pull(self.app, "1")
         self.assertEqual(status, 429, body)
         self.assert_absent("app", reports[0]["digest"])

@@ -37,6 +37,7 @@ class Selection(BundleCase):
             with self.subTest(selectors):
                 self.assertEqual(self.selected(*(f"{self.project}/{it}" for it in selectors)), expected)
 
+    @slow
     def test_a_selector_that_matches_nothing_is_reported(self) -> None:
         typo = f"{self.app}:v9"
         self.sender.run("bundle", "create", typo, "-o", "bundle", status=NOT_FOUND)
@@ -44,6 +45,7 @@ class Selection(BundleCase):
         report = self.sender.json("bundle", "create", typo, f"{self.app}:v1", "-o", "bundle", status=INCOMPLETE)
         self.assert_statuses(report, {"app:v9": "failed", "app:v1": "included"})
 
+    @slow
     def test_a_file_of_references(self) -> None:
         pinned = f"app:v2@{self.digests['app:v2']}"
         text = f"# Release 12\n{self.app}:v1\n{self.project}/{pinned}\n{self.project}/tools/*\n"
@@ -65,6 +67,7 @@ class Selection(BundleCase):
         printed = self.sender.run(*arguments, stdin=f"{self.app}:v1\n\n{self.app}@sha256:12\n", status=USAGE).stderr
         self.assertRegex(printed, r"line 3|:3\b")
 
+    @slow
     def test_images_in_use(self) -> None:
         running = self.digests["app:dev"]
         self.push("app:dev")

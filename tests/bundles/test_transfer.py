@@ -48,10 +48,8 @@ class SignedReleases(BundleCase):
 
     def test_whole_and_then_as_increments_under_a_signature_rule(self) -> None:
         self.keys()
-        self.stage.run("cosign", "generate-key-pair")
         self.stage.run("helm", "create", "chart")
-        rule = {"repositories": [self.everything], "cosign": {"keys": [str(self.directory / "cosign.pub")]}}
-        self.apply(self.receiver, signatures=[rule])
+        self.require_signatures(self.receiver)
         self.base = self.layer(BASE_BYTES)
 
         first = self.release("1.0.0", "tag") | self.release("1.1.0", "bundle")
@@ -84,7 +82,12 @@ class SignedReleases(BundleCase):
         for form in ("tag", "bundle"):
             self.cosign("attest", there, form, "--predicate=predicate.json")
         self.create("bundle")
-        self.load("bundle")
+        # The gate must serve the merged manifest, whose config lists only some of its layers.
+        self.require_signatures(self.receiver)
+        self.assertNotIn("pull", self.load("bundle")["images"][0])
+        status, body = self.receiver.pull(self.app, signature_tag(digest))
+        self.assertEqual(status, 200, body)
+        self.assertEqual(len(json.loads(body)["layers"]), 2)
         checks = [("verify", "cosign", "false"), ("verify", "site", "false")]
         for verb, key, is_bundle in [*checks, *(("verify-attestation", "cosign", it) for it in ("false", "true"))]:
             options = ("--insecure-ignore-tlog", f"--new-bundle-format={is_bundle}", f"--key={key}.pub")
@@ -110,6 +113,7 @@ class Whole(BundleCase):
             self.assertEqual(len(self.receiver.referrers(self.app, subject["digest"])), 1)
             self.receiver.check_whole(self.app, referrer["digest"])
 
+    @slow
     def test_push_times_travel_and_decide_retention(self) -> None:
         # Neither order of the names is the order of the pushes.
         for tag in ("a", "c", "b"):
@@ -138,6 +142,7 @@ class Whole(BundleCase):
         self.load("old", "--force")
         self.assert_received({"app:latest": old})
 
+    @slow
     def test_a_prefix(self) -> None:
         image = self.image()
         digest = self.push("app:1", image)
@@ -163,6 +168,7 @@ class Whole(BundleCase):
 
 
 class Increments(BundleCase):
+    @slow
     def test_only_new_blobs_travel_even_to_another_repository(self) -> None:
         base, new = self.layer(), self.layer()
         self.push("base:1", self.image(base), self.receiver)
@@ -212,6 +218,18 @@ class Increments(BundleCase):
         self.create("repair", "--without", self.inventory())
         self.load("repair")
         self.assert_received({"app:latest": index["digest"], "app:2": index["digest"]})
+
+    def test_a_kept_tag_says_that_its_image_is_not_stored(self) -> None:
+        digest = self.push("app:1")
+        self.create("lost")
+        self.create("increment", "--since=lost")
+        newer = self.push("app:1", site=self.receiver)
+        printed = self.receiver.run("bundle", "import", "increment").stdout
+        self.assertIn("kept: the registry's tag is newer; this image is not stored: the bundle omits", printed)
+        self.assert_absent("app", digest)
+        (row,) = self.load("lost")["images"]
+        self.assertEqual((row["status"], row["reason"]), ("kept", None))
+        self.assert_received({"app:1": newer, f"app:{digest}": digest})
 
     @slow
     def test_a_blob_that_was_deleted_after_the_inventory(self) -> None:

@@ -45,6 +45,7 @@ class Untrusted(BundleCase):
             with self.subTest(name):
                 self.assert_archive_refused("escaped", layouts.archive({**self.files, name: b"text"}))
 
+    @slow
     def test_a_digest_that_is_a_path(self) -> None:
         self.list_only({**self.descriptor, "digest": "sha256:../../../outside"})
         self.assert_refused("digest|index.json")
@@ -70,6 +71,7 @@ class Untrusted(BundleCase):
                     path.unlink()
                     moved.rename(path)
 
+    @slow
     def test_a_pipe_in_a_directory(self) -> None:
         self.blob.unlink()
         os.mkfifo(self.blob)
@@ -107,6 +109,7 @@ class Untrusted(BundleCase):
         path.write_bytes(path.read_bytes().replace(b"tar+gzip", b"tar+zstd"))
         self.assert_refused(path.name)
 
+    @slow
     def test_an_oversized_index(self) -> None:
         path = self.root / "index.json"
         path.write_bytes(path.read_bytes().ljust(INDEX_BYTES + 1))
@@ -121,6 +124,7 @@ class Untrusted(BundleCase):
         layouts.write_index(self.root, [entry] * (INDEX_ENTRIES + 1))
         self.assertRegex(self.refusal("source"), "100,?000")
 
+    @slow
     def test_deep_nesting(self) -> None:
         descriptor = self.descriptor
         for _ in range(NESTING + 2):
@@ -145,6 +149,7 @@ class Untrusted(BundleCase):
         (self.directory / "large.tar.gz").write_bytes(data + gzip.compress(layouts.archive(self.files)))
         self.assertRegex(self.refusal("large.tar.gz"), "expand|unpack|large")
 
+    @slow
     def test_names_stay_inside_the_prefix_and_are_printed_as_text(self) -> None:
         names = ["../escaped:1", "a/../../escaped:1", "a/b:1?x=y", "a/b%2f..:1", "a/\x1b[2Jb:1", "a/b:1\nforged"]
         entries = [layouts.named(self.descriptor, {layouts.REF_NAME: name}) for name in names]

@@ -140,6 +140,7 @@ fn a_rule_of_either_side_refuses_the_copy_before_anything_is_written() {
         (blocking(&platform.layers[0], "staging/**"), "staging/web@"),
         (blocking(&platform.layers[0], "prod/**"), "prod/web@"),
         (blocking(&attachment.layers[0], "prod/**"), "is blocked"),
+        (blocking(&attachment.layers[0], "staging/**"), "attachment"),
         (json!({"signatures": [signed]}), "valid signature"),
         (json!({ "minimumage": aging }), "is too new"),
         // Each of the three layers would fit.

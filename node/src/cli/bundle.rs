@@ -236,7 +236,7 @@ impl Arguments {
         let created = bundle::create(&client, &creation, bar).await?;
         if created.is_empty() {
             return Err(CliError::not_found(
-                "no image that you may pull matches the selection",
+                "no image that you may pull matches the selection; name images without their host",
             ));
         }
         Ok(report::created(&created))

@@ -128,6 +128,14 @@ impl PullRules {
     }
 }
 
+/// Adds to a refusal that it is about an attachment. `label` is its type or tag.
+pub(crate) fn describe_attachment(label: &str, refusal: &str) -> String {
+    format!(
+        "the pull gate refuses an attachment ({label}), not the image: {refusal}; delete the \
+         attachment, or sign it if it lacks a signature"
+    )
+}
+
 /// The message of every refusal: the content, followed by what is wrong with it.
 pub(crate) fn describe(repository: &RepositoryName, digest: &str, reason: &str) -> String {
     format!("{repository}@{digest} {reason}")

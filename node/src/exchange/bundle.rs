@@ -9,6 +9,7 @@ mod create;
 mod files;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
+mod gate;
 mod images;
 mod import;
 mod index;
@@ -101,7 +102,11 @@ pub(crate) struct Row {
     pub(crate) name: String,
     pub(crate) digest: Option<Digest>,
     pub(crate) status: Status,
+    /// Why it failed, or why the image of a kept tag is not stored.
     pub(crate) reason: Option<String>,
+    /// Why the registry's pull gate stops an imported image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pull: Option<String>,
 }
 
 impl Row {
@@ -111,6 +116,7 @@ impl Row {
             digest: digest.cloned(),
             status: *result.as_ref().unwrap_or(&Status::Failed),
             reason: result.err().as_deref().map(printable),
+            pull: None,
         }
     }
 }

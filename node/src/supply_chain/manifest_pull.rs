@@ -11,6 +11,9 @@ use crate::base::error::RegistryError;
 use crate::content::registry::{Registry, StoredManifest};
 use crate::supply_chain::gate::{Gate, Pull, PullError};
 
+/// The user agent with which `image copy` reads its source.
+pub(crate) const COPY_AGENT: &str = "roadstead-copy";
+
 /// A client's request for a manifest.
 pub(crate) struct PullRequest<'a> {
     pub(crate) repository: &'a RepositoryName,
@@ -42,6 +45,10 @@ pub(crate) struct Puller {
 impl Puller {
     pub(crate) fn new(registry: Registry, gate: Gate) -> Self {
         Self { registry, gate }
+    }
+
+    pub(crate) fn gate(&self) -> &Gate {
+        &self.gate
     }
 
     /// Returns the requested manifest if the gate admits it (end-3).

@@ -147,7 +147,8 @@ def load(world, receiver, bundle, was_interrupted=False):
     for tag, row in rows.items():
         status, image = row["status"], ledger.images[next(iter(bundle.tags[tag])).digest]
         require(is_permitted(world, site, bundle, tag, status, was_interrupted), f"{site.name} may not report {row}")
-        if status in ("failed", "expired"):
+        # A kept tag has a reason if its image is not stored.
+        if status == "expired" or row["reason"]:
             continue
         for child in image.children:
             arrived(child.digest)

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::response::{body, header};
-use super::sites::{EXPIRED, PULLED, PUSH_TIME, STATE, State, TAG_TIME, TagTimes};
+use super::sites::{EXPIRED, GATE, PULLED, PUSH_TIME, Question, STATE, State, TAG_TIME, TagTimes};
 use super::transport::Call;
 use super::{Client, Error, optional};
 use crate::base::error::limits::MANIFEST_BYTES_MAX;
@@ -122,7 +122,50 @@ impl Client {
         name: &RepositoryName,
         reference: &Reference,
     ) -> Result<Head, Error> {
-        let mut call = self.manifest_call(Method::HEAD, name, reference);
+        let call = self.manifest_call(Method::HEAD, name, reference);
+        self.resolve_by(call, name, reference).await
+    }
+
+    /// A `HEAD` with a token for pushing, which is how a registry without access rules knows a pusher.
+    fn pusher_call(&self, name: &RepositoryName, reference: &Reference) -> Call {
+        let put = self.manifest_call(Method::PUT, name, reference);
+        let mut call = put.with_method(Method::HEAD);
+        call.headers = put.headers;
+        call
+    }
+
+    /// Resolves a reference that the client is about to push.
+    pub(crate) async fn resolve_target(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Head, Error> {
+        let call = self.pusher_call(name, reference);
+        self.resolve_by(call, name, reference).await
+    }
+
+    /// Returns `None` for no, and if the registry does not answer such questions.
+    pub(crate) async fn ask_gate(
+        &self,
+        question: Question,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<String>, Error> {
+        let mut call = self.pusher_call(name, &Reference::Digest(digest.clone()));
+        call.headers.push((GATE, question.as_str().to_owned()));
+        match self.send(&call).await {
+            Ok(response) => Ok(header(&response, GATE).map(str::to_owned)),
+            Err(error) if error.is_transient() => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+
+    async fn resolve_by(
+        &self,
+        mut call: Call,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Head, Error> {
         call.headers.push((TAG_TIME, "0".to_owned()));
         let response = self.head_or_get(&call).await?;
         let digest = match digest_of(reference, &response) {

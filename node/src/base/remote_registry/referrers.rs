@@ -45,6 +45,18 @@ impl Head {
 }
 
 impl Client {
+    /// Returns the artifact type of a referrer, if the registry lists it.
+    pub(crate) async fn referrer_type(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+        referrer: &Digest,
+    ) -> Option<String> {
+        let listed = self.referrers_api(name, subject).await.ok()??;
+        let found = listed.into_iter().find(|it| it.digest == *referrer);
+        found?.artifact_type
+    }
+
     pub(crate) async fn referrers(
         &self,
         name: &RepositoryName,

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 /// How the user agent of replication begins. Its reads are not pulls.
 pub(crate) const AGENT: &str = "roadstead-replication";
 
-/// How the user agent of `roadstead bundle` begins. It reads like replication, but has none of its
-/// exemptions from the pull gate.
+/// How the user agent of `roadstead bundle` begins. It reads like replication, but the pull gate
+/// decides each of its `GET` requests as for any client.
 pub(crate) const BUNDLE_AGENT: &str = "roadstead-bundle";
 
 /// The time that resolves conflicts over a tag, in Unix milliseconds. Roadstead returns this header
@@ -28,6 +28,33 @@ pub(crate) const EXPIRED: &str = "roadstead-expired";
 
 /// Why the pull gate refused a request. A response to `HEAD` has no body to say so.
 pub(crate) const REFUSAL: &str = "roadstead-refusal";
+
+/// In a pusher's `HEAD` for a digest, names a [`Question`]. The response has the same header if the
+/// answer is yes.
+pub(crate) const GATE: &str = "roadstead-gate";
+
+/// What an import asks the pull gate about a repository and a digest, which need not be stored.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Question {
+    /// Does the repository have an enforced rule?
+    Rules,
+    /// Does a block list name this manifest or blob? The answer is the reason.
+    Blocked,
+    /// Would an ordinary pull fail? The answer is `refused` or `waiting`, and the reason.
+    Stopped,
+}
+
+impl Question {
+    pub(crate) const ALL: [Self; 3] = [Self::Rules, Self::Blocked, Self::Stopped];
+
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Rules => "rules",
+            Self::Blocked => "blocked",
+            Self::Stopped => "stopped",
+        }
+    }
+}
 
 /// The times that travel with a copied tag.
 #[derive(Debug, Clone, Copy)]

@@ -18,14 +18,23 @@ fn number(rows: &[Row], status: Status) -> u64 {
 }
 
 fn outcome(row: &Row, is_dry_run: bool) -> String {
-    match row.status {
+    let status = match row.status {
         Status::Included => "included".to_owned(),
         Status::Imported if is_dry_run => "would be imported".to_owned(),
         Status::Imported => "imported".to_owned(),
         Status::Unchanged => "unchanged".to_owned(),
-        Status::Kept => "kept: the registry's tag is newer; --force replaces it".to_owned(),
+        Status::Kept => match &row.reason {
+            Some(why) => {
+                format!("kept: the registry's tag is newer; this image is not stored: {why}")
+            }
+            None => "kept: the registry's tag is newer; --force replaces it".to_owned(),
+        },
         Status::Expired => "expired: retention removed it here; --force restores it".to_owned(),
         Status::Failed => format!("failed: {}", row.reason.as_deref().unwrap_or_default()),
+    };
+    match &row.pull {
+        Some(pull) => format!("{status}; pull {pull}"),
+        None => status,
     }
 }
 
@@ -101,7 +110,18 @@ pub(super) fn created(created: &Created) -> Report {
     }
 }
 
-pub(super) fn imported(imported: Imported) -> Report {
+pub(super) fn imported(mut imported: Imported) -> Report {
+    let is_refused = |row: &&Row| {
+        row.pull
+            .as_ref()
+            .is_some_and(|it| it.starts_with("refused"))
+    };
+    let refused = imported.images.iter().filter(is_refused).count() as u64;
+    if refused > 0 {
+        let images = count(refused, "image");
+        let warning = format!("the registry's pull gate refuses {images} of this import");
+        imported.warnings.push(warning);
+    }
     let (rows, totals) = (&imported.images, &imported.totals);
     let mut text = table(rows, imported.is_dry_run);
     let (import, upload) = match imported.is_dry_run {
@@ -129,7 +149,7 @@ pub(super) fn imported(imported: Imported) -> Report {
         signature(imported.signature)
     );
     if imported.is_dry_run {
-        text += "\na dry run does not check quotas or read-only mode";
+        text += "\na dry run does not check quotas, read-only mode, or whether signatures and scans pass";
     }
     Report {
         document: json!(imported),

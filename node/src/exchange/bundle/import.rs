@@ -13,10 +13,11 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::contents::Entry;
+use super::gate::Gate;
 use super::images::{self, Image};
 use super::limits::TRANSFERS_MAX;
 use super::uploads::{Totals, Uploads};
-use super::{Bundle, Error, Row, Signature, Status, unthrottled};
+use super::{Bundle, Error, Row, Signature, Status, printable, unthrottled};
 use crate::base::remote_registry::sites::TagTimes;
 use crate::base::remote_registry::{Client, Document, Head, cosign_subject, optional};
 
@@ -69,6 +70,7 @@ pub(crate) async fn import(
             bundle: &bundle,
             options,
             uploads: &uploads,
+            gate: Gate::new(client, &bundle.manifests, name.clone()),
             name,
         };
         importer.run(images)
@@ -102,6 +104,7 @@ struct Importer<'a> {
     bundle: &'a Bundle,
     options: &'a Import,
     uploads: &'a Uploads<'a>,
+    gate: Gate<'a>,
     name: RepositoryName,
 }
 
@@ -117,18 +120,24 @@ impl Importer<'_> {
         images.sort_by_key(|it| it.root.tag_time);
         let mut rows = Vec::new();
         for image in images {
-            let result = match Box::pin(self.import(image)).await {
-                Ok(status) => Ok(status),
-                Err(error) => Err(error.into_reason(self.client).await?),
+            let (result, unstored) = match Box::pin(self.import(image)).await {
+                Ok((status, unstored)) => (Ok(status), unstored),
+                Err(error) => (Err(error.into_reason(self.client).await?), None),
             };
             let root = Entry::new(&self.name, image.root.tag.clone(), &image.root.digest);
-            rows.push(Row::new(&root.name(), Some(&root.digest), result));
+            let mut row = Row::new(&root.name(), Some(&root.digest), result);
+            if let Some(reason) = unstored {
+                row.reason = Some(printable(&reason));
+            } else if row.status == Status::Imported {
+                row.pull = Box::pin(self.gate.stop(image, self.options.is_dry_run)).await;
+            }
+            rows.push(row);
         }
         Ok(rows)
     }
 
     async fn resolve(&self, reference: &Reference) -> Result<Option<Head>, Error> {
-        match optional(unthrottled(|| self.client.resolve(&self.name, reference)).await) {
+        match optional(unthrottled(|| self.client.resolve_target(&self.name, reference)).await) {
             // The response to `HEAD` does not say which permission is missing.
             Err(error) if error.is_denied() => self.check_push().await.and(Err(error.into())),
             head => Ok(head?),
@@ -139,10 +148,11 @@ impl Importer<'_> {
         Ok(unthrottled(|| self.client.check_push(&self.name)).await?)
     }
 
-    async fn import(&self, image: &Image) -> Result<Status, Error> {
+    /// Also returns why the image of a kept tag is not stored, if it is not.
+    async fn import(&self, image: &Image) -> Result<(Status, Option<String>), Error> {
         let withheld = self.plan(&image.root).await?.withheld;
         if let Some(status) = withheld.filter(|it| *it != Status::Kept) {
-            return Ok(status);
+            return Ok((status, None));
         }
         for digest in self.bundle.lost_manifests(image) {
             if self
@@ -167,17 +177,23 @@ impl Importer<'_> {
             }
         }
         if steps.is_empty() {
-            return Ok(withheld.unwrap_or(Status::Unchanged));
+            return Ok((withheld.unwrap_or(Status::Unchanged), None));
         }
         self.check_push().await?;
-        let transfers = match self.uploads.find(&self.name, blobs).await {
-            // Nothing depends on an image that the registry has replaced.
-            Err(Error::Image(_)) if withheld.is_some() => return Ok(Status::Kept),
+        let transfers = async {
+            self.gate.check_unblocked(image).await?;
+            self.uploads.find(&self.name, blobs).await
+        };
+        let transfers = match transfers.await {
+            // No tag depends on an image that the registry has replaced.
+            Err(Error::Image(reason)) if withheld.is_some() => {
+                return Ok((Status::Kept, Some(reason)));
+            }
             transfers => transfers?,
         };
         self.uploads.transfer(&self.name, transfers).await?;
         if self.options.is_dry_run {
-            return Ok(withheld.unwrap_or(Status::Imported));
+            return Ok((withheld.unwrap_or(Status::Imported), None));
         }
         let mut withheld = withheld;
         for step in steps {
@@ -194,7 +210,7 @@ impl Importer<'_> {
                 withheld = plan.withheld;
             }
         }
-        Ok(withheld.unwrap_or(Status::Imported))
+        Ok((withheld.unwrap_or(Status::Imported), None))
     }
 
     fn document(&self, step: &Entry) -> Result<&Rc<Document>, Error> {

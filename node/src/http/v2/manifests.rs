@@ -121,6 +121,9 @@ pub(crate) async fn head(
     if let Some(response) = sites::expiry(shared, request, name, reference).await? {
         return Ok(response);
     }
+    if let Some(response) = sites::gate_answer(shared, request, name, reference).await? {
+        return Ok(response);
+    }
     let pulled = match pull(shared, request, name, reference).await {
         Ok(pulled) => pulled,
         Err(error) => return refuse(shared, request, (name, reference), error),

@@ -6,11 +6,12 @@ use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::sites::{
-    AGENT, BUNDLE_AGENT, EXPIRED, PULLED, PUSH_TIME, STATE, TAG_TIME, TagTimes,
+    AGENT, BUNDLE_AGENT, EXPIRED, GATE, PULLED, PUSH_TIME, Question, STATE, TAG_TIME, TagTimes,
 };
 use crate::content::registry::{Provenance, replicas};
-use crate::http::Shared;
+use crate::http::limits::REASON_PHRASE_BYTES_MAX;
 use crate::http::response::NO_CACHE;
+use crate::http::{Shared, guard};
 
 pub(in crate::http) fn is_replication(request: &HttpRequest) -> bool {
     let agent = request.headers().get(USER_AGENT);
@@ -87,6 +88,34 @@ pub(super) async fn expiry(
             .insert_header((CACHE_CONTROL, NO_CACHE))
             .finish()
     }))
+}
+
+/// Returns the response to a `HEAD` that has a pusher's question for the pull gate.
+pub(super) async fn gate_answer(
+    shared: &Shared,
+    request: &HttpRequest,
+    name: &RepositoryName,
+    reference: &Reference,
+) -> Result<Option<HttpResponse>, RegistryError> {
+    let question = request.headers().get(GATE).and_then(|value| {
+        let mut known = Question::ALL.into_iter();
+        known.find(|it| it.as_str().as_bytes() == value.as_bytes())
+    });
+    let (Some(question), Reference::Digest(digest)) = (question, reference) else {
+        return Ok(None);
+    };
+    if !guard::principal(request)?.is_pusher(name.as_str()) {
+        return Ok(None);
+    }
+    Box::pin(shared.registry.check_metadata()).await?;
+    let mut response = HttpResponse::NoContent();
+    response.insert_header((CACHE_CONTROL, NO_CACHE));
+    if let Some(answer) = Box::pin(shared.puller.gate().answer(question, name, digest)).await? {
+        let mut answer = answer.replace(|it: char| it != ' ' && !it.is_ascii_graphic(), "?");
+        answer.truncate(REASON_PHRASE_BYTES_MAX);
+        response.insert_header((GATE, answer));
+    }
+    Ok(Some(response.finish()))
 }
 
 /// Adds the tag time and replication state that a `HEAD` requests, once `reference` has resolved to

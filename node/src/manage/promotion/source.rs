@@ -14,10 +14,11 @@ use super::limits::{
 use crate::auth::Principal;
 use crate::base::error::{OperationError, RegistryError};
 use crate::base::remote_registry::{Document, cosign_tags};
+use crate::content::gate_rules::describe_attachment;
 use crate::content::registry::StoredManifest;
 use crate::exchange::pull_through::CachedRepository;
 use crate::supply_chain::gate::PullError;
-use crate::supply_chain::manifest_pull::PullRequest;
+use crate::supply_chain::manifest_pull::{COPY_AGENT, PullRequest};
 
 /// One manifest of an image.
 pub(super) struct Part {
@@ -73,6 +74,7 @@ pub(super) async fn read(
         seen: HashSet::new(),
         blobs: BTreeMap::new(),
         manifest_bytes: 0,
+        attachment: None,
     };
     let Some(root) = reader.pull(reference).await? else {
         return Ok(None);
@@ -113,6 +115,8 @@ struct Reader<'a> {
     /// Whether each blob is required.
     blobs: BTreeMap<Digest, bool>,
     manifest_bytes: usize,
+    /// The type or tag of the attachment that is being read.
+    attachment: Option<String>,
 }
 
 impl Reader<'_> {
@@ -131,7 +135,7 @@ impl Reader<'_> {
             repository: self.name,
             reference: &reference,
             principal: self.principal,
-            user_agent: "",
+            user_agent: COPY_AGENT,
             accepts_several: true,
             body_max: Some(u64::MAX),
             is_recorded: false,
@@ -140,8 +144,22 @@ impl Reader<'_> {
             Ok(pulled) => Ok(Some(parse(pulled.manifest)?)),
             Err(PullError::Registry(RegistryError::ManifestUnknown(_))) => Ok(None),
             // A denial may be wrong if the upstream's signatures could not be fetched.
-            Err(PullError::Registry(error)) => Err(prefetched.err().unwrap_or(error).into()),
-            Err(PullError::Waiting(message)) => Err(OperationError::Conflict(message)),
+            Err(PullError::Registry(error)) => match prefetched.err().unwrap_or(error) {
+                RegistryError::Denied(message) => {
+                    Err(RegistryError::Denied(self.explain(message)).into())
+                }
+                error => Err(error.into()),
+            },
+            Err(PullError::Waiting(message)) => {
+                Err(OperationError::Conflict(self.explain(message)))
+            }
+        }
+    }
+
+    fn explain(&self, refusal: String) -> String {
+        match &self.attachment {
+            Some(label) => describe_attachment(label, &refusal),
+            None => refusal,
         }
     }
 
@@ -212,10 +230,15 @@ impl Reader<'_> {
             // The target gets the scanner's verdict at once, and its reports from a scan of its own.
             if !scans::is_own(&referrer.manifest) {
                 let digest = referrer.digest.parse().map_err(RegistryError::from)?;
+                self.attachment = Some(match referrer.manifest.artifact_type.as_str() {
+                    "" => "without a type".to_owned(),
+                    kind => kind.to_owned(),
+                });
                 self.add_by_digest(&digest, 0).await?;
             }
         }
         for tag in cosign_tags(subject) {
+            self.attachment = Some(tag.to_string());
             if let Some(document) = self.pull(&Reference::Tag(tag.clone())).await? {
                 self.add(document, Some(tag), 0).await?;
             }

@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use roadstead_proto::{Reference, RepositoryName};
+use roadstead_cluster::read;
+use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::results::Subject;
 use super::{Gate, Violation, outcome_of};
 use crate::base::error::RegistryError;
+use crate::base::remote_registry::sites::Question;
 use crate::content::gate_rules::{Check, Rule};
 
 /// What the pull gate does when a client without an exemption pulls a manifest.
@@ -67,6 +69,38 @@ impl Gate {
             .find(|it| any(it.0))
             .map_or("allowed", |it| it.1);
         Ok(Decision { result, violations })
+    }
+
+    /// Returns `None` for no. A manifest that is not stored yet is judged only by its signatures.
+    pub(crate) async fn answer(
+        &self,
+        question: Question,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<String>, RegistryError> {
+        let mut rules = self.registry.pull_rules().matching(repository.as_str())?;
+        rules.retain(|rule| !rule.is_audit);
+        match question {
+            Question::Rules => Ok((!rules.is_empty()).then(|| "true".to_owned())),
+            Question::Blocked => {
+                let suffix = rules.iter().find_map(|rule| rule.blocks(digest.as_str()));
+                Ok(suffix.map(|suffix| format!("{digest} is blocked{suffix}")))
+            }
+            Question::Stopped => {
+                let row = self
+                    .registry
+                    .read_rows(|view| read::manifest(view, repository.as_str(), digest.as_str()))?;
+                rules.retain(|rule| row.is_some() || rule.check() == Check::Signatures);
+                let subject = Subject::new(repository, digest.as_str());
+                let reference = Reference::Digest(digest.clone());
+                let breaches = self.breaches(&rules, &subject, &reference).await?;
+                let first = |result: &str, word: &str| {
+                    let breach = breaches.iter().find(|it| it.result == result)?;
+                    Some(format!("{word}: it {}", breach.reason))
+                };
+                Ok(first("denied", "refused").or_else(|| first("waiting", "waiting")))
+            }
+        }
     }
 
     pub(super) async fn breaches(

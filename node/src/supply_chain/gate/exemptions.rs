@@ -1,5 +1,5 @@
-//! The requests and manifests to which a rule does not apply. Only a deletion is exempt from the
-//! block list.
+//! The requests and manifests to which a rule does not apply. Only a deletion, and the `HEAD` with
+//! which an import looks at the tag that it replaces, are exempt from the block list.
 //!
 //! A user agent grants nothing by itself. It only keeps a rule in force for the container runtime
 //! of an account that may push.
@@ -13,10 +13,11 @@ use super::results::Subject;
 use super::{Gate, Violation};
 use crate::auth::Principal;
 use crate::base::error::RegistryError;
-use crate::base::remote_registry::sites::AGENT as REPLICATION;
+use crate::base::remote_registry::sites::{AGENT as REPLICATION, BUNDLE_AGENT};
 use crate::config::sign_in::Namespace;
 use crate::content::gate_rules::metrics::Outcome;
 use crate::content::gate_rules::{Check, Rule};
+use crate::supply_chain::manifest_pull::COPY_AGENT;
 use crate::supply_chain::signatures::is_attached;
 
 /// Tools that read a manifest to sign it.
@@ -81,7 +82,7 @@ impl Gate {
             return Ok(true);
         }
         Ok(match rule.check() {
-            Check::Blocklist => false,
+            Check::Blocklist => pull.is_head && pull.is_from(&[BUNDLE_AGENT]) && pull.is_pusher(),
             Check::Signatures => pull.is_step_of_push() && pull.is_pusher(),
             Check::MinimumAge | Check::Vulnerabilities => {
                 let is_runtime = pull.accepts_several && pull.is_from(&RUNTIMES);
@@ -108,6 +109,10 @@ impl Gate {
         pull: &Pull<'_>,
         violation: &Violation,
     ) -> Result<bool, RegistryError> {
+        // A pipeline must not take an image past the gate by copying it right after its push.
+        if pull.is_from(&[COPY_AGENT, BUNDLE_AGENT]) {
+            return Ok(false);
+        }
         let is_waiting = matches!(violation, Violation::Waiting(..));
         let is_by_digest = matches!(pull.reference, Reference::Digest(_));
         let may_be_anonymous = match rule.check() {
