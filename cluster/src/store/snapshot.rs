@@ -194,6 +194,7 @@ fn name_of(meta: &SnapshotMeta) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::consensus::CommittedLeaderId;
 
     fn applied(index: u64) -> Applied {
         let leader = CommittedLeaderId::from(1);

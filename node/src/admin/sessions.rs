@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 
 use super::limits::QUORUM_PROBE_TIMEOUT;
 use super::{RpcResult, gateway, status};
-use crate::auth::accounts::{AccountError, Accounts};
+use crate::auth::accounts::{AccountError, Accounts, Agent};
 use crate::auth::{Credentials, Principal};
 use crate::config::Role;
 
@@ -41,7 +41,7 @@ impl Sessions for Service {
             .and_then(Principal::password_login);
         let mut session = String::new();
         if let (Some(accounts), Some((user, login))) = (&self.accounts, login) {
-            let started = context(&request).scope(accounts.sign_in(user, login));
+            let started = context(&request).scope(accounts.sign_in(user, login, Agent::Cli));
             session = started.await.map_err(failed)?;
         }
         Ok(Response::new(SignInResponse {

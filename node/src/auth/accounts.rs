@@ -56,9 +56,9 @@ impl Kind {
         user: &str,
         description: &str,
         lifetime: Duration,
+        digits: &str,
     ) -> Result<(String, Credential), RegistryError> {
-        let owner = URL_SAFE_NO_PAD.encode(user);
-        let secret = format!("{}{}{owner}", self.prefix(), random::<SECRET_BYTES>()?);
+        let secret = format!("{}{digits}{}", self.prefix(), URL_SAFE_NO_PAD.encode(user));
         let now = unix_ms();
         let credential = Credential {
             id: random::<8>()?,
@@ -77,6 +77,26 @@ impl Kind {
             .strip_prefix(self.prefix().as_bytes())?
             .get(2 * SECRET_BYTES..)?;
         String::from_utf8(URL_SAFE_NO_PAD.decode(encoded).ok()?).ok()
+    }
+}
+
+/// What holds a session. The registry API accepts only those of the CLI as a password.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Agent {
+    Browser,
+    Cli,
+}
+
+impl Agent {
+    /// The digits of a CLI's secret are in upper case. The stored hash covers that, and older
+    /// releases accept either case.
+    pub(super) fn of(secret: &[u8]) -> Option<Self> {
+        let digits = secret.strip_prefix(Kind::Session.prefix().as_bytes())?;
+        let mut digits = digits.get(..2 * SECRET_BYTES)?.iter();
+        Some(match digits.any(u8::is_ascii_uppercase) {
+            true => Self::Cli,
+            false => Self::Browser,
+        })
     }
 }
 
@@ -279,7 +299,12 @@ impl Accounts {
     }
 
     /// Starts a session and returns its secret.
-    pub(crate) async fn sign_in(&self, user: &User, login: Login) -> Result<String, AccountError> {
+    pub(crate) async fn sign_in(
+        &self,
+        user: &User,
+        login: Login,
+        agent: Agent,
+    ) -> Result<String, AccountError> {
         let (subject, stamp) = match login {
             Login::Password(stamp) => (
                 String::new(),
@@ -288,8 +313,12 @@ impl Accounts {
             Login::Oidc(subject) => (subject, String::new()),
         };
         let has_admission = !subject.is_empty() && self.has_level(PROVENANCE_LEVEL).await?;
+        let mut digits = random::<SECRET_BYTES>()?;
+        if agent == Agent::Cli {
+            digits.make_ascii_uppercase();
+        }
         let (secret, session) =
-            Kind::Session.generate(&user.name, &stamp, self.users.session_lifetime)?;
+            Kind::Session.generate(&user.name, &stamp, self.users.session_lifetime, &digits)?;
         let sign_in = SignIn {
             subject,
             groups: user.groups.clone(),
@@ -347,8 +376,12 @@ impl Accounts {
                 .check()
                 .map_err(|_| AccountError::TooManyNewTokens)?;
         }
-        let (secret, token) =
-            Kind::PersonalToken.generate(&session.user.name, description, lifetime)?;
+        let (secret, token) = Kind::PersonalToken.generate(
+            &session.user.name,
+            description,
+            lifetime,
+            &random::<SECRET_BYTES>()?,
+        )?;
         let create = CreateToken {
             session_id: session.credential_id.clone(),
             token: Some(Credential { limits, ..token }),

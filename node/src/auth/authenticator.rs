@@ -8,7 +8,7 @@ use jsonwebtoken::dangerous::insecure_decode_claims;
 use roadstead_cluster::Metadata;
 use serde_json::Value;
 
-use super::accounts::{Accounts, Holder, Kind};
+use super::accounts::{Accounts, Agent, Holder, Kind};
 use super::issuer::Issuer;
 use super::passwords::Passwords;
 use super::principal::{Identity, Proof};
@@ -276,7 +276,10 @@ impl Authenticator {
             return Ok(self.personal_token(holder));
         }
         // Commands that use the registry API have only the session that `roadstead login` saved.
-        if Kind::Session.owner(password).is_some() {
+        if let Some(agent) = Agent::of(password) {
+            if agent == Agent::Browser {
+                return Err(AuthError::InvalidCredentials);
+            }
             let session = Box::pin(accounts.by_secret(Kind::Session, password, intent)).await?;
             return Ok(self.by_session(&session.ok_or(ENDED)?));
         }

@@ -11,9 +11,6 @@ use crate::base::error::RegistryError;
 use crate::content::registry::{Registry, StoredManifest};
 use crate::supply_chain::gate::{Gate, Pull, PullError};
 
-/// The user agent with which `image copy` reads its source.
-pub(crate) const COPY_AGENT: &str = "roadstead-copy";
-
 /// A client's request for a manifest.
 pub(crate) struct PullRequest<'a> {
     pub(crate) repository: &'a RepositoryName,

@@ -9,6 +9,9 @@ pub(crate) const AGENT: &str = "roadstead-replication";
 /// decides each of its `GET` requests as for any client.
 pub(crate) const BUNDLE_AGENT: &str = "roadstead-bundle";
 
+/// The user agent with which `image copy` reads its source.
+pub(crate) const COPY_AGENT: &str = "roadstead-copy";
+
 /// The time that resolves conflicts over a tag, in Unix milliseconds. Roadstead returns this header
 /// from a `HEAD` that has it, and ignores a `PUT` whose value is older than that of the tag.
 pub(crate) const TAG_TIME: &str = "roadstead-tag-time";

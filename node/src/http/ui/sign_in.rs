@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use super::{Layout, Visit, WebError, format, render, with_status};
-use crate::auth::accounts::{AccountError, Accounts, Holder, Login};
+use crate::auth::accounts::{AccountError, Accounts, Agent, Holder, Login};
 use crate::auth::limits::{OIDC_FLOW_LIFETIME, RETURN_PATH_BYTES_MAX};
 use crate::auth::oidc::Oidc;
 use crate::auth::secret::random;
@@ -156,7 +156,9 @@ impl Attempt<'_> {
             Login::Oidc(_) => "oidc",
         };
         let context = context_of(&user.name, credential.to_owned());
-        let secret = context.scope(self.accounts.sign_in(user, login)).await;
+        let secret = context
+            .scope(self.accounts.sign_in(user, login, Agent::Browser))
+            .await;
         let secret = secret.inspect_err(
             |error| tracing::warn!(user = user.name, %client, %error, "sign-in failed"),
         )?;

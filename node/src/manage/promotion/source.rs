@@ -13,12 +13,13 @@ use super::limits::{
 };
 use crate::auth::Principal;
 use crate::base::error::{OperationError, RegistryError};
+use crate::base::remote_registry::sites::COPY_AGENT;
 use crate::base::remote_registry::{Document, cosign_tags};
 use crate::content::gate_rules::describe_attachment;
 use crate::content::registry::StoredManifest;
 use crate::exchange::pull_through::CachedRepository;
 use crate::supply_chain::gate::PullError;
-use crate::supply_chain::manifest_pull::{COPY_AGENT, PullRequest};
+use crate::supply_chain::manifest_pull::PullRequest;
 
 /// One manifest of an image.
 pub(super) struct Part {

@@ -13,11 +13,10 @@ use super::results::Subject;
 use super::{Gate, Violation};
 use crate::auth::Principal;
 use crate::base::error::RegistryError;
-use crate::base::remote_registry::sites::{AGENT as REPLICATION, BUNDLE_AGENT};
+use crate::base::remote_registry::sites::{AGENT as REPLICATION, BUNDLE_AGENT, COPY_AGENT};
 use crate::config::sign_in::Namespace;
 use crate::content::gate_rules::metrics::Outcome;
 use crate::content::gate_rules::{Check, Rule};
-use crate::supply_chain::manifest_pull::COPY_AGENT;
 use crate::supply_chain::signatures::is_attached;
 
 /// Tools that read a manifest to sign it.
