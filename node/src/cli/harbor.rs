@@ -27,7 +27,7 @@ is unreachable; 7 Harbor or the node refused; 8 complete, but with problems.";
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES, group = ArgGroup::new("step").required(true))]
 pub(super) struct Arguments {
-    /// Address of Harbor, such as https://harbor.example.com.
+    /// Address of Harbor, such as `https://harbor.example.com`.
     #[arg(value_name = "URL")]
     url: String,
     /// Name of a Harbor administrator.

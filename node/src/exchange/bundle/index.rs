@@ -17,7 +17,7 @@ pub(super) const INDEX: &str = "index.json";
 const NAME: &str = "org.opencontainers.image.ref.name";
 /// Docker and Hauler record the full name here.
 const CONTAINERD_NAME: &str = "io.containerd.image.name";
-/// Marks an index that [`write`] made.
+/// Marks an index that [`write()`] made.
 const OWN: &str = "io.roadstead.bundle";
 
 /// Returns an index in which referrers have no name, as in the layouts of ORAS.
