@@ -84,6 +84,8 @@ class Cluster(Proxied):
         for name, ip in NODES.items():
             home = cls.setup / "nodes" / name
             config = re.sub(r"/(etc|var/lib)/roadstead", str(home), (home / "config.yml").read_text())
+            # Without http.host, URLs are built from the headers that the proxy sets.
+            config = re.sub(r"(?m)^  host: .*\n", "", config)
             # The nodes share a machine, so each listens on its own address.
             config = re.sub(r'(?<=[" ])(127\.0\.0\.1)?(:\d+)', rf"{ip}\2", config)
             # The proxy has the admin port on all addresses.

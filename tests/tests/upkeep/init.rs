@@ -104,7 +104,10 @@ fn check(nodes: &[&str]) {
             .send()
             .expect(401);
         as_admin("POST", &upload).body("layer").send().expect(201);
-        client.get(&blob).expect(401);
+        let challenge = client.get(&blob).expect(401);
+        let public = if nodes.len() > 1 { proxy } else { port };
+        let realm = format!("https://127.0.0.1:{public}/v2/token");
+        assert!(challenge.header("www-authenticate").contains(&realm));
         assert_eq!(as_admin("GET", &blob).send().expect(200).body, b"layer"[..]);
     }
     for node in nodes {

@@ -27,6 +27,17 @@ pub(super) fn address(host: &str, port: u16) -> String {
     }
 }
 
+/// Returns the host and port with which the names of images begin.
+fn registry(arguments: &Arguments) -> String {
+    let port = if arguments.is_cluster() {
+        arguments.proxy_port
+    } else {
+        arguments.port
+    };
+    let address = address(&arguments.host, port);
+    address.strip_suffix(":443").unwrap_or(&address).to_owned()
+}
+
 /// A loopback host listens only on its own address. Other names may resolve to the address of a
 /// NAT gateway, so they listen on all interfaces.
 pub(super) fn listener(host: &str, port: u16) -> String {
@@ -70,6 +81,8 @@ secrets:
   keyfile: {secrets_key}
 http:
   addr: {addr}
+  # The URL at which clients reach the registry.
+  host: {url}
   tls:
     certificate: {certificate}
     key: {key}
@@ -94,6 +107,7 @@ cluster:
         secrets_key = file("secrets.key"),
         admin = json!(arguments.admin),
         addr = json!(listener(host, arguments.port)),
+        url = json!(format!("https://{}", registry(arguments))),
         admin_addr = json!(listener(host, arguments.admin_port)),
         metrics_addr = json!(listener(host, arguments.metrics_port())),
         certificate = file("https.pem"),
@@ -197,15 +211,14 @@ pub(super) fn steps(arguments: &Arguments) -> String {
         data_dir,
         ..
     } = arguments;
-    let (port, balancer) = if arguments.is_cluster() {
-        (arguments.proxy_port, "On the machine that has the name")
+    let balancer = if arguments.is_cluster() {
+        "On the machine that has the name"
     } else {
-        (arguments.port, "Optionally, to serve another port of")
+        "Optionally, to serve another port of"
     };
     let metrics_port = arguments.metrics_port();
     let admin_api = address(host, arguments.admin_port);
-    let registry = address(host, port);
-    let registry = registry.strip_suffix(":443").unwrap_or(&registry);
+    let registry = registry(arguments);
     let store = match (&arguments.shared_directory, &arguments.s3_bucket) {
         (Some(shared), _) => {
             format!("   The user needs the same ID on every node, and write access to {shared}.\n")
@@ -217,8 +230,10 @@ pub(super) fn steps(arguments: &Arguments) -> String {
     };
     let proxies = if arguments.is_cluster() && arguments.proxies.is_empty() {
         "   Add its address to http.trustedproxies in each config.yml.\n"
-    } else {
+    } else if arguments.is_cluster() {
         ""
+    } else {
+        "   Then change the port of http.host in config.yml.\n"
     };
     format!(
         "\
