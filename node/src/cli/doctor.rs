@@ -1,5 +1,6 @@
 //! `roadstead doctor`: checks a running registry, and prints a remedy for each finding.
 
+mod balancer;
 mod bundle;
 
 use std::ops::RangeInclusive;
@@ -59,8 +60,9 @@ impl Facts {
     }
 
     /// Returns the cluster's conditions. Those that nodes evaluate only periodically are evaluated
-    /// again, so that the result includes the operator's last command.
-    fn conditions(&self) -> Vec<Condition> {
+    /// again, so that the result includes the operator's last command. `seen` are those that only
+    /// this machine can find.
+    fn conditions(&self, seen: Found) -> Vec<Condition> {
         let reported = conditions_of(&self.cluster);
         let mut found = Found(reported.clone());
         let is_store_usable = !reported
@@ -88,6 +90,7 @@ impl Facts {
         }
         self.backlogs.check(&mut found);
         self.check_own_clock(&mut found);
+        found.0.extend(seen.0);
         found.finish(&reported)
     }
 
@@ -119,8 +122,9 @@ fn check_of(condition: &Condition) -> &'static str {
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&arguments.options).await?;
+    let seen = Box::pin(balancer::check(&node, &arguments.options.target()?)).await;
     let facts = Box::pin(gather(node, arguments.bundle.is_some())).await?;
-    let conditions = facts.conditions();
+    let conditions = facts.conditions(seen);
     // A project's condition is shown, but fails no check of the cluster.
     let (findings, notes): (Vec<_>, Vec<_>) =
         conditions.iter().partition(|it| it.project.is_empty());

@@ -8,6 +8,7 @@ use roadstead_tests::{Group, Registry, Setup, process};
 use serde_json::{Value, json};
 
 use super::scenario::{eventually, findings, wait_for_finding};
+use crate::administration::remote::{self, Operator};
 
 #[test]
 fn a_healthy_node_passes_and_warnings_fail_only_with_strict() {
@@ -171,4 +172,44 @@ fn the_bundle_has_the_findings_and_no_secrets() {
     let path = path.join("below-a-file");
     let failed = run_cli(&registry, &["doctor", "--bundle", path.to_str().unwrap()]);
     assert!(failed.expect_exit(1).stderr.contains("cannot write"));
+}
+
+#[test]
+fn the_certificate_of_the_load_balancer_is_checked() {
+    let ca = Authority::new();
+    let (balancer_port, files) = (process::free_port(), tempfile::tempdir().unwrap());
+    let mut registry = remote::start(&ca, "");
+    assert!(registry.stop().success());
+    registry.variable(
+        "REGISTRY_HTTP_HOST",
+        &format!("https://127.0.0.1:{balancer_port}"),
+    );
+    registry.run();
+    let operator = Operator::logged_in(&registry, &ca, "ada");
+    let [certificate, key] = ["crt", "key"].map(|it| files.path().join(it));
+    for (year, expected) in [(2020, "error"), (2100, "ok")] {
+        let issued = ca.issue_until(year);
+        fs::write(&certificate, issued.certificate).unwrap();
+        fs::write(&key, issued.key).unwrap();
+        // Any server that terminates TLS will do.
+        let mut balancer = Registry::prepare(Setup::default());
+        balancer.variable("REGISTRY_HTTP_ADDR", &format!("127.0.0.1:{balancer_port}"));
+        balancer.variable(
+            "REGISTRY_HTTP_TLS_CERTIFICATE",
+            certificate.to_str().unwrap(),
+        );
+        balancer.variable("REGISTRY_HTTP_TLS_KEY", key.to_str().unwrap());
+        balancer.spawn();
+        balancer.wait_for_log(&["listening on https://"]);
+        let report = operator.run("doctor").stdout;
+        assert!(
+            report.contains(&format!("{expected:<8} certificates")),
+            "{report}"
+        );
+        assert_eq!(
+            report.contains("the certificate at https://127.0.0.1:"),
+            year == 2020,
+            "{report}"
+        );
+    }
 }

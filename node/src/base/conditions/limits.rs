@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// A certificate that expires within this time is a warning.
-pub(super) const CERTIFICATE_NOTICE: Duration = Duration::from_hours(14 * 24);
+pub(crate) const CERTIFICATE_NOTICE: Duration = Duration::from_hours(14 * 24);
 
 /// Difference between clocks that is tolerated. It exceeds the time in which a node collects
 /// the members' status, so that a slow response is not mistaken for it.

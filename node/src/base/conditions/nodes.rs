@@ -60,7 +60,7 @@ fn certificates(status: &NodeStatus, health: &NodeHealth, found: &mut Found) {
     if let Some(condition) = expiry(status, "the HTTPS certificate", expires, found) {
         condition.is_sickness = condition.is_error;
         condition.remedy = "replace the files of `http.tls`, which the node reloads; with ACME, \
-                            see the node's log"
+                            see the node's log. Check the load balancer's certificate too"
             .to_owned();
     }
     for other in status.report.iter().flat_map(|it| &it.certificates) {
