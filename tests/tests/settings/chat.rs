@@ -78,7 +78,7 @@ fn a_message_is_one_line_in_which_names_stay_text() {
         ),
         format!("Deleted `shop/app:v1` by `root`{}", link("r/shop/app")),
         format!(
-            "A quota refused content for `q/app`: 0 B of 9 B used{}",
+            "A quota refused content for `q/app`: 0 B of 9 B used, 10 B requested{}",
             link("")
         ),
     ];

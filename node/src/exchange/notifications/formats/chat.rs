@@ -13,6 +13,9 @@ use crate::exchange::notifications::limits::CHAT_VALUE_CHARS_MAX;
 
 const LINK_TEXT: &str = "Open";
 
+/// `sha256:` and twelve digits.
+const DIGEST_CHARS: usize = 19;
+
 const SEVERITIES: [&str; 5] = ["critical", "high", "medium", "low", "unknown"];
 
 enum Part {
@@ -78,9 +81,15 @@ fn line(report: &Report<'_>) -> Vec<Part> {
 fn announce(line: &mut Line, report: &Report<'_>, notice: &Notice) {
     let text = |key: &str| notice.texts.get(key).map_or("", String::as_str);
     let number = |key: &str| notice.numbers.get(key).copied();
+    // The platforms of an index share its tag.
+    let platform = match (text("index"), report.tag) {
+        ("", _) | (_, "") => "",
+        _ => notice.digest.get(..DIGEST_CHARS).unwrap_or_default(),
+    };
     match notice.action.as_str() {
         SCAN_FINISHED if text("status") == "failed" => {
             line.quote("Could not scan ", &report.reference())
+                .quote(", platform ", platform)
                 .quote(": ", text("error"));
         }
         SCAN_FINISHED => {
@@ -90,6 +99,7 @@ fn announce(line: &mut Line, report: &Report<'_>, notice: &Notice) {
             });
             let found = Some(Vec::from_iter(found).join(", ")).filter(|it| !it.is_empty());
             line.quote("Scanned ", &report.reference())
+                .quote(", platform ", platform)
                 .say(format!(": {}", found.as_deref().unwrap_or("no findings")))
                 .quote("; the scanner does not support ", text("unsupported_os"));
         }
@@ -97,6 +107,9 @@ fn announce(line: &mut Line, report: &Report<'_>, notice: &Notice) {
             line.quote("A quota refused content for ", &report.repository);
             if let (Some(used), Some(limit)) = (number("used"), number("limit")) {
                 line.say(format!(": {} of {} used", size(used), size(limit)));
+                if let Some(requested) = number("requested") {
+                    line.say(format!(", {} requested", size(requested)));
+                }
             }
         }
         REPLICATION_FAILED => {
