@@ -4,7 +4,7 @@ import json
 import re
 
 import artifacts
-from case import until
+from case import PASSWORD, USER, Node, until
 from copying import PROBLEMS, CopyTest, names, unix_ms
 from messages import json_response
 from repositories import days_ago, timestamp
@@ -144,6 +144,24 @@ class SecondRun(CopyTest):
 class Prune(CopyTest):
     def has(self, repository, manifest):
         return self.node.get(f"/v2/{repository}/manifests/{manifest.digest}")[0] == 200
+
+    def test_a_replica_follows_a_tag_that_moves_back_or_is_pruned(self):
+        self.add_shop()
+        replica = Node(self.stack)
+        rule = {"kind": "ReplicationRule", "name": "out", "direction": "push", "url": f"http://{replica.address}"}
+        self.apply({**rule, "repositories": ["shop/**"], "delete": True, "username": USER, "password": PASSWORD})
+        for tag in ("stays", "goes"):
+            self.harbor.push(f"shop/web:{tag}")
+        self.copy()
+        until("both tags are replicated", lambda: replica.tags("shop/web") == ["goes", "stays"])
+
+        self.harbor.delete("shop/web:goes")
+        self.harbor.delete("shop/web:stays")
+        earlier = self.harbor.push("shop/web:stays", pushed=days_ago(30))
+        self.prune()
+        self.assertEqual(self.digest("shop/web:stays"), earlier.digest)
+        until("the deletion is replicated", lambda: replica.tags("shop/web") == ["stays"])
+        until("the tag moves back", lambda: replica.check_whole("shop/web", "stays")[0] == earlier.digest)
 
     def test_what_harbor_deleted_goes_to_the_trash_and_what_was_pushed_here_stays(self):
         self.add_shop()

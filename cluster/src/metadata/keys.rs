@@ -527,6 +527,16 @@ pub fn tag_changes(repository: &str, tag: &str) -> Prefix<state::Presence> {
     Prefix::new(Table::TagHistory, join_prefix([repository, tag]))
 }
 
+/// Returns the prefix of the changes of all tags of a repository.
+pub(crate) fn repository_tag_changes(repository: &str) -> Prefix<state::Presence> {
+    Prefix::new(Table::TagHistory, join_prefix([repository]))
+}
+
+/// Returns the tag in a [`tag_change`] key.
+pub(crate) fn changed_tag(key: &[u8]) -> String {
+    last_part(&key[..key.len().saturating_sub(size_of::<u64>() + 1)])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

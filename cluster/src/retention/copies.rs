@@ -32,14 +32,10 @@ pub fn has_expired(
     digest: &str,
     pushed_unix_ms: Option<u64>,
 ) -> Result<bool, Fault> {
-    let is_removal = |event: Event| {
-        event.kind() == Kind::TagDelete
-            && caused(&event)
-            && event.previous_digest == digest
-            && pushed_unix_ms <= Some(event.at_unix_ms)
+    let Some(removal) = removal(view, repository, tag)? else {
+        return Ok(false);
     };
-    let mut history = events::tag_history(view, repository, tag, u64::MAX, 1)?;
-    if !history.pop().is_some_and(is_removal) {
+    if removal.previous_digest != digest || pushed_unix_ms > Some(removal.at_unix_ms) {
         return Ok(false);
     }
     let mut document = policy::current(view)?.policy.unwrap_or_default();
@@ -49,7 +45,7 @@ pub fn has_expired(
     let immutability = policy::immutability(view, repository)?;
     for rule in &rules {
         if is_pinned(rule, &immutability, tag)
-            || has_free_slot(view, repository, rule, digest, pushed_unix_ms)?
+            || has_free_slot(view, rule, &removal, pushed_unix_ms)?
         {
             return Ok(false);
         }
@@ -57,32 +53,68 @@ pub fn has_expired(
     Ok(!rules.is_empty())
 }
 
-/// Returns whether `last` would keep a tag of this digest and push time.
+/// Returns the last change of a tag, if it is a removal by retention.
+fn removal(view: &dyn View, repository: &str, tag: &str) -> Result<Option<Event>, Fault> {
+    let last = events::tag_history(view, repository, tag, u64::MAX, 1)?.pop();
+    Ok(last.filter(|it| it.kind() == Kind::TagDelete && caused(it)))
+}
+
+/// Returns whether `last` would keep a removed tag of this push time. Retention removes the oldest
+/// tag first, so the tags that it removed later have the first claim to a slot.
 fn has_free_slot(
     view: &dyn View,
-    repository: &str,
     rule: &RetentionRule,
-    digest: &str,
+    removed: &Event,
     pushed_unix_ms: Option<u64>,
 ) -> Result<bool, Fault> {
-    let (tags, mut last, mut newer) = (keys::tags(repository), String::new(), HashSet::new());
-    while newer.len() < rule.keep_last as usize {
-        let page = view.rows(&tags, &tags.start_after(&last), ROWS_PER_SCAN)?;
-        if page.is_empty() {
-            return Ok(true);
-        }
-        for (key, row) in page {
-            last = keys::last_part(&key);
-            let is_newer = pushed_unix_ms.is_none() || push_time(&row) > pushed_unix_ms;
-            if !is_newer || attached_to(&last).is_some() || !selects(rule, &last) {
-                continue;
-            }
+    let (repository, mut newer) = (removed.repository.as_str(), HashSet::new());
+    let mut fills_last_slot = |tag: &str, digest: &str| {
+        if attached_to(tag).is_none() && selects(rule, tag) {
             if !rule.counts_images {
-                newer.insert(last.clone());
-            } else if row.digest != digest {
-                newer.insert(row.digest);
+                newer.insert(tag.to_owned());
+            } else if digest != removed.previous_digest {
+                newer.insert(digest.to_owned());
+            }
+        }
+        newer.len() >= rule.keep_last as usize
+    };
+    if rule.keep_last == 0 {
+        return Ok(false);
+    }
+    let (tags, mut from) = (keys::tags(repository), Vec::new());
+    loop {
+        let page = view.rows(&tags, &from, ROWS_PER_SCAN)?;
+        let Some((last, _)) = page.last() else { break };
+        from = keys::after(last);
+        for (key, row) in &page {
+            let is_newer = pushed_unix_ms.is_none() || push_time(row) > pushed_unix_ms;
+            if is_newer && fills_last_slot(&keys::last_part(key), &row.digest) {
+                return Ok(false);
             }
         }
     }
-    Ok(false)
+    // Later tags usually have later names, so the first search ends soon.
+    let changes = keys::repository_tag_changes(repository);
+    for mut from in [
+        keys::tag_changes(repository, &removed.tag).bytes().to_vec(),
+        Vec::new(),
+    ] {
+        loop {
+            let page = view.keys(&changes, &from, ROWS_PER_SCAN)?;
+            let Some(last) = page.last() else { break };
+            from = keys::after(last);
+            for key in page
+                .iter()
+                .filter(|it| keys::tag_change_sequence(it) > removed.sequence)
+            {
+                let tag = keys::changed_tag(key);
+                if removal(view, repository, &tag)?
+                    .is_some_and(|it| fills_last_slot(&tag, &it.previous_digest))
+                {
+                    return Ok(false);
+                }
+            }
+        }
+    }
+    Ok(true)
 }

@@ -134,6 +134,8 @@ pub(crate) struct Client {
     base: Url,
     authorizer: Arc<Authorizer>,
     memory: Arc<Memory>,
+    /// Whether requests have [`sites::STORED`].
+    reads_stored: bool,
 }
 
 /// What earlier responses revealed about a registry.
@@ -165,6 +167,14 @@ impl Client {
         }
     }
 
+    /// Returns a client to which a Roadstead's pull-through caches show only what they have stored.
+    pub(crate) fn stored(&self) -> Self {
+        Self {
+            reads_stored: true,
+            ..self.clone()
+        }
+    }
+
     /// Like [`Self::new`], for a registry that compares the whole user agent.
     pub(crate) fn with_agent(remote: &Remote, agent: &str) -> Result<Self, String> {
         // With HTTP/2, one slow transfer would use up the window that all of them share.
@@ -176,6 +186,7 @@ impl Client {
             authorizer: Arc::new(Authorizer::new(remote.clone(), http.clone())),
             http,
             base: remote.url.clone(),
+            reads_stored: false,
             memory: Arc::new(Memory {
                 manifests_resume: Mutex::new(Instant::now()),
                 others_resume: Mutex::new(Instant::now()),

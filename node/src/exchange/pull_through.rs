@@ -50,6 +50,9 @@ use crate::content::registry::{Registry, Transfers};
 /// The user agent in upstream requests and in events.
 pub(crate) const AGENT: &str = "roadstead-cache";
 
+/// What [`RegistryError::Unavailable`] names when an upstream fails.
+pub(crate) const UPSTREAM: &str = "the upstream registry";
+
 /// Why a fetch failed. Every request that waited for it gets a copy.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum CacheError {
@@ -89,7 +92,7 @@ impl CacheError {
             Self::Upstream(remote_registry::Error::Throttled(pause)) => {
                 return RegistryError::UpstreamThrottled(pause.as_secs() + 1);
             }
-            Self::Upstream(_) => "the upstream registry",
+            Self::Upstream(_) => UPSTREAM,
             Self::Local(error) => match &**error {
                 RegistryError::TooMany(what) => return RegistryError::TooMany(what),
                 RegistryError::Denied(reason) => return RegistryError::Denied(reason.clone()),

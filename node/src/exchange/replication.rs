@@ -36,7 +36,7 @@ pub(crate) use self::rule::Rule;
 pub(crate) use self::usage::Windows;
 use crate::base::error::{RegistryError, with_causes};
 use crate::base::live_settings::{Live, Source};
-use crate::base::remote_registry::sites::AGENT;
+use crate::base::remote_registry::sites::{AGENT, is_rule};
 use crate::base::remote_registry::{self, Client};
 use crate::config::resources::settings;
 use crate::config::{Direction, Replication};
@@ -206,7 +206,7 @@ impl Replicator {
                     && event
                         .caller
                         .as_ref()
-                        .is_none_or(|it| !it.user_agent.starts_with(AGENT))
+                        .is_none_or(|it| !is_rule(&it.user_agent))
                     && events::cursor(view, &cursor_name(&config.name))?
                         .is_some_and(|it| it.position < event.sequence)
                 {

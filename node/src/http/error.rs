@@ -213,6 +213,12 @@ pub(super) fn waiting(request: &HttpRequest, message: &str) -> HttpResponse {
     response
 }
 
+/// Reports that an upstream is unavailable, without asking the client to wait.
+pub(super) fn bad_gateway(error: &RegistryError) -> HttpResponse {
+    log(error);
+    HttpResponse::BadGateway().json(document(code(error), &error.to_string(), &Value::Null))
+}
+
 /// The response of a sick node to the readiness probe. Anyone can request it, so it omits the cause.
 pub(super) fn sick(condition: &str) -> HttpResponse {
     let message = format!(

@@ -169,6 +169,26 @@ fn a_backup_site_does_not_receive_expired_tags_again() {
 }
 
 #[test]
+fn a_free_slot_brings_back_only_the_newest_expired_tag() {
+    let target = site();
+    let source = replicating("push", &url(&target), json!({ "delete": true }));
+    push_releases(&source);
+    caught_up(&source);
+    apply_policy(&target, KEEP_3);
+    assert_eq!(run_retention(&target), json!(NEWEST));
+    source
+        .repository("app")
+        .delete_manifest("1.11.0")
+        .expect(202);
+    caught_up(&source);
+    changes(&source);
+    assert_eq!(
+        tags(&target.repository("app")),
+        json!(["1.10.0", "1.12.0", "1.9.0"])
+    );
+}
+
+#[test]
 fn a_claimed_push_time_is_shown_beside_the_arrival_and_is_never_in_the_future() {
     let registry = site();
     let now = || u64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();

@@ -5,6 +5,15 @@ use serde::{Deserialize, Serialize};
 /// How the user agent of replication begins. Its reads are not pulls.
 pub(crate) const AGENT: &str = "roadstead-replication";
 
+/// The user agent of an import from Harbor. It is treated like replication, except that rules forward
+/// its deletions.
+pub(crate) const IMPORT_AGENT: &str = "roadstead-replication-import";
+
+/// Returns whether a user agent is that of a replication rule.
+pub(crate) fn is_rule(agent: &str) -> bool {
+    agent.starts_with(AGENT) && !agent.starts_with(IMPORT_AGENT)
+}
+
 /// How the user agent of `roadstead bundle` begins. It reads like replication, but the pull gate
 /// decides each of its `GET` requests as for any client.
 pub(crate) const BUNDLE_AGENT: &str = "roadstead-bundle";
@@ -28,6 +37,9 @@ pub(crate) const PULLED: &str = "roadstead-pulled";
 /// In a `HEAD`, asks whether retention removed the tag while it had this digest. The response has
 /// the same header if it did, or if a deletion of the tag has yet to be replicated.
 pub(crate) const EXPIRED: &str = "roadstead-expired";
+
+/// Makes a pull-through cache answer a read with what it has stored, without asking its upstream.
+pub(crate) const STORED: &str = "roadstead-stored";
 
 /// Why the pull gate refused a request. A response to `HEAD` has no body to say so.
 pub(crate) const REFUSAL: &str = "roadstead-refusal";
@@ -89,6 +101,8 @@ pub(crate) struct State {
     pub(crate) pulled_until: u64,
     /// Whether replication wrote it. Unknown for manifests below feature level 3.
     pub(crate) is_replica: Option<bool>,
+    /// Whether a pull-through cache fetched the manifest, so that it may lack the blobs.
+    pub(crate) is_cached: bool,
     /// Whether a tag or another image needs the manifest.
     pub(crate) is_needed: bool,
     /// Whether the image is in use or was restored recently, so that the site keeps it and its tags.

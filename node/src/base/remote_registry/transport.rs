@@ -313,6 +313,9 @@ impl Client {
         if let Some(authorization) = authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
+        if self.reads_stored {
+            request = request.header(super::sites::STORED, "true");
+        }
         for (name, value) in &call.headers {
             request = request.header(*name, value);
         }

@@ -19,7 +19,7 @@ use super::findings::{Findings, Kind};
 use super::here;
 use super::target::Target;
 use crate::base::format::{age, count};
-use crate::base::remote_registry::sites::AGENT;
+use crate::base::remote_registry::sites::IMPORT_AGENT;
 use crate::base::remote_registry::{self, Client, optional};
 use crate::cli::registry::Location;
 use crate::cli::remote::{CliError, Node, Options, Output, print_either};
@@ -91,7 +91,11 @@ pub(super) async fn run(
     let client = if is_check {
         None
     } else {
-        Some(step.registry.connect(&options.target()?, AGENT).await?)
+        Some(
+            step.registry
+                .connect(&options.target()?, IMPORT_AGENT)
+                .await?,
+        )
     };
     let writer = client.as_ref().map(|client| {
         let options = copier::Options {
@@ -148,7 +152,7 @@ impl Run<'_> {
             return Ok(writer.client);
         }
         let target = self.options.target()?;
-        let connect = || Box::pin(self.step.registry.connect(&target, AGENT));
+        let connect = || Box::pin(self.step.registry.connect(&target, IMPORT_AGENT));
         self.reader.get_or_try_init(connect).await
     }
 

@@ -42,7 +42,12 @@ pub(crate) fn head(
     let level = read::feature_level(view)?;
     let (holds, pulled) = (image.holds, image.used.pulled_at_unix_ms);
     let state = State {
-        push_time: tag.as_ref().and_then(retention::push_time),
+        // A cache knows only when it fetched a tag.
+        push_time: tag
+            .as_ref()
+            .filter(|_| !manifest.is_cached)
+            .and_then(retention::push_time),
+        is_cached: manifest.is_cached,
         stores_push_time: level >= PUSH_TIME_LEVEL,
         pulled,
         pulled_until: match pulled {

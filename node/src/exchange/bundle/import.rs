@@ -57,6 +57,8 @@ pub(crate) async fn import(
     options: &Import,
     progress: &ProgressBar,
 ) -> Result<Imported, Error> {
+    // A cache can mount only the blobs that it has.
+    let client = &client.stored();
     let mut repositories = BTreeMap::<_, Vec<_>>::new();
     for image in &bundle.images {
         let target = options.target(image.root.repository.as_str())?;

@@ -23,7 +23,7 @@ async fn intact_blobs(client: &Client, wanted: &Wanted) -> Result<Vec<Digest>, E
     let (found, mut digests) = (source::read(client, wanted).await?, Vec::new());
     for (digest, blob) in found.documents.iter().flat_map(images::blobs) {
         let head = || client.head_size(&wanted.repository, digest);
-        let is_certain = !found.is_damaged && !blob.is_optional;
+        let is_certain = !found.may_lack_blobs && !blob.is_optional;
         if is_certain || optional(unthrottled(head).await)?.is_some() {
             digests.push(digest.clone());
         }
@@ -38,6 +38,7 @@ impl Inventory {
         selectors: &[Selector],
         progress: &ProgressBar,
     ) -> Result<(Self, Vec<Row>), Error> {
+        let client = &client.stored();
         let (wanted, mut failures) = select(client, selectors).await?;
         // A new registry has nothing.
         failures.retain(|it| it.reason.as_deref() != Some(NO_MATCH));

@@ -98,9 +98,13 @@ impl Wanted {
 }
 
 struct Search<'a> {
-    client: &'a Client,
+    /// Patterns select only what a pull-through cache has stored, and not all of its upstream.
+    client: Client,
+    /// Also lists the signatures that a cache has yet to fetch.
+    through: &'a Client,
     catalog: Option<Vec<RepositoryName>>,
     tags: HashMap<RepositoryName, Rc<BTreeSet<Tag>>>,
+    all_tags: HashMap<RepositoryName, Rc<BTreeSet<Tag>>>,
     tags_by_digest: HashMap<RepositoryName, HashMap<Digest, Vec<Tag>>>,
     found: BTreeMap<String, Wanted>,
 }
@@ -115,7 +119,7 @@ impl Search<'_> {
         if let Ok(name) = glob.as_str().parse() {
             return Ok(vec![name]);
         } else if self.catalog.is_none() {
-            self.catalog = Some(catalog(self.client).await?);
+            self.catalog = Some(catalog(&self.client).await?);
         }
         let names = self.catalog.iter().flatten();
         Ok(names
@@ -136,7 +140,7 @@ impl Search<'_> {
 
     async fn tags_of(&mut self, name: &RepositoryName, digest: &Digest) -> Result<Vec<Tag>, Error> {
         if !self.tags_by_digest.contains_key(name) {
-            let (client, tags) = (self.client, self.tags(name).await?);
+            let (client, tags) = (&self.client.clone(), self.tags(name).await?);
             let heads = stream::iter(tags.iter()).map(|tag| async move {
                 let reference = Reference::Tag(tag.clone());
                 (tag, unthrottled(|| client.resolve(name, &reference)).await)
@@ -195,12 +199,18 @@ impl Search<'_> {
             references.retain(|it| matches!(it, Reference::Tag(tag) if tags.contains(tag)));
         }
         let is_match = !references.is_empty();
+        if is_match && !self.all_tags.contains_key(name) {
+            let all = optional(unthrottled(|| self.through.tags(name)).await)?;
+            self.all_tags
+                .insert(name.clone(), Rc::new(all.unwrap_or_default()));
+        }
+        let tags = self.all_tags.get(name).unwrap_or(&tags);
         for reference in references {
             let wanted = Wanted {
                 repository: name.clone(),
                 reference,
                 pinned: selector.digest.clone(),
-                tags: Rc::clone(&tags),
+                tags: Rc::clone(tags),
             };
             if wanted.pinned.is_some() || !self.found.contains_key(&wanted.name()) {
                 self.found.insert(wanted.name(), wanted);
@@ -216,9 +226,11 @@ pub(super) async fn select(
     selectors: &[Selector],
 ) -> Result<(Vec<Wanted>, Vec<Row>), Error> {
     let mut search = Search {
-        client,
+        client: client.stored(),
+        through: client,
         catalog: None,
         tags: HashMap::new(),
+        all_tags: HashMap::new(),
         tags_by_digest: HashMap::new(),
         found: BTreeMap::new(),
     };

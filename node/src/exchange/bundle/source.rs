@@ -19,8 +19,8 @@ pub(super) struct Found {
     pub(super) documents: Vec<Document>,
     /// Manifests that an index lists and the registry does not have.
     pub(super) absent: Vec<Digest>,
-    /// Whether the registry knows that it has lost one of the blobs.
-    pub(super) is_damaged: bool,
+    /// Whether the registry has lost one of the blobs, or is a cache that may not have fetched them.
+    pub(super) may_lack_blobs: bool,
 }
 
 /// Says which part of an image the gate refuses. `parent` is its index or subject.
@@ -79,7 +79,8 @@ pub(super) async fn read(client: &Client, wanted: &Wanted) -> Result<Found, Erro
                 let reason = format!("the tag {reference} has just moved; try again");
                 return Err(Error::Image(reason));
             }
-            found.is_damaged |= head.is_damaged();
+            found.may_lack_blobs |=
+                head.is_damaged() || head.state.as_ref().is_some_and(|it| it.is_cached);
             if let Reference::Tag(tag) = &reference {
                 (entry.tag, entry.tag_time) = (Some(tag.clone()), head.tag_time);
                 entry.push_time = head.state.and_then(|it| it.push_time);

@@ -117,7 +117,12 @@ impl Site for Source<'_> {
                 };
                 // A push that reaches this registry during the copy must win, even if Harbor's
                 // clock is ahead.
-                let time = it.pushed_at_unix_ms.min(here.listed_at_unix_ms);
+                let time = match here.tag(tag) {
+                    // Harbor's tag may have gone back to an earlier push.
+                    Some(ours) if ours.is_copy && ours.digest != it.digest.as_str() => u64::MAX,
+                    _ => it.pushed_at_unix_ms,
+                };
+                let time = time.min(here.listed_at_unix_ms);
                 Head {
                     state: Some(Box::new(state)),
                     ..head(&it.digest, Some(time))

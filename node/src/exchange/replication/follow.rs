@@ -9,7 +9,7 @@ use roadstead_proto::{Digest, Reference};
 use super::copy::Request;
 use super::delete::{Cause, Item};
 use super::rule::{Pass, Rule};
-use super::{AGENT, Error, cursor_name};
+use super::{Error, cursor_name, is_rule};
 use crate::base::live_settings::Version;
 use crate::exchange::event_feed::Consumer;
 
@@ -63,7 +63,7 @@ impl Pass<'_> {
             let is_replicated = event
                 .caller
                 .as_ref()
-                .is_some_and(|it| it.user_agent.starts_with(AGENT));
+                .is_some_and(|it| is_rule(&it.user_agent));
             match event.kind() {
                 Kind::ManifestPush => {
                     if let Some(earlier) = &pushed.remove(&(repository, name)) {

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 
 use super::limits::BATCH_EVENTS;
 use super::rule::Rule;
-use super::{AGENT, Error, cursor_name};
+use super::{Error, cursor_name, is_rule};
 use crate::base::error::Source;
 use crate::base::integrity::ownership;
 use crate::config::{Direction, NodeConfig, Replication};
@@ -194,7 +194,7 @@ impl Rule {
         let (Ok(Some(pair)), Ok(reference), false) = (
             self.pair(&event.repository),
             name.parse::<Reference>(),
-            caller.is_some_and(|it| it.user_agent.starts_with(AGENT)),
+            caller.is_some_and(|it| is_rule(&it.user_agent)),
         ) else {
             return Ok(None);
         };

@@ -14,8 +14,9 @@ use tokio::time::timeout_at;
 
 use super::{blobs, lists, manifests, ollama, ranges};
 use crate::base::error::RegistryError;
+use crate::base::remote_registry::sites::STORED;
 use crate::exchange::pull_through::metrics::{BLOB, MANIFEST};
-use crate::exchange::pull_through::{CachedRepository, Lookup, Resolution};
+use crate::exchange::pull_through::{CachedRepository, Lookup, Resolution, UPSTREAM};
 use crate::http::request::Query;
 use crate::http::response::{LengthOnly, NO_CACHE, etag_of};
 use crate::http::routes::Endpoint;
@@ -63,6 +64,7 @@ pub(in crate::http) async fn target(
         | E::Uploads(name)
         | E::Upload(name, _) = endpoint
         && cache.covers(name.as_str())
+        && !(request.method().is_safe() && request.headers().contains_key(STORED))
     {
         return Box::pin(cache.current_repository(name)).await;
     }
@@ -70,6 +72,23 @@ pub(in crate::http) async fn target(
 }
 
 pub(in crate::http) async fn serve(
+    shared: &Shared,
+    request: &HttpRequest,
+    endpoint: &Endpoint,
+    cached: &CachedRepository,
+) -> Result<HttpResponse, RegistryError> {
+    match dispatch(shared, request, endpoint, cached).await {
+        // A 503 would make the command wait with all its other images.
+        Err(error @ RegistryError::Unavailable { what: UPSTREAM, .. })
+            if super::sites::is_bundle(request) =>
+        {
+            Ok(crate::http::error::bad_gateway(&error))
+        }
+        response => response,
+    }
+}
+
+async fn dispatch(
     shared: &Shared,
     request: &HttpRequest,
     endpoint: &Endpoint,

@@ -18,11 +18,14 @@ pub(in crate::http) fn is_replication(request: &HttpRequest) -> bool {
     agent.is_some_and(|it| it.as_bytes().starts_with(AGENT.as_bytes()))
 }
 
+pub(super) fn is_bundle(request: &HttpRequest) -> bool {
+    let agent = request.headers().get(USER_AGENT);
+    agent.is_some_and(|it| it.as_bytes().starts_with(BUNDLE_AGENT.as_bytes()))
+}
+
 /// Returns whether the client copies images between sites, by replication or with a bundle.
 pub(in crate::http) fn is_copier(request: &HttpRequest) -> bool {
-    let agent = request.headers().get(USER_AGENT);
-    is_replication(request)
-        || agent.is_some_and(|it| it.as_bytes().starts_with(BUNDLE_AGENT.as_bytes()))
+    is_replication(request) || is_bundle(request)
 }
 
 /// Returns whether a read indicates that a client uses the image.
