@@ -19,7 +19,7 @@ use crate::base::error::RegistryError;
 use crate::content::audit::{self, Filter, Page};
 use crate::content::image_deletion::ShortDigest;
 use crate::exchange::notifications::{Error, Notifier};
-use crate::manage::resources::Resources;
+use crate::manage::resources::{Operation, Resources};
 
 #[derive(Debug)]
 pub(super) struct Service {
@@ -140,11 +140,15 @@ impl Events for Service {
         };
         let limit = page_length(request.limit);
         if let Some(member) = member {
-            let project = members::project(&request.repository)?;
-            filter.repository = None;
-            let found =
-                self.resources
-                    .audit(&member.principal, project, &filter, request.before, limit);
+            let (principal, operation) = (&member.principal, Operation::ReadAudit);
+            let (project, is_part) = self
+                .resources
+                .enclosing(principal, operation, &request.repository)
+                .await?;
+            filter.repository.take_if(|_| !is_part);
+            let found = self
+                .resources
+                .audit(principal, &project, &filter, request.before, limit);
             return Ok(page(found.await?));
         }
         let found = audit::search(&self.tools.metadata, &filter, request.before, limit);

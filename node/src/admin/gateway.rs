@@ -186,7 +186,14 @@ impl Gateway {
                 head.extensions.insert(role);
                 Ok(())
             }
-            None => Err(self.refuse(head, caller, AuthError::RoleRequired(required))),
+            None => {
+                let refusal = self.refuse(head, caller, AuthError::RoleRequired(required));
+                if !need.admits_members {
+                    return Err(refusal);
+                }
+                let message = format!("{}, or ask for a role in a project", refusal.message());
+                Err(Status::new(refusal.code(), message))
+            }
         }
     }
 

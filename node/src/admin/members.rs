@@ -100,16 +100,6 @@ impl Member {
     }
 }
 
-/// Returns the project that a member's filter, `PROJECT/**` or `PROJECT`, selects.
-pub(super) fn project(filter: &str) -> Result<&str, Status> {
-    match filter.trim_end_matches("/**").trim_end_matches('/') {
-        name if name.is_empty() || name.contains(['*', '?']) => Err(Status::permission_denied(
-            "without an administrative role, name one of your projects",
-        )),
-        name => Ok(name),
-    }
-}
-
 /// Refuses a member an option that is for administrators.
 pub(super) fn refuse(what: &str) -> Status {
     Status::permission_denied(format!("{what} requires the admin role"))

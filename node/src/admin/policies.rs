@@ -16,7 +16,7 @@ use crate::base::error::RegistryError;
 use crate::config::policy_document;
 use crate::maintenance::repository_policy::retention::Pass;
 use crate::maintenance::repository_policy::{Policies, changes, usage};
-use crate::manage::resources::Resources;
+use crate::manage::resources::{Operation, Resources};
 use crate::supply_chain::gate::Preview;
 use crate::supply_chain::scan_queue::health;
 
@@ -113,10 +113,9 @@ impl policies_server::Policies for Service {
     async fn list_usage(&self, request: Request<ListUsageRequest>) -> RpcResult<UsagePage> {
         let (member, request) = (members::member(&request), request.into_inner());
         if let Some(member) = member {
-            let project = members::project(&request.prefix)?;
             let page = self
                 .resources
-                .usage(&member.principal, project, &request.last);
+                .usage(&member.principal, &request.prefix, &request.last);
             return Ok(Response::new(page.await?));
         }
         let prefix = request.prefix.trim_end_matches('/');
@@ -145,9 +144,13 @@ impl policies_server::Policies for Service {
             policy_document::validate(document).map_err(Status::invalid_argument)?;
         }
         let pass = if let Some(member) = member {
-            let project = members::project(&repository)?;
+            let (principal, operation) = (&member.principal, Operation::PreviewRetention);
+            let (project, is_part) = self
+                .resources
+                .enclosing(principal, operation, &repository)
+                .await?;
             self.resources
-                .retention_pass(&member.principal, project, policy)
+                .retention_pass(principal, &project, policy, filter.filter(|_| is_part))
                 .await?
         } else {
             let document = policy.or(self.current().await?.policy).unwrap_or_default();

@@ -26,18 +26,6 @@ pub(crate) fn covers(member: &Member, repository: &str) -> bool {
     patterns.len() == 0 || patterns.any(|it| wildcard::matches_repository(it, repository))
 }
 
-/// Returns the entries of a project's members that name a robot, and not an earlier one of its name.
-pub(crate) fn robot_memberships<'a>(
-    project: &'a Project,
-    username: &str,
-    created_at_unix_ms: u64,
-) -> impl Iterator<Item = &'a Member> {
-    project
-        .members
-        .iter()
-        .filter(move |it| it.robot_unix_ms == created_at_unix_ms && it.user == username)
-}
-
 /// One client as projects see it.
 #[derive(Clone, Copy)]
 pub(crate) struct Standing<'a> {
@@ -45,11 +33,17 @@ pub(crate) struct Standing<'a> {
     pub(crate) resources: &'a Snapshot,
     /// `None` for an anonymous client or a robot.
     pub(crate) user: Option<&'a User>,
+    /// A robot's user name and the time of its creation, which tells it from earlier ones.
+    pub(crate) robot: Option<(&'a str, u64)>,
 }
 
 impl Standing<'_> {
     pub(super) fn anonymous(self) -> Self {
-        Self { user: None, ..self }
+        Self {
+            user: None,
+            robot: None,
+            ..self
+        }
     }
 
     /// Whether `*` includes the client. A public issuer signs workload tokens for all its customers.
@@ -61,10 +55,11 @@ impl Standing<'_> {
     /// Returns the entries of a project's members that name the client or one of its groups.
     pub(crate) fn memberships(self, project: &Project) -> impl Iterator<Item = &Member> {
         project.members.iter().filter(move |member| {
-            self.user.is_some_and(|user| match member.group.as_str() {
-                "" => member.user == user.name && member.robot_unix_ms == 0,
-                group => self.rules.is_in_group(user, group, Some(self.resources)),
-            })
+            self.robot == Some((&member.user, member.robot_unix_ms))
+                || self.user.is_some_and(|user| match member.group.as_str() {
+                    "" => member.user == user.name && member.robot_unix_ms == 0,
+                    group => self.rules.is_in_group(user, group, Some(self.resources)),
+                })
         })
     }
 
@@ -150,19 +145,8 @@ impl Principal {
     }
 
     pub(super) fn is_granted_by_projects(&self, action: Action, repository: &str) -> bool {
-        let Some(standing) = self.standing() else {
-            return false;
-        };
-        if let Identity::Robot(robot) = &self.identity {
-            let projects = standing.resources.projects_of(repository);
-            let mut memberships = projects.flat_map(|(_, it)| {
-                robot_memberships(it, &robot.username, robot.created_at_unix_ms)
-            });
-            if memberships.any(|it| it.role() >= role_for(action) && covers(it, repository)) {
-                return true;
-            }
-        }
-        standing.allows(action, repository)
+        self.standing()
+            .is_some_and(|it| it.allows(action, repository))
     }
 
     /// Whether the client may restore a repository's images from the trash.
@@ -178,6 +162,10 @@ impl Principal {
             user: match &self.identity {
                 Identity::User(user) => Some(user),
                 Identity::Anonymous | Identity::Robot(_) => None,
+            },
+            robot: match &self.identity {
+                Identity::Robot(robot) => Some((&robot.username, robot.created_at_unix_ms)),
+                Identity::Anonymous | Identity::User(_) => None,
             },
         })
     }

@@ -4,7 +4,7 @@ use roadstead_cluster::metadata::Reach;
 
 use super::Principal;
 use super::principal::Identity;
-use super::projects::{robot_memberships, role_for};
+use super::projects::role_for;
 use crate::config::{Action, Grant};
 
 impl Principal {
@@ -32,10 +32,7 @@ impl Principal {
             return Reach::of(patterns);
         };
         for (entry, project) in standing.resources.projects() {
-            let as_robot = robot
-                .iter()
-                .flat_map(|it| robot_memberships(project, &it.username, it.created_at_unix_ms));
-            let mut memberships = standing.memberships(project).chain(as_robot);
+            let mut memberships = standing.memberships(project);
             if action == Action::Pull && standing.sees(project)
                 || memberships.any(|it| it.role() >= role_for(action))
             {

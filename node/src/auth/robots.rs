@@ -69,6 +69,11 @@ pub(crate) fn is_expired(robot: &state::Robot) -> bool {
     (1..=unix_ms()).contains(&robot.expires_at_unix_ms)
 }
 
+/// Returns whether a restore has brought a robot back without its secret.
+pub(crate) fn lacks_secret(row: &state::Robot) -> bool {
+    row.secret_hash.len() != Sha256::output_size() && !imported::is_hash(&row.secret_hash)
+}
+
 /// Returns a robot as its previous secret presents it, while that is valid.
 fn with_previous_secret(mut row: state::Robot) -> Option<state::Robot> {
     let previous = row

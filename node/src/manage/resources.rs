@@ -14,6 +14,7 @@ mod operation;
 mod ownership;
 mod plan;
 mod prefixes;
+pub(crate) mod problems;
 mod project;
 mod queries;
 mod removal;

@@ -5,6 +5,7 @@ use roadstead_tests::receiver::Receiver;
 use serde_json::Value;
 
 use super::fixture::{admin, admin_json, apply, apply_as, documents, login, project, start};
+use crate::administration::remote::Operator;
 use crate::auth::fixture::{self as auth, PASSWORD, basic, client, robot, signed_in};
 use crate::policies::scenario::file;
 use crate::upkeep::scenario::{conditions, eventually, findings, wait_until_cleared};
@@ -235,4 +236,41 @@ fn no_secret_ends_earlier_than_expected() {
     admin(&registry, "robot renew a --expires 1h").expect_exit(0);
     let output = admin(&registry, "robot rotate a --overlap 24h --expires 9d").expect_exit(0);
     assert!(output.stderr.contains("before the overlap"), "{output:?}");
+}
+
+#[test]
+fn a_robot_with_a_role_uses_the_command_line_within_that_role() {
+    let registry = start();
+    auth::user(&registry, "root")
+        .repository("shop/web")
+        .push_image("v1", 1);
+    let created = admin_json(&registry, "robot create shop+ci --grant shop/**:pull");
+    let (ci, address) = (Operator::new(), registry.admin_address());
+    let log_in = || {
+        let secret = created["secret"].as_str().expect("a secret");
+        ci.login_with(&format!("http://{address} -u robot+shop+ci"), secret)
+    };
+    log_in().expect_failure(7, &["a role in a project"]);
+
+    let bank = |role| {
+        let members = format!(
+            "members: [{{user: boris, role: owner}}, {{user: robot+shop+ci, role: {role}}}]"
+        );
+        project("bank", &members)
+    };
+    apply(&registry, &bank("developer"), "").expect_exit(0);
+    log_in().expect_exit(0);
+    ci.run("image copy shop/web:v1 bank/web").expect_exit(0);
+    ci.run("get project bank").expect_exit(0);
+    ci.run("get project shop").expect_exit(5);
+    for refused in [
+        "image copy shop/web:v1 shop/other",
+        "image delete bank/web:v1",
+        "robot create bank+own --grant bank/**:push",
+        "audit list --repository bank/**",
+        "cluster status",
+    ] {
+        ci.run(refused).expect_exit(7);
+    }
+    apply_as(&ci, &bank("maintainer"), "").expect_exit(7);
 }

@@ -6,8 +6,11 @@ use roadstead_tests::fixture::{digest, random};
 use roadstead_tests::wait::{LONG, until};
 use serde_json::json;
 
-use super::fixture::{ACCESS, admin, apply, apply_as, apply_policy, documents, login, shop, start};
+use super::fixture::{
+    ACCESS, admin, apply, apply_as, apply_policy, documents, login, project, shop, start,
+};
 use crate::auth::fixture as auth;
+use crate::web::fixture::page;
 
 fn upload(repository: &Repository, seed: u64, size: usize) -> u16 {
     let content = random(seed, size);
@@ -117,4 +120,74 @@ fn retention_is_scheduled_without_a_global_policy() {
     until("the older tag is removed", LONG, || {
         (repository.tags("").json()["tags"] == json!(["b"])).then_some(())
     });
+}
+
+#[test]
+fn a_member_filters_by_any_repository_of_the_project() {
+    let registry = start();
+    for name in ["shop/ci", "shop/web", "bank/ci"] {
+        let repository = auth::user(&registry, "root").repository(name);
+        repository.push_image("a", 1);
+        repository.push_image("b", 2);
+    }
+    apply(&registry, &shop(KEEP_ONE), "").expect_exit(0);
+    let olga = login(&registry, "olga");
+    for command in [
+        "audit list --repository",
+        "retention preview --repository",
+        "usage",
+    ] {
+        let listed = |filter| {
+            olga.run(&format!("{command} {filter}"))
+                .expect_exit(0)
+                .stdout
+        };
+        let (part, whole) = (listed("shop/ci"), listed("shop"));
+        assert!(
+            part.contains("shop/ci") && !part.contains("shop/web"),
+            "{part}"
+        );
+        assert!(
+            whole.contains("shop/ci") && whole.contains("shop/web"),
+            "{whole}"
+        );
+        olga.run(&format!("{command} bank/ci")).expect_exit(5);
+    }
+    let listed = olga
+        .run("audit list --repository shop/w*")
+        .expect_exit(0)
+        .stdout;
+    assert!(
+        listed.contains("shop/web") && !listed.contains("shop/ci"),
+        "{listed}"
+    );
+    olga.run("audit list --repository */ci").expect_exit(7);
+}
+
+#[test]
+fn a_nested_project_is_told_of_the_rules_and_the_quota_around_it() {
+    let registry = start();
+    let nested = project("shop/sdk", "members: [{user: boris, role: owner}]");
+    apply(
+        &registry,
+        &(shop(&format!("quota: 1000B\n{KEEP_ONE}")) + &nested),
+        "",
+    )
+    .expect_exit(0);
+    let shown = page(&auth::user(&registry, "boris"), "/ui/p/shop/sdk?tab=policy");
+    assert!(
+        shown.contains("The policy of project shop also applies"),
+        "{shown}"
+    );
+
+    let warnings = || {
+        login(&registry, "boris")
+            .run("get project shop/sdk")
+            .expect_exit(0)
+            .stderr
+    };
+    let app = auth::user(&registry, "root").repository("shop/app");
+    assert_eq!((upload(&app, 1, 899), warnings().as_str()), (201, ""));
+    assert_eq!(upload(&app, 2, 1), 201);
+    assert!(warnings().contains("the quota of shop, which includes this project"));
 }

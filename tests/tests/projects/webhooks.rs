@@ -6,8 +6,10 @@ use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup, fixture};
 use serde_json::json;
 
-use super::fixture::{ACCESS, admin_json, apply, documents, login};
+use super::fixture::{ACCESS, admin, admin_json, apply, documents, login};
 use crate::auth::fixture::{self as auth, signed_in};
+use crate::restore::scenario::{back_up, restore};
+use crate::web::fixture::page;
 
 const PROJECT_PAGE: &str = "/ui/p/shop?tab=webhooks";
 const ADMIN_PAGE: &str = "/ui/admin/delivery";
@@ -155,4 +157,25 @@ fn every_interface_admits_owners_and_operators_only() {
             }
         }
     }
+}
+
+#[test]
+fn an_owner_sees_that_a_restore_has_suspended_delivery() {
+    let (mut registry, receiver) = start();
+    push(&registry, "good");
+    receiver.wait_for(1);
+    back_up(&registry);
+    restore(&mut registry, "backup", 0);
+    let shown = || page(&auth::user(&registry, "olga"), PROJECT_PAGE);
+    let warnings = |user, project| {
+        let listed = login(&registry, user).run(&format!("get project {project}"));
+        listed.expect_exit(0).stderr
+    };
+    assert!(shown().contains("Suspended") && !shown().contains("Working"));
+    assert!(warnings("olga", "shop").contains("webhooks are suspended"));
+    assert_eq!(warnings("boris", "bank"), "");
+
+    admin(&registry, "verify").expect_exit(0);
+    assert!(!shown().contains("Suspended"));
+    assert_eq!(warnings("olga", "shop"), "");
 }

@@ -15,6 +15,7 @@ use super::limits::{
     COUNTED_ROWS, EXPIRED_WARNING, EXPIRY_INTERVAL, EXPIRY_INTERVAL_EACH, EXPIRY_REMINDER,
     EXPIRY_WARNING, IN_USE_FOR,
 };
+use crate::auth::robots::lacks_secret;
 use crate::base::conditions::catalog::CREDENTIAL_EXPIRING;
 use crate::base::conditions::{self, CLUSTER, Found, Job};
 use crate::base::format::time;
@@ -36,6 +37,7 @@ struct Expiring {
     name: String,
     token: Option<String>,
     at_unix_ms: u64,
+    lacks_secret: bool,
 }
 
 impl Expiring {
@@ -45,6 +47,7 @@ impl Expiring {
             name,
             token: None,
             at_unix_ms: row.expires_at_unix_ms,
+            lacks_secret: lacks_secret(&row),
         })
     }
 
@@ -57,6 +60,7 @@ impl Expiring {
             name: name.clone(),
             token: Some(it.id),
             at_unix_ms: it.expires_at_unix_ms,
+            lacks_secret: false,
         })
     }
 
@@ -75,6 +79,13 @@ impl Expiring {
                 format!("user:{name}"),
                 format!(
                     "{name} renews or revokes it on the Tokens page, or runs `roadstead user renew {id}`"
+                ),
+            ),
+            None if self.lacks_secret => (
+                format!("robot {name}"),
+                self.project().to_owned(),
+                format!(
+                    "a restore left it without a secret; run `roadstead robot rotate {name} --expires 90d`"
                 ),
             ),
             None => (
@@ -117,21 +128,16 @@ impl Expiring {
     }
 }
 
-/// Returns the conditions of a project, each with its remedy.
-pub(super) fn problems(metadata: &Metadata, project: &str) -> Result<Vec<String>, Error> {
-    let mut found = Found(conditions::of_project(project));
-    // The cluster's list is bounded, and lags behind a renewal.
+/// Replaces the expiring credentials among the conditions of a project. The cluster's list is
+/// bounded, and lags behind a renewal.
+pub(super) fn refresh(metadata: &Metadata, project: &str, found: &mut Found) -> Result<(), Error> {
     found.0.retain(|it| it.name != CREDENTIAL_EXPIRING.name);
     let robots = metadata.read_local(|view| robots_in(view, project))?;
     robots
         .into_iter()
         .filter_map(Expiring::robot)
-        .for_each(|it| it.add_to(&mut found));
-    Ok(found
-        .0
-        .iter()
-        .map(|it| format!("{}; {}", it.cause, it.remedy))
-        .collect())
+        .for_each(|it| it.add_to(found));
+    Ok(())
 }
 
 /// Raises the conditions and records the webhook events while this node is the leader.

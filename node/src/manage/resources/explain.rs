@@ -8,7 +8,7 @@ use roadstead_proto::rpc::resources::{
 
 use super::operation::{Operation, allows, require};
 use super::{ResourceError, Resources};
-use crate::auth::projects::{Standing, covers, robot_memberships, role_for};
+use crate::auth::projects::{Standing, covers, role_for};
 use crate::auth::{Principal, User};
 use crate::config::resources::{role_name, visibility_name};
 use crate::config::sign_in::Namespace;
@@ -74,12 +74,10 @@ impl Resources {
             rules: &rules,
             resources: &snapshot,
             user: Some(&user).filter(|it| !it.name.is_empty() && robot.is_none()),
+            robot: row.map(|it| (user.name.as_str(), it.created_at_unix_ms)),
         };
         for (entry, project) in projects {
-            let as_robot = row
-                .iter()
-                .flat_map(|it| robot_memberships(project, &user.name, it.created_at_unix_ms));
-            let members = Vec::from_iter(standing.memberships(project).chain(as_robot));
+            let members = Vec::from_iter(standing.memberships(project));
             let is_seen = standing
                 .sees(project)
                 .then_some(nearest == Some(entry.name()));

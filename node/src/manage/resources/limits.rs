@@ -73,3 +73,6 @@ pub(super) const EXPIRY_REMINDER: Duration = Duration::from_hours(24);
 /// Time between searches for expiring credentials, and what each credential adds to it.
 pub(super) const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) const EXPIRY_INTERVAL_EACH: Duration = Duration::from_millis(5);
+
+/// Use of a quota around a project from which the project's members are warned.
+pub(super) const QUOTA_WARNING_PERCENT: u64 = 90;

@@ -121,7 +121,7 @@ impl Resources {
             handler.redact(resource);
         }
         for (name, entry) in entries.iter_mut().filter(|_| kind == Kind::Project) {
-            entry.problems = super::expiry::problems(&self.metadata, name)?;
+            entry.problems = super::problems::of_project(&self.metadata, name)?;
         }
         Ok(entries.into_values().collect())
     }
@@ -174,7 +174,7 @@ impl Resources {
             visibility: project.visibility(),
             role: memberships.map(Member::role).max(),
             problems: match usage {
-                Some(_) => super::expiry::problems(&self.metadata, name)?,
+                Some(_) => super::problems::of_project(&self.metadata, name)?,
                 None => Vec::new(),
             },
             usage: usage.transpose()?,

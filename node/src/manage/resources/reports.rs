@@ -2,20 +2,49 @@
 
 use roadstead_cluster::events::is_repository_call;
 use roadstead_cluster::resources::is_within;
+use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::policy::{ExpiredTags, Policy, UsagePage};
 use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::state::Event;
 
 use super::limits::{AUDIT_SEARCHES_MAX, PAGE_MAX, PREVIEW_TAGS_MAX};
-use super::operation::{Operation, require_visible};
+use super::operation::{Operation, allows, require_visible};
 use super::{ResourceError, Resources};
 use crate::auth::Principal;
+use crate::config::policy_document::validate_prefix;
 use crate::config::resources::validate_project_policy;
 use crate::content::audit::{self, Page};
 use crate::maintenance::repository_policy::retention::Pass;
 use crate::maintenance::repository_policy::usage;
 
 impl Resources {
+    /// Returns the nearest project around a member's filter in which the operation is allowed. Also
+    /// returns whether the filter selects only a part of that project.
+    pub(crate) async fn enclosing(
+        &self,
+        principal: &Principal,
+        operation: Operation,
+        filter: &str,
+    ) -> Result<(String, bool), ResourceError> {
+        let filter = filter.trim_end_matches("/**").trim_end_matches('/');
+        let literal = filter.split('/').take_while(|it| !it.contains(['*', '?']));
+        let prefix = Vec::from_iter(literal).join("/");
+        if prefix.is_empty() {
+            return Err(ResourceError::Forbidden(
+                "without an administrative role, name one of your projects".to_owned(),
+            ));
+        }
+        let (principal, snapshot) = self.current(principal).await?;
+        let nearest = |operation| {
+            let mut names = snapshot.projects_of(&prefix).map(|it| it.0.name());
+            names.find(|it| allows(&principal, operation, Some(it)))
+        };
+        // If there is none, the operation's own check explains what is missing.
+        let project = nearest(operation).or_else(|| nearest(Operation::ViewProject));
+        let project = project.unwrap_or(&prefix);
+        Ok((project.to_owned(), project != filter))
+    }
+
     /// Checks an operation in a project, and returns the last event before the project was created.
     async fn open(
         &self,
@@ -72,19 +101,22 @@ impl Resources {
         })
     }
 
-    /// Returns one page of the sizes of a project's repositories.
+    /// Returns one page of the sizes of the repositories under a prefix in a project.
     pub(crate) async fn usage(
         &self,
         principal: &Principal,
-        project: &str,
+        prefix: &str,
         last: &str,
     ) -> Result<UsagePage, ResourceError> {
-        self.open(principal, Operation::ReadProject, project)
-            .await?;
+        let operation = Operation::ReadProject;
+        let (project, _) = self.enclosing(principal, operation, prefix).await?;
+        self.open(principal, operation, &project).await?;
+        let prefix = prefix.trim_end_matches("/**").trim_end_matches('/');
+        validate_prefix(prefix).map_err(ResourceError::Invalid)?;
         let mut page = self
             .metadata
-            .read_local(|view| usage::page(view, project, last))?;
-        page.prefixes.retain(|it| is_within(&it.prefix, project));
+            .read_local(|view| usage::page(view, prefix, last))?;
+        page.prefixes.retain(|it| is_within(&it.prefix, &project));
         Ok(page)
     }
 
@@ -94,6 +126,7 @@ impl Resources {
         principal: &Principal,
         project: &str,
         policy: Option<Policy>,
+        filter: Option<RepositoryGlob>,
     ) -> Result<Pass, ResourceError> {
         self.open(principal, Operation::PreviewRetention, project)
             .await?;
@@ -104,7 +137,7 @@ impl Resources {
             .await?
             .policy
             .unwrap_or_default();
-        Ok(Pass::new(self.policies.clone(), global, None).within(project, policy))
+        Ok(Pass::new(self.policies.clone(), global, filter).within(project, policy))
     }
 
     /// Returns the first tags that retention would remove, and whether more would follow.
@@ -114,7 +147,9 @@ impl Resources {
         project: &str,
         policy: Option<Policy>,
     ) -> Result<(Vec<ExpiredTags>, bool), ResourceError> {
-        let mut pass = self.retention_pass(principal, project, policy).await?;
+        let mut pass = self
+            .retention_pass(principal, project, policy, None)
+            .await?;
         let (mut messages, mut left) = (Vec::new(), PREVIEW_TAGS_MAX);
         while let Some(found) = Box::pin(pass.preview()).await? {
             for mut message in found {

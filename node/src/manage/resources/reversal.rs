@@ -60,6 +60,13 @@ fn split(resource: &Resource) -> (Value, Vec<u8>) {
     (fields(&resource), secrets)
 }
 
+fn members(resource: Option<&Resource>) -> impl Iterator<Item = &Member> {
+    match resource.and_then(|it| it.spec.as_ref()) {
+        Some(Spec::Project(project)) => project.members.iter(),
+        _ => [].iter(),
+    }
+}
+
 impl Reversal {
     pub(crate) fn between(latest: &dyn View, restored: &dyn View) -> Result<Self, Fault> {
         let (mut this, before, after) = (Self::default(), resources(latest)?, resources(restored)?);
@@ -106,12 +113,22 @@ impl Reversal {
     }
 
     fn resource(&mut self, label: &str, before: Option<&Resource>, after: Option<&Resource>) {
+        let rebound = members(after).filter(|old| {
+            members(before).any(|it| it.user == old.user && it.robot_unix_ms != old.robot_unix_ms)
+        });
+        let rebound = rebound.map(|it| {
+            format!("member {} is an earlier robot of that name; to admit the present one, remove the member and add it again", it.user)
+        });
         self.reverted
             .push(match (before.map(split), after.map(split)) {
                 (Some(before), Some(after)) => {
                     let mut parts =
                         Vec::from_iter((before.1 != after.1).then(|| "earlier secret".to_owned()));
                     difference::compare("", &before.0, &after.0, &mut parts);
+                    parts.extend(rebound);
+                    if parts.is_empty() {
+                        parts.push("earlier version".to_owned());
+                    }
                     audit::details(format!("{label}: {}", parts.join("; ")))
                 }
                 (None, _) => format!("{label} comes back"),

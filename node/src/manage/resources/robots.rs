@@ -25,7 +25,7 @@ use super::prefixes::is_specific;
 use super::{Context, Handler, ResourceError, Resources, imported};
 use crate::auth::Principal;
 use crate::auth::limits::ROBOT_LIFETIME;
-use crate::auth::robots::{Secret, is_expired};
+use crate::auth::robots::{Secret, is_expired, lacks_secret};
 use crate::config::ROBOT_PREFIX;
 
 pub(super) struct Robots;
@@ -91,6 +91,11 @@ impl Resources {
         refuse_token(principal)?;
         let name = account_name(name);
         let row = self.managed(principal, name).await?;
+        if lacks_secret(&row) {
+            return Err(ResourceError::Conflict(format!(
+                "robot account {name} has no secret to renew; rotate it with a new lifetime"
+            )));
+        }
         let entry = robot_entry(name, &row);
         // Only an explicit lifetime can bring the expiry forward.
         let expires_at_unix_ms = match (lifetime_ms, row.expires_at_unix_ms) {

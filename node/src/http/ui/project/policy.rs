@@ -19,6 +19,8 @@ struct PolicyPage<'a> {
     frame: &'a Frame<'a>,
     feedback: &'a Feedback<'a>,
     stored: &'a str,
+    /// The projects around this one that have a policy.
+    enclosing: Vec<&'a str>,
     text: &'a str,
     version: u64,
     preview: Option<Preview>,
@@ -54,11 +56,17 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
     }
     let (project, version) = frame.load().await?;
     let stored = project.policy.as_ref().map(to_yaml).unwrap_or_default();
+    let (name, snapshot) = (&frame.project.name, visit.web.metadata.resources()?);
+    let projects = snapshot
+        .projects_of(name)
+        .filter(|it| it.1.policy.is_some());
+    let enclosing = projects.map(|it| it.0.name()).filter(|it| it != name);
     feedback.render(&PolicyPage {
         layout: frame.layout(),
         frame,
         feedback: &feedback,
         stored: &stored,
+        enclosing: enclosing.collect(),
         text: entered.unwrap_or(&stored),
         version: feedback.next_version(version),
         preview,

@@ -15,6 +15,7 @@ use crate::http::ui::format::{DigestText, Number};
 use crate::http::ui::{Layout, WebError};
 use crate::http::web::webhooks::{Delivery, Hook};
 use crate::manage::browse::{Batch, present};
+use crate::manage::resources::problems;
 
 #[derive(Template)]
 #[template(path = "project/webhooks.html")]
@@ -23,6 +24,7 @@ struct WebhooksPage<'a> {
     frame: &'a Frame<'a>,
     feedback: &'a Feedback<'a>,
     webhooks: Batch<Webhook>,
+    is_suspended: bool,
 }
 
 impl WebhooksPage<'_> {
@@ -83,6 +85,7 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
         layout: frame.layout(),
         frame,
         feedback: &feedback,
+        is_suspended: problems::suspension(&visit.web.metadata)?.is_some(),
         webhooks: Batch {
             items: webhooks,
             next,
