@@ -177,6 +177,14 @@ pub(super) fn repository_call(repository: &str, method: &str, arguments: String)
     }
 }
 
+/// Returns whether an event records a purge of its repository's trash.
+pub fn is_purge(event: &Event) -> bool {
+    event
+        .admin_call
+        .as_ref()
+        .is_some_and(|it| it.method == PURGE_CONTENT)
+}
+
 /// Returns whether an audit entry concerns the repository that it names, and not a project.
 pub fn is_repository_call(call: &AdminCall) -> bool {
     [CHANGE_DESCRIPTION, PURGE_CONTENT].contains(&call.method.as_str())

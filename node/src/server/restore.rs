@@ -10,6 +10,7 @@ mod limits;
 pub(crate) mod marker;
 mod objects;
 pub(crate) mod preview;
+mod purges;
 
 use std::fs::{self, TryLockError};
 use std::io;

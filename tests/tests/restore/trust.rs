@@ -1,9 +1,12 @@
 //! A restore brings back content, but no trust that has been withdrawn.
 
-use roadstead_tests::{Registry, Setup};
+use std::fs;
+use std::process::Command;
+
+use roadstead_tests::{Registry, Setup, process};
 use serde_json::{Value, json};
 
-use super::scenario::{back_up, now, restore};
+use super::scenario::{back_up, lose_metadata, now, offline, restore};
 use crate::auth::fixture::{self as auth, PASSWORD, basic, client, robot, signed_in};
 use crate::policies::scenario::file;
 use crate::projects::fixture::{
@@ -298,4 +301,156 @@ fn a_running_image_or_a_reporter_that_is_lost_is_named() {
         &["is in use by prod", "create rep again"],
     );
     assert_eq!(report["awaits_review"], true);
+}
+
+#[test]
+fn a_purged_image_that_comes_back_is_named() {
+    let mut registry = start();
+    let [live, trashed, _, _] = [
+        ("shop/web", "live"),
+        ("shop/web", "trashed"),
+        ("shop/web", "kept"),
+        ("shop/api", "deleted"),
+    ]
+    .map(|(name, tag)| {
+        let repository = auth::user(&registry, "root").repository(name);
+        repository
+            .push_image(tag, u64::from(tag.as_bytes()[0]))
+            .manifest
+            .digest()
+            .to_string()
+    });
+    admin(&registry, "image delete shop/web:trashed --yes").expect_exit(0);
+    back_up(&registry);
+    for command in [
+        "image delete shop/api:deleted",
+        "image delete shop/web:live",
+        "trash purge shop/web:live",
+        "trash purge shop/web:trashed",
+    ] {
+        admin(&registry, &format!("{command} --yes")).expect_exit(0);
+    }
+    let report = restore(&mut registry, "backup", 0);
+    let expected = [
+        format!("shop/web@{live} may have been purged, and comes back as shop/web:live"),
+        format!("shop/web@{trashed} may have been purged, and comes back in the trash"),
+    ];
+    assert_lists(&report["widened"], &expected.each_ref().map(String::as_str));
+    assert_eq!(report["widened"].as_array().unwrap().len(), 2, "{report}");
+    assert_eq!(report["awaits_review"], true);
+}
+
+#[test]
+fn an_archive_that_ended_long_ago_may_be_a_copy() {
+    let mut registry = start();
+    back_up(&registry);
+    lose_metadata(&mut registry);
+    for (silence_ms, is_doubted) in [("3600000", false), ("0", true)] {
+        let mut command = process::command();
+        command.args([
+            "cluster",
+            "restore",
+            "backup",
+            "--dry-run",
+            "--output=json",
+            "--config",
+        ]);
+        command
+            .arg(registry.config())
+            .current_dir(registry.directory());
+        let output = command
+            .env("ROADSTEAD_ARCHIVE_SILENCE_MS", silence_ms)
+            .output()
+            .unwrap();
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(
+            report["warnings"]
+                .to_string()
+                .contains("this store is a copy"),
+            is_doubted,
+            "{report}"
+        );
+        assert_eq!(report["awaits_review"], is_doubted);
+    }
+}
+
+#[test]
+fn a_robot_that_returns_without_its_secret_is_rotated_and_not_renewed() {
+    let mut registry = start();
+    let ci = [robot(&registry, "create bank+ci --grant bank/**:pull")];
+    assert_eq!(statuses(&registry, &ci), [200]);
+    eventually("the use is recorded", || {
+        !admin_json(&registry, "robot list")["robots"][0]["last_used_unix_ms"].is_null()
+    });
+    back_up(&registry);
+    admin(&registry, "delete project bank --yes").expect_exit(0);
+    restore(&mut registry, "backup", 0);
+
+    let advice = "robot rotate bank+ci --expires 90d";
+    assert!(admin(&registry, "get project bank").stderr.contains(advice));
+    admin(&registry, "robot renew bank+ci").expect_failure(7, &["no secret"]);
+    let rotated = robot(&registry, advice.trim_start_matches("robot "));
+    assert_eq!(statuses(&registry, &[ci[0].clone(), rotated]), [401, 200]);
+}
+
+#[test]
+fn a_member_that_goes_back_to_an_earlier_robot_is_named() {
+    let mut registry = start();
+    let admit = |registry: &Registry| {
+        robot(registry, "create shop+ci --grant shop/**:pull");
+        for members in ["", ", {user: robot+shop+ci, role: guest}"] {
+            let members = format!("members: [{{user: boris, role: owner}}{members}]");
+            apply(registry, &project("bank", &members), "").expect_exit(0);
+        }
+    };
+    admit(&registry);
+    back_up(&registry);
+    admin(&registry, "robot revoke shop+ci").expect_exit(0);
+    admit(&registry);
+    let report = restore(&mut registry, "backup", 0);
+    assert_lists(
+        &report["reverted"],
+        &["Project bank: member robot+shop+ci is an earlier robot"],
+    );
+}
+
+#[test]
+fn a_lost_store_is_restored_with_the_metadata_of_a_surviving_node() {
+    let mut registry = start();
+    let revoked = [robot(&registry, "create old --grant shop/**:pull")];
+    let image = auth::user(&registry, "root")
+        .repository("shop/web")
+        .push_image("v1", 1);
+    let (store, copy) = (
+        registry.data().join("roadstead/v1"),
+        registry.directory().join("copy"),
+    );
+    assert!(registry.stop().success());
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args([&store, &copy])
+            .status()
+            .unwrap()
+            .success()
+    );
+    registry.run();
+    admin(&registry, "robot revoke old").expect_exit(0);
+    assert!(registry.stop().success());
+    fs::remove_dir_all(&store).unwrap();
+    fs::rename(&copy, &store).unwrap();
+
+    offline(&registry, &["backup", "backup"]).expect_exit(0);
+    fs::remove_dir_all(registry.metadata()).unwrap();
+    offline(&registry, &["restore", "backup", "--take-over"]).expect_exit(0);
+    registry.run();
+    assert_eq!(statuses(&registry, &revoked), [401]);
+    admin(&registry, "verify --hash").expect_exit(0);
+    let pulled = auth::user(&registry, "root")
+        .get("/v2/shop/web/manifests/v1")
+        .expect(200);
+    assert_eq!(
+        pulled.header("docker-content-digest"),
+        image.manifest.digest().as_str()
+    );
 }

@@ -5,9 +5,9 @@ use std::io;
 
 use roadstead_cluster::metadata::carry::{self, Amendment};
 use roadstead_cluster::metadata::{Fault, View};
-use roadstead_cluster::{Replay, unix_ms};
+use roadstead_cluster::{Replay, milliseconds, unix_ms};
 
-use super::limits::REVIEW_ITEMS_MAX;
+use super::limits::{REVIEW_ITEMS_MAX, archive_silence};
 use crate::base::error::with_causes;
 use crate::base::integrity::divergence;
 use crate::maintenance::archive::{self, Catalog, Rebuilt, Recovery};
@@ -66,6 +66,14 @@ impl Later {
         if heartbeat > last.replay.settings()?.heartbeat || !last.warnings.is_empty() {
             self.gap = Some(format!(
                 "the archive may lack changes after {}",
+                archive::timestamp(last.position.unix_ms)
+            ));
+        } else if unix_ms().saturating_sub(last.position.unix_ms) > milliseconds(archive_silence())
+        {
+            // A copy has its own heartbeats, so only its age sets it apart.
+            self.gap = Some(format!(
+                "the archive ends at {}; if the registry ran after that, this store is a copy \
+                 that lacks its later changes",
                 archive::timestamp(last.position.unix_ms)
             ));
         }
@@ -127,6 +135,8 @@ impl Later {
             return Ok(Default::default());
         };
         let mut reversal = state.read(|own| read(latest, |it| Reversal::between(it, own)))?;
+        let purged = state.read(|own| read(latest, |it| super::purges::undone(it, own)))?;
+        reversal.widened.extend(purged);
         if rewinds_all {
             reversal.widened.extend(
                 std::mem::take(&mut carried)

@@ -1,5 +1,14 @@
 //! Limits of a restore's preview and of marker repair.
 
+use std::time::Duration;
+
+use roadstead_crash::bound;
+
+/// Age of the archive's end from which the store may be a copy that lacks later changes.
+pub(super) fn archive_silence() -> Duration {
+    Duration::from_millis(bound("ROADSTEAD_ARCHIVE_SILENCE_MS", 15 * 60_000))
+}
+
 /// Maximum number of rows in one read of the metadata.
 pub(super) const ROWS_PER_STEP: usize = 1_000;
 

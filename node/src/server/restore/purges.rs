@@ -1,0 +1,59 @@
+//! The purged images that a restore brings back. They may contain a leaked secret.
+
+use std::collections::BTreeSet;
+
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, carry, keys, trash};
+use roadstead_cluster::{events, read};
+
+use super::limits::ROWS_PER_STEP;
+
+/// Describes each image that `restored` has and `latest` lacks, in the repositories that were purged
+/// in between. The audit log does not say which of them a purge removed.
+pub(super) fn undone(latest: &dyn View, restored: &dyn View) -> Result<Vec<String>, Fault> {
+    let mut lines = Vec::new();
+    for repository in purged_repositories(latest, restored)? {
+        let remaining = manifests(latest, &repository)?;
+        for digest in manifests(restored, &repository)?.difference(&remaining) {
+            let tags = restored.keys(&keys::tags_of(&repository, digest), &[], 1)?;
+            let place = match tags.first() {
+                Some(key) => format!("as {repository}:{}", keys::last_part(key)),
+                None if read::manifest(restored, &repository, digest)?.is_some() => {
+                    "untagged".to_owned()
+                }
+                None => "in the trash".to_owned(),
+            };
+            lines.push(format!(
+                "{repository}@{digest} may have been purged, and comes back {place}"
+            ));
+        }
+    }
+    Ok(lines)
+}
+
+fn purged_repositories(latest: &dyn View, restored: &dyn View) -> Result<BTreeSet<String>, Fault> {
+    let (mut position, since_unix_ms) = match carry::fork_unix_ms(restored, latest)? {
+        Some(fork) => (0, fork),
+        None => (events::bounds(restored)?.last, 0),
+    };
+    let mut repositories = BTreeSet::new();
+    loop {
+        let page = events::after(latest, position, ROWS_PER_STEP)?;
+        let Some(last) = page.last() else {
+            return Ok(repositories);
+        };
+        position = last.sequence;
+        let purges = page
+            .into_iter()
+            .filter(|it| it.at_unix_ms >= since_unix_ms && events::is_purge(it));
+        repositories.extend(purges.map(|it| it.repository));
+    }
+}
+
+/// Returns the digests in a repository and in its trash.
+fn manifests(view: &dyn View, repository: &str) -> Result<BTreeSet<String>, Fault> {
+    let live = view.keys(&keys::manifests(repository), &[], usize::MAX)?;
+    let mut digests = BTreeSet::from_iter(live.iter().map(|key| keys::last_part(key)));
+    digests.extend(trash::digests_beginning(view, repository, "", usize::MAX)?);
+    Ok(digests)
+}
