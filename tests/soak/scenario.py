@@ -21,6 +21,8 @@ from world import World
 HISTORY_SHOWN = 40
 # The share of steps that are plain client operations.
 CONTENT_SHARE = 0.5
+# The share of the seeds with all features that start at an old feature level.
+UPGRADE_SHARE = 0.25
 
 
 @dataclass
@@ -43,7 +45,14 @@ def choose_features(rng, wanted):
     chosen = set(rng.sample(all_features(), rng.randint(2, 5)))
     # These interact with all others.
     chosen |= {name for name in ("replication", "policies", "trash") if rng.random() < 0.4}
-    return {name: rng.choice([1, 1, 3]) for name in sorted(wanted or chosen)}
+    weights = {name: rng.choice([1, 1, 3]) for name in sorted(wanted or chosen)}
+    # Among so many features, the level would rarely be raised, and the newer ones would never run.
+    if list(weights) == all_features():
+        if rng.random() < UPGRADE_SHARE:
+            weights["upgrade"] = sum(weights.values()) // 2
+        else:
+            del weights["upgrade"]
+    return weights
 
 
 def step(world, rng, number):

@@ -134,7 +134,8 @@ class World:
         if rules := [self._rule(flow) for flow in flows if flow.is_active]:
             config["replication"] = {"rules": rules}
         if "integrity" in self.features and self.supports("", "doctor"):
-            config["scrub"] = {"period": "5s"}
+            # Seeds with many features run longer and have more blobs, so a short period would starve them.
+            config["scrub"] = {"period": "5s" if len(self.features) < 10 else "25s"}
         if "scanning" in self.features and self.supports("", "scanner"):
             if not (secret := self.directory / "scanner.secret").exists():
                 secret.write_text(os.urandom(32).hex())
