@@ -1,7 +1,16 @@
 //! The `roadstead` binary. All of its logic is in this package's library.
 
+use std::io::Write;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    roadstead::cli::run(std::env::args_os())
+    let code = roadstead::cli::run(std::env::args_os());
+    // A closed terminal must not change the exit code.
+    let _ = std::io::stdout().flush();
+    // A normal exit destroys RocksDB's static objects, and crashes any thread that still uses or
+    // closes a database. Such a thread cannot be joined, because it may hang on a disk.
+    match (0..=u8::MAX).find(|number| ExitCode::from(*number) == code) {
+        Some(number) => signal_hook::low_level::exit(number.into()),
+        None => code,
+    }
 }

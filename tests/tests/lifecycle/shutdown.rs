@@ -36,6 +36,20 @@ fn idle_node_shuts_down_successfully() {
     }
 }
 
+/// RocksDB's static destructors would crash a thread that is still closing a database.
+#[test]
+#[cfg(target_env = "gnu")]
+fn the_exit_runs_no_destructors_of_libraries() {
+    let mut registry = Registry::prepare(Setup::default());
+    // glibc then logs the constructors and destructors that it calls.
+    registry.variable("LD_DEBUG", "libs");
+    registry.run();
+    assert!(registry.stop().success(), "{}", registry.logs());
+    let log = registry.stderr();
+    assert!(log.contains("calling init"), "{log}");
+    assert!(!log.contains("calling fini"), "{log}");
+}
+
 #[test]
 fn download_in_flight_is_finished() {
     let mut registry = Registry::start(Setup::default());
