@@ -25,7 +25,7 @@ NODES = "## Cluster\n"
 WEBHOOKS = "## Webhooks\n"
 FEATURES = "## Recovery, import, cache, policies and UI\n"
 TEAMS = "## Trash, projects, scanning and store moves\n"
-BUNDLES = "## Bundles\n"
+BUNDLES = "## Bundles and the import from Harbor\n"
 COSTS = "## CPU time, commits and memory\n"
 NEIGHBOR = "## Noisy neighbor\n"
 LARGE_NEIGHBOR = "## Noisy neighbor with 100,000 images\n"
@@ -136,8 +136,10 @@ def put_together(path, page, sections):
 
 
 def replace_section(path, heading, section):
-    """Replaces the section that begins with this heading."""
+    """Replaces the section that begins with this heading. It names its machine only if the page names another."""
     page, sections = divided(path)
+    if usual := re.search(r"^(Machine: .*)\.$", page, re.MULTILINE):
+        section = section.replace(f"{usual[1]}, load ", "Load ")
     put_together(path, page, {**sections, heading: section})
 
 
