@@ -170,23 +170,24 @@ async fn lost_state_writes_are_replayed_from_the_log() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_state_that_is_ahead_of_its_log_can_still_be_rebuilt() {
     let directory = tempfile::tempdir().unwrap();
-    let (log, kept) = (directory.path().join("log"), directory.path().join("kept"));
     let first = start(directory.path()).await;
     for number in 0..60 {
         propose(&first, put_manifest(&format!("t{number}"))).await;
     }
     first.take_snapshot(Duration::from_secs(10)).await.unwrap();
     first.close().await.unwrap();
-    std::fs::create_dir(&kept).unwrap();
-    for file in std::fs::read_dir(&log).unwrap() {
-        let file = file.unwrap();
-        std::fs::copy(file.path(), kept.join(file.file_name())).unwrap();
-    }
     let second = start(directory.path()).await;
+    // Only the last entry is lost. A vote is synced before any entry of its term is applied.
+    let files = std::fs::read_dir(directory.path().join("log")).unwrap();
+    let files = files.map(|file| file.unwrap().path());
+    let logs = files.filter(|path| path.extension().is_some_and(|it| it == "log"));
+    let log = File::options().write(true).open(logs.max().unwrap());
+    let log = log.unwrap();
+    let kept = log.metadata().unwrap().len();
     propose(&second, put_manifest("last")).await;
     second.close().await.unwrap();
-    std::fs::remove_dir_all(&log).unwrap();
-    std::fs::rename(&kept, &log).unwrap();
+    assert!(log.metadata().unwrap().len() > kept);
+    log.set_len(kept).unwrap();
     let third = Metadata::open(&options(directory.path())).await.unwrap();
     third.close().await.unwrap();
     std::fs::remove_dir_all(directory.path().join("state")).unwrap();
