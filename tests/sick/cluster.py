@@ -1,4 +1,4 @@
-"""The setup that `roadstead init` writes: three nodes in network namespaces, HAProxy, and MinIO as their store."""
+"""The setups that `roadstead init` writes, with each node in a network namespace."""
 
 import contextlib
 import glob
@@ -20,9 +20,11 @@ BINARY = os.environ["ROADSTEAD"]
 FAKETIME, *_ = glob.glob("/usr/lib*/faketime/libfaketime.so.1") + glob.glob("/usr/lib/*/faketime/libfaketime.so.1")
 # crane would also try plain HTTP on a private address, so these are from a range for documentation.
 PROXY, STORE = "192.0.2.1", "192.0.2.2"
-HOSTS = [f"192.0.2.1{number}" for number in (1, 2, 3)]
+HOSTS = [f"192.0.2.1{number}" for number in range(1, 6)]
 PEER_PORT, STORE_PORT = 7400, 9000
 PROBLEMS_FOUND = 8
+# The default differs between kernels, and decides whether transfers fill the queue of a narrow link.
+USE_RENO = ("sh", "-c", "echo reno > /proc/sys/net/ipv4/tcp_congestion_control")
 
 
 class Node:
@@ -45,6 +47,7 @@ class Node:
         run("ip", "link", "add", name, "up", "master", "lan", "type", "veth", "peer", "name", "eth0", "netns", name)
         cleanup(run, "ip", "link", "delete", name)
         run("ip", "-n", name, "-batch", "-", stdin=f"address add {host}/24 dev eth0\nlink set eth0 up\nlink set lo up\n")
+        run("ip", "netns", "exec", name, *USE_RENO)
         # A disk in memory is slow or full only when a case makes it so.
         self.disk.mkdir()
         run("mount", "-t", "tmpfs", "-o", "size=512m", "tmpfs", self.disk)
@@ -54,8 +57,6 @@ class Node:
         with open(self.files / "environment", "a") as environment:
             environment.write(f"""
 PATH={cluster.home}
-REGISTRY_STORAGE_S3_ACCESSKEY={cluster.store.access_key}
-REGISTRY_STORAGE_S3_SECRETKEY={cluster.store.secret_key}
 AWS_EC2_METADATA_DISABLED=true
 LD_PRELOAD={cluster.home}/slow_fsync.so:{FAKETIME}
 SLOW_FSYNC_FILE={self.slow_fsync_file}
@@ -65,9 +66,19 @@ FAKETIME_DONT_FAKE_MONOTONIC=1
 NO_FAKE_STAT=1
 """)
 
+    def configure(self, settings):
+        """Sets keys such as `cluster.heartbeat` in the unit's environment file, for the next start."""
+        with open(self.files / "environment", "a") as environment:
+            for key, value in settings.items():
+                print(f"REGISTRY_{key.replace('.', '_').upper()}={value}", file=environment)
+
     def start(self):
         self.unit = Unit(self.files / "roadstead.service", self._inside, self.log)
         self._cleanup(self.unit.kill)
+
+    def restart(self):
+        assert (status := self.unit.stop()) == 0, f"{self.name} exited with {status}"
+        self.start()
 
     def run(self, *command):
         return run(*self._inside, *command)
@@ -99,11 +110,16 @@ NO_FAKE_STAT=1
             text = response.read().decode()
         return {series: float(value) for series, value in re.findall(r"^(\w.*) (\S+)$", text, re.M)}
 
+    def is_leader(self):
+        return self.metrics()["roadstead_raft_is_leader"] == 1
+
     def erase(self):
         shutil.rmtree(self.disk / "metadata")
 
 
-class Cluster:
+class Site:
+    """A network, and the files from which its nodes start."""
+
     def __init__(self, stack: contextlib.ExitStack, home: Path):
         self.home, self.setup = home, home / "setup"
         self.ca = self.setup / "ca/https-ca.pem"
@@ -112,24 +128,50 @@ class Cluster:
             (home / name).mkdir()
         (home / "roadstead").symlink_to(BINARY)
         run("cc", "-shared", "-fPIC", "-o", home / "slow_fsync.so", Path(__file__).with_name("slow_fsync.c"))
+        run("cc", "-O", "-o", home / "link", Path(__file__).with_name("link.c"))
+        run(*USE_RENO)
         # Without its own MAC address, a bridge changes it as ports are added.
         run("ip", "link", "add", "lan", "address", "02:00:00:00:00:01", "up", "type", "bridge")
         cleanup(run, "ip", "link", "delete", "lan")
         for address in (PROXY, STORE):
             run("ip", "address", "add", f"{address}/24", "dev", "lan")
-        self.store = self._start_store(stack)
 
-        run(
-            BINARY, "init", self.setup, f"--host={PROXY}", f"--proxy={PROXY}", f"--node={','.join(HOSTS)}",
+    def _init(self, cleanup, hosts, *options):
+        run(BINARY, "init", self.setup, f"--config-dir={self.home}/etc", f"--data-dir={self.home}/data", *options)
+        self.password = (self.setup / "admin-password").read_text().strip()
+        self.user = f"admin:{self.password}"
+        self.nodes = [Node(cleanup, self, f"node{number}", host) for number, host in enumerate(hosts, 1)]
+
+
+class SingleNode(Site):
+    """One node without a proxy, which keeps blobs and metadata on the same disk."""
+
+    def __init__(self, stack, home):
+        super().__init__(stack, home)
+        self._init(stack.callback, HOSTS[:1], f"--host={HOSTS[0]}")
+        self.nodes[0].start()
+
+    def wait_until_healthy(self):
+        wait_for("a healthy node", lambda: self.nodes[0].client.ready() and not self.nodes[0].conditions(), 90)
+
+
+class Cluster(Site):
+    """Three or five nodes behind HAProxy, with MinIO as their store."""
+
+    def __init__(self, stack, home, size=3, settings=None):
+        super().__init__(stack, home)
+        cleanup, hosts = stack.callback, HOSTS[:size]
+        self.store = self._start_store(stack)
+        self._init(
+            cleanup, hosts, f"--host={PROXY}", f"--proxy={PROXY}", f"--node={','.join(hosts)}",
             f"--s3-bucket={self.store.bucket}", f"--s3-region={self.store.region}",
-            f"--s3-endpoint=http://{STORE}:{STORE_PORT}", f"--config-dir={home}/etc", f"--data-dir={home}/data",
+            f"--s3-endpoint=http://{STORE}:{STORE_PORT}",
         )
-        password = (self.setup / "admin-password").read_text().strip()
-        self.user = f"admin:{password}"
-        self.nodes = [Node(cleanup, self, f"node{number}", host) for number, host in enumerate(HOSTS, 1)]
+        credentials = {"storage.s3.accesskey": self.store.access_key, "storage.s3.secretkey": self.store.secret_key}
         for node in self.nodes:
+            node.configure({**credentials, **(settings or {})})
             node.start()
-        wait_for("three voters", lambda: sum(it["is_voter"] for it in self.nodes[0].status()["members"]) == 3)
+        wait_for("all voters", lambda: sum(it["is_voter"] for it in self.nodes[0].status()["members"]) == size)
         ids = {it["address"]: it["node"] for it in self.nodes[0].status()["members"]}
         for node in self.nodes:
             node.id = ids[node.peer]
@@ -140,7 +182,8 @@ class Cluster:
         proxy = Server(cleanup, "haproxy", "-db", "-f", self.setup / "haproxy/haproxy.cfg", "-f", home / "stats.cfg")
         cleanup(lambda: (home / "haproxy.log").write_text(proxy.log()))
         proxy.wait_for("HAProxy", lambda: not self.servers_down())
-        self.remote("login", f"https://{PROXY}", f"--ca={self.ca}", "--username=admin", "--password-stdin", stdin=password)
+        login = ("login", f"https://{PROXY}", f"--ca={self.ca}", "--username=admin", "--password-stdin")
+        self.remote(*login, stdin=self.password)
 
     def _start_store(self, stack):
         """Starts MinIO, which listens on loopback, and a relay through which the nodes reach it."""
@@ -166,6 +209,20 @@ class Cluster:
         """Returns the leader, and then the followers."""
         leader = wait_for("a leader", lambda: self.nodes[0].status()["leader"])
         return sorted(self.nodes, key=lambda node: node.id != leader)
+
+    def assign(self, role):
+        """Returns a node with the role, a peer with the other role, and the third node."""
+        leader, follower, third = self.by_role()
+        return (leader, follower, third) if role == "leader" else (follower, leader, third)
+
+    def leader_changes(self):
+        """Returns a function that counts the changes of leader from now on."""
+
+        def totals():
+            return [node.metrics()["roadstead_raft_leader_changes_total"] for node in self.nodes]
+
+        before = totals()
+        return lambda: int(max(new - old for old, new in zip(before, totals())))
 
     def wait_until_healthy(self):
         def is_healthy():

@@ -43,9 +43,21 @@ def filled_disk(free_share, cluster, node, peer):
         path.unlink()
 
 
+# The default reserve is 2% of the disk.
+below_reserve = partial(filled_disk, 0.015)
+no_space = partial(filled_disk, 0)
+
+
 @contextlib.contextmanager
 def slow_disk(cluster, node, peer):
     node.slow_fsync_file.touch()
+    yield
+    node.slow_fsync_file.unlink()
+
+
+@contextlib.contextmanager
+def hung_disk(cluster, node, peer):
+    node.slow_fsync_file.write_text("hang")
     yield
     node.slow_fsync_file.unlink()
 
@@ -74,6 +86,12 @@ def dropped_packets(cluster, node, peer):
 def one_way_cut(cluster, node, peer):
     """The node cannot connect to its peer, but the peer can connect to it."""
     return firewall(peer, f"INPUT -s {node.host} -p tcp --dport {PEER_PORT} -j DROP")
+
+
+@contextlib.contextmanager
+def two_way_cut(cluster, node, peer):
+    with one_way_cut(cluster, node, peer), one_way_cut(cluster, peer, node):
+        yield
 
 
 @contextlib.contextmanager
@@ -149,9 +167,8 @@ class Fault:
 
 
 FAULTS = [
-    # The default reserve is 2% of the disk.
-    Fault("disk_low", partial(filled_disk, 0.015), "disk_full:", steps_aside=True),
-    Fault("disk_full", partial(filled_disk, 0), "disk_full:|node_(unreachable|failed):.*(disk|space)", may_exit=True),
+    Fault("disk_low", below_reserve, "disk_full:", steps_aside=True),
+    Fault("disk_full", no_space, "disk_full:|node_(unreachable|failed):.*(disk|space)", may_exit=True),
     Fault("disk_slow", slow_disk, "disk_slow:", "digest", steps_aside=True),
     Fault("store_refused", refused_store, "store_unavailable:", steps_aside=True),
     Fault("store_silent", silent_store, "store_unavailable:", steps_aside=True),

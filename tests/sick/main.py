@@ -1,4 +1,4 @@
-"""Runs the selected cases on one cluster, which is replaced only after a failure. See tests/sick/run."""
+"""Runs the selected cases on one cluster, which is replaced only when necessary. See tests/sick/run."""
 
 import contextlib
 import os
@@ -11,7 +11,6 @@ import traceback
 from pathlib import Path
 
 from cases import CASES
-from cluster import Cluster
 
 
 class Report:
@@ -38,19 +37,22 @@ class Report:
             self.problems.append(traceback.format_exc())
 
 
-def run_until_failure(pending, home):
-    """Takes cases from `pending` and runs them. Returns the name of the first that fails."""
+def run_on_one_cluster(pending, home):
+    """Takes cases from `pending` and runs them while they can share a cluster. Returns the name of one that fails."""
+    setup = CASES[pending[0]].setup
     with contextlib.ExitStack() as stack:
-        cluster = Cluster(stack, home)
+        cluster = setup(stack, home)
         cluster.wait_until_healthy()
-        while pending:
+        while pending and (case := CASES[pending[0]]).setup is setup:
             report = Report(pending.pop(0), home)
             with report.check():
-                CASES[report.name](cluster, report)
-            print(f"{report.name:32} {'FAILED' if report.problems else 'ok':6} {', '.join(report.figures)}")
+                case.run(cluster, report)
+            print(f"{report.name:40} {'FAILED' if report.problems else 'ok':6} {', '.join(report.figures)}")
             if report.problems:
                 print(*(f"    {problem}" for problem in report.problems), sep="\n")
                 return report.name
+            if case.is_final:
+                break
     shutil.rmtree(home)
     return None
 
@@ -68,7 +70,7 @@ def main(filters):
     while pending:
         home = Path(tempfile.mkdtemp(prefix="roadstead-sick-"))
         try:
-            if name := run_until_failure(pending, home):
+            if name := run_on_one_cluster(pending, home):
                 failed.append(name)
         finally:
             if home.exists():

@@ -1,6 +1,7 @@
 """Supervises a process by the settings of a systemd unit file."""
 
 import re
+import signal
 import subprocess
 import threading
 from pathlib import Path
@@ -38,9 +39,16 @@ class Unit:
                     return
                 self._spawn()
 
-    def kill(self):
-        """Ends the process without a restart, as the loss of its machine would."""
+    def _end(self, number):
         with self._lock:
             self._stopped.set()
-            self.process.kill()
-        self.process.wait()
+            self.process.send_signal(number)
+        return self.process.wait(float(self._settings["TimeoutStopSec"]))
+
+    def stop(self):
+        """Ends the process as `systemctl stop` would, and returns its exit status."""
+        return self._end(signal.SIGTERM)
+
+    def kill(self):
+        """Ends the process without a restart, as the loss of its machine would."""
+        self._end(signal.SIGKILL)

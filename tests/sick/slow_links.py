@@ -1,0 +1,174 @@
+"""Cases in which links are slow, lossy or narrow."""
+
+import contextlib
+import os
+import re
+import statistics
+import time
+from functools import partial
+
+from checks import (
+    DIAGNOSIS,
+    FAILOVER,
+    check_commands,
+    check_content,
+    check_diagnosis,
+    check_exits,
+    check_no_restore_advised,
+    check_return,
+    check_stepped_aside,
+)
+from client import digest
+from harness import wait_for
+from links import Link, between_all, degraded, round_trip
+from load import Load
+from repeat import repeating
+
+NARROW = Link(rate=20e6, queue=0.3, port=0)
+PUSHES, BLOB_SIZE = 5, 12 << 20
+TIMERS = {"cluster.heartbeat", "cluster.election.min", "cluster.election.max", "cluster.proposaltimeout"}
+
+
+def on_role(link, role, cluster, node):
+    return between_all(link, cluster) if role == "all" else degraded(link, cluster, node)
+
+
+def watching_doctor(cluster):
+    return repeating([node.conditions for node in cluster.nodes], pause=2)
+
+
+def reported(report, doctor):
+    """Returns every condition that `watching_doctor` has seen."""
+    conditions = [condition for result in doctor.results for condition in result]
+    for line in sorted({"{name} (node {node}): {cause}; {remedy}".format(**it) for it in conditions}):
+        report.log(f"doctor: {line}")
+    with report.check():
+        assert not doctor.errors, f"doctor failed {len(doctor.errors)} times: {doctor.errors[0]}"
+    return conditions
+
+
+def check_round_trip(report, link, node, peer):
+    measured = round_trip(node, peer)
+    report.figures.append(f"round trip {measured * 1000:.0f} ms")
+    assert measured >= link.round_trip, "the link does not delay packets"
+
+
+def check_end(cluster, report, load, began):
+    check_commands(report, load, load.kinds, began)
+    check_content(cluster, load)
+    check_exits(cluster, [])
+
+
+def tolerated(link, role, cluster, report):
+    """The default timers cope with the link. Without loss, nothing is reported and the leader stays."""
+    with Load(cluster) as load:
+        node, peer, _ = cluster.assign(role)
+        count_changes = cluster.leader_changes()
+        with on_role(link, role, cluster, node), watching_doctor(cluster) as doctor:
+            began = report.log(f"{link} on {role}, such as {node.name}")
+            check_round_trip(report, link, node, peer)
+            load.observe(load.kinds, began + FAILOVER, 4)
+            report.figures.append(f"{(changes := count_changes())} leader changes")
+        conditions = reported(report, doctor)
+        with report.check():
+            check_no_restore_advised(conditions)
+        with report.check():
+            names = sorted({it["name"] for it in conditions})
+            assert link.loss or not (changes or names), f"the leader changed {changes} times, and doctor reported {names}"
+        with report.check():
+            check_return(cluster, report)
+    check_end(cluster, report, load, began)
+
+
+def too_slow_for_one(link, role, cluster, report):
+    """The node steps aside for the two that have a fast link between them."""
+    with Load(cluster) as load:
+        node, peer, _ = cluster.assign(role)
+        with degraded(link, cluster, node), watching_doctor(cluster) as doctor:
+            began = report.log(f"{link} on {node.name} (node {node.id})")
+            check_round_trip(report, link, node, peer)
+            load.observe(load.kinds, began + FAILOVER, 3)
+            with report.check():
+                check_stepped_aside(cluster, node)
+            with report.check():
+                check_diagnosis(cluster, report, cluster.nodes, node, "node_isolated:|peer_link_slow:")
+        with report.check():
+            check_no_restore_advised(reported(report, doctor))
+        with report.check():
+            check_return(cluster, report)
+    check_end(cluster, report, load, began)
+
+
+def advised_settings(node):
+    conditions = node.conditions()
+    slow = [it for it in conditions if it["name"] == "peer_link_slow"]
+    assert slow, [it["name"] for it in conditions]
+    assert re.search(r"round trip from node \d+ to node \d+ takes \d", slow[0]["cause"]), slow[0]
+    settings = dict(re.findall(r"`([\w.]+): ([^`]+)`", slow[0]["remedy"]))
+    assert settings and set(settings) <= TIMERS, slow[0]
+    return settings
+
+
+def too_slow_for_all(link, cluster, report):
+    """An operator applies the settings in the remedy to every node, and the cluster then works."""
+    load = Load(cluster)
+    with between_all(link, cluster):
+        with watching_doctor(cluster) as doctor, report.check():
+            began = report.log(f"{link} between all nodes")
+            check_round_trip(report, link, *cluster.nodes[:2])
+            wait_for("the timers to expire", lambda: time.monotonic() > began + FAILOVER)
+            advice = [wait_for(f"advice on {it.name}", partial(advised_settings, it), DIAGNOSIS) for it in cluster.nodes]
+        check_no_restore_advised(reported(report, doctor))
+        if report.problems:
+            return
+        report.figures.append(" ".join(f"{key}={value}" for key, value in advice[0].items()))
+        for node in cluster.nodes:
+            node.configure(advice[0])
+            node.restart()
+            wait_for(f"{node.name} to listen", partial(node.client.request, "GET", "/livez"))
+        check_return(cluster, report)
+        count_changes = cluster.leader_changes()
+        with load, watching_doctor(cluster) as doctor:
+            began = report.log("load with the new settings")
+            load.observe(load.kinds, began, 3)
+        with report.check():
+            assert not (conditions := reported(report, doctor)), f"with the new settings, doctor reports {conditions[0]}"
+        with report.check():
+            assert not (changes := count_changes()), f"with the new settings, the leader changed {changes} times"
+    check_commands(report, load, load.kinds, began, grace=0)
+    check_content(cluster, load)
+    check_exits(cluster, [])
+
+
+def push_blob(node):
+    blob = os.urandom(BLOB_SIZE)
+    node.client.request("POST", f"/v2/app/blobs/uploads/?digest={digest(blob)}", 201, blob)
+
+
+def saturated(role, cluster, report):
+    """Large pushes fill the queues of a narrow link. They succeed, and the other nodes stay ready."""
+    with Load(cluster) as load:
+        node, peer, third = cluster.assign(role)
+        narrow = cluster.nodes if role == "all" else [node]
+        count_changes = cluster.leader_changes()
+        with contextlib.ExitStack() as stack:
+            for it in narrow:
+                stack.enter_context(degraded(NARROW, cluster, it))
+            began = report.log(f"{NARROW} on {[it.name for it in narrow]}")
+            witnesses = cluster.nodes if role == "all" else [peer, third]
+            probes = stack.enter_context(repeating([it.client.ready for it in witnesses], pause=0.3))
+            trips = stack.enter_context(repeating([partial(round_trip, peer, node)], pause=1))
+            # Each thread pushes once, and then waits for the end.
+            pushes = stack.enter_context(repeating([partial(push_blob, it) for it in narrow] * PUSHES, pause=3600))
+            wait_for("the pushes to end", lambda: len(pushes) == PUSHES * len(narrow))
+            report.figures.append(f"pushes took {time.monotonic() - began:.0f} s")
+        typical = statistics.median(trips.results)
+        report.figures += [f"round trip {typical * 1000:.0f} ms", f"{count_changes()} leader changes"]
+        with report.check():
+            assert typical > NARROW.queue / 2, "the pushes did not fill the queue"
+        for what, outcomes in (("readiness probes", probes), ("large pushes", pushes)):
+            with report.check():
+                assert not outcomes.errors, f"{len(outcomes.errors)} of {len(outcomes)} {what} failed: {outcomes.errors[0]}"
+        with report.check():
+            check_return(cluster, report)
+    check_end(cluster, report, load, began)
