@@ -68,9 +68,7 @@ pub enum Error {
 
 impl Error {
     /// Advice for operators on [`Self::Unavailable`].
-    pub const QUORUM_HINT: &str = "check `roadstead cluster status` and start the unreachable \
-        nodes. If a majority is permanently lost, stop a surviving node, run `roadstead cluster \
-        backup FILE --config CONFIG` on it, then `roadstead cluster restore`";
+    pub const QUORUM_HINT: &str = "run `roadstead doctor` for the cause and its remedy";
 }
 
 /// The reason why the metadata could not be opened. Each message names the location and the remedy.

@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 use crate::error::OpenError;
 use crate::handle::Cluster;
 use crate::identity::FIRST_NODE;
-use crate::limits::{FORMATION_LOG_INTERVAL, FORMATION_POLL_INTERVAL, INTRODUCE_TIME};
+use crate::limits::{FORMATION_LOG_INTERVAL, FORMATION_POLL_INTERVAL, JOIN_TIME};
 use crate::network::{LocalNode, calls};
 
 /// The result of bootstrapping or joining.
@@ -207,7 +207,7 @@ async fn join(local: &LocalNode, addresses: &[String]) -> Result<Admission, Stat
             version: env!("CARGO_PKG_VERSION").to_owned(),
             is_forwarded: false,
         };
-        match calls::join(address, local, request, INTRODUCE_TIME).await {
+        match calls::join(address, local, request, local.allow(JOIN_TIME)).await {
             Ok(joined) => {
                 return Ok(Admission {
                     node: joined.node,

@@ -64,7 +64,7 @@ use crate::formation;
 use crate::identity::{FIRST_NODE, Identity};
 use crate::limits::{
     CLOSE_POLL_INTERVAL, CLOSE_TIME, ELECTION_MS_MAX, ELECTION_MS_MIN, ENTRIES_PER_PURGE,
-    HEARTBEAT_MS, SNAPSHOT_TIMEOUT_MS,
+    HEARTBEAT_MS, QUIET_ELECTIONS, REQUEST_TIMEOUT, SLACK_MAX, SNAPSHOT_TIMEOUT_MS,
 };
 use crate::network::calls::Calls;
 use crate::network::{LocalNode, Network, Server, ServerHandle, Tls};
@@ -187,7 +187,7 @@ struct Shared {
     own_entry_in_term: AtomicU64,
     runtime: Handle,
     local: Arc<LocalNode>,
-    calls: Calls,
+    calls: Arc<Calls>,
     appends: Batcher<Command, Result<Response, Error>>,
     rounds: Mutex<Rounds>,
     resources: resources::Current,
@@ -305,7 +305,8 @@ impl Metadata {
         let config = Arc::new(raft_config(options)?);
         // Raft starts from the stored data, so a failure means that the log, state and snapshots
         // are inconsistent.
-        let network = Network::new(Arc::clone(&local));
+        let calls = Arc::new(Calls::new(Arc::clone(&local), options.proposal_timeout));
+        let network = Network::new(Arc::clone(&local), Arc::clone(&calls));
         let raft = Raft::new(identity.node, config, network, log, machine)
             .await
             .map_err(|error| OpenError::Corrupt {
@@ -323,10 +324,10 @@ impl Metadata {
             boot: AtomicU64::new(0),
             own_entry_in_term: AtomicU64::new(0),
             runtime: Handle::current(),
-            calls: Calls::new(Arc::clone(&local), options.proposal_timeout),
+            calls,
             appends: Batcher::new(Handle::current()),
+            rounds: Mutex::new(Rounds::new(local.allow(REQUEST_TIMEOUT))),
             local,
-            rounds: Mutex::default(),
             resources: resources::Current::default(),
             archive: ArchiveProgress::default(),
             changes: tokio::sync::Mutex::default(),
@@ -410,7 +411,7 @@ impl Metadata {
         &self,
         address: &str,
     ) -> Result<tonic::transport::Channel, tonic::transport::Error> {
-        crate::network::connection(address, self.shared.local.tls.clone())
+        crate::network::connection(address, &self.shared.local)
     }
 
     /// Returns the expiry of this node's peer certificate in seconds since the Unix epoch, or
@@ -534,7 +535,10 @@ fn local_node(identity: &Identity, datadir: &Path, cluster: Option<&Cluster>) ->
     members.dedup();
     let tls = cluster.and_then(|cluster| cluster.tls.clone());
     let local = LocalNode::new(name, identity.instance, address, members);
-    let local = local.with(datadir.join(SENDING), tls);
+    let mut local = local.with(datadir.join(SENDING), tls);
+    let election_max = cluster.map_or(0, |cluster| cluster.timing.election_max);
+    let beyond_default = Duration::from_millis(election_max.saturating_sub(ELECTION_MS_MAX));
+    local.slack = beyond_default.min(SLACK_MAX);
     if identity.node > 0 {
         local.set_node(identity.node);
     }
@@ -551,6 +555,9 @@ fn raft_config(options: &Options) -> Result<Config, OpenError> {
         election_timeout_max: timing.election_max,
         install_snapshot_timeout: SNAPSHOT_TIMEOUT_MS,
         enable_pre_vote: Some(true),
+        // Otherwise a leader without a quorum keeps the followers that it still reaches from
+        // voting for another.
+        quorum_loss_probe_interval: Some(timing.election_max.saturating_mul(QUIET_ELECTIONS)),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_after_entries),
         max_in_snapshot_log_to_keep: options.keep_entries,
         // openraft uses this only to decide when a blocking `add_learner` has caught up. It sends a

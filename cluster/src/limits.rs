@@ -70,6 +70,14 @@ pub(crate) const ELECTION_MS_MIN: u64 = 700;
 /// The maximum election timeout. Each follower picks a random timeout between the two.
 pub(crate) const ELECTION_MS_MAX: u64 = 1_100;
 
+/// A leader without a quorum stays silent for this many maximum election timeouts at a time. A
+/// follower that heard from it last needs one for the lease to end, one for its own timer, and
+/// some time for the votes.
+pub(crate) const QUIET_ELECTIONS: u64 = 3;
+
+/// The most that a longer election timeout adds to the timeouts of calls between nodes.
+pub(crate) const SLACK_MAX: Duration = Duration::from_secs(10);
+
 /// The state's block cache in bytes, shared by all tables. It fits a few hundred frequently pulled
 /// images. A miss is served from the page cache in microseconds, and five times this size did not
 /// speed up a first pull. A registry with a million blobs fills the cache, so this is the extra
@@ -176,7 +184,7 @@ pub(crate) const SNAPSHOT_PIECES_AHEAD: usize = 2;
 /// The largest message between nodes: one read of the log, plus the largest command, plus framing.
 pub(crate) const MESSAGE_BYTES_MAX: usize = ENTRIES_READ_BYTES_MAX + COMMAND_BYTES_MAX + (1 << 20);
 
-/// The timeout for connecting to a peer.
+/// The timeout for opening a TCP connection to a peer.
 pub(crate) const CONNECT_TIME: Duration = Duration::from_secs(2);
 
 /// The interval between HTTP/2 keepalive pings. Together with the next limit, it bounds how long a
@@ -185,6 +193,10 @@ pub(crate) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The timeout for the response to a keepalive ping.
 pub(crate) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The same on a connection that carries log entries or a snapshot. A ping queues behind up to a
+/// megabyte of them, so TCP's acknowledgements detect a broken connection instead.
+pub(crate) const BULK_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The timeout for a TLS handshake.
 pub(crate) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
@@ -209,6 +221,9 @@ pub(crate) const FORMATION_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The timeout for one request to a member during formation.
 pub(crate) const INTRODUCE_TIME: Duration = Duration::from_secs(2);
+
+/// The timeout for a request to join. It takes two new connections and two commits.
+pub(crate) const JOIN_TIME: Duration = Duration::from_secs(5);
 
 /// The timeout for one request to the leader, including its round trip to a quorum. It is longer
 /// than an election, so that a retry goes to the new leader.
@@ -241,6 +256,10 @@ pub(crate) const READ_INDEX_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// reach a voter and receive its response.
 pub(crate) const LOOKUP_TIME: Duration = Duration::from_millis(100);
 
+/// How long a connection to a name may take before the address from which that member last called
+/// is tried too.
+pub(crate) const NAME_HEAD_START: Duration = Duration::from_millis(250);
+
 /// The timeout for sending a snapshot, in milliseconds: enough for tens of gigabytes over a slow
 /// network. No test reaches it: it is an hour.
 pub(crate) const SNAPSHOT_TIMEOUT_MS: u64 = 3_600_000;
@@ -265,6 +284,10 @@ pub(crate) const PEER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The age from which a polled status is not used. It covers a timeout and a slow response.
 pub(crate) const PEER_STATUS_AGE_MAX: Duration = Duration::from_secs(4);
+
+/// Consecutive polls of which the quickest is a link's round trip. One pause of a busy node must not
+/// look like a slow network.
+pub(crate) const ROUND_TRIP_SAMPLES: usize = 3;
 
 /// Causes from an unreachable member's last report that its status repeats.
 pub(crate) const LAST_CAUSES_MAX: usize = 3;

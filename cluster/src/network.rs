@@ -1,5 +1,6 @@
-//! Communication between nodes over gRPC, with a separate connection for each purpose.
+//! Communication between nodes over gRPC.
 //!
+//! - `channel` opens connections. Log entries and snapshots have their own.
 //! - `client` sends Raft's messages, and `server` receives them.
 //! - `calls` sends all other requests, mostly to the leader.
 //! - `local` identifies the sender and the recipient of every call.
@@ -12,6 +13,7 @@
 
 mod accepted;
 pub(crate) mod calls;
+mod channel;
 mod client;
 mod local;
 mod names;
@@ -21,7 +23,8 @@ mod tls;
 mod transfer;
 mod wire;
 
-pub(crate) use client::{Network, connection};
+pub(crate) use channel::connection;
+pub(crate) use client::Network;
 pub(crate) use local::LocalNode;
 pub(crate) use server::{Server, ServerHandle};
 pub use tls::{Connection, Connector, Tls, TlsError, TlsFiles};

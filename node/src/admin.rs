@@ -32,6 +32,8 @@ mod migration;
 mod policies;
 mod recovery;
 mod reflection;
+mod relay;
+mod removal;
 mod replication;
 mod repositories;
 mod resources;
@@ -65,6 +67,7 @@ use roadstead_proto::rpc::admin::space_server::SpaceServer;
 use roadstead_proto::rpc::admin::store_moves_server::StoreMovesServer;
 use roadstead_proto::rpc::admin::users_server::UsersServer;
 use roadstead_proto::rpc::events::events_server::EventsServer;
+use roadstead_proto::rpc::peer::departures_server::DeparturesServer;
 use roadstead_proto::rpc::peer::relay_server::RelayServer;
 use roadstead_proto::rpc::policy::policies_server::PoliciesServer;
 use roadstead_proto::rpc::replication::replication_server::ReplicationServer;
@@ -89,6 +92,7 @@ use self::limits::{
 };
 pub(crate) use self::listener::{RemoteListener, STARTING, Waiting};
 use self::reflection::reflection;
+pub(crate) use self::removal::Departure;
 use crate::base::net::Bound;
 use crate::base::net::traffic::Traffic;
 use crate::base::telemetry::{Metrics, logs};
@@ -166,6 +170,7 @@ pub(crate) struct Exposure {
     pub(crate) remote: Option<RemoteListener>,
     /// Receives the client connections that sick members forward to the peer port.
     pub(crate) traffic: Traffic,
+    pub(crate) departure: Departure,
     /// Where commands reach the registry API.
     pub(crate) registry_url: String,
 }
@@ -233,6 +238,7 @@ impl Administration {
             requires_auth,
             remote,
             traffic,
+            departure,
             registry_url,
         } = exposure;
         let Features {
@@ -290,6 +296,11 @@ impl Administration {
             queries: (browser.as_ref().map(|it| it.queries.clone())).unwrap_or_default(),
             replicator: replicator.clone(),
             stopped: stopped.clone(),
+        });
+        let departures = DeparturesServer::new(removal::Service {
+            tools: tools.clone(),
+            traffic: traffic.clone(),
+            departure,
         });
         let service = AdministrationServer::new(Service {
             tools,
@@ -354,11 +365,12 @@ impl Administration {
             .add_service(health_service.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX))
             .add_service(v1.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX))
             .add_service(v1alpha.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX));
-        let services = Gateway::new(routes, metadata.clone(), identities);
+        let services = Gateway::new(routes, metadata.clone(), identities, traffic.clone());
         metadata.administer(
             services
                 .routes(Entrance::Cluster)
-                .add_service(RelayServer::new(traffic)),
+                .add_service(RelayServer::new(traffic))
+                .add_service(departures),
         );
         let mut servers = Vec::new();
         let mut serve = |bound: Bound, tls, entrance| {
@@ -378,7 +390,7 @@ impl Administration {
         }
         if let Some(RemoteListener { bound, tls }) = remote {
             let address = bound.address;
-            serve(bound, Some(tls), Entrance::Authenticated)?;
+            serve(bound, Some(tls), Entrance::Remote)?;
             tracing::info!("remote admin API listening on https://{address}");
         }
         let reporter = health.clone();

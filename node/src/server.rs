@@ -5,6 +5,7 @@
 
 mod blob_cache;
 pub mod bootstrap;
+mod closing;
 mod diagnostics;
 mod directories;
 mod events;
@@ -22,6 +23,7 @@ mod resources;
 pub mod restore;
 mod scratch;
 mod serving;
+mod spare;
 mod stateless;
 mod store_outage;
 mod stores;
@@ -39,8 +41,9 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 
+use self::closing::Closing;
 use self::directories::{Directories, absolute};
-use self::limits::{LOG_ENTRIES_KEPT, RELEASE_TIMEOUT, SNAPSHOT_AFTER_ENTRIES};
+use self::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
 use self::listeners::Listeners;
 use self::reload::Reloader;
 pub(crate) use self::remotes::Remotes;
@@ -98,8 +101,9 @@ pub(crate) fn run_node(loaded: LoadedConfig) -> Result<(), Stopped> {
         .build()
         .map_err(system_error("start the runtime"))?;
     let exporter = traces::install(runtime.handle());
+    let closing = Closing::default();
     let result = System::new().block_on(serve(
-        (loaded, &directories),
+        (loaded, &directories, closing.clone()),
         policy,
         backend,
         inherited,
@@ -108,9 +112,7 @@ pub(crate) fn run_node(loaded: LoadedConfig) -> Result<(), Stopped> {
         &logs,
     ));
     drop(exporter);
-    // Do not wait indefinitely for a hung store call; nothing that it could still do was
-    // acknowledged.
-    runtime.shutdown_timeout(RELEASE_TIMEOUT);
+    closing.close(runtime);
     drop(logs);
     result
 }
@@ -155,11 +157,12 @@ struct Environment<'a> {
     webhooks: Endpoints,
     remotes: Remotes,
     keyring: Keyring,
+    closing: Closing,
 }
 
 /// Starts a node, waits for a reason to stop, and shuts it down.
 async fn serve(
-    (loaded, directories): (LoadedConfig, &Directories),
+    (loaded, directories, closing): (LoadedConfig, &Directories, Closing),
     policy: Policy,
     backend: Option<Backend>,
     inherited: Option<ListenSocket>,
@@ -184,6 +187,7 @@ async fn serve(
         webhooks: Endpoints::new(&config.notifications)
             .map_err(|error| Stopped::Config(with_causes(&error)))?,
         directories,
+        closing,
         metrics: Arc::new(Metrics::new()),
         config: *config,
         capacity,
@@ -295,6 +299,7 @@ async fn find_cluster(
         environment.directories.metadata.clone(),
         group,
         Arc::clone(&environment.metrics),
+        environment.closing.clone(),
     ));
     // Finding the peers can take indefinitely, so a signal must be able to interrupt it.
     let opened = tokio::select! {
@@ -334,12 +339,13 @@ async fn open_or_restore(
     datadir: PathBuf,
     group: Option<(Group, Bound)>,
     metrics: Arc<Metrics>,
+    closing: Closing,
 ) -> Result<(Stores, Metadata), Source> {
     if config.archive.is_only_copy {
         Box::pin(stateless::restore(&config, &datadir)).await?;
     }
     let existed = datadir.exists();
-    let opened = Box::pin(open(&config, datadir.clone(), group, metrics)).await;
+    let opened = Box::pin(open(&config, datadir.clone(), group, metrics, &closing)).await;
     if let Err(bootstrap::BootstrapError::Open(roadstead_cluster::OpenError::Refused(_))) = &opened
         && Metadata::discard_unused(&datadir).is_ok()
         && !existed
@@ -360,7 +366,9 @@ async fn open(
     datadir: PathBuf,
     group: Option<(Group, Bound)>,
     metrics: Arc<Metrics>,
+    closing: &Closing,
 ) -> Result<(Stores, Metadata), bootstrap::BootstrapError> {
+    spare::release_if_needed(&datadir);
     let is_member = group.is_some() && Metadata::has_joined(&datadir);
     let (mut stores, outage) = Stores::open(config, &datadir, is_member, metrics).await?;
     let failure = stores.failure.take();
@@ -385,6 +393,7 @@ async fn open(
         cluster,
     };
     let metadata = Metadata::open(&options).await?;
+    closing.own_metadata(metadata.clone());
     if let Some(error) = failure {
         with_quorum(|| stores.check(&metadata)).await?;
         if !stores.can_leave_main().await {

@@ -37,6 +37,8 @@ struct State {
     failures: u64,
     error: String,
     is_full: bool,
+    /// Whether `error` is a fault of the archive, and not a change of leader.
+    is_failing: bool,
 }
 
 impl ArchiveProgress {
@@ -68,7 +70,15 @@ impl ArchiveProgress {
     pub fn fail(&self, error: String, is_full: bool) {
         self.state.send_modify(|state| {
             state.failures += 1;
-            (state.error, state.is_full) = (error, is_full);
+            (state.error, state.is_full, state.is_failing) = (error, is_full, true);
+        });
+    }
+
+    /// Like [`Self::fail`], for a node that has no leadership. Its status reports no error.
+    pub fn interrupt(&self, reason: String) {
+        self.state.send_modify(|state| {
+            state.failures += 1;
+            (state.error, state.is_full, state.is_failing) = (reason, false, false);
         });
     }
 
@@ -192,7 +202,11 @@ impl Metadata {
             is_synchronous,
             index: state.index,
             lag_ms: since.map_or(0, |since| milliseconds(since.elapsed())),
-            error: state.error.clone(),
+            error: if state.is_failing {
+                state.error.clone()
+            } else {
+                String::new()
+            },
         })
     }
 

@@ -54,7 +54,7 @@ impl Metadata {
     /// # Errors
     /// [`Fault`] if the local state cannot be read.
     pub async fn members(&self) -> Result<Members, Fault> {
-        let result = timeout(DESCRIBE_TIME, self.barrier());
+        let result = timeout(self.allow(DESCRIBE_TIME), self.barrier());
         let (passed, members) = future::join(result, self.describe_all()).await;
         self.summarize(matches!(passed, Ok(Ok(_))), members?)
     }
@@ -64,7 +64,7 @@ impl Metadata {
     /// # Errors
     /// [`Fault`] if the local state cannot be read.
     pub fn polled_members(&self) -> Result<Members, Fault> {
-        let members = self.list(|node| self.shared.peers.status(node))?;
+        let members = self.list(|node| self.polled_status(node))?;
         self.summarize(self.statistics().has_leader, members)
     }
 
@@ -92,7 +92,7 @@ impl Metadata {
         self.list(|node| {
             responses
                 .remove(&node)
-                .unwrap_or_else(|| self.shared.peers.status(node))
+                .unwrap_or_else(|| self.polled_status(node))
         })
     }
 
@@ -166,8 +166,12 @@ impl Metadata {
         let report = NodeReport {
             has_leader: statistics.has_leader,
             apply_lag: statistics.apply_lag,
+            // The leader's lease must outlast two round trips and a heartbeat interval.
+            round_trip_max_ms: self.raft.config().election_timeout_min / 2,
             links: others.iter().map(|(node, _)| peers.link(*node)).collect(),
-            relayed: wanted.filter_map(|(node, _)| peers.relay(*node)).collect(),
+            relayed: wanted
+                .filter_map(|(node, _)| self.relayed_status(*node))
+                .collect(),
             trust: self
                 .shared
                 .local

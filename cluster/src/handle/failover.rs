@@ -114,7 +114,7 @@ impl Metadata {
     }
 
     /// Returns whether the leader that `vote` names refuses a majority of the voters, and this node
-    /// is the best candidate among those that respond within `limit`.
+    /// is the best candidate among those that respond within `limit` and their round trip.
     async fn should_campaign(&self, vote: &Vote, limit: Duration) -> bool {
         let (own, term) = (self.shared.identity.node, vote.leader_id.term);
         let voters = self.settled_voters();
@@ -126,6 +126,7 @@ impl Metadata {
             .filter(|node| ![own, vote.leader_id.voted_for].contains(node));
         let others = others.map(|node| async move {
             let there = (*node, self.peer_of(*node)?);
+            let limit = limit + Duration::from_millis(self.shared.peers.link(*node).round_trip_ms);
             self.shared
                 .calls
                 .describe(&there, Vec::new(), limit)

@@ -23,7 +23,7 @@ impl Metadata {
         self.barrier().await?;
         match self.leader() {
             Leader::Local => Ok(None),
-            Leader::Remote((_, peer)) => connection(&peer.address, self.shared.local.tls.clone())
+            Leader::Remote((_, peer)) => connection(&peer.address, &self.shared.local)
                 .map(Some)
                 .map_err(|error| Error::Unavailable(error.into())),
             Leader::Unknown => Err(Error::Unavailable("no leader is elected".into())),

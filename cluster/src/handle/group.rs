@@ -24,6 +24,11 @@ pub(super) enum Leader {
 }
 
 impl Metadata {
+    /// See `LocalNode::allow`.
+    pub(super) fn allow(&self, timeout: Duration) -> Duration {
+        self.shared.local.allow(timeout)
+    }
+
     /// Returns the current term.
     pub(super) fn term(&self) -> u64 {
         let metrics = self.raft.server_metrics();
@@ -78,7 +83,7 @@ impl Metadata {
     }
 
     /// Returns a member's address and instance ID.
-    pub(super) fn peer_of(&self, node: u64) -> Option<Peer> {
+    pub(crate) fn peer_of(&self, node: u64) -> Option<Peer> {
         let metrics = self.raft.server_metrics();
         let server = metrics.borrow_watched();
         let membership = server.membership_config.membership();
@@ -129,7 +134,7 @@ impl Metadata {
     /// Returns whether a follower has responded recently. Only the leader has this information.
     pub(super) fn is_responsive(&self, node: u64) -> bool {
         self.since_response(node)
-            .is_some_and(|age| age < ALIVE_TIME)
+            .is_some_and(|age| age < self.allow(ALIVE_TIME))
     }
 
     /// Returns the time since a member last responded to this leader, or `None` if it has not.

@@ -274,7 +274,8 @@ impl Metadata {
         let moved = until(self.raft.server_metrics(), |metrics| {
             metrics.current_leader.filter(|leader| *leader != own)
         });
-        match timeout(TRANSFER_TIME, moved).await {
+        let limit = self.allow(TRANSFER_TIME);
+        match timeout(limit, moved).await {
             Ok(Ok(leader)) if wanted > 0 && leader != wanted => Err(Status::failed_precondition(
                 format!("node {leader} became the leader instead of node {wanted}"),
             )),
@@ -284,7 +285,7 @@ impl Metadata {
                 Ok(leader)
             }
             Err(_elapsed) => Err(Status::unavailable(format!(
-                "node {to} did not become the leader within {TRANSFER_TIME:?}"
+                "node {to} did not become the leader within {limit:?}"
             ))),
         }
     }
@@ -314,7 +315,7 @@ impl Metadata {
         let alive = others.into_iter().filter(|node| self.is_responsive(*node));
         let rank = |node: &u64| {
             (
-                !self.shared.peers.is_deferring(*node),
+                !self.is_deferring(*node),
                 matched.get(node).copied().flatten(),
             )
         };
@@ -346,7 +347,11 @@ impl Metadata {
             return Ok(());
         }
         let there = (node, self.peer_of(node).ok_or_else(|| unknown(node))?);
-        let reported = self.shared.calls.drain(&there, DESCRIBE_TIME).await;
+        let reported = self
+            .shared
+            .calls
+            .drain(&there, self.allow(DESCRIBE_TIME))
+            .await;
         reported.map_err(|status| {
             Status::unavailable(format!(
                 "node {node} is unreachable ({}); it may have stopped already",

@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::iter;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use std::{iter, mem};
 
+use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use futures::{StreamExt, future};
 use openraft::async_runtime::watch::WatchReceiver;
 use roadstead_proto::rpc::peer::{Link, NodeStatus};
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -17,97 +18,102 @@ use tonic::Status;
 
 use super::Metadata;
 use crate::consensus::Peer;
-use crate::limits::{DESCRIBE_TIME, LAST_CAUSES_MAX, PEER_POLL_INTERVAL, PEER_STATUS_AGE_MAX};
+use crate::limits::{
+    DESCRIBE_TIME, LAST_CAUSES_MAX, PEER_POLL_INTERVAL, PEER_STATUS_AGE_MAX, ROUND_TRIP_SAMPLES,
+};
 use crate::milliseconds;
 use crate::network::calls;
 
 const NOT_POLLED: &str = "it has not responded recently";
 
-/// The last completed poll of each other member.
+/// What the polls have found out about each other member.
 #[derive(Debug, Default)]
-pub(super) struct Peers(Mutex<BTreeMap<u64, Poll>>);
+pub(super) struct Peers(Mutex<BTreeMap<u64, Polls>>);
 
+/// The two parts of a poll. They run independently, because a new connection takes three times as
+/// many round trips.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Status,
+    Connection,
+}
+
+/// The last completed attempt of one part.
 #[derive(Debug)]
-struct Poll {
+struct Attempt<T> {
     started: Instant,
-    status: Result<NodeStatus, String>,
-    /// Since when new connections fail, and why the last one did.
-    failure: Option<(Instant, String)>,
+    result: Result<T, String>,
+}
+
+#[derive(Debug, Default)]
+struct Polls {
+    status: Option<Attempt<NodeStatus>>,
+    connection: Option<Attempt<()>>,
+    responded_at: Option<Instant>,
+    round_trips: [Duration; ROUND_TRIP_SAMPLES],
+    /// Since when one part or the other has been failing.
+    failing_since: Option<Instant>,
     /// The errors that the member last reported. They often explain why it has stopped.
     causes: Vec<String>,
 }
 
+impl Polls {
+    fn record_status(&mut self, started: Instant, result: Result<NodeStatus, String>) {
+        if let Ok(status) = &result {
+            self.responded_at = Some(Instant::now());
+            self.round_trips.rotate_right(1);
+            self.round_trips[0] = started.elapsed();
+            self.causes = causes_of(status).unwrap_or_else(|| mem::take(&mut self.causes));
+        }
+        self.status = Some(Attempt { started, result });
+        self.update_failure(started);
+    }
+
+    fn record_connection(&mut self, started: Instant, result: Result<(), String>) {
+        self.connection = Some(Attempt { started, result });
+        self.update_failure(started);
+    }
+
+    fn update_failure(&mut self, started: Instant) {
+        let since = self.failing_since.unwrap_or(started);
+        self.failing_since = self.error().map(|_| since);
+    }
+
+    fn error(&self) -> Option<&String> {
+        let connection = self.connection.as_ref();
+        let connection = connection.and_then(|attempt| attempt.result.as_ref().err());
+        connection.or_else(|| self.status.as_ref()?.result.as_ref().err())
+    }
+
+    fn link(&self, node: u64) -> Option<Link> {
+        let (status, connection) = (self.status.as_ref()?, self.connection.as_ref()?);
+        let quickest = self.round_trips.iter().min();
+        let round_trip = quickest.filter(|_| status.result.is_ok());
+        let failing = self.failing_since.map(|since| since.elapsed());
+        Some(Link {
+            node,
+            error: self.error().cloned().unwrap_or_default(),
+            age_ms: milliseconds(status.started.min(connection.started).elapsed()),
+            failing_ms: failing.map_or(0, milliseconds),
+            is_connected: status.result.is_ok(),
+            round_trip_ms: round_trip.copied().map_or(0, milliseconds),
+        })
+    }
+}
+
 impl Peers {
-    fn polls(&self) -> MutexGuard<'_, BTreeMap<u64, Poll>> {
+    fn polls(&self) -> MutexGuard<'_, BTreeMap<u64, Polls>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn record(
-        &self,
-        node: u64,
-        started: Instant,
-        status: Result<NodeStatus, String>,
-        error: Option<String>,
-    ) {
-        let mut polls = self.polls();
-        let (failure, causes) = polls
-            .remove(&node)
-            .map(|it| (it.failure, it.causes))
-            .unwrap_or_default();
-        let since = failure.map_or(started, |(since, _)| since);
-        let poll = Poll {
-            started,
-            failure: error.map(|error| (since, error)),
-            causes: status.as_ref().ok().and_then(causes_of).unwrap_or(causes),
-            status,
-        };
-        polls.insert(node, poll);
-    }
-
-    /// Returns a member's recent status, with its times advanced to the present.
-    pub(super) fn status(&self, node: u64) -> Result<NodeStatus, String> {
-        let polls = self.polls();
-        let poll = polls.get(&node).ok_or(NOT_POLLED)?;
-        let (mut status, age) = (poll.status.clone()?, poll.started.elapsed());
-        if age > PEER_STATUS_AGE_MAX {
-            return Err(NOT_POLLED.to_owned());
-        }
-        advance(&mut status, milliseconds(age));
-        Ok(status)
-    }
-
-    /// Returns a member's status for another member. A status is passed on only once.
-    pub(super) fn relay(&self, node: u64) -> Option<NodeStatus> {
-        let mut status = self.status(node).ok()?;
-        if let Some(report) = &mut status.report {
-            report.relayed.clear();
-        }
-        Some(status)
-    }
-
     pub(super) fn link(&self, node: u64) -> Link {
-        let polls = self.polls();
-        let Some(poll) = polls.get(&node) else {
-            return Link {
-                node,
-                error: NOT_POLLED.to_owned(),
-                age_ms: u64::MAX,
-                ..Link::default()
-            };
-        };
-        let (since, error) = poll.failure.clone().unzip();
-        Link {
+        let link = self.polls().get(&node).and_then(|polls| polls.link(node));
+        link.unwrap_or_else(|| Link {
             node,
-            error: error.unwrap_or_default(),
-            age_ms: milliseconds(poll.started.elapsed()),
-            failing_ms: since.map_or(0, |since| milliseconds(since.elapsed())),
-            is_connected: poll.status.is_ok(),
-        }
-    }
-
-    pub(super) fn is_deferring(&self, node: u64) -> bool {
-        let report = self.status(node).ok().and_then(|it| it.report);
-        report.is_some_and(|it| it.is_deferring)
+            error: NOT_POLLED.to_owned(),
+            age_ms: u64::MAX,
+            ..Link::default()
+        })
     }
 
     /// Adds what an unreachable member last reported to the reason why it is unreachable.
@@ -120,7 +126,10 @@ impl Peers {
 
     fn unreachable(&self) -> Vec<u64> {
         let polls = self.polls();
-        let failed = polls.iter().filter(|(_, it)| it.status.is_err());
+        let has_failed = |status: &Attempt<_>| status.result.is_err();
+        let failed = polls
+            .iter()
+            .filter(|(_, polls)| polls.status.as_ref().is_some_and(has_failed));
         failed.map(|(node, _)| *node).collect()
     }
 }
@@ -176,13 +185,52 @@ impl Metadata {
         others.map(|(node, peer)| (*node, peer.clone())).collect()
     }
 
+    /// Returns a member's recent status, with its times advanced to the present.
+    pub(super) fn polled_status(&self, node: u64) -> Result<NodeStatus, String> {
+        let polls = self.shared.peers.polls();
+        let attempt = polls.get(&node).and_then(|polls| polls.status.as_ref());
+        let attempt = attempt.ok_or(NOT_POLLED)?;
+        let (mut status, age) = (attempt.result.clone()?, attempt.started.elapsed());
+        if age > self.allow(PEER_STATUS_AGE_MAX) {
+            return Err(NOT_POLLED.to_owned());
+        }
+        advance(&mut status, milliseconds(age));
+        Ok(status)
+    }
+
+    /// Returns a member's status for another member. A status is passed on only once.
+    pub(super) fn relayed_status(&self, node: u64) -> Option<NodeStatus> {
+        let mut status = self.polled_status(node).ok()?;
+        if let Some(report) = &mut status.report {
+            report.relayed.clear();
+        }
+        Some(status)
+    }
+
+    pub(super) fn is_deferring(&self, node: u64) -> bool {
+        let report = self.polled_status(node).ok().and_then(|it| it.report);
+        report.is_some_and(|it| it.is_deferring)
+    }
+
+    /// Returns whether a majority of the voters has responded to a poll after `since`.
+    pub(super) fn has_heard_from_majority(&self, since: Instant) -> bool {
+        let voters = self.settled_voters();
+        let polls = self.shared.peers.polls();
+        let has_responded = |node: &&u64| {
+            let responded_at = polls.get(node).and_then(|polls| polls.responded_at);
+            **node == self.shared.identity.node
+                || responded_at.is_some_and(|at| at + self.shared.local.slack >= since)
+        };
+        voters.iter().filter(has_responded).count() > voters.len() / 2
+    }
+
     pub(super) async fn describe_peer(&self, there: &(u64, Peer)) -> Result<NodeStatus, String> {
         self.shared.local.followers.check(there.0)?;
         let unreachable = self.shared.peers.unreachable();
         let described = self
             .shared
             .calls
-            .describe(there, unreachable, DESCRIBE_TIME);
+            .describe(there, unreachable, self.allow(DESCRIBE_TIME));
         described.await.map_err(|status| reason(&status))
     }
 
@@ -195,33 +243,49 @@ impl Metadata {
         loop {
             tokio::select! {
                 _ = &mut failed => return,
-                Some(node) = polls.next() => {
-                    pending.remove(&node);
+                Some(completed) = polls.next() => {
+                    pending.remove(&completed);
                 }
                 _ = ticks.tick() => {
                     let others = self.others();
                     let is_member = |node: &u64| others.iter().any(|it| it.0 == *node);
                     self.shared.peers.polls().retain(|node, _| is_member(node));
-                    let due = others.into_iter().filter(|(node, _)| pending.insert(*node));
-                    polls.extend(due.map(|there| self.poll_peer(there)));
+                    for there in others {
+                        let parts = [Part::Status, Part::Connection].into_iter();
+                        let due = parts.filter(|part| pending.insert((there.0, *part)));
+                        polls.extend(due.map(|part| self.poll_peer(there.clone(), part)));
+                    }
                 }
             }
             self.update_trust();
         }
     }
 
-    async fn poll_peer(&self, there: (u64, Peer)) -> u64 {
-        let started = Instant::now();
-        let connected = calls::introduce(&there.1.address, &self.shared.local);
-        let (connected, status) = future::join(connected, self.describe_peer(&there)).await;
-        let error = match (connected, &status) {
-            (Err(status), _) => Some(reason(&status)),
-            (_, Err(error)) => Some(error.clone()),
-            (Ok(found), _) => (found.instance != there.1.instance)
-                .then(|| "another node responds at its address".to_owned()),
-        };
-        self.shared.peers.record(there.0, started, status, error);
-        there.0
+    async fn poll_peer(&self, there: (u64, Peer), part: Part) -> (u64, Part) {
+        let (node, started, peers) = (there.0, Instant::now(), &self.shared.peers);
+        match part {
+            Part::Status => {
+                let result = self.describe_peer(&there).await;
+                let mut polls = peers.polls();
+                polls
+                    .entry(node)
+                    .or_default()
+                    .record_status(started, result);
+            }
+            Part::Connection => {
+                let result = match calls::introduce(&there.1.address, &self.shared.local).await {
+                    Ok(found) if found.instance == there.1.instance => Ok(()),
+                    Ok(_) => Err("another node responds at its address".to_owned()),
+                    Err(status) => Err(reason(&status)),
+                };
+                let mut polls = peers.polls();
+                polls
+                    .entry(node)
+                    .or_default()
+                    .record_connection(started, result);
+            }
+        }
+        (node, part)
     }
 
     fn update_trust(&self) {
@@ -229,9 +293,32 @@ impl Metadata {
             return;
         };
         let polls = self.shared.peers.polls();
-        let reachable = polls.values().filter_map(|it| it.status.as_ref().ok());
+        let reachable = polls
+            .values()
+            .filter_map(|it| it.status.as_ref()?.result.as_ref().ok());
         let trust = |status: &NodeStatus| status.report.as_ref()?.trust.clone();
         tls.renewals
             .set_peers(reachable.map(|it| (it.node, trust(it))).collect());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_round_trip_is_the_quickest_of_the_last_polls() {
+        let mut polls = Polls::default();
+        polls.record_connection(Instant::now(), Ok(()));
+        let mut reported = Vec::new();
+        for taken_ms in [900, 800, 700, 5, 900, 900, 600] {
+            let started = Instant::now();
+            advance(Duration::from_millis(taken_ms)).await;
+            polls.record_status(started, Ok(NodeStatus::default()));
+            reported.push(polls.link(2).unwrap().round_trip_ms);
+        }
+        assert_eq!(reported, [0, 0, 700, 5, 5, 5, 600]);
     }
 }

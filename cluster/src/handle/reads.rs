@@ -26,6 +26,9 @@ use crate::metadata::{Fault, View, read};
 /// The readers that are waiting for a barrier, and the outage that their attempts have observed.
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
+    request_timeout: Duration,
+    // When a round last passed.
+    passed_at: Option<Instant>,
     waiting: Vec<oneshot::Sender<Result<u64, BarrierError>>>,
     is_running: bool,
     // The start of the current outage. `None` if the last request for a read index reached a
@@ -35,12 +38,20 @@ pub(super) struct Rounds {
     requested_at: Option<Instant>,
 }
 
-// A request takes at most `REQUEST_TIMEOUT`. Any time beyond that is a pause of this process,
+// A request takes at most `request_timeout`. Any time beyond that is a pause of this process,
 // during which the other nodes may have had a quorum.
 impl Rounds {
+    pub(super) fn new(request_timeout: Duration) -> Self {
+        Self {
+            request_timeout,
+            ..Self::default()
+        }
+    }
+
     fn outage_start(&self, local_after: Duration) -> Option<Instant> {
         // A leader that lost power does not refuse the request; it never responds.
-        let is_unanswered = |at: &Instant| (local_after..=REQUEST_TIMEOUT).contains(&at.elapsed());
+        let is_unanswered =
+            |at: &Instant| (local_after..=self.request_timeout).contains(&at.elapsed());
         self.outage_since
             .or(self.requested_at.filter(is_unanswered))
     }
@@ -50,7 +61,7 @@ impl Rounds {
             .requested_at
             .take()
             .map_or(Duration::ZERO, |at| at.elapsed());
-        let began = Instant::now() - waited.min(REQUEST_TIMEOUT);
+        let began = Instant::now() - waited.min(self.request_timeout);
         self.outage_since = is_outage.then(|| self.outage_since.unwrap_or(began));
     }
 }
@@ -181,7 +192,7 @@ impl Metadata {
         if self.shared.local.recorder.slow_flushes() >= local_after {
             local_after = local_after.min(SLOW_QUORUM_WAIT);
         }
-        let began = Instant::now();
+        let (began, request_timeout) = (Instant::now(), self.allow(REQUEST_TIMEOUT));
         let mut barrier = pin!(self.barrier());
         loop {
             let since = match self.outage_of(local_after)? {
@@ -192,7 +203,7 @@ impl Metadata {
                 // The first request for a read index may not have timed out yet.
                 None => {
                     let latest =
-                        began + (REQUEST_TIMEOUT + RETRY_AFTER).saturating_sub(local_after);
+                        began + (request_timeout + RETRY_AFTER).saturating_sub(local_after);
                     latest.min(self.rounds().requested_at.unwrap_or_else(Instant::now))
                 }
             };
@@ -201,7 +212,7 @@ impl Metadata {
                 Ok(Err(error @ (Error::Stopped(_) | Error::Removed(_)))) => return Err(error),
                 Ok(Err(error)) if self.outage_of(local_after)?.is_none() => return Err(error),
                 Err(_elapsed)
-                    if began.elapsed() > REQUEST_TIMEOUT
+                    if began.elapsed() > request_timeout
                         && self.outage_of(local_after)?.is_none() =>
                 {
                     return Err(Error::Unavailable(
@@ -225,6 +236,14 @@ impl Metadata {
         }
         let since = self.rounds().outage_start(local_after);
         Ok(since.map(|since| (since, since.elapsed() >= local_after)))
+    }
+
+    /// Returns whether a read that has waited since `began` is probably only delayed, by a slow link
+    /// or an election: reads passed until shortly before, and a majority of the voters responds.
+    pub fn is_read_delayed(&self, began: Instant) -> bool {
+        let passed_at = self.rounds().passed_at;
+        passed_at.is_some_and(|at| at + self.allow(REQUEST_TIMEOUT) >= began)
+            && self.has_heard_from_majority(began)
     }
 
     /// Returns the leader's current cluster time.
@@ -298,6 +317,9 @@ impl Metadata {
                 return;
             }
             let passed = self.round().await;
+            if passed.is_ok() {
+                self.rounds().passed_at = Some(Instant::now());
+            }
             for reader in waiting {
                 // The reader may have timed out or been cancelled.
                 let _ = reader.send(passed.clone());
@@ -307,7 +329,7 @@ impl Metadata {
 
     async fn round(&self) -> Result<u64, BarrierError> {
         let limit = self.shared.proposal_timeout;
-        let deadline = Instant::now() + limit;
+        let (deadline, request_timeout) = (Instant::now() + limit, self.allow(REQUEST_TIMEOUT));
         loop {
             if let Err(fatal) = &self.raft.metrics().borrow_watched().running_state {
                 return Err(BarrierError::Stopped(fatal.to_string()));
@@ -322,12 +344,12 @@ impl Metadata {
             let attempt = match self.leader() {
                 Leader::Local => self.read_index_here().await,
                 Leader::Remote(leader) => {
-                    let request = pin!(self.shared.calls.read_index(&leader, REQUEST_TIMEOUT));
+                    let request = pin!(self.shared.calls.read_index(&leader, request_timeout));
                     let result = self.unless_replaced(leader.0, request).await;
                     let response = result.map(|response| (response.index, response.now_ms));
                     response.map_err(|status| match status.code() {
                         // The leader has a quorum, but has not applied all committed entries yet.
-                        Code::Aborted => Error::TimedOut(REQUEST_TIMEOUT),
+                        Code::Aborted => Error::TimedOut(request_timeout),
                         _ => Error::Unavailable(status.into()),
                     })
                 }
@@ -367,8 +389,8 @@ impl Metadata {
     /// Returns the index that a read starting now must wait for, and cluster time. Requires that
     /// this node is the leader.
     pub(crate) async fn read_index_here(&self) -> Result<(u64, u64), Error> {
-        let term = self.term();
-        let deadline = Instant::now() + READ_INDEX_TIMEOUT;
+        let (term, limit) = (self.term(), self.allow(READ_INDEX_TIMEOUT));
+        let deadline = Instant::now() + limit;
         let confirmed = self.raft.get_read_log_id(ReadPolicy::ReadIndex);
         let confirmed = match timeout_at(deadline, confirmed).await {
             Ok(confirmed) => confirmed,
@@ -382,7 +404,7 @@ impl Metadata {
         // here.
         match timeout_at(deadline, self.applied(read.index())).await {
             Ok(applied) => applied?,
-            Err(_elapsed) => return Err(Error::TimedOut(READ_INDEX_TIMEOUT)),
+            Err(_elapsed) => return Err(Error::TimedOut(limit)),
         }
         if !self.has_own_entry(term) {
             return Err(Error::Unavailable("the leader has changed".into()));
@@ -438,7 +460,7 @@ mod tests {
         let (short, default) = (Duration::from_millis(50), Duration::from_secs(5));
         let mut rounds = Rounds {
             requested_at: Some(Instant::now()),
-            ..Rounds::default()
+            ..Rounds::new(REQUEST_TIMEOUT)
         };
         advance(short).await;
         assert_eq!(rounds.outage_start(short), rounds.requested_at);

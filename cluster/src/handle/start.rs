@@ -72,9 +72,32 @@ impl Metadata {
             match self.barrier().await {
                 Ok(_) => return Ok(()),
                 Err(error @ (Error::Stopped(_) | Error::Removed(_))) => return Err(error.into()),
-                Err(error) => formation::pause(logged_at, &with_source(&error)).await,
+                Err(error) => {
+                    let reason = self.leader_report().unwrap_or_else(|| with_source(&error));
+                    formation::pause(logged_at, &reason).await;
+                }
             }
         }
+    }
+
+    /// Says why this node has not caught up, if a member that it reaches leads a quorum.
+    fn leader_report(&self) -> Option<String> {
+        let others = self.others().into_iter();
+        let statuses = others.filter_map(|(node, _)| self.polled_status(node).ok());
+        let leaders = statuses.filter(|status| status.role == "leader");
+        let leader = leaders.max_by_key(|status| status.term)?;
+        let report = leader.report.filter(|report| report.has_leader)?;
+        let (own, leader) = (self.shared.identity.node, leader.node);
+        let link = report.links.iter().find(|link| link.node == own);
+        Some(match link.filter(|link| !link.error.is_empty()) {
+            Some(link) => format!(
+                "the leader, node {leader}, cannot connect to this node at {}: {}; check the \
+                 firewall, and that the name resolves to this node's current IP address",
+                self.address(),
+                link.error
+            ),
+            None => format!("catching up with the leader, node {leader}"),
+        })
     }
 
     /// Promotes this node to voter after it has joined. The quorum may depend on it from then on,
@@ -161,7 +184,9 @@ impl Metadata {
             Leader::Remote(leader) => {
                 let calls = &self.shared.calls;
                 let change = Change::Promote(node);
-                calls.change(&leader, change, REQUEST_TIMEOUT).await
+                calls
+                    .change(&leader, change, self.allow(REQUEST_TIMEOUT))
+                    .await
             }
             Leader::Unknown => Err(tonic::Status::unavailable("no leader is elected")),
         }

@@ -22,7 +22,7 @@ impl Metadata {
         let recorder = &self.shared.local.recorder;
         let membership = raft.membership_config.membership();
         let election_timeout = Duration::from_millis(self.raft.config().election_timeout_max);
-        let is_recent = |age: Duration| age < ALIVE_TIME.max(election_timeout);
+        let is_recent = |age: Duration| age < self.allow(ALIVE_TIME).max(election_timeout);
         // Raft remembers a leader until another election starts, which never happens without a
         // quorum, so recent contact decides.
         let has_leader = if raft.state == ServerState::Leader {

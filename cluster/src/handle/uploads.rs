@@ -19,7 +19,8 @@ impl Metadata {
         };
         let calls = &self.shared.calls;
         let owner_there = (owner, peer);
-        let result = calls.release_upload(&owner_there, upload.to_owned(), REQUEST_TIMEOUT);
+        let limit = self.allow(REQUEST_TIMEOUT);
+        let result = calls.release_upload(&owner_there, upload.to_owned(), limit);
         if let Err(status) = result.await {
             tracing::debug!(%status, upload, owner, "upload release request failed");
         }

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::client::{connection, may_be_misdirected};
+use super::channel::{connection, may_be_misdirected};
 use super::local::{LocalNode, Side};
 use crate::batcher::Batcher;
 use crate::consensus::Peer;
@@ -39,7 +39,7 @@ struct Link {
     node: u64,
     peer: Peer,
     local: Arc<LocalNode>,
-    client: PeerClient<Channel>,
+    channel: Channel,
     proposals: Batcher<Command, Result<Response, Status>>,
 }
 
@@ -52,7 +52,12 @@ impl Link {
         let (count, side) = (commands.len(), Side::of(self.node, &self.peer));
         let request = ProposeBatchRequest { commands };
         let request = self.local.addressed(request, &side);
-        match with_timeout(limit, self.client.clone().propose_batch(request)).await {
+        match with_timeout(
+            limit,
+            client_on(self.channel.clone()).propose_batch(request),
+        )
+        .await
+        {
             Ok(batch) => batch.responses.into_iter().map(Ok).collect(),
             Err(status) => {
                 self.local.check_exclusion(&status);
@@ -62,12 +67,18 @@ impl Link {
     }
 }
 
-fn client(address: &str, local: &LocalNode) -> Result<PeerClient<Channel>, Status> {
-    let channel = connection(address, local.tls.clone());
-    let channel = channel.map_err(|error| Status::invalid_argument(error.to_string()))?;
-    Ok(PeerClient::new(channel)
+fn new_channel(address: &str, local: &LocalNode) -> Result<Channel, Status> {
+    connection(address, local).map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+fn client_on(channel: Channel) -> PeerClient<Channel> {
+    PeerClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX))
+        .max_encoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+fn client(address: &str, local: &LocalNode) -> Result<PeerClient<Channel>, Status> {
+    new_channel(address, local).map(client_on)
 }
 
 async fn with_timeout<T>(
@@ -88,13 +99,15 @@ pub(crate) async fn introduce(
     local: &LocalNode,
 ) -> Result<IntroduceResponse, Status> {
     let mut client = client(address, local)?;
-    with_timeout(INTRODUCE_TIME, client.introduce(IntroduceRequest {})).await
+    let limit = local.allow(INTRODUCE_TIME);
+    with_timeout(limit, client.introduce(IntroduceRequest {})).await
 }
 
 /// Invites the new node at `address` to join through the member at `join`.
 pub(crate) async fn invite(address: &str, local: &LocalNode, join: String) -> Result<(), Status> {
     let mut client = client(address, local)?;
-    let invited = with_timeout(INTRODUCE_TIME, client.invite(InviteRequest { join })).await;
+    let limit = local.allow(INTRODUCE_TIME);
+    let invited = with_timeout(limit, client.invite(InviteRequest { join })).await;
     invited.map(drop)
 }
 
@@ -134,7 +147,7 @@ impl Calls {
             node,
             peer: peer.clone(),
             local: Arc::clone(&self.local),
-            client: client(&peer.address, &self.local)?,
+            channel: new_channel(&peer.address, &self.local)?,
             proposals: Batcher::new(self.runtime.clone()),
         });
         connections.insert(node, Arc::clone(&link));
@@ -142,7 +155,20 @@ impl Calls {
     }
 
     fn to(&self, node: u64, peer: &Peer) -> Result<(Side, PeerClient<Channel>), Status> {
-        Ok((Side::of(node, peer), self.link(node, peer)?.client.clone()))
+        Ok((Side::of(node, peer), client_on(self.channel(node, peer)?)))
+    }
+
+    /// Returns the connection to a member that all small calls share.
+    pub(super) fn channel(&self, node: u64, peer: &Peer) -> Result<Channel, Status> {
+        Ok(self.link(node, peer)?.channel.clone())
+    }
+
+    /// Makes the next call to a member open a new connection.
+    pub(super) fn disconnect(&self, node: u64) {
+        let connections = self.connections.lock();
+        connections
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(&node);
     }
 
     async fn await_response<T>(
@@ -236,10 +262,7 @@ impl Calls {
         let response = self.await_response(limit, client.describe(request)).await;
         // Every member is polled with this call, so it repairs the connection for the others too.
         if response.as_ref().is_err_and(may_be_misdirected) {
-            let connections = self.connections.lock();
-            connections
-                .unwrap_or_else(PoisonError::into_inner)
-                .remove(node);
+            self.disconnect(*node);
         }
         response
     }

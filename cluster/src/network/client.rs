@@ -1,5 +1,8 @@
-//! Raft's outgoing transport. Each client has its own connection, so that heartbeats do not queue
-//! behind entries, or entries behind a snapshot.
+//! Raft's outgoing transport.
+//!
+//! Heartbeats and votes use the connection that polls keep open, so that an election on a slow
+//! network does not wait for handshakes. Entries and snapshots each have their own, so that
+//! nothing queues behind them.
 
 use std::io;
 use std::sync::Arc;
@@ -20,69 +23,69 @@ use roadstead_proto::rpc::peer;
 use roadstead_proto::rpc::peer::raft_client::RaftClient;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Status};
+use tonic::Status;
+use tonic::transport::Channel;
 
+use super::calls::Calls;
+use super::channel::{bulk_connection, may_be_misdirected};
 use super::local::{LocalNode, Side};
-use super::tls::{Connector, Tls};
 use super::{transfer, wire};
 use crate::consensus::{Peer, TypeConfig, Vote, encode_log_id, vote_message};
-use crate::limits::{CONNECT_TIME, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MESSAGE_BYTES_MAX};
+use crate::limits::{MESSAGE_BYTES_MAX, REQUEST_TIMEOUT};
 use crate::store::snapshot::{SnapshotDirectory, SnapshotOf};
 
 /// The factory for Raft's clients.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
     local: Arc<LocalNode>,
+    calls: Arc<Calls>,
 }
 
 impl Network {
-    pub(crate) fn new(local: Arc<LocalNode>) -> Self {
-        Self { local }
+    pub(crate) fn new(local: Arc<LocalNode>, calls: Arc<Calls>) -> Self {
+        Self { local, calls }
     }
-}
 
-/// Creates a channel that connects on first use and reconnects after a failure. Each connection
-/// attempt resolves the name again.
-pub(crate) fn connection(
-    address: &str,
-    tls: Option<Arc<Tls>>,
-) -> Result<Channel, tonic::transport::Error> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
-    let endpoint = endpoint
-        .connect_timeout(CONNECT_TIME)
-        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
-        .keep_alive_while_idle(true);
-    Ok(endpoint.connect_with_connector_lazy(Connector::new(tls)))
+    fn client(&self, target: u64, peer: &Peer, appends: Lane) -> Client {
+        Client {
+            local: Arc::clone(&self.local),
+            calls: Arc::clone(&self.calls),
+            to: Side::of(target, peer),
+            peer: peer.clone(),
+            appends,
+            bulk: ArcSwapOption::empty(),
+        }
+    }
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Client;
 
     async fn new_client(&mut self, target: u64, peer: &Peer) -> Client {
-        Client {
-            local: Arc::clone(&self.local),
-            to: Side::of(target, peer),
-            address: peer.address.clone(),
-            raft: ArcSwapOption::empty(),
-        }
+        self.client(target, peer, Lane::Bulk)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, peer: &Peer) -> Client {
+        self.client(target, peer, Lane::Shared)
     }
 }
 
-/// Returns whether a call may have reached another node than its recipient, as after the reuse of an
-/// IP address. Such a connection is healthy, so only replacing it resolves the name again.
-pub(super) fn may_be_misdirected(status: &Status) -> bool {
-    matches!(status.code(), Code::FailedPrecondition | Code::Unavailable)
+/// The connection that a message takes.
+#[derive(Debug, Clone, Copy)]
+enum Lane {
+    Shared,
+    Bulk,
 }
 
 /// Sends Raft's messages to one node.
 #[derive(Debug)]
 pub(crate) struct Client {
     local: Arc<LocalNode>,
+    calls: Arc<Calls>,
     to: Side,
-    address: String,
-    raft: ArcSwapOption<RaftClient<Channel>>,
+    peer: Peer,
+    appends: Lane,
+    bulk: ArcSwapOption<Channel>,
 }
 
 /// Reports a peer as unreachable, so that Raft retries after a backoff. This covers both missing
@@ -92,21 +95,29 @@ fn unreachable(error: &(impl std::error::Error + 'static)) -> Unreachable<TypeCo
 }
 
 impl Client {
-    fn raft(&self) -> Result<RaftClient<Channel>, Unreachable<TypeConfig>> {
+    fn raft(&self, lane: Lane) -> Result<RaftClient<Channel>, Unreachable<TypeConfig>> {
         self.check_excluded()?;
-        if let Some(raft) = self.raft.load().as_deref() {
-            return Ok(raft.clone());
-        } else if self.address.is_empty() {
+        if self.peer.address.is_empty() {
             return Err(unreachable(&AnyError::error(
                 "clustering is not enabled on this node",
             )));
         }
-        let channel = connection(&self.address, self.local.tls.clone());
-        let raft = RaftClient::new(channel.map_err(|error| unreachable(&error))?)
+        let channel = match (lane, self.bulk.load().as_deref()) {
+            (Lane::Shared, _) => {
+                let shared = self.calls.channel(self.to.node, &self.peer);
+                shared.map_err(|status| unreachable(&status))?
+            }
+            (Lane::Bulk, Some(channel)) => channel.clone(),
+            (Lane::Bulk, None) => {
+                let channel = bulk_connection(&self.peer.address, &self.local);
+                let channel = channel.map_err(|error| unreachable(&error))?;
+                self.bulk.store(Some(Arc::new(channel.clone())));
+                channel
+            }
+        };
+        Ok(RaftClient::new(channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        self.raft.store(Some(Arc::new(raft.clone())));
-        Ok(raft)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     /// A follower that was rolled back counts as unreachable, so it is never part of a quorum.
@@ -115,16 +126,20 @@ impl Client {
         checked.map_err(|reason| unreachable(&AnyError::error(reason)))
     }
 
-    fn refused(&self, status: &Status) {
+    fn refused(&self, lane: Lane, status: &Status) {
         self.local.check_exclusion(status);
-        if may_be_misdirected(status) {
-            self.raft.store(None);
+        match lane {
+            _ if !may_be_misdirected(status) => {}
+            Lane::Shared => self.calls.disconnect(self.to.node),
+            Lane::Bulk => self.bulk.store(None),
         }
     }
 
-    /// Sends one request and waits for its response, within Raft's timeout.
+    /// Sends one request and waits for its response. Raft suggests less than the heartbeat interval
+    /// for that, but it also uses a response that is late.
     async fn call<T, A>(
         &self,
+        lane: Lane,
         option: &RPCOption,
         message: T,
         call: impl AsyncFnOnce(
@@ -133,9 +148,10 @@ impl Client {
         ) -> Result<tonic::Response<A>, Status>,
     ) -> Result<A, Unreachable<TypeConfig>> {
         let request = self.local.addressed(message, &self.to);
-        let called = timeout(option.soft_ttl(), call(self.raft()?, request)).await;
+        let limit = option.soft_ttl().max(self.local.allow(REQUEST_TIMEOUT));
+        let called = timeout(limit, call(self.raft(lane)?, request)).await;
         let response = called.map_err(|elapsed| unreachable(&elapsed))?;
-        let response = response.inspect_err(|status| self.refused(status));
+        let response = response.inspect_err(|status| self.refused(lane, status));
         Ok(response
             .map_err(|status| unreachable(&status))?
             .into_inner())
@@ -180,7 +196,7 @@ impl NetStreamAppend<TypeConfig> for Client {
             let requests = stream::iter([first]).chain(input);
             let requests = requests.map(|request| wire::append(&request));
             let call = async |mut raft: RaftClient<Channel>, request| raft.append(request).await;
-            let responses = self.call(&option, requests, call).await?;
+            let responses = self.call(self.appends, &option, requests, call).await?;
             let responses = responses.map(move |response| {
                 let response = response.map_err(|status| unreachable(&status))?;
                 let result = or_unreachable(wire::appended_of(response))?;
@@ -227,7 +243,7 @@ impl Client {
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let call = async |mut raft: RaftClient<Channel>, request| raft.vote(request).await;
-        let response = self.call(option, request, call).await?;
+        let response = self.call(Lane::Shared, option, request, call).await?;
         Ok(or_unreachable(wire::voted_of(response))?)
     }
 }
@@ -252,7 +268,7 @@ impl NetSnapshot<TypeConfig> for Client {
         let call =
             async |mut raft: RaftClient<Channel>, request| raft.install_snapshot(request).await;
         let response = tokio::select! {
-            response = self.call(&option, pieces, call) => response?,
+            response = self.call(Lane::Bulk, &option, pieces, call) => response?,
             closed = cancel => return Err(closed.into()),
         };
         let theirs = or_unreachable(wire::installed_of(response))?;
@@ -278,7 +294,7 @@ impl NetTransferLeader<TypeConfig> for Client {
         };
         let call =
             async |mut raft: RaftClient<Channel>, request| raft.transfer_leader(request).await;
-        let response = self.call(&option, message, call).await?;
+        let response = self.call(Lane::Shared, &option, message, call).await?;
         if response.refusal.is_empty() {
             Ok(Ok(()))
         } else {

@@ -7,6 +7,7 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tonic::Status;
@@ -44,6 +45,9 @@ pub(crate) struct LocalNode {
     pub(crate) tls: Option<Arc<Tls>>,
     /// The highest feature level that this node supports.
     pub(crate) feature_level_max: u64,
+    /// Added to the timeouts of calls. A network that needs a longer election timeout needs them
+    /// to be longer too.
+    pub(crate) slack: Duration,
     /// Measurements for monitoring.
     pub(crate) recorder: Arc<Recorder>,
     /// Detects followers that were rolled back.
@@ -99,6 +103,7 @@ impl LocalNode {
             sending: PathBuf::new(),
             transfers: Arc::default(),
             tls: None,
+            slack: Duration::ZERO,
             recorder: Arc::default(),
             feature_level_max: FEATURE_LEVEL,
             followers: rollback::Followers::default(),
@@ -118,6 +123,11 @@ impl LocalNode {
             tls,
             ..self
         }
+    }
+
+    /// Returns a timeout for this cluster's network, given the one for the default timing.
+    pub(crate) fn allow(&self, timeout: Duration) -> Duration {
+        timeout + self.slack
     }
 
     /// Returns the node ID, or `None` until the node is a member.

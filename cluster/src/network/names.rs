@@ -4,18 +4,22 @@
 //! failure caused an election. An election cannot wait that long, so a name that resolved before
 //! falls back to its cached addresses. The lookup continues in the background and updates the
 //! cache. Each name has at most one lookup in flight.
+//!
+//! A node that restarts with a new IP address, as a pod does, can call its peers long before their
+//! DNS caches expire. They then also try the address from which it called.
 
 use std::collections::HashMap;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
-use tokio::net::lookup_host;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
-use crate::limits::LOOKUP_TIME;
+use crate::limits::{LOOKUP_TIME, NAME_HEAD_START};
 
 type Addresses = Vec<SocketAddr>;
 type Lookup = Shared<BoxFuture<'static, Result<Addresses, Arc<io::Error>>>>;
@@ -24,6 +28,8 @@ type Lookup = Shared<BoxFuture<'static, Result<Addresses, Arc<io::Error>>>>;
 struct Name {
     cached: Option<Addresses>,
     lookup: Option<Lookup>,
+    /// Where the member with this name last called from.
+    caller: Option<IpAddr>,
 }
 
 /// The cache. It has one entry per address that a node or an operator's command has used, so it is
@@ -34,11 +40,49 @@ fn names() -> MutexGuard<'static, HashMap<String, Name>> {
     NAMES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Records that the member with this advertised address has called from `caller`.
+pub(super) fn note_caller(address: &str, caller: IpAddr) {
+    if address.parse::<SocketAddr>().is_err() {
+        names().entry(address.to_owned()).or_default().caller = Some(caller);
+    }
+}
+
+/// Returns where the member last called from, unless its name leads there.
+fn other_address(host: &str, port: u16) -> Option<SocketAddr> {
+    let names = names();
+    let name = names.get(&format!("{host}:{port}"))?;
+    let address = SocketAddr::new(name.caller?, port);
+    let is_known = name.cached.iter().flatten().any(|known| *known == address);
+    (!is_known).then_some(address)
+}
+
+/// Connects to a host. The name comes first, because a caller's address may be that of a router.
+pub(super) async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
+    let mut by_name = pin!(async {
+        let addresses = resolve(host, port).await?;
+        TcpStream::connect(addresses.as_slice()).await
+    });
+    let Some(other) = other_address(host, port) else {
+        return by_name.await;
+    };
+    match timeout(NAME_HEAD_START, &mut by_name).await {
+        Ok(Ok(stream)) => Ok(stream),
+        Ok(Err(error)) => match timeout(NAME_HEAD_START, TcpStream::connect(other)).await {
+            Ok(Ok(stream)) => Ok(stream),
+            _ => Err(error),
+        },
+        Err(_elapsed) => tokio::select! {
+            connected = by_name => connected,
+            Ok(stream) = TcpStream::connect(other) => Ok(stream),
+        },
+    }
+}
+
 /// Resolves a host to socket addresses with `port`.
 ///
 /// # Errors
 /// If the lookup fails and the name has no cached addresses.
-pub(super) async fn resolve(host: &str, port: u16) -> io::Result<Addresses> {
+async fn resolve(host: &str, port: u16) -> io::Result<Addresses> {
     let name = host.to_owned();
     let lookup = async move { Ok(lookup_host((name, port)).await?.collect()) };
     resolve_cached(format!("{host}:{port}"), lookup).await
@@ -94,6 +138,20 @@ mod tests {
     use tokio::time::{Instant, sleep_until};
 
     use super::*;
+
+    #[tokio::test]
+    async fn an_outdated_name_falls_back_to_where_its_member_called_from() {
+        let moved = tokio::net::TcpListener::bind("127.0.0.2:0").await.unwrap();
+        let address = moved.local_addr().unwrap();
+        let port = address.port();
+        assert!(connect("localhost", port).await.is_err());
+        for host in ["localhost", "127.0.0.1"] {
+            note_caller(&format!("{host}:{port}"), address.ip());
+        }
+        let stream = connect("localhost", port).await.unwrap();
+        assert_eq!(stream.peer_addr().unwrap(), address);
+        assert!(connect("127.0.0.1", port).await.is_err());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn falls_back_to_cached_addresses_while_dns_is_down() {

@@ -3,7 +3,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -27,6 +27,7 @@ use roadstead_proto::rpc::peer::{
     ReleaseUploadRequest, ReleaseUploadResponse, SnapshotPiece, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use roadstead_proto::rpc::state::Caller;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tonic::body::Body;
@@ -37,13 +38,13 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::accepted::Accepted;
 use super::local::{LocalNode, refused, removed};
-use super::{tls, transfer, wire};
+use super::{names, tls, transfer, wire};
 use crate::consensus::{Applied, SnapshotMeta, Vote, decode_log_id, vote_message, vote_of};
 use crate::context::Span;
 use crate::error::Error;
 use crate::handle::Metadata;
 use crate::limits::{
-    COMMAND_BYTES_MAX, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MESSAGE_BYTES_MAX,
+    BULK_KEEPALIVE_TIMEOUT, COMMAND_BYTES_MAX, KEEPALIVE_INTERVAL, MESSAGE_BYTES_MAX,
     SERVER_STOP_TIMEOUT,
 };
 use crate::store::state::position_in;
@@ -151,7 +152,7 @@ impl Server {
         let router = router.fallback_service(administration.clone());
         let serving = tonic::transport::Server::builder()
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+            .http2_keepalive_timeout(Some(BULK_KEEPALIVE_TIMEOUT))
             .add_routes(router.into())
             .serve_with_incoming_shutdown(incoming, stop_requested(stopped.clone()));
         tokio::spawn(async move {
@@ -445,7 +446,16 @@ impl Peer for Server {
         &self,
         request: Request<DescribeRequest>,
     ) -> Result<Response<NodeStatus>, Status> {
-        let (metadata, _) = self.validate_member_call(request.metadata())?;
+        let (metadata, from) = self.validate_member_call(request.metadata())?;
+        let caller = request.extensions().get::<Caller>();
+        let source = caller.and_then(|caller| caller.address.parse::<SocketAddr>().ok());
+        // A call through a proxy on this host says nothing about where the member is.
+        if let Some(source) = source.map(|source| source.ip().to_canonical())
+            && !source.is_loopback()
+            && let Some(member) = metadata.peer_of(from)
+        {
+            names::note_caller(&member.address, source);
+        }
         Ok(Response::new(
             metadata.describe_with(&request.get_ref().unreachable),
         ))

@@ -10,12 +10,13 @@ use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt, stream};
 use hyper_util::rt::TokioIo;
 use roadstead_tls::{ClientVerifier, ServerVerifier};
+use rustix::net::sockopt::set_tcp_user_timeout;
 use rustls::client::{Resumption, verify_server_name};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject;
@@ -34,7 +35,8 @@ use x509_parser::prelude::FromDer;
 
 use super::names;
 use super::renewal::{Certificates, Renewals};
-use crate::limits::{ACCEPT_PAUSE, HANDSHAKE_TIME, HANDSHAKES_MAX};
+use crate::limits::{ACCEPT_PAUSE, HANDSHAKE_TIME, HANDSHAKES_MAX, KEEPALIVE_INTERVAL};
+use crate::milliseconds;
 use crate::reload::{self, Reloading};
 
 /// The PEM files with which a node or an operator authenticates.
@@ -292,12 +294,21 @@ pub(super) fn incoming(
 #[derive(Debug, Clone)]
 pub struct Connector {
     tls: Option<Arc<Tls>>,
+    timeout: Option<Duration>,
 }
 
 impl Connector {
     /// Creates a connector that uses TLS, or plaintext if `tls` is `None`.
     pub fn new(tls: Option<Arc<Tls>>) -> Self {
-        Self { tls }
+        Self { tls, timeout: None }
+    }
+
+    /// Limits the time for TCP to connect, and later to acknowledge any data.
+    pub(super) fn with_timeout(self, timeout: Duration) -> Self {
+        Self {
+            timeout: Some(timeout),
+            ..self
+        }
     }
 }
 
@@ -311,7 +322,7 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let tls = self.tls.clone();
+        let Self { tls, timeout } = self.clone();
         Box::pin(async move {
             let (Some(host), Some(port)) = (uri.host(), uri.port_u16()) else {
                 return Err(io::Error::other(format!(
@@ -319,8 +330,10 @@ impl Service<Uri> for Connector {
                 )));
             };
             let name = host.trim_start_matches('[').trim_end_matches(']');
-            let addresses = names::resolve(name, port).await?;
-            let stream = TcpStream::connect(addresses.as_slice()).await?;
+            let stream = match timeout {
+                Some(limit) => connect_within(limit, name, port).await?,
+                None => names::connect(name, port).await?,
+            };
             stream.set_nodelay(true)?;
             let connection = match tls {
                 Some(tls) => tls.connect(host, stream).await?,
@@ -329,6 +342,17 @@ impl Service<Uri> for Connector {
             Ok(TokioIo::new(connection))
         })
     }
+}
+
+async fn connect_within(limit: Duration, host: &str, port: u16) -> io::Result<TcpStream> {
+    let connected = timeout(limit, names::connect(host, port)).await;
+    let stream = connected.map_err(|_elapsed| {
+        let message = format!("no connection within {limit:?}");
+        io::Error::new(io::ErrorKind::TimedOut, message)
+    })??;
+    let unacknowledged_ms = milliseconds(limit + KEEPALIVE_INTERVAL);
+    set_tcp_user_timeout(&stream, unacknowledged_ms.try_into().unwrap_or(u32::MAX))?;
+    Ok(stream)
 }
 
 /// An incoming or outgoing connection.

@@ -51,7 +51,7 @@ pub(super) fn take_caller(headers: &mut HeaderMap) -> Option<Caller> {
 
 /// Sends a call to the leader, and returns its streaming response.
 pub(super) async fn call(
-    mut leader: Channel,
+    leader: Channel,
     head: Parts,
     body: AxumBody,
     caller: &Caller,
@@ -64,8 +64,19 @@ pub(super) async fn call(
     );
     let mut marked = MetadataMap::new();
     put_caller(&mut marked, caller);
+    send("the leader", leader, head, body, marked.into_headers()).await
+}
+
+/// Sends a call to another member with `headers` and those that gRPC requires.
+pub(super) async fn send(
+    recipient: &str,
+    mut channel: Channel,
+    head: Parts,
+    body: AxumBody,
+    headers: HeaderMap,
+) -> Result<Response<Body>, Status> {
     let mut request = Request::new(Body::new(body));
-    *request.headers_mut() = marked.into_headers();
+    *request.headers_mut() = headers;
     for name in [CONTENT_TYPE, TE] {
         if let Some(value) = head.headers.get(&name) {
             request.headers_mut().insert(name, value.clone());
@@ -76,10 +87,10 @@ pub(super) async fn call(
     *request.uri_mut() = head.uri;
     let failed = |error: tonic::transport::Error| {
         let reason = with_causes(&error);
-        Status::unavailable(format!("the leader did not respond; try again: {reason}"))
+        Status::unavailable(format!("{recipient} did not respond; try again: {reason}"))
     };
-    poll_fn(|context| leader.poll_ready(context))
+    poll_fn(|context| channel.poll_ready(context))
         .await
         .map_err(failed)?;
-    leader.call(request).await.map_err(failed)
+    channel.call(request).await.map_err(failed)
 }

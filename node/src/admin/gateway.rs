@@ -1,5 +1,5 @@
 //! The single entrance to the admin services. It identifies the caller, checks the role in
-//! [`methods`], and sends leader-only calls to the leader.
+//! [`methods`], and sends calls that another node must run to that node.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -21,12 +21,13 @@ use tonic::service::{AxumBody, Routes};
 use super::connections::Peer;
 use super::members::Member;
 use super::methods::{self, Need, Node};
-use super::{audit, forward, status};
+use super::{audit, forward, relay, status};
 use crate::auth::accounts::Kind;
 use crate::auth::metrics::Refusals;
 use crate::auth::{
     AuthError, Authenticator, ClientAddress, Clients, Credentials, Intent, Principal,
 };
+use crate::base::net::traffic::Traffic;
 use crate::config::Role;
 use crate::content::audit::field;
 
@@ -45,6 +46,8 @@ pub(crate) struct Identities {
 pub(super) enum Entrance {
     /// From the caller's credentials.
     Authenticated,
+    /// The same, for calls that may have come through a load balancer. A sick node passes them on.
+    Remote,
     /// From the caller's credentials if it sends any. Otherwise the caller is an administrator.
     Local,
     /// The peer port has verified a node or operator certificate, so the caller is an administrator.
@@ -59,6 +62,7 @@ pub(crate) struct Gateway {
     services: Routes,
     metadata: Metadata,
     identities: Arc<Identities>,
+    traffic: Traffic,
     entrance: Entrance,
 }
 
@@ -69,11 +73,17 @@ impl fmt::Debug for Gateway {
 }
 
 impl Gateway {
-    pub(super) fn new(services: Routes, metadata: Metadata, identities: Identities) -> Self {
+    pub(super) fn new(
+        services: Routes,
+        metadata: Metadata,
+        identities: Identities,
+        traffic: Traffic,
+    ) -> Self {
         Self {
             services,
             metadata,
             identities: Arc::new(identities),
+            traffic,
             entrance: Entrance::Authenticated,
         }
     }
@@ -95,7 +105,16 @@ impl Gateway {
 
     async fn serve(mut self, request: Request<AxumBody>) -> Result<Response<Body>, Status> {
         let (mut head, body) = request.into_parts();
+        if matches!(self.entrance, Entrance::Cluster) && relay::receive(&mut head)? {
+            self.entrance = Entrance::Authenticated;
+        }
         let (need, node) = methods::find(head.uri.path());
+        if matches!(self.entrance, Entrance::Remote)
+            && node != Node::This
+            && let Some(member) = relay::target(&self.traffic)
+        {
+            return relay::send(&self.metadata, &member, head, body).await;
+        }
         let forwarded = forward::take_caller(&mut head.headers);
         let forwarded = forwarded.filter(|_| matches!(self.entrance, Entrance::Cluster));
         let mut caller = self.describe(&head);
@@ -148,7 +167,7 @@ impl Gateway {
             Entrance::Console(role) => Some(role),
             Entrance::Cluster => Some(Role::Admin),
             Entrance::Local if is_open => Some(Role::Admin),
-            Entrance::Local | Entrance::Authenticated => {
+            Entrance::Local | Entrance::Authenticated | Entrance::Remote => {
                 let authenticated = Box::pin(self.authenticate(head)).await;
                 let principal = authenticated.map_err(|error| self.refuse(head, caller, error))?;
                 caller.user = field(principal.name().unwrap_or_default());

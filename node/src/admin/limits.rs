@@ -44,6 +44,15 @@ pub(crate) const QUORUM_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a follower waits for the leader's part of the GC status.
 pub(crate) const LEADER_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How often a removal asks the member whether its clients have left.
+pub(super) const WITHDRAW_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long that member may take to release its uploads.
+pub(super) const WITHDRAW_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long it may take to respond, including that.
+pub(super) const WITHDRAW_CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// How long a stopping node waits for admin calls in progress.
 pub const ADMINISTRATION_STOP: Duration = Duration::from_secs(2);
 

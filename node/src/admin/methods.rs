@@ -1,12 +1,14 @@
 //! The one table that decides who may call each method, and which node runs it.
 
-use self::Node::{Any, Leader};
+use self::Node::{Any, Leader, This};
 use crate::config::Role;
 
 /// The node that runs a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Node {
-    /// The node that received it.
+    /// The node that received it, because the call is about that node.
+    This,
+    /// The node that received it, unless it is sick and forwards its clients.
     Any,
     /// The leader, to which other nodes forward it.
     Leader,
@@ -65,14 +67,14 @@ type Methods = &'static [(&'static str, Need, Node)];
 #[rustfmt::skip]
 const SERVICES: &[(&str, Methods)] = &[
     ("grpc.health.v1.Health", &[
-        ("Check", PUBLIC, Any),
-        ("Watch", PUBLIC, Any),
+        ("Check", PUBLIC, This),
+        ("Watch", PUBLIC, This),
     ]),
     ("grpc.reflection.v1.ServerReflection", &[
-        ("ServerReflectionInfo", PUBLIC, Any),
+        ("ServerReflectionInfo", PUBLIC, This),
     ]),
     ("grpc.reflection.v1alpha.ServerReflection", &[
-        ("ServerReflectionInfo", PUBLIC, Any),
+        ("ServerReflectionInfo", PUBLIC, This),
     ]),
     ("roadstead.admin.v1.Administration", &[
         ("GetCollectionStatus", VIEWER, Any),
@@ -85,17 +87,17 @@ const SERVICES: &[(&str, Methods)] = &[
         ("ListUploads", VIEWER, Any),
         ("CancelUpload", OPERATOR, Any),
         ("Verify", OPERATOR, Leader),
-        ("GetClusterStatus", VIEWER, Any),
+        ("GetClusterStatus", VIEWER, This),
         ("AddNode", ADMIN, Any),
         ("PromoteNode", ADMIN, Any),
         ("RemoveNode", ADMIN, Any),
         ("TransferLeadership", OPERATOR, Any),
         ("DrainNode", OPERATOR, Any),
-        ("TakeSnapshot", OPERATOR, Any),
+        ("TakeSnapshot", OPERATOR, This),
         ("RaiseFeatureLevel", ADMIN, Any),
-        ("SetLogLevel", OPERATOR, Any),
+        ("SetLogLevel", OPERATOR, This),
         ("Backup", OPERATOR, Any),
-        ("HashState", OPERATOR, Any),
+        ("HashState", OPERATOR, This),
     ]),
     ("roadstead.admin.v1.Browse", &[
         ("ListTags", or_member(VIEWER), Any),
@@ -118,7 +120,7 @@ const SERVICES: &[(&str, Methods)] = &[
         ("SetDescription", or_member(ADMIN), Any),
     ]),
     ("roadstead.admin.v1.Diagnostics", &[
-        ("GetDiagnostics", VIEWER, Any),
+        ("GetDiagnostics", VIEWER, This),
     ]),
     ("roadstead.admin.v1.Images", &[
         ("DeleteImages", or_member(ADMIN), Any),
@@ -141,7 +143,7 @@ const SERVICES: &[(&str, Methods)] = &[
         ("SetOriginTimes", ADMIN, Any),
     ]),
     ("roadstead.admin.v1.Probe", &[
-        ("GetQuorum", PUBLIC, Any),
+        ("GetQuorum", PUBLIC, This),
     ]),
     ("roadstead.admin.v1.Recovery", &[
         ("ListBackupPrefixes", VIEWER, Any),
@@ -169,7 +171,7 @@ const SERVICES: &[(&str, Methods)] = &[
         ("PauseMove", OPERATOR, Leader),
         ("AbortMove", ADMIN, Leader),
         ("FinishMove", ADMIN, Leader),
-        ("GetMoveReadiness", ADMIN, Any),
+        ("GetMoveReadiness", ADMIN, This),
     ]),
     ("roadstead.admin.v1.Trash", &[
         ("ListTrash", or_member(VIEWER), Any),

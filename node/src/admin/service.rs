@@ -139,7 +139,7 @@ impl Rpc for Service {
         request: Request<RemoveNodeRequest>,
     ) -> RpcResult<RemoveNodeResponse> {
         audit::arguments(format!("node={}", request.get_ref().node));
-        cluster::change(&self.tools, Change::Remove(request.get_ref().node)).await?;
+        super::removal::remove(&self.tools, request.get_ref().node).await?;
         Ok(Response::new(RemoveNodeResponse {}))
     }
 

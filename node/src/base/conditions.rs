@@ -12,9 +12,12 @@ mod jobs;
 pub(crate) mod limits;
 pub(crate) mod members;
 mod nodes;
+pub(crate) mod service;
 pub(crate) mod settings;
+pub(crate) mod slow_links;
 #[cfg(test)]
 pub(crate) mod tests;
+pub(crate) mod tolerance;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -33,6 +36,9 @@ pub(crate) const THIS_NODE: u64 = u64::MAX;
 
 /// Stands for the whole cluster where a node ID is expected.
 pub(crate) const CLUSTER: u64 = 0;
+
+/// Why a node is not ready until its monitor has run.
+pub(crate) const STARTING: &str = "it is starting";
 
 /// The conditions that this process has raised, by their source.
 static RAISED: Mutex<BTreeMap<&str, Vec<Condition>>> = Mutex::new(BTreeMap::new());
@@ -143,6 +149,7 @@ pub(crate) fn raise(source: &'static str, found: Found) {
 pub(crate) fn evaluate(cluster: &ClusterStatus) -> Vec<Condition> {
     let mut found = Found::default();
     members::check(cluster, &mut found);
+    slow_links::check(cluster, &mut found);
     settings::check(cluster, &mut found);
     content::archive(cluster, &mut found);
     for status in members::statuses(cluster) {

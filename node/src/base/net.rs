@@ -5,6 +5,7 @@ mod listener;
 pub(crate) mod outbound;
 pub(crate) mod tls;
 pub(crate) mod traffic;
+pub(crate) mod withdrawal;
 
 pub use listener::Bound;
 pub(crate) use listener::{ListenSocket, Listener};

@@ -27,6 +27,7 @@ use tokio::time::{Instant, sleep};
 use super::limits::{DRAIN_FAILED_POLLS, DRAIN_POLL_INTERVAL, DRAIN_TIMEOUT};
 use super::remote::{self, CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::{progress, prompt};
+use crate::base::conditions::tolerance::objection;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -223,7 +224,10 @@ async fn run_online(options: Options, command: Online) -> Result<(), CliError> {
                 confirm(yes, &question)?;
             }
             let request = RemoveNodeRequest { node: id };
+            let spinner = progress::spinner(output);
+            spinner.set_message(format!("moving clients away from node {id}"));
             let response = node.client.remove_node(request).await;
+            spinner.finish_and_clear();
             response.map_err(|error| node.failed(&error))?;
             let text = format!("node {id} removed; its address can be reused");
             print_either(output, &json!({ "removed": id }), &text)
@@ -346,7 +350,7 @@ async fn drain(
     let status = stop::fresh_status(&mut node).await;
     let status = status.map_err(|error| node.failed(&error))?;
     let id = find(&status, name)?;
-    if let Some((member, objection)) = describe(&status, id).zip(stop::objection(&status, id)) {
+    if let Some((member, objection)) = describe(&status, id).zip(objection(&status, id)) {
         let question = format!(
             "Stopping {member} is not safe: {}. Drain it?",
             objection.reason

@@ -37,9 +37,8 @@ pub(super) const STOP_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// that is under way and the next one can both time out.
 pub(super) const STOP_LINKS_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Unapplied log entries above which `roadstead cluster ok-to-stop` does not count on a voter. A
-/// healthy follower applies this many within moments.
-pub(super) const STOP_LAG_MAX: u64 = 1_000;
+/// The round trips that those two attempts and the status take in addition.
+pub(super) const STOP_ROUND_TRIPS: u32 = 10;
 
 /// Timeout for the request of `roadstead cluster create-secret`.
 pub(super) const KUBERNETES_TIMEOUT: Duration = Duration::from_secs(30);

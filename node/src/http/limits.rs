@@ -172,8 +172,8 @@ pub const STREAMS_MAX: usize = CONNECTIONS_MAX;
 pub const STREAMS_GUARANTEED: usize = 64;
 
 /// Time that `/readyz` waits for the cluster. A load balancer must learn that there is no quorum
-/// before its own timeout expires.
-pub const READY_TIME: Duration = Duration::from_secs(2);
+/// before its own timeout, often two seconds, expires.
+pub const READY_TIME: Duration = Duration::from_millis(1_700);
 
 /// Value of `Retry-After` when the node is temporarily unable to serve a request, in seconds.
 pub const RETRY_AFTER_SECONDS: u64 = 1;

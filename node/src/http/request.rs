@@ -128,6 +128,10 @@ pub(super) async fn serve(
     if let Some(lane) = request.conn_data::<Lane>() {
         lane.expect_blob(handler == Handler::Blob);
     }
+    let is_probe = matches!(
+        endpoint,
+        Ok(Endpoint::Alive | Endpoint::Live | Endpoint::Ready)
+    );
     let in_flight = shared.metrics.request_started(handler);
     let trace = trace::start(&request, handler, &id);
     let handled = async {
@@ -171,6 +175,9 @@ pub(super) async fn serve(
     let mut response = in_pieces(handled, &shared.response_budget)
         .unwrap_or_else(|error| refuse(&shared, None, &error));
     let is_detour = shared.traffic.is_deferring() || request.conn_data::<Forwarded>().is_some();
+    if is_detour && !is_probe {
+        shared.traffic.withdrawal().note_client();
+    }
     if shared.is_draining() || is_detour || request.version() == Version::HTTP_10 {
         // Behind a TCP load balancer, a client moves to another node only by reconnecting.
         // `transport::http10` needs each HTTP/1.0 request to be the first of its connection.

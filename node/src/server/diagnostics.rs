@@ -5,6 +5,7 @@ use roadstead_proto::rpc::peer::Authentication;
 
 use super::Environment;
 use crate::auth::enforcement;
+use crate::base::conditions::STARTING;
 use crate::base::runtime::leader;
 use crate::config::NodeConfig;
 use crate::content::registry::Transfers;
@@ -39,7 +40,7 @@ pub(super) fn start_scrub(
 
 /// Reports that this node is not ready. Peers can ask before its monitor has run.
 pub(super) fn report_starting() {
-    conditions::update_health(|health| health.not_ready_reason = "it is starting".into());
+    conditions::update_health(|health| health.not_ready_reason = STARTING.into());
 }
 
 pub(super) fn report_exposure(config: &NodeConfig) {

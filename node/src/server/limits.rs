@@ -5,6 +5,19 @@ use std::time::Duration;
 /// How long a stopping node tries to release its uploads, in addition to the drain timeout.
 pub const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long a stopping node waits for Raft to stop, and then for its databases to close.
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The size of the spare file. Opening the databases flushes up to 48 MiB, compressed, and
+/// preallocates their logs.
+pub(super) const SPARE_BYTES: u64 = 64 << 20;
+
+/// On a small disk, the spare file takes at most one of this many parts.
+pub(super) const SPARE_DISK_PARTS: u64 = 8;
+
+/// The spare file is created once this many times its size is free.
+pub(super) const SPARE_FREE_FACTOR: u64 = 3;
+
 /// Free bytes below which no snapshot is taken to free space. A snapshot first flushes up to 32 MiB
 /// that only the log holds, and a failed snapshot stops the node. No test reaches this limit,
 /// because it would need exact timing.
@@ -67,6 +80,9 @@ pub(super) const STORE_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node is sick before it defers to others, and the oldest report of theirs that it
 /// relies on. A node reports itself unfit immediately, so two never defer to each other.
 pub(super) const SICK_AFTER: Duration = Duration::from_millis(2_500);
+
+/// The round trips by which such a report may be older. Two polls of a link take this many at most.
+pub(super) const FRESH_ROUND_TRIPS: u64 = 4;
 
 /// How long a sick node must be well before it takes clients again.
 pub(super) const WELL_AFTER: Duration = Duration::from_secs(5);

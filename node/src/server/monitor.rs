@@ -9,16 +9,19 @@ use std::sync::Arc;
 use roadstead_cluster::Metadata;
 use roadstead_cluster::conditions::{update_health, update_report};
 use roadstead_proto::rpc::admin::ClusterStatus;
+use roadstead_proto::rpc::peer::{Condition, Service};
 use tokio::time::sleep;
 
 pub(super) use self::backlogs::watch_backlogs;
 use self::probes::Probe;
-use self::sickness::{Sickness, fit_peers, forwarding_targets, successor};
+use self::sickness::{Sickness, forwarding_targets, has_better_peer, service_with, successor};
 use super::limits::{FSYNC_TIME_MAX, HEALTH_INTERVAL, LAST_REPORT_TIME};
 use crate::admin::cluster_status;
-use crate::base::conditions::catalog::{DISK_LOW, DISK_SLOW, DISK_UNWRITABLE, NODE_FAILED};
+use crate::base::conditions::catalog::{
+    DISK_LOW, DISK_SLOW, DISK_UNWRITABLE, NODE_DRAINING, NODE_FAILED,
+};
 use crate::base::conditions::limits::DISK_LOW_PERCENT;
-use crate::base::conditions::{self, Found, THIS_NODE};
+use crate::base::conditions::{self, Found, THIS_NODE, service};
 use crate::base::error::with_causes;
 use crate::base::format::size;
 use crate::base::integrity::marker::StoreGuard;
@@ -68,18 +71,22 @@ impl Monitor {
         conditions::raise_stuck_jobs(is_leader);
         // An unreadable state stops the node.
         let cluster = cluster_status(metadata.polled_members().ok()?, node);
-        let own = cluster
-            .conditions
-            .iter()
-            .find(|it| it.node == node && it.is_sickness);
+        let own = service::worst_sickness(&cluster, node);
         let sick_of = sickness.observe(own);
-        let is_serving = shared.check_serving().is_ok();
+        let is_serving = shared.check_serving().is_ok() && !shared.traffic.is_withdrawn();
         let route = sick_of
             .filter(|_| is_serving)
-            .map(|name| self.route(&cluster, shared, name));
+            .map(|sickness| self.route(&cluster, shared, sickness));
         shared.traffic.set_route(route.unwrap_or_default());
+        // Peers learn of a decline before this node acts on it, so two never defer to each other.
+        let service = if is_serving && cluster.has_quorum {
+            service_with(own).min(service_with(sick_of))
+        } else {
+            Service::Nothing
+        };
         update_report(|report| {
-            report.is_fit = is_serving && cluster.has_quorum && own.is_none() && sick_of.is_none();
+            report.set_service(service);
+            report.is_fit = service == Service::Everything;
             report.is_deferring = shared.traffic.is_deferring();
             report.is_read_only = self.is_read_only;
             report.accepts_forwarded = shared.traffic.has_tunnels();
@@ -93,13 +100,13 @@ impl Monitor {
     }
 
     /// Returns where the clients of this node go while it is sick.
-    fn route(&self, cluster: &ClusterStatus, shared: &Shared, sickness: &str) -> Route {
+    fn route(&self, cluster: &ClusterStatus, shared: &Shared, sickness: &Condition) -> Route {
         let forwards = self.forwards && shared.traffic.has_tunnels();
-        let targets = forwarding_targets(cluster);
+        let targets = forwarding_targets(cluster, sickness);
         if forwards && !targets.is_empty() {
             Route::Through(targets)
-        } else if fit_peers(cluster).next().is_some() {
-            Route::Elsewhere(sickness.to_owned())
+        } else if has_better_peer(cluster, sickness) {
+            Route::Elsewhere(sickness.name.clone())
         } else {
             Route::Here
         }
@@ -141,6 +148,12 @@ impl Monitor {
             let cause = format!("the blob disk has {free} of {total} free");
             let condition = found.add(&DISK_LOW, THIS_NODE, cause);
             (condition.key, condition.remedy) = ("blobs".to_owned(), disk.advice().to_owned());
+        }
+        if shared.traffic.is_withdrawn() {
+            found
+                .add(&NODE_DRAINING, THIS_NODE, "it is being removed")
+                .remedy =
+                "wait; if the removal is interrupted, the node takes clients again".to_owned();
         }
         if let Some(tls) = &self.tls {
             tls.check(&mut found);

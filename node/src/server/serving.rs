@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix_rt::Arbiter;
 use roadstead_cluster::Metadata;
 use roadstead_storage::BlobStore;
 
@@ -16,7 +15,7 @@ use super::maintenance::{shorten_log, watch_store};
 use super::monitor::probes::Probe;
 use super::monitor::{Monitor, watch_backlogs};
 use super::stores::Stores;
-use super::{Environment, Stopped, system_error};
+use super::{Environment, Stopped, spare, system_error};
 use crate::admin::{self, Administration};
 use crate::auth::Clients;
 use crate::base::health::Health;
@@ -29,7 +28,7 @@ use crate::base::runtime::leader;
 use crate::base::telemetry::limits::LOG_FLUSH_TIMEOUT;
 use crate::base::telemetry::metrics::RaftState;
 use crate::base::telemetry::{self, AccessLog, Metrics};
-use crate::config::{NodeConfig, Role, Untagged};
+use crate::config::{DataDirectory, NodeConfig, Role, Untagged};
 use crate::content::registry::Repositories;
 use crate::content::registry::limits::PULLS_FLUSH_INTERVAL;
 use crate::content::registry::repositories::DeletionResumer;
@@ -87,7 +86,11 @@ impl Serving {
         telemetry::cluster::register(metrics, metadata.clone(), runtime.handle());
         telemetry::conditions::register(metrics);
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
-        let arbiters = Arbiters::new((0..workers).map(|_| Arbiter::new().handle()).collect());
+        let arbiters = Arbiters::new(
+            (0..workers)
+                .map(|_| environment.closing.new_arbiter())
+                .collect(),
+        );
         let guard = StoreGuard::new(metadata.clone(), Arc::clone(&store));
         let space = watch_space(config, directories, &metadata, configured.pair.clone())?;
         // Start the archiver before the workers that wait for it.
@@ -158,6 +161,10 @@ impl Serving {
             space.clone(),
             directories.metadata.clone(),
         ));
+
+        if matches!(config.cluster.data, DataDirectory::At(_)) {
+            runtime.spawn(spare::create_when_possible(directories.metadata.clone()));
+        }
 
         let events = super::events::start(environment, &metadata, &listeners.http.socket);
         let tools = admin::Tools {
@@ -234,6 +241,14 @@ impl Serving {
             requires_auth: config.cluster.admin_access.requires_auth,
             remote: listeners.remote_administration,
             traffic: shared.traffic.clone(),
+            departure: admin::Departure {
+                notice: config
+                    .cluster
+                    .group
+                    .as_ref()
+                    .map_or(Duration::ZERO, |it| it.drain.notice),
+                timeout: config.http.drain_timeout,
+            },
             registry_url: super::listeners::registry_url(&config.http, &listeners.http),
         };
         let administration = Administration::start_with(
@@ -352,9 +367,6 @@ impl Serving {
         }
         for server in self.operator_servers {
             server.stop(false).await;
-        }
-        if let Err(error) = self.metadata.shutdown().await {
-            tracing::error!(%error, "metadata shutdown failed");
         }
         self.access_log.flush(LOG_FLUSH_TIMEOUT);
     }

@@ -54,8 +54,12 @@ kinds! {
     PEER_LINK_DOWN: "peer_link_down", "quorum", Error,
         "A node cannot open a new connection to a running member.",
         "check the firewall, DNS and `cluster.tls` of both nodes; stop no node until then";
+    PEER_LINK_SLOW: "peer_link_slow", "quorum", Warning,
+        "A round trip between two members takes more than half of `cluster.election.min`. The \
+         node is sick if the others have a quick majority without it.",
+        "repair the network, or set the timeouts that the condition names on every node";
     NODE_DRAINING: "node_draining", "quorum", Warning,
-        "A node is stopping.",
+        "A node is stopping, or is being removed.",
         "start it again after it has stopped";
     NODE_LEARNER: "node_learner", "quorum", Warning,
         "A member does not vote.",

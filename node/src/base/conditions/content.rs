@@ -6,6 +6,7 @@ use roadstead_cluster::milliseconds;
 use roadstead_cluster::resources::project_of;
 use roadstead_proto::rpc::admin::{ClusterStatus, CollectionStatus, DamagedBlob, ScrubStatus};
 use roadstead_proto::rpc::events::Endpoint;
+use roadstead_proto::rpc::peer::NodeStatus;
 use roadstead_proto::rpc::replication::RuleStatus;
 use roadstead_proto::rpc::resources::Kind;
 
@@ -15,7 +16,7 @@ use super::catalog::{
 };
 use super::limits::{ARCHIVE_LAG_MAX, DELIVERY_LAG_MAX, MAINTENANCE_LAG_MAX};
 use super::members::statuses;
-use super::{CLUSTER, Found};
+use super::{CLUSTER, Found, STARTING};
 use crate::base::format::{age, count};
 
 /// The key of the condition that the archive could not be checked.
@@ -67,13 +68,37 @@ pub(crate) fn scrub(scrub: ScrubStatus, found: &mut Found) {
 }
 
 pub(super) fn archive(cluster: &ClusterStatus, found: &mut Found) {
-    let Some(leader) =
-        statuses(cluster).find(|it| it.node == cluster.leader && it.role == "leader")
-    else {
-        found.require::<()>(ARCHIVE, &Err("no leader responded".to_owned()));
+    let leaders = statuses(cluster).filter(|it| it.role == "leader");
+    let Some(leader) = leaders.max_by_key(|it| it.term) else {
+        // With a quorum, the statuses are from just before and just after a change of leader.
+        if !cluster.has_quorum {
+            found.require::<()>(ARCHIVE, &Err("no leader responded".to_owned()));
+        }
         return;
     };
+    let is_read_only =
+        |status: &NodeStatus| status.report.as_ref().is_some_and(|it| it.is_read_only);
+    let is_starting = |status: &NodeStatus| {
+        let health = status.health.as_ref();
+        health.is_some_and(|it| it.not_ready_reason == STARTING)
+    };
     let (kind, cause) = match &leader.archive {
+        None if is_starting(leader) => return,
+        None if is_read_only(leader) => {
+            if let Some(writable) =
+                statuses(cluster).find(|it| !is_read_only(it) && !is_starting(it))
+            {
+                let cause = format!(
+                    "the leader is read-only, so pushes to node {} are not archived",
+                    writable.node
+                );
+                found.add(&ARCHIVE_DISABLED, CLUSTER, cause).remedy = format!(
+                    "make every node read-only, or run `roadstead cluster transfer {}`",
+                    writable.node
+                );
+            }
+            return;
+        }
         None => (
             ARCHIVE_DISABLED,
             "the metadata is not archived, so the store alone cannot restore the registry"

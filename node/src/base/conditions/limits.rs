@@ -25,6 +25,19 @@ pub(super) const CLOCK_ERROR_MAX: Duration = Duration::from_secs(30);
 /// How long new connections to a member must fail. It is longer than one timeout.
 pub(super) const LINK_FAILURE_MIN: Duration = Duration::from_secs(3);
 
+/// The round trip for which the default timing is meant, in milliseconds.
+pub(super) const DEFAULT_ROUND_TRIP_MS: u64 = 200;
+
+/// Election timeouts that a request should be able to wait: an election takes up to three.
+pub(super) const PROPOSAL_ELECTIONS: u64 = 4;
+
+/// Unapplied log entries above which the quorum does not count on a voter. A healthy follower
+/// applies this many within moments.
+pub(super) const VOTER_LAG_MAX: u64 = 1_000;
+
+/// Free bytes on the metadata disk below which the quorum does not count on a voter.
+pub(super) const VOTER_FREE_BYTES_MIN: u64 = 1 << 20;
+
 /// How long a job may fail before it is stuck, in milliseconds. Elections and restarts take less.
 pub(super) const JOB_FAILURE_MS: u64 = 60_000;
 

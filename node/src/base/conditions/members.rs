@@ -11,7 +11,7 @@ use super::catalog::{
     NODE_DRAINING, NODE_ISOLATED, NODE_LEARNER, NODE_TOO_OLD, NODE_UNREACHABLE, PEER_LINK_DOWN,
 };
 use super::limits::{APPLY_LAG_MAX, CLOCK_ERROR_MAX, CLOCK_SKEW_MAX, LINK_FAILURE_MIN};
-use super::{CLUSTER, Found};
+use super::{CLUSTER, Found, slow_links};
 use crate::base::format::age;
 
 /// Returns a member's status, whether it came directly or through another member.
@@ -30,7 +30,7 @@ pub(crate) fn link(from: &NodeStatus, to: u64) -> Option<&Link> {
 }
 
 /// Returns the member that leads a quorum by its own report.
-fn active_leader(cluster: &ClusterStatus) -> Option<&NodeStatus> {
+pub(super) fn active_leader(cluster: &ClusterStatus) -> Option<&NodeStatus> {
     let leaders = statuses(cluster).filter(|it| it.role == "leader");
     let leader = leaders.max_by_key(|it| it.term)?;
     leader.report.as_ref()?.has_leader.then_some(leader)
@@ -47,13 +47,25 @@ pub(super) fn check(cluster: &ClusterStatus, found: &mut Found) {
     }
 }
 
+/// Returns whether a majority of the voters is known to run, so that nothing needs to be restored.
+pub(crate) fn has_running_majority(cluster: &ClusterStatus) -> bool {
+    let voters = cluster.members.iter().filter(|it| it.is_voter);
+    voters.clone().filter_map(status_of).count() > voters.count() / 2
+}
+
 fn quorum(cluster: &ClusterStatus, found: &mut Found) {
     let voters = cluster.members.iter().filter(|it| it.is_voter);
-    let reachable = voters.clone().filter(|it| it.status.is_some()).count();
+    let reachable = voters.clone().filter_map(status_of).count();
     let voters = voters.count();
     if !has_quorum(cluster) {
         let cause = format!("there is no quorum; {reachable} of {voters} voters are reachable");
-        found.add(&NO_QUORUM, CLUSTER, cause);
+        let condition = found.add(&NO_QUORUM, CLUSTER, cause);
+        if has_running_majority(cluster) {
+            condition.remedy =
+                "wait for the election; if this lasts, follow the other conditions, \
+                                and check the network and the metadata disks"
+                    .to_owned();
+        }
     }
     for member in &cluster.members {
         let (node, address) = (member.node, &member.address);
@@ -82,6 +94,8 @@ fn quorum(cluster: &ClusterStatus, found: &mut Found) {
 /// Returns the link if it has been failing for a while, and `to` was running all that time.
 fn broken_link<'a>(from: &'a NodeStatus, to: &NodeStatus) -> Option<&'a Link> {
     link(from, to.node)
+        // A slow link has its own condition, and checking the firewall would not help.
+        .filter(|it| !slow_links::is_slow(from, it))
         .filter(|it| it.failing_ms.min(to.uptime_ms) >= milliseconds(LINK_FAILURE_MIN))
 }
 

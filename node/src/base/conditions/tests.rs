@@ -24,6 +24,7 @@ pub(crate) fn cluster(size: u64) -> ClusterStatus {
             report: Some(Box::new(NodeReport {
                 is_fit: true,
                 has_leader: true,
+                round_trip_max_ms: 350,
                 links: (1..=size).filter(|it| *it != node).map(link).collect(),
                 ..NodeReport::default()
             })),
@@ -56,6 +57,21 @@ pub(crate) fn cut(cluster: &mut ClusterStatus, from: u64, to: u64) {
         failing_ms: 10_000,
         ..Link::default()
     };
+}
+
+/// Sets the round trip between two nodes.
+pub(crate) fn delay(cluster: &mut ClusterStatus, one: u64, other: u64, round_trip_ms: u64) {
+    for (from, to) in [(one, other), (other, one)] {
+        let mut links = report(cluster, from).links.iter_mut();
+        links.find(|it| it.node == to).unwrap().round_trip_ms = round_trip_ms;
+    }
+}
+
+pub(crate) fn sicken(cluster: &mut ClusterStatus, node: u64, kind: &Kind) {
+    let mut found = Found::default();
+    found.add(kind, node, kind.name);
+    cluster.conditions.extend(found.0);
+    report(cluster, node).is_fit = false;
 }
 
 fn summary(cluster: &ClusterStatus) -> String {
@@ -148,4 +164,26 @@ fn a_condition_keeps_its_start_while_its_cause_changes() {
         later[0].since_unix_ms == 7 && later[1].since_unix_ms > 7,
         "{later:?}"
     );
+}
+
+#[test]
+fn only_unarchived_pushes_raise_an_archive_condition() {
+    let mut cluster = cluster(3);
+    status(&mut cluster, 1).archive = None;
+    assert_eq!(summary(&cluster), "warning archive_disabled 0");
+    report(&mut cluster, 1).is_read_only = true;
+    assert_eq!(summary(&cluster), "warning archive_disabled 0");
+    report(&mut cluster, 2).is_read_only = true;
+    report(&mut cluster, 3).is_read_only = true;
+    assert_eq!(summary(&cluster), "");
+}
+
+#[test]
+fn a_change_of_leader_raises_no_archive_condition() {
+    let mut cluster = cluster(3);
+    status(&mut cluster, 1).role = "follower".to_owned();
+    assert_eq!(summary(&cluster), "");
+    // The responding node has not heard of the new leader yet.
+    status(&mut cluster, 2).role = "leader".to_owned();
+    assert_eq!(summary(&cluster), "");
 }

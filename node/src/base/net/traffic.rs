@@ -24,6 +24,7 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::withdrawal::Withdrawal;
 use crate::base::error::Source;
 use crate::base::runtime::lock;
 
@@ -48,8 +49,18 @@ pub(crate) enum Route {
     Here,
     /// The node is not ready because of this condition, so load balancers choose another.
     Elsewhere(String),
-    /// The node forwards them to the members with these peer addresses.
-    Through(Vec<String>),
+    /// The node forwards them to these members.
+    Through(Vec<Target>),
+    /// The node is not ready because it is about to be removed.
+    Leaving,
+}
+
+/// A member to which a sick node can forward its clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Target {
+    /// The address of its peer port.
+    pub(crate) address: String,
+    pub(crate) accepts_admin_calls: bool,
 }
 
 /// Clones share their state.
@@ -64,6 +75,7 @@ struct State {
     ends: OnceLock<(Metadata, SocketAddr)>,
     /// The client of each local connection that the listener has not accepted yet.
     arrivals: Mutex<HashMap<SocketAddr, (SocketAddr, oneshot::Sender<()>)>>,
+    withdrawal: Withdrawal,
 }
 
 impl Traffic {
@@ -87,7 +99,22 @@ impl Traffic {
         *self.0.route.borrow() != Route::Here
     }
 
+    /// The state of this node's removal.
+    pub(crate) fn withdrawal(&self) -> &Withdrawal {
+        &self.0.withdrawal
+    }
+
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.0.withdrawal.is_requested()
+    }
+
+    /// Sets the route, unless the node is withdrawn.
     pub(crate) fn set_route(&self, next: Route) {
+        let next = if self.is_withdrawn() {
+            Route::Leaving
+        } else {
+            next
+        };
         self.0.route.send_if_modified(|route| {
             std::mem::replace(route, next) == Route::Here && *route != Route::Here
         });
@@ -123,7 +150,10 @@ impl Traffic {
         // Linux prefers even source ports.
         let first = usize::from(client.port() / 2) % members.len().max(1);
         members.rotate_left(first);
-        for member in members {
+        for Target {
+            address: member, ..
+        } in members
+        {
             let (mut sender, requests) = mpsc::channel(0);
             let responses = match open(metadata, &member, client, requests).await {
                 Ok(responses) => responses,

@@ -7,9 +7,11 @@ use roadstead_proto::rpc::peer::{ArchiveStatus, Authentication, Condition};
 use serde_json::{Value, json};
 
 use crate::base::conditions::catalog::{
-    FEATURE_LEVEL_LOW, NO_QUORUM, NODE_NOT_READY, NODE_UNREACHABLE, PEER_LINK_DOWN, SETTINGS_DIFFER,
+    FEATURE_LEVEL_LOW, NO_QUORUM, NODE_DRAINING, NODE_NOT_READY, NODE_UNREACHABLE, SETTINGS_DIFFER,
 };
+use crate::base::conditions::members::has_running_majority;
 use crate::base::conditions::settings::{authentication_name, member_warnings};
+use crate::base::conditions::tolerance::failure_tolerance;
 use crate::base::conditions::{self, severity};
 use crate::cli::format::{age, size};
 use crate::cli::remote::{CliError, Output, print, print_either, print_event};
@@ -205,7 +207,7 @@ fn voters(status: &ClusterStatus) -> (usize, usize) {
 /// Fails if a majority is unreachable. An election among reachable voters is worth waiting for.
 pub(super) fn require_quorum(status: &ClusterStatus) -> Result<(), CliError> {
     let (reachable, count) = voters(status);
-    if status.has_quorum || reachable > count / 2 {
+    if status.has_quorum || has_running_majority(status) {
         return Ok(());
     }
     Err(CliError::general(format!(
@@ -218,14 +220,8 @@ pub(super) fn require_quorum(status: &ClusterStatus) -> Result<(), CliError> {
 fn quorum(status: &ClusterStatus) -> String {
     let (reachable_voters, count) = voters(status);
     let needed = count / 2 + 1;
-    let is_link_down = status
-        .conditions
-        .iter()
-        .any(|it| it.name == PEER_LINK_DOWN.name);
-    if status.has_quorum && is_link_down {
-        format!("yes: {reachable_voters} of {count} voters reachable, but a link is down")
-    } else if status.has_quorum {
-        let spare = reachable_voters.saturating_sub(needed);
+    if status.has_quorum {
+        let spare = failure_tolerance(status);
         format!("yes: {reachable_voters} of {count} voters reachable, failure tolerance {spare}")
     } else {
         format!(
@@ -261,7 +257,7 @@ fn row(member: &Member, last: u64, conditions: &[Condition]) -> [String; 10] {
     };
     let own = conditions.iter().filter(|it| it.node == member.node);
     let worst = own
-        .filter(|it| it.is_error || it.name == NODE_NOT_READY.name)
+        .filter(|it| it.is_error || [NODE_NOT_READY.name, NODE_DRAINING.name].contains(&&*it.name))
         .min_by_key(|it| !it.is_sickness);
     let problem = match worst {
         Some(it) if it.is_sickness => Some(format!("sick: {}", it.name)),

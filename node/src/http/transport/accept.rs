@@ -91,6 +91,7 @@ impl Transport {
             // Fails only if the client has already disconnected.
             let _ = stream.set_nodelay(true);
         }
+        let open = self.traffic.withdrawal().open_connection();
         let origin = socket.peer().and_then(|peer| self.traffic.origin_of(peer));
         // A connection is forwarded only once.
         if origin.is_none()
@@ -101,7 +102,10 @@ impl Transport {
             return Err(io::Error::from(io::ErrorKind::ConnectionAborted).into());
         }
         let accepted = timeout(REQUEST_HEAD_TIME, self.accept(socket, origin)).await;
-        Ok(accepted.map_err(|_| DispatchError::SlowRequestTimeout)??)
+        let (mut connection, protocol, peer) =
+            accepted.map_err(|_| DispatchError::SlowRequestTimeout)??;
+        connection.open = Some(open);
+        Ok((connection, protocol, peer))
     }
 
     /// `origin` is the client's address if another node has forwarded the connection.

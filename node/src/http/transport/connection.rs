@@ -21,6 +21,7 @@ use super::stall::Stall;
 use super::streams::Streams;
 use crate::base::net::tls::{Encrypted, PeerIdentity};
 use crate::base::net::traffic::Forwarded;
+use crate::base::net::withdrawal::OpenConnection;
 use crate::http::limits::{DISCONNECT_TIME, FRAME_BATCH_BYTES_MAX};
 
 /// A client connection.
@@ -28,6 +29,8 @@ pub(crate) struct Connection {
     socket: Socket,
     identity: Option<PeerIdentity>,
     pub(super) is_forwarded: bool,
+    /// Delays the removal of this node while the connection is open.
+    pub(super) open: Option<OpenConnection>,
     protocol: Protocol,
     idle: Idle,
     stall: Stall,
@@ -87,6 +90,7 @@ impl Connection {
             socket,
             identity,
             is_forwarded: false,
+            open: None,
             protocol,
             idle,
             stall: Stall::default(),

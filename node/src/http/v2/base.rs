@@ -2,7 +2,7 @@
 
 use actix_web::HttpResponse;
 use actix_web::http::header::CACHE_CONTROL;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::base::error::RegistryError;
 use crate::base::net::traffic::Route;
@@ -25,14 +25,23 @@ pub(crate) fn alive() -> HttpResponse {
 /// fails, and it is not draining, closed, blocked by an import, or sick beside a healthy member.
 pub(crate) async fn ready(shared: &Shared) -> Result<HttpResponse, RegistryError> {
     shared.check_serving()?;
-    if let Route::Elsewhere(sickness) = shared.traffic.route() {
-        return Ok(error::sick(&sickness));
+    match shared.traffic.route() {
+        Route::Elsewhere(sickness) => return Ok(error::sick(&sickness)),
+        Route::Leaving => return Err(RegistryError::Draining),
+        Route::Here | Route::Through(_) => {}
     }
-    let checked = timeout(READY_TIME, shared.registry.check_metadata()).await;
-    checked.map_err(|_elapsed| RegistryError::Unavailable {
-        what: "the metadata",
-        source: "no quorum".into(),
-    })??;
+    let began = Instant::now();
+    match timeout(READY_TIME, shared.registry.check_metadata()).await {
+        Ok(checked) => checked?,
+        // Every node would fail at the same time, which helps no client.
+        Err(_elapsed) if shared.registry.metadata().is_read_delayed(began) => {}
+        Err(_elapsed) => {
+            return Err(RegistryError::Unavailable {
+                what: "the metadata",
+                source: "no quorum".into(),
+            });
+        }
+    }
     Ok(HttpResponse::Ok()
         .insert_header((CACHE_CONTROL, "no-cache"))
         .body("ready\n"))

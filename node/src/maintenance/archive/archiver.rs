@@ -93,8 +93,12 @@ impl Worker {
         let (mut is_requested, mut is_failing) = (false, false);
         loop {
             let result = self.step(is_requested).await;
-            if let Err(error) = &result {
-                metadata.archive().fail(with_causes(error), error.is_full());
+            match &result {
+                Err(error) if error.lacks_leadership() => {
+                    metadata.archive().interrupt(with_causes(error));
+                }
+                Err(error) => metadata.archive().fail(with_causes(error), error.is_full()),
+                Ok(()) => {}
             }
             match &result {
                 Err(Error::Fenced) if self.context.is_synchronous => fenced.cancel(),

@@ -62,6 +62,14 @@ pub(crate) enum Error {
 }
 
 impl Error {
+    /// Whether the cause is a change of leader or the lack of a quorum, and not the archive.
+    pub(super) fn lacks_leadership(&self) -> bool {
+        matches!(
+            self,
+            Self::NotLeader | Self::Metadata(roadstead_cluster::Error::Unavailable(_))
+        )
+    }
+
     /// Whether freeing space would help.
     pub(super) fn is_full(&self) -> bool {
         matches!(

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use roadstead_cluster::conditions::update_report;
+use roadstead_cluster::{milliseconds, unix_ms};
 use roadstead_storage::{Action, ObjectKey, Observer, Outcome};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
@@ -114,11 +116,15 @@ impl Probe {
 /// Fails if no file can be created, as without inodes or on a read-only mount.
 async fn test_disk(directory: PathBuf) -> Result<(), Source> {
     let flush = move || {
+        let started_unix_ms = unix_ms();
         let file = tempfile::tempfile_in(directory)?;
         // Only the duration counts, because a full disk has its own condition.
         let _ = file
             .write_all_at(b"probe", 0)
             .and_then(|()| file.sync_data());
+        if unix_ms().saturating_sub(started_unix_ms) <= milliseconds(FSYNC_TIME_MAX) {
+            update_report(|report| report.disk_tested_unix_ms = started_unix_ms);
+        }
         Ok(())
     };
     spawn_blocking(flush).await?

@@ -1,0 +1,104 @@
+//! Removes a member: checks what would remain, moves its clients away while it still votes, and then
+//! changes the membership.
+
+use std::time::Duration;
+
+use roadstead_proto::rpc::admin::{ClusterStatus, Member};
+use roadstead_proto::rpc::peer::change_request::Change;
+use roadstead_proto::rpc::peer::departures_client::DeparturesClient;
+use roadstead_proto::rpc::peer::departures_server::Departures;
+use roadstead_proto::rpc::peer::{WithdrawRequest, WithdrawResponse};
+use tokio::time::{sleep, timeout};
+use tonic::{Request, Response, Status};
+
+use super::limits::{WITHDRAW_CALL_TIMEOUT, WITHDRAW_POLL_INTERVAL, WITHDRAW_RELEASE_TIMEOUT};
+use super::{Tools, cluster};
+use crate::base::conditions::members::status_of;
+use crate::base::conditions::tolerance::removal_objection;
+use crate::base::error::Source;
+use crate::base::net::traffic::{Route, Traffic};
+
+pub(super) async fn remove(tools: &Tools, node: u64) -> Result<(), Status> {
+    let status = cluster::show(tools).await?;
+    if let Some(reason) = removal_objection(&status, node) {
+        return Err(Status::failed_precondition(format!(
+            "node {node} must not be removed: {reason}; repair or remove the sick nodes first"
+        )));
+    }
+    let mut members = status.members.iter();
+    if let Some(member) = members.find(|it| it.node == node && it.status.is_some())
+        && leaves_a_quorum(&status, node)
+        && let Err(error) = withdraw(tools, member).await
+    {
+        // It has stopped, or its release does not know the call.
+        tracing::warn!(node, %error, "cannot move clients away before the removal");
+    }
+    cluster::change(tools, Change::Remove(node)).await
+}
+
+/// Returns whether the leader will accept the removal. Otherwise the node must keep its clients.
+fn leaves_a_quorum(status: &ClusterStatus, node: u64) -> bool {
+    let others = status
+        .members
+        .iter()
+        .filter(|it| it.is_voter && it.node != node);
+    status.has_quorum && others.clone().filter_map(status_of).count() > others.count() / 2
+}
+
+async fn withdraw(tools: &Tools, member: &Member) -> Result<(), Source> {
+    let mut client = DeparturesClient::new(tools.metadata.admin_channel(&member.address)?);
+    loop {
+        let response = client.withdraw(WithdrawRequest { node: member.node });
+        if timeout(WITHDRAW_CALL_TIMEOUT, response)
+            .await??
+            .get_ref()
+            .is_done
+        {
+            return Ok(());
+        }
+        sleep(WITHDRAW_POLL_INTERVAL).await;
+    }
+}
+
+/// How long a node waits for its clients to leave.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Departure {
+    /// `cluster.drain.notice`
+    pub(crate) notice: Duration,
+    /// The time that requests in flight may take after that.
+    pub(crate) timeout: Duration,
+}
+
+/// The side of the member that is being removed.
+#[derive(Debug)]
+pub(super) struct Service {
+    pub(super) tools: Tools,
+    pub(super) traffic: Traffic,
+    pub(super) departure: Departure,
+}
+
+#[tonic::async_trait]
+impl Departures for Service {
+    async fn withdraw(
+        &self,
+        request: Request<WithdrawRequest>,
+    ) -> Result<Response<WithdrawResponse>, Status> {
+        let (own, meant) = (self.tools.metadata.identity().node, request.get_ref().node);
+        if own != meant {
+            return Err(Status::failed_precondition(format!(
+                "the request is for node {meant}, but this is node {own}"
+            )));
+        }
+        let Departure {
+            notice,
+            timeout: limit,
+        } = self.departure;
+        let is_done = self.traffic.withdrawal().request(notice, limit);
+        self.traffic.set_route(Route::Leaving);
+        if is_done {
+            // Another node copies an upload that was not released.
+            let _ = timeout(WITHDRAW_RELEASE_TIMEOUT, self.tools.uploads.release_all()).await;
+        }
+        Ok(Response::new(WithdrawResponse { is_done }))
+    }
+}

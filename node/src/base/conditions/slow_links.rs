@@ -1,0 +1,137 @@
+//! Links whose round trip is too long for the Raft timing.
+
+use roadstead_cluster::{Timing, milliseconds};
+use roadstead_proto::rpc::admin::ClusterStatus;
+use roadstead_proto::rpc::peer::{Link, NodeStatus};
+
+use super::Found;
+use super::catalog::PEER_LINK_SLOW;
+use super::limits::{DEFAULT_ROUND_TRIP_MS, PROPOSAL_ELECTIONS};
+use super::members::{active_leader, has_quorum, link, status_of, statuses};
+use crate::config::limits::PROPOSAL_TIMEOUT;
+
+/// Returns whether a link of `from` is too slow for that node's timing.
+pub(crate) fn is_slow(from: &NodeStatus, link: &Link) -> bool {
+    let report = from.report.as_ref();
+    report.is_some_and(|report| link.round_trip_ms > report.round_trip_max_ms)
+}
+
+/// Returns the link from `from` to `to` if it is slow.
+pub(super) fn slow_link(from: &NodeStatus, to: u64) -> Option<&Link> {
+    link(from, to).filter(|link| is_slow(from, link))
+}
+
+/// Returns whether a node reaches a majority of the voters quickly, counting itself.
+fn has_quick_majority(cluster: &ClusterStatus, from: &NodeStatus) -> bool {
+    let is_quick = |to: u64| {
+        to == from.node || link(from, to).is_some_and(|it| it.is_connected && !is_slow(from, it))
+    };
+    let voters = cluster.members.iter().filter(|member| member.is_voter);
+    voters.clone().filter(|voter| is_quick(voter.node)).count() > voters.count() / 2
+}
+
+/// Returns whether clients would be served better without `from`, because of its link to `to`.
+fn is_sickness(cluster: &ClusterStatus, from: &NodeStatus, to: u64) -> bool {
+    let is_well_connected = |status: &NodeStatus| has_quick_majority(cluster, status);
+    let voters = cluster.members.iter().filter(|member| member.is_voter);
+    let is_left_behind =
+        !is_well_connected(from) && voters.filter_map(status_of).any(is_well_connected);
+    is_left_behind
+        || active_leader(cluster)
+            .is_some_and(|leader| leader.node == to && is_well_connected(leader))
+}
+
+pub(super) fn check(cluster: &ClusterStatus, found: &mut Found) {
+    let pairs = statuses(cluster).flat_map(|from| statuses(cluster).map(move |to| (from, to)));
+    let slow = pairs.filter_map(|(from, to)| Some((from, to, slow_link(from, to.node)?)));
+    let Some(longest_ms) = slow.clone().map(|(_, _, link)| link.round_trip_ms).max() else {
+        return;
+    };
+    for (from, to, link) in slow {
+        let is_sick = is_sickness(cluster, from, to.node);
+        let is_fault_of_peer =
+            slow_link(to, from.node).is_some() && is_sickness(cluster, to, from.node);
+        if is_fault_of_peer && !is_sick {
+            continue;
+        }
+        let cause = format!(
+            "the round trip from node {} to node {} takes {}ms, which is too long for the election \
+             timeout",
+            from.node, to.node, link.round_trip_ms
+        );
+        let condition = found.add(&PEER_LINK_SLOW, from.node, cause);
+        condition.key = to.node.to_string();
+        condition.is_sickness = is_sick;
+        condition.is_error = is_sick || !has_quorum(cluster);
+        condition.remedy = remedy(longest_ms);
+    }
+}
+
+/// Scales the default timing up to a round trip.
+fn remedy(round_trip_ms: u64) -> String {
+    let (default, factor) = (
+        Timing::default(),
+        round_trip_ms.div_ceil(DEFAULT_ROUND_TRIP_MS),
+    );
+    let heartbeat = default.heartbeat * factor;
+    let election_min = default.election_min * factor;
+    let election_max = default.election_max * factor;
+    let proposal = milliseconds(PROPOSAL_TIMEOUT).max(election_max * PROPOSAL_ELECTIONS);
+    format!(
+        "repair the network, or set `cluster.heartbeat: {heartbeat}ms`, `cluster.election.min: \
+         {election_min}ms`, `cluster.election.max: {election_max}ms` and \
+         `cluster.proposaltimeout: {}s` on every node, and restart each",
+        proposal.div_ceil(1_000)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::conditions::evaluate;
+    use crate::base::conditions::tests::{cluster, delay, report};
+
+    /// Lists each condition as `FROM>TO`, with `!` if it is a sickness.
+    fn summary(cluster: &ClusterStatus) -> String {
+        let conditions = evaluate(cluster).into_iter().map(|it| {
+            assert_eq!(it.name, PEER_LINK_SLOW.name);
+            let mark = if it.is_sickness { "!" } else { "" };
+            format!("{}>{}{mark}", it.node, it.key)
+        });
+        Vec::from_iter(conditions).join(" ")
+    }
+
+    #[test]
+    fn a_node_is_sick_only_if_the_others_do_better_without_it() {
+        for (round_trip_ms, links, expected) in [
+            (350, vec![(1, 2), (1, 3), (2, 3)], ""),
+            (900, vec![(1, 2), (1, 3)], "1>2! 1>3!"),
+            (900, vec![(1, 3), (2, 3)], "3>1! 3>2!"),
+            (900, vec![(1, 3)], "3>1!"),
+            (900, vec![(2, 3)], "2>3 3>2"),
+            (900, vec![(1, 2), (1, 3), (2, 3)], "1>2 1>3 2>1 2>3 3>1 3>2"),
+        ] {
+            let mut cluster = cluster(3);
+            for (one, other) in &links {
+                delay(&mut cluster, *one, *other, round_trip_ms);
+            }
+            assert_eq!(summary(&cluster), expected, "{links:?}");
+        }
+    }
+
+    #[test]
+    fn running_voters_without_a_quorum_get_settings_and_no_restore() {
+        let mut cluster = cluster(3);
+        for (one, other, round_trip_ms) in [(1, 2, 800), (1, 3, 1_000), (2, 3, 800)] {
+            delay(&mut cluster, one, other, round_trip_ms);
+        }
+        (cluster.has_quorum, report(&mut cluster, 1).has_leader) = (false, false);
+        let conditions = evaluate(&cluster);
+        assert_eq!(conditions.len(), 7);
+        for condition in conditions {
+            assert!(condition.is_error && !condition.remedy.contains("restore"));
+            let has_settings = condition.remedy.contains("`cluster.election.max: 5500ms`");
+            assert_eq!(has_settings, condition.name == PEER_LINK_SLOW.name);
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Owns the end of a node: its threads stop and its databases close before it returns.
+//!
+//! A disk can hang, so each step has a bound. After that, only the exit of the process ends them.
+
+use std::sync::{Arc, Mutex, mpsc};
+use std::thread;
+
+use actix_rt::{Arbiter, ArbiterHandle};
+use roadstead_cluster::Metadata;
+use tokio::runtime::{Builder, Runtime};
+use tokio::time::timeout;
+
+use super::limits::{CLOSE_TIMEOUT, RELEASE_TIMEOUT};
+use crate::base::runtime::lock;
+
+/// What a node has started that would outlive it. Clones share their state.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Closing(Arc<Mutex<Started>>);
+
+#[derive(Debug, Default)]
+struct Started {
+    metadata: Option<Metadata>,
+    arbiters: Vec<ArbiterHandle>,
+}
+
+impl Closing {
+    pub(super) fn own_metadata(&self, metadata: Metadata) {
+        lock(&self.0).metadata = Some(metadata);
+    }
+
+    /// Starts a thread for actors.
+    pub(super) fn new_arbiter(&self) -> ArbiterHandle {
+        let arbiter = Arbiter::new().handle();
+        lock(&self.0).arbiters.push(arbiter.clone());
+        arbiter
+    }
+
+    /// Stops everything, however far the node has come. The node must have dropped its own handles.
+    pub(super) fn close(self, runtime: Runtime) {
+        let Started { metadata, arbiters } = std::mem::take(&mut *lock(&self.0));
+        for arbiter in arbiters {
+            arbiter.stop();
+        }
+        if let Some(metadata) = &metadata {
+            match runtime.block_on(async { timeout(CLOSE_TIMEOUT, metadata.shutdown()).await }) {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => tracing::error!(%error, "metadata shutdown failed"),
+                Err(_elapsed) => tracing::warn!("timed out stopping Raft"),
+            }
+        }
+        // Nothing that a hung store call could still do was acknowledged.
+        runtime.shutdown_timeout(RELEASE_TIMEOUT);
+        if metadata.is_some_and(|metadata| !close_databases(metadata)) {
+            tracing::warn!("timed out closing the metadata; all acknowledged writes are on disk");
+        }
+    }
+}
+
+/// Returns whether the databases have closed in time. The thread that drops the last handle closes
+/// them, so this one must not be the caller's.
+fn close_databases(metadata: Metadata) -> bool {
+    let (sender, closed) = mpsc::sync_channel(1);
+    let close = move || {
+        let runtime = Builder::new_current_thread().enable_time().build();
+        let is_closed = runtime.is_ok_and(|runtime| runtime.block_on(metadata.close()).is_ok());
+        // The caller may have given up.
+        let _ = sender.send(is_closed);
+    };
+    let started = thread::Builder::new().name("close".to_owned()).spawn(close);
+    started.is_ok() && closed.recv_timeout(CLOSE_TIMEOUT) == Ok(true)
+}
