@@ -1,6 +1,7 @@
 """Checks of the chart and the alerts that need no server."""
 
 import base64
+import json
 import re
 import unittest
 
@@ -45,8 +46,6 @@ class Chart(unittest.TestCase):
             "peerTLS.existingSecret=s,peerTLS.certManager.enabled=true": "not both",
             r"commonLabels.app\.kubernetes\.io/name=x": "it selects the pods",
             "pinnedPod=registry-roadstead-1": "one of registry-roadstead-0",
-            "autoReplace=5 minutes": "autoReplace",
-            "blobCache.size=50Gi": "size",
             "blobCache.directory=/var/lib/registry-cache": "not on a volume",
             "adminAPI.enabled=true,tls.existingSecret=s": "requires config.access",
             "adminAPI.enabled=true,config.access.tokenlifetime=5m": "requires a certificate",
@@ -86,9 +85,9 @@ class Chart(unittest.TestCase):
                 self.assertIn(f'secret: {{secretName: "{secret}"', rendered)
                 self.assertEqual(rendered.count("kind: Certificate"), certificates)
 
-    def test_check_runs_unless_it_is_disabled_or_no_cluster_will_run(self):
+    def test_checks_run_unless_they_are_disabled_or_no_registry_will_run(self):
         self.assertIn("helm.sh/hook: pre-upgrade,pre-rollback", render(CLUSTER))
-        self.assertNotIn("kind: Job", render())
+        self.assertEqual(re.findall(r"hook: (\S+)", "".join(objects(render(), "Job"))), ["pre-install,pre-upgrade,pre-rollback"])
         for setting in ("upgradeCheck.enabled=false", "maintenance=true", "replicas=0"):
             self.assertNotIn("pre-rollback", render(CLUSTER, setting))
 
@@ -103,7 +102,7 @@ class Chart(unittest.TestCase):
         self.assertEqual(variables(render(CLUSTER))["REGISTRY_CLUSTER_AUTOREPLACE"], "5m")
         self.assertNotIn("AUTOREPLACE", render(CLUSTER, "config.cluster.autoreplace=1h"))
         own = render(CLUSTER, "env[0].name=REGISTRY_CLUSTER_AUTOREPLACE,env[0].value=1h")
-        self.assertEqual(own.count("AUTOREPLACE"), 1)
+        self.assertEqual(objects(own, "StatefulSet")[0].count("AUTOREPLACE"), 1)
         self.assertNotRegex(render(), "AUTOREPLACE|BLOBCACHE|CLUSTER_ADMIN")
         self.assertEqual(variables(render("blobCache.enabled=false"))["REGISTRY_STORAGE_BLOBCACHE_ENABLED"], "false")
 
@@ -156,7 +155,7 @@ class Chart(unittest.TestCase):
         self.assertRegex(rendered, r"5000}\]\s+from:\s+- podSelector:\s+matchLabels:\s+\S+ roadstead-scanner")
         self.assertIn("set scanner.url", render("scanner.enabled=true,tls.existingSecret=s", fails=True))
         own = render("scanner.enabled=true,scanner.existingSecret=s,scanner.databases={mirror/db:2}")
-        self.assertEqual(len(objects(own, "Secret")), 1)
+        self.assertEqual([secret for secret in objects(own, "Secret") if "-scanner" in secret], [])
         self.assertIn("mirror/db:2", variables(own)["REGISTRY_SCANNING_DATABASES"])
 
     def test_openshift_assigns_the_default_user_but_not_a_chosen_one(self):
@@ -165,7 +164,7 @@ class Chart(unittest.TestCase):
 
         for rendered in (detected(CLUSTER), render(CLUSTER, "openshift=true")):
             self.assertNotIn("65532", rendered)
-            self.assertEqual(rendered.count("runAsNonRoot: true"), 3)
+            self.assertEqual(rendered.count("runAsNonRoot: true"), 4)
         self.assertIn("runAsUser: 65532", detected("openshift=false"))
         self.assertIn("runAsUser: 1000", detected("podSecurityContext.runAsUser=1000"))
 
@@ -181,7 +180,7 @@ class Chart(unittest.TestCase):
 
     def test_sidecars_follow_the_registry_container(self):
         rendered = render("sidecars[0].name=shipper,sidecars[0].image=s,initContainers[0].name=setup,initContainers[0].image=i")
-        self.assertRegex(rendered, r"(?s)initContainers:\s+- image: i\s+name: setup\s+containers:\s+- name: roadstead"
+        self.assertRegex(rendered, r"(?s)initContainers:\s+- name: keep-config.*- image: i\s+name: setup\s+containers:\s+- name: roadstead"
                                    r".*\n        - image: s\s+name: shipper\s+volumes:")
 
     def test_readme_describes_every_value(self):
@@ -207,14 +206,30 @@ class Chart(unittest.TestCase):
 
     def test_policy_is_mounted_and_a_change_restarts_no_pod(self):
         self.assertNotIn("policy.yml:", render())
-        checksums = set()
+        statefulsets = set()
         for value, document in {"{}": "{}", "{quotas: []}": "quotas: []", "'retention: []'": "retention: []"}.items():
             rendered = helm("template", CHART, "--values=-", stdin=f"policy: {value}\nconfig: {{policy: }}")
             files = {name: base64.b64decode(data).decode() for name, data in re.findall(r"(\w+)\.yml: (\S+)", rendered)}
             self.assertEqual(files["policy"], document)
             self.assertIn("file: /etc/roadstead/config/policy.yml", files["config"])
-            checksums.add(re.search(r"checksum/config: (\S+)", rendered)[1])
-        self.assertEqual(len(checksums), 1)
+            statefulsets.update(objects(rendered, "StatefulSet"))
+        self.assertEqual(len(statefulsets), 1)
+
+    def test_schema_accepts_whatever_the_binary_does(self):
+        source = (REPOSITORY / "node/src/config/policy_document.rs").read_text()
+        sections = re.findall(r'Key::\w+\(\s*"(\w+)"', re.search(r"const KEYS: .*?^\];", source, re.M | re.S)[0])
+        self.assertIn("blocklist", sections)
+        policy = {"kind": "Policy", "name": "main", **{section: [{"key": "value"}] for section in sections}}
+        values = {"policy": policy, "autoReplace": "1.5h", "blobCache": {"size": "1.5Gi"}}
+        rendered = helm("template", CHART, "--values=-", stdin=json.dumps(values))
+        document = base64.b64decode(re.search(r"policy.yml: (\S+)", rendered)[1]).decode()
+        self.assertEqual(set(re.findall(r"^(\w+):", document, re.M)), set(policy))
+
+    def test_pods_mount_the_same_secrets_whatever_the_configuration(self):
+        def secrets(*settings):
+            return re.findall(r"secretName: (\S+)", objects(render(CLUSTER, *settings), "StatefulSet")[0])
+
+        self.assertEqual(secrets(), secrets("config.log.level=debug,policy.quotas[0].prefix=team"))
 
     def test_empty_tls_section_does_not_disable_https(self):
         rendered = helm("template", CHART, "--set=tls.existingSecret=s", "--values=-", stdin="config: {http: {tls: }}")

@@ -6,10 +6,11 @@ replicas: 1
 # "0s" disables it.
 autoReplace: 5m
 
-# A Job that runs before each upgrade or rollback of a cluster, and fails it if it would lose the quorum.
+# Jobs that run before any pod changes. One fails an installation, upgrade or rollback if the image rejects
+# config or policy. The other fails an upgrade or rollback that would lose the quorum.
 upgradeCheck:
   enabled: true
-  # How long the Job waits for pods that are down. Keep this below Helm's --timeout.
+  # How long the second Job waits for pods that are down. Keep this below Helm's --timeout.
   waitSeconds: 120
 
 # Runs the pods without the registry, to restore a backup. See docs/guides/kubernetes.md.

@@ -5,6 +5,7 @@ set -u
 
 deadline=$(($(date +%s) + $1))
 ready_pods=$2
+all_pods=$3
 peer=/etc/roadstead/peer
 failures=0
 reported=false
@@ -24,7 +25,8 @@ is_cluster_in_use() {
     # Without this check, unready pods that are deleted together would wait for each other.
     get 127.0.0.1 readyz >/dev/null || return 1
     # DNS omits both deleted and unready pods. A member that fails /readyz may be staying, and still votes.
-    for address in $(cluster status --output json | grep -o '"[a-z0-9.-]*:7400"' | tr -d '"' | sort -u); do
+    # A draining member fails it too, but is not staying.
+    for address in $(cluster status | awk '$2 ~ /:7400$/ && !/draining|unreachable/ { print $2 }'); do
         metrics=$(get "${address%:*}" metrics)
         if [ "$(metric roadstead_raft_has_leader)" -eq 1 ] && ! get "${address%:*}" readyz >/dev/null; then
             return 0
@@ -33,7 +35,16 @@ is_cluster_in_use() {
     return 1
 }
 
-while [ "$(date +%s)" -lt $deadline ]; do
+# Members need the headless Service to reach each other, so only an uninstallation deletes it.
+is_uninstalled() {
+    case $(nslookup "$all_pods" 2>&1) in
+    *Name:*) return 1 ;;
+    *NXDOMAIN*) return 0 ;;
+    *) return 1 ;;
+    esac
+}
+
+while [ "$(date +%s)" -lt $deadline ] && ! is_uninstalled; do
     metrics=$(get 127.0.0.1 metrics)
     status=unavailable
     if [ "$(metric roadstead_raft_has_leader)" -eq 1 ]; then

@@ -8,11 +8,9 @@
 {{ include "roadstead.objectStore" . }}{{ .Values.sharedVolume.existingClaim }}
 {{- end }}
 
-{{/* Maintenance and zero replicas stop the registry on purpose, so the quorum needs no protection. */}}
-{{- define "roadstead.checksUpgrades" -}}
-{{- if and (dig "enabled" true (.Values.upgradeCheck | default dict)) (not .Values.maintenance) (int .Values.replicas) -}}
-{{ include "roadstead.clustered" . }}
-{{- end -}}
+{{/* Maintenance and zero replicas stop the registry on purpose, which no check may prevent. */}}
+{{- define "roadstead.runsChecks" -}}
+{{- if and (dig "enabled" true (.Values.upgradeCheck | default dict)) (not .Values.maintenance) (int .Values.replicas) }}true{{ end -}}
 {{- end }}
 
 {{/* The policy document as text, or nothing. An empty map is a document that removes all policies. */}}
@@ -151,4 +149,19 @@ cluster:
 {{- $last := pick $base "http" "policy" -}}
 {{- if not .Values.config.gc }}{{ $_ := set $last "gc" $base.gc }}{{ end -}}
 {{ mergeOverwrite (deepCopy $base) (deepCopy .Values.config) $last | toYaml }}
+{{- end }}
+
+{{/* The data of the configuration Secret. scripts/keep-config.sh reads the checksum. */}}
+{{- define "roadstead.configFiles" -}}
+config.yml: {{ include "roadstead.config" . | b64enc }}
+checksum: {{ include "roadstead.config" . | sha256sum | b64enc }}
+{{- with include "roadstead.policy" . }}
+policy.yml: {{ b64enc . }}
+{{- end }}
+{{- end }}
+
+{{- define "roadstead.members" -}}
+{{- range until (int .Values.replicas) -}}
+- {{ include "roadstead.name" $ }}-{{ . }}.{{ include "roadstead.peerDomain" $ }}:7400
+{{ end -}}
 {{- end }}

@@ -12,6 +12,13 @@ annotations:
   helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end }}
 
+{{/* The registry's account may hold pull secrets or a security policy, but may not exist before the first sync. */}}
+{{- define "roadstead.checkAccount" -}}
+{{- $account := include "roadstead.serviceAccount" . -}}
+{{- $isAssumed := not (or .Values.serviceAccount.create (include "roadstead.readsCluster" .)) -}}
+{{ if or $isAssumed (lookup "v1" "ServiceAccount" .Release.Namespace $account) }}{{ $account }}{{ else }}default{{ end }}
+{{- end }}
+
 {{/* A hook that runs a file from scripts/. See its callers for the arguments. */}}
 {{- define "roadstead.job" -}}
 {{- $spec := include "roadstead.jobSpec" . -}}
@@ -21,7 +28,7 @@ metadata:
   {{- /* A Job's spec is immutable, and `kubectl apply` does not delete the previous Job. */}}
   name: {{ include "roadstead.name" .root | trunc 46 | trimSuffix "-" }}-{{ .name }}-{{ sha256sum $spec | trunc 8 }}
   {{- include "roadstead.metadata" .root | nindent 2 }}
-  {{- include "roadstead.hook" (list .events 0) | nindent 2 }}
+  {{- include "roadstead.hook" (list .events (.weight | default 0)) | nindent 2 }}
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   {{- $spec | nindent 2 }}
@@ -53,7 +60,7 @@ template:
         {{- toYaml . | nindent 8 }}
     {{- end }}
     containers:
-      - name: {{ .name }}
+      - name: roadstead
         {{- include "roadstead.image" .root | nindent 8 }}
         command:
           - sh
@@ -65,6 +72,13 @@ template:
           {{- range $name, $value := .env }}
           - {name: {{ $name }}, value: {{ quote $value }}}
           {{- end }}
+          {{- with .variables }}
+          {{- toYaml . | nindent 10 }}
+          {{- end }}
+        {{- with .envFrom }}
+        envFrom:
+          {{- toYaml . | nindent 10 }}
+        {{- end }}
         resources:
           requests: {cpu: 10m, memory: 32Mi}
           limits: {cpu: 500m, memory: 128Mi}
@@ -75,14 +89,13 @@ template:
         terminationMessagePolicy: FallbackToLogsOnError
         volumeMounts:
           - {name: tmp, mountPath: /tmp}
-          {{- if .previous }}
-          - {name: previous, mountPath: /previous, readOnly: true}
+          {{- with .mounts }}
+          {{- toYaml . | nindent 10 }}
           {{- end }}
     volumes:
       - name: tmp
         emptyDir: {medium: Memory}
-      {{- with .previous }}
-      - name: previous
-        secret: {secretName: {{ quote . }}, optional: true, defaultMode: 0440}
+      {{- with .volumes }}
+      {{- toYaml . | nindent 6 }}
       {{- end }}
 {{- end }}

@@ -12,13 +12,15 @@
 {{ if not (or .Values.peerTLS.existingSecret .Values.peerTLS.certManager.enabled) }}{{ include "roadstead.clustered" . }}{{ end }}
 {{- end }}
 
-{{/*
-Non-empty if a Job creates the peer Secret, because the render cannot read the cluster or the Job did so before.
-Without a connection `lookup` returns nothing; with one, even an empty list is an object.
-*/}}
+{{/* Without a connection `lookup` returns nothing; with one, even an empty list is an object. */}}
+{{- define "roadstead.readsCluster" -}}
+{{ if lookup "v1" "ConfigMap" .Release.Namespace "" }}true{{ end }}
+{{- end }}
+
+{{/* Non-empty if a Job creates the peer Secret, because the render cannot read the cluster or the Job did so before. */}}
 {{- define "roadstead.jobOwnsPeerSecret" -}}
 {{- $created := lookup "v1" "Secret" .Release.Namespace (print (include "roadstead.name" .) "-peer-generated") -}}
-{{- if or $created (not (lookup "v1" "ConfigMap" .Release.Namespace "")) }}true{{ end -}}
+{{- if or $created (not (include "roadstead.readsCluster" .)) }}true{{ end -}}
 {{- end }}
 
 {{- define "roadstead.peerSecret" -}}

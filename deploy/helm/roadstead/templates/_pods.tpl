@@ -50,14 +50,28 @@ priorityClassName: {{ quote . }}
 {{- end }}
 {{- end }}
 
+{{/* The Secrets to mount under /etc/roadstead, by directory. Whole directories, so that renewals reach running pods. */}}
+{{- define "roadstead.secrets" -}}
+{{- $secrets := dict "config" (print (include "roadstead.name" .) "-config") }}
+{{- if include "roadstead.clustered" . }}{{ $_ := set $secrets "peer" (include "roadstead.peerSecret" .) }}{{ end }}
+{{- with .Values.auth.htpasswdSecret }}{{ $_ := set $secrets "auth" . }}{{ end }}
+{{- with .Values.auth.ldapSecret }}{{ $_ := set $secrets "ldap" . }}{{ end }}
+{{- with .Values.auth.oidcSecret }}{{ $_ := set $secrets "oidc" . }}{{ end }}
+{{- if (.Values.scanner).enabled }}{{ $_ := set $secrets "scanner" (include "roadstead.scannerSecret" .) }}{{ end }}
+{{- with (.Values.secrets).existingSecret }}{{ $_ := set $secrets "secrets" . }}{{ end }}
+{{- with .Values.tls.existingSecret }}{{ $_ := set $secrets "tls" . }}{{ end }}
+{{- with and (.Values.adminAPI).enabled (.Values.adminAPI).tlsSecret }}{{ $_ := set $secrets "admin" . }}{{ end }}
+{{- toYaml $secrets }}
+{{- end }}
+
 {{/* The blob cache's directory, or nothing for the default. */}}
 {{- define "roadstead.cacheDirectory" -}}
 {{- with .Values.blobCache }}{{ .directory | default (empty .volume | ternary "" "/var/cache/roadstead") }}{{ end -}}
 {{- end }}
 
 {{/*
-Settings that release 0.2.0 does not know. All pods share the configuration file, and an old pod that
-restarts during an upgrade would reject them there. A setting in `config` or `env` takes precedence.
+Settings that release 0.2.0 does not know. The pods of charts before 0.5.0 keep no copy of the configuration
+file, and would reject them there during an upgrade. A setting in `config` or `env` takes precedence.
 */}}
 {{- define "roadstead.settings" -}}
 {{- $cache := .Values.blobCache | default dict -}}

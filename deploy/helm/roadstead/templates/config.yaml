@@ -1,13 +1,11 @@
+# The name never changes, so that no upgrade, rollback or pruning removes a Secret that a pod mounts.
 apiVersion: v1
 kind: Secret
 metadata:
   name: {{ include "roadstead.name" . }}-config
   {{- include "roadstead.metadata" . | nindent 2 }}
 data:
-  config.yml: {{ include "roadstead.config" . | b64enc }}
-  {{- with include "roadstead.policy" . }}
-  policy.yml: {{ b64enc . }}
-  {{- end }}
+  {{- include "roadstead.configFiles" . | nindent 2 }}
 {{- if include "roadstead.clustered" . }}
 ---
 # Only a pod's first start reads this list. It is separate so that scaling restarts no pod.
@@ -18,7 +16,5 @@ metadata:
   {{- include "roadstead.metadata" . | nindent 2 }}
 data:
   members: |
-    {{- range until (int .Values.replicas) }}
-    - {{ include "roadstead.name" $ }}-{{ . }}.{{ include "roadstead.peerDomain" $ }}:7400
-    {{- end }}
+    {{- include "roadstead.members" . | trim | nindent 4 }}
 {{- end }}

@@ -27,8 +27,10 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }}}
 ---
+{{- $previous := dict "secretName" (print (include "roadstead.name" .) "-peer-tls") "optional" true "defaultMode" 0440 }}
 {{ include "roadstead.job" (dict
   "root" . "name" "certs" "script" "create-peer-secret.sh" "events" $events
-  "env" (dict "SECRET" (include "roadstead.peerSecret" .)) "previous" (print (include "roadstead.name" .) "-peer-tls")
+  "env" (dict "SECRET" (include "roadstead.peerSecret" .))
+  "volumes" (list (dict "name" "previous" "secret" $previous)) "mounts" (list (dict "name" "previous" "mountPath" "/previous"))
   "account" $name "usesAPI" true "retries" 3) }}
 {{- end }}

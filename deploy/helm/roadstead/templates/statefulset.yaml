@@ -1,16 +1,8 @@
 {{- $name := include "roadstead.name" . }}
 {{- $clustered := include "roadstead.clustered" . }}
 {{- $quorumWait := empty $clustered | ternary 0 (dig "quorumWaitSeconds" 900 .Values.drain) | int }}
-{{- /* Secrets to mount under /etc/roadstead. Whole directories, so that renewals reach running pods. */}}
-{{- $secrets := dict "config" (print $name "-config") }}
-{{- if $clustered }}{{ $_ := set $secrets "peer" (include "roadstead.peerSecret" .) }}{{ end }}
-{{- with .Values.auth.htpasswdSecret }}{{ $_ := set $secrets "auth" . }}{{ end }}
-{{- with .Values.auth.ldapSecret }}{{ $_ := set $secrets "ldap" . }}{{ end }}
-{{- with .Values.auth.oidcSecret }}{{ $_ := set $secrets "oidc" . }}{{ end }}
-{{- if (.Values.scanner).enabled }}{{ $_ := set $secrets "scanner" (include "roadstead.scannerSecret" .) }}{{ end }}
-{{- with (.Values.secrets).existingSecret }}{{ $_ := set $secrets "secrets" . }}{{ end }}
-{{- with .Values.tls.existingSecret }}{{ $_ := set $secrets "tls" . }}{{ end }}
-{{- with and (.Values.adminAPI).enabled (.Values.adminAPI).tlsSecret }}{{ $_ := set $secrets "admin" . }}{{ end }}
+{{- $secrets := include "roadstead.secrets" . | fromYaml }}
+{{- $checksum := include "roadstead.config" . | sha256sum }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -30,19 +22,38 @@ spec:
       labels:
         {{- merge (include "roadstead.selector" . | fromYaml) (.Values.podLabels | default dict) (.Values.commonLabels | default dict) | toYaml | nindent 8 }}
       annotations:
-        checksum/config: {{ include "roadstead.config" . | sha256sum | quote }}
-        {{- with .Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        checksum/config: {{ quote $checksum }}
+        {{- merge (dict) (.Values.podAnnotations | default dict) (dict "kubectl.kubernetes.io/default-container" "roadstead") | toYaml | nindent 8 }}
     spec:
       serviceAccountName: {{ include "roadstead.serviceAccount" . | quote }}
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: {{ add $quorumWait .Values.drain.noticeSeconds .Values.drain.timeoutSeconds 30 }}
       {{- include "roadstead.podSettings" . | nindent 6 }}
-      {{- with .Values.initContainers }}
       initContainers:
+        - name: keep-config
+          {{- include "roadstead.image" . | nindent 10 }}
+          command:
+            - sh
+            - -c
+            - |
+              {{- .Files.Get "scripts/keep-config.sh" | trim | nindent 14 }}
+            - keep-config
+            - {{ quote $checksum }}
+          {{- with .Values.resources }}
+          resources:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          {{- with .Values.securityContext }}
+          securityContext:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: config, mountPath: /etc/roadstead/config, readOnly: true}
+            - {name: pod-config, mountPath: /etc/roadstead/pod}
+        {{- with .Values.initContainers }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- end }}
       containers:
         - name: roadstead
           {{- include "roadstead.image" . | nindent 10 }}
@@ -53,7 +64,7 @@ spec:
           {{- end }}
           env:
             - name: REGISTRY_CONFIGURATION_PATH
-              value: /etc/roadstead/config/config.yml
+              value: /etc/roadstead/pod/config.yml
             {{- if $clustered }}
             - name: POD_NAME
               valueFrom:
@@ -105,6 +116,7 @@ spec:
                   - pre-stop
                   - {{ quote $quorumWait }}
                   - {{ $name }}-ready.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+                  - {{ include "roadstead.peerDomain" . }}
           {{- end }}
           {{- end }}
           readinessProbe:
@@ -125,6 +137,7 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/registry}
             - {name: tmp, mountPath: /tmp}
+            - {name: pod-config, mountPath: /etc/roadstead/pod, readOnly: true}
             {{- range $volume, $_ := $secrets }}
             - {name: {{ $volume }}, mountPath: /etc/roadstead/{{ $volume }}, readOnly: true}
             {{- end }}
@@ -143,9 +156,13 @@ spec:
       volumes:
         - name: tmp
           emptyDir: {}
+        # Not in memory, so that it survives a reboot of the node.
+        - name: pod-config
+          emptyDir: {}
         {{- range $volume, $secret := $secrets }}
         - name: {{ $volume }}
-          secret: {secretName: {{ quote $secret }}, defaultMode: 0440}
+          {{- /* Disabling the scanner deletes its Secret before the rollout replaces the pods. */}}
+          secret: {secretName: {{ quote $secret }}, defaultMode: 0440{{ if eq $volume "scanner" }}, optional: true{{ end }}}
         {{- end }}
         {{- with .Values.sharedVolume.existingClaim }}
         - name: shared
