@@ -31,8 +31,19 @@ need_private_docker() {
     need "has debootstrap" "debootstrap, to create a base image" debootstrap
     afterwards install_docker_client
     afterwards probe_network
+    need_tool garage
+}
+# The node of tests/deploy/kube-node.
+need_kubernetes() {
+    need_network
+    need "has containerd ctr" "containerd, the kubelet's runtime" containerd
+    need "has runc" "runc, to run containers" runc
+    need has_cni_plugins "the CNI plugins, to connect pods" containernetworking-plugins containernetworking-plugins cni-plugins
+    need "has conntrack" "conntrack, required by kube-proxy" conntrack conntrack-tools
+    need "has pgrep" "pgrep, to find the node's process" procps procps-ng
+    afterwards probe_user_namespace
     local name
-    for name in etcd garage kubernetes-client kubernetes-server; do need_tool $name; done
+    for name in coredns etcd kubernetes-client kubernetes-node kubernetes-server; do need_tool $name; done
 }
 
 needs_build() {
@@ -201,6 +212,7 @@ needs_deploy_check() {
 }
 needs_deploy_test() {
     need_private_docker
+    need_kubernetes
     needs_deploy_check
     need "has prometheus" "Prometheus, to run the dashboard queries" prometheus
     need_distribution
@@ -213,6 +225,7 @@ needs_deploy_test() {
 }
 needs_tutorials() {
     need_private_docker
+    need_kubernetes
 }
 needs_deploy_test_install() {
     needs_test

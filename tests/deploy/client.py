@@ -7,6 +7,9 @@ import http.client
 import json
 import os
 import ssl
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
 MANIFEST = "application/vnd.oci.image.manifest.v1+json"
@@ -71,3 +74,34 @@ class Client:
         """Returns the digest of the layer bytes received."""
         manifest = json.loads(self.request("GET", f"/v2/app/manifests/{tag}").body)
         return digest(self.request("GET", f"/v2/app/blobs/{manifest['layers'][0]['digest']}").body)
+
+
+@contextlib.contextmanager
+def traffic(client, workers=1):
+    """Pushes and pulls without retries until the block ends, and then fails if any request did.
+
+    Yields the list of the layers that were pushed and pulled.
+    """
+    done, layers, errors = threading.Event(), [], []
+
+    def work(tag):
+        for _ in range(2000):
+            try:
+                layer = client.push(tag)
+                assert client.pull(tag) == layer, "the pull returned another layer"
+                layers.append(layer)
+            except (AssertionError, OSError, http.client.HTTPException) as error:
+                errors.append(f"{time.strftime('%T', time.gmtime())} {error!r}")
+            if done.wait(0.3):
+                return
+        raise AssertionError("the traffic ended before the block did")
+
+    with ThreadPoolExecutor(workers) as pool:
+        running = [pool.submit(work, f"traffic-{number}") for number in range(workers)]
+        try:
+            yield layers
+        finally:
+            done.set()
+    for worker in running:
+        worker.result()
+    assert not errors, "\n".join([f"{len(errors)} of {len(errors) + len(layers)} pushes and pulls failed:", *errors[:20]])

@@ -60,11 +60,11 @@ def debian_image():
 
 
 @functools.cache
-def image():
+def image(binary=BINARY):
     """Builds the image under the name that `make image` uses, which Compose and the chart must match."""
-    name = "localhost/roadstead:" + run(BINARY, "version").split()[1]
+    name = "localhost/roadstead:" + run(binary, "version").split()[1]
     bases = [f"--build-arg={argument}={debian_image()}" for argument in ("BASE_IMAGE", "BUILD_IMAGE")]
-    run(DEPLOY / "image/build", "--binary", BINARY, name, "--network=none", *bases, env=environment())
+    run(DEPLOY / "image/build", "--binary", binary, name, "--network=none", *bases, env=environment())
     return name
 
 

@@ -17,7 +17,7 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 DEPLOY = REPOSITORY / "deploy"
 CHART = DEPLOY / "helm/roadstead"
 HA_VALUES = CHART / "examples/ha-s3.yaml"
-BINARY = Path(os.environ["CARGO_TARGET_DIR"], "debug/roadstead")
+BINARY = Path(os.environ.get("ROADSTEAD") or Path(os.environ["CARGO_TARGET_DIR"], "debug/roadstead"))
 
 tool = functools.cache(condatools.installed)
 # Resources that suites share. They are released in reverse order when the run ends.
@@ -67,10 +67,10 @@ def helm(*arguments, **options):
 
 
 @functools.cache
-def released_chart():
-    """Extracts the chart of release 0.2.0 from the Git history."""
+def released_chart(commit):
+    """Extracts the chart of a release from the Git history."""
     path = directory()
-    run("git", "-C", REPOSITORY, "archive", f"--output={path}/chart.tar", "2e04c76:deploy/helm")
+    run("git", "-C", REPOSITORY, "archive", f"--output={path}/chart.tar", f"{commit}:deploy/helm")
     run("tar", "-xf", "chart.tar", cwd=path)
     return path / "roadstead"
 

@@ -1,172 +1,155 @@
-"""A real Kubernetes control plane, and Helm releases in it."""
+"""A Kubernetes cluster of one node, with a real kubelet, Services and DNS. `kube-node` runs it."""
 
 import contextlib
 import functools
 import http.client
 import json
+import os
+import socket
 import ssl
+import struct
+import subprocess
+import threading
+from pathlib import Path
 
-import kubedns
-from client import Client
-from engine import docker, image, logs
-from harness import CHART, Server, certificates, directory, helm, run, shared, tool, wait_for
-from kubelet import Kubelet
+from engine import docker
+from harness import directory, run, shared, tool, wait_for
 
-# An address of the loopback interface that containers reach through their gateway.
-HOST = "10.96.0.1"
+# The two ends of the link between the test and the node. Pods reach the test's servers at HOST.
+HOST, NODE = "10.243.0.1", "10.243.0.2"
+# The node's address in the network of the pods, where the API server and DNS listen.
+ADDRESS = "10.244.0.1"
 TOKEN = "test-token"
+# DNS caches the names in these namespaces for 30 seconds, as many clusters do. The others save that time.
+CACHED_NAMESPACES = ("cached-scale", "cached-delete", "cached-uninstall", "cached-versions")
+PROGRAMS = {
+    "coredns": "coredns", "etcd": "etcd", "kubernetes-client": "kubectl",
+    "kubernetes-node": "kubelet", "kubernetes-server": "kube-apiserver",
+}
 
 
-class ControlPlane:
-    """Runs etcd, the API server and the controllers of pods and endpoints. Calling it sends a request."""
-
-    host = HOST
-    address = f"{HOST}:6443"
-
+class Cluster:
     def __init__(self):
-        run("ip", "address", "add", f"{HOST}/32", "dev", "lo")
-        files, url = certificates(HOST), f"https://{self.address}"
-        certificate, key = files / f"{HOST}.pem", files / f"{HOST}.key"
-        self.ca, self.kubeconfig = (files / "ca.pem").read_text(), files / "kubeconfig"
+        self.home = directory()
+        self.kubeconfig = self.home / "kubeconfig"
+        self.images = set()
+        self._start()
+        self.ca = (self.home / "ca.pem").read_text()
         self.tls = ssl.create_default_context(cadata=self.ca)
-        (files / "tokens").write_text(f"{TOKEN},admin,1,system:masters\n")
-        self.kubeconfig.write_text(json.dumps({
-            "clusters": [{"name": "test", "cluster": {"server": url, "certificate-authority": str(files / "ca.pem")}}],
-            "users": [{"name": "test", "user": {"token": TOKEN}}],
-            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
-            "current-context": "test",
-        }))
-        Server(shared.callback, tool("etcd"))
-        server = Server(
-            shared.callback, tool("kubernetes-server", "kube-apiserver"), "--etcd-servers=http://127.0.0.1:2379",
-            f"--bind-address={HOST}", f"--advertise-address={HOST}", "--endpoint-reconciler-type=none",
-            f"--tls-cert-file={certificate}", f"--tls-private-key-file={key}", f"--token-auth-file={files}/tokens",
-            "--authorization-mode=RBAC", "--service-cluster-ip-range=10.96.0.0/24", f"--service-account-issuer={url}",
-            f"--service-account-key-file={certificate}", f"--service-account-signing-key-file={key}",
-        )
-        server.wait_for("the API server", Client(self.address, self.ca).ready)
-        kubedns.serve(self)
-        Server(
-            shared.callback, tool("kubernetes-server", "kube-controller-manager"), f"--kubeconfig={self.kubeconfig}",
-            "--secure-port=0", "--leader-elect=false",
-            "--controllers=statefulset,job,serviceaccount,pvc-protection,endpointslice",
-        )
-        # The EndpointSlice controller ignores pods on unknown nodes.
-        self("POST", "/api/v1/nodes", {"metadata": {"name": "node"}})
+        self._connect()
+        self._keep_logs()
+        self.load(pause_image())
+        try:
+            wait_for("the kubelet", lambda: self.kubectl("wait", "--for=condition=Ready", "node/node"))
+            wait_for("the controllers", lambda: self.get("/api/v1/namespaces/default/serviceaccounts/default"))
+        except AssertionError as error:
+            raise AssertionError(f"{error}\n{run('tail', '--lines=5', *self.home.glob('log/*.log'))}") from None
 
-    def __call__(self, method, path, body=None):
-        """Returns the response's object, or None if the resource is gone or was replaced."""
-        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        with contextlib.closing(http.client.HTTPSConnection(self.address, timeout=60, context=self.tls)) as connection:
-            connection.request(method, path, body and json.dumps(body), {"Authorization": f"Bearer {TOKEN}", "Content-Type": kind})
-            response = connection.getresponse()
-            content = json.load(response)
-        if response.status in (404, 409):
-            return None
-        assert response.status < 300, f"{method} {path}: {content}"
-        return content
+    def _start(self):
+        # The distribution's containerd and iptables come first, because conda's environments bundle others.
+        path = ["/usr/sbin", "/usr/bin", *(str(tool(*program).parent) for program in PROGRAMS.items()), os.environ["PATH"]]
+        zones = " ".join(f"{namespace}.svc.cluster.local" for namespace in CACHED_NAMESPACES)
+        log = self.home / "node.log"
+        with open(log, "w") as output:
+            # In its own session, so that Ctrl-C lets it clean up. It stops when its input closes.
+            process = subprocess.Popen(
+                [Path(__file__).with_name("kube-node")], cwd=self.home, env={"PATH": ":".join(path), "CACHED_ZONES": zones},
+                stdin=subprocess.PIPE, stdout=output, stderr=output, start_new_session=True,
+            )
+        shared.callback(process.communicate, timeout=240)
+        wait_for("the node to start", lambda: process.poll() is not None or (self.home / "started").exists(), 240)
+        assert process.poll() is None, f"the node failed to start:\n{log.read_text()[-4000:]}"
+        self.pid = (self.home / "pid").read_text().strip()
 
+    def _connect(self):
+        run("ip", "link", "add", "kube", "type", "veth", "peer", "name", "test", "netns", self.pid)
+        for execute, link, address in ((run, "kube", HOST), (self.run, "test", NODE)):
+            execute("ip", "address", "add", f"{address}/30", "dev", link)
+            execute("ip", "link", "set", link, "up")
+        for network in ("10.244.0.0/24", "10.96.0.0/24"):
+            run("ip", "route", "add", network, "via", NODE)
 
-control_plane = functools.cache(ControlPlane)
+    def _keep_logs(self):
+        """Links each container's log into another directory, because the kubelet deletes it with the pod."""
+        self.kept, stopped = directory(), threading.Event()
 
+        def link():
+            while not stopped.wait(0.2):
+                with contextlib.suppress(FileNotFoundError):
+                    for log in self.home.glob("log/pods/*/*/*.log"):
+                        with contextlib.suppress(FileExistsError):
+                            os.link(log, self.kept / "_".join(log.parts[-3:]))
 
-class Release:
-    """The release "roadstead" in a namespace that enforces the restricted Pod Security Standard."""
+        threading.Thread(target=link, daemon=True).start()
+        shared.callback(stopped.set)
 
-    def __init__(self, test, namespace, network=None):
-        self.namespace, self.api = namespace, control_plane()
-        self.options = (f"--kubeconfig={self.api.kubeconfig}", f"--namespace={namespace}")
-        self.cache = {"KUBECACHEDIR": str(directory())}
-        # The released chart also runs the binary under test.
-        docker("tag", image(), "localhost/roadstead:0.2.0")
-        if not network:
-            docker("network", "create", namespace)
-        self.kubectl("create", "namespace", namespace)
-        self.kubectl("label", "namespace", namespace, "pod-security.kubernetes.io/enforce=restricted")
-        self.kubelet = Kubelet(self.api, namespace, network or namespace)
-        test.addCleanup(self.kubelet.close)
+    def logs(self, namespace, pod="*", uid="*"):
+        """Returns the output of each run of the matching pods' containers, also of deleted ones, oldest first."""
+        texts = (file.read_text() for file in self.kept.glob(f"{namespace}_{pod}_{uid}_*.log"))
+        # Each line starts with a time, a stream and a flag.
+        return ["\n".join(line.split(" ", 3)[-1] for line in text.splitlines()) for text in sorted(texts) if text]
+
+    def run(self, *command, **options):
+        """Runs a command on the node."""
+        return run("nsenter", f"--target={self.pid}", "--user", "--net", "--mount", "--pid", *command, **options)
 
     def kubectl(self, *arguments, **options):
-        return run(tool("kubernetes-client", "kubectl"), *self.options, *arguments, env=self.cache, **options)
+        program, cache = tool("kubernetes-client", "kubectl"), self.home / "cache"
+        return run(program, f"--kubeconfig={self.kubeconfig}", f"--cache-dir={cache}", *arguments, **options)
 
-    def helm(self, *arguments, **options):
-        return helm(*arguments, *self.options, env=self.cache, **options)
+    def create(self, manifest, *options):
+        self.kubectl("create", "--filename=-", *options, stdin=json.dumps(manifest))
 
-    def upgrade(self, *arguments, chart=CHART, **options):
-        return self.helm("upgrade", "--install", "--reuse-values", "roadstead", chart, *arguments, **options)
+    def get(self, path):
+        """Returns an object of the API, or None. Polling with kubectl would take too much CPU time."""
+        with contextlib.closing(http.client.HTTPSConnection(ADDRESS, 6443, timeout=60, context=self.tls)) as connection:
+            connection.request("GET", path, headers={"Authorization": f"Bearer {TOKEN}"})
+            response = connection.getresponse()
+            content = json.load(response)
+        assert response.status in (200, 404), f"GET {path}: {content}"
+        return content if response.status == 200 else None
 
-    def refused_upgrade(self, *arguments):
-        """Returns the output of the Job that failed the upgrade."""
-        before = self.statefulset()["metadata"]["generation"]
-        assert "pre-upgrade hooks failed" in self.upgrade(*arguments, fails=True)
-        assert self.statefulset()["metadata"]["generation"] == before
-        return self.kubelet.job_logs[-1]
+    def cached_seconds(self, name):
+        """Resolves a name, and returns how much longer the cluster's DNS will give the same answer."""
+        labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
+        # One question, for an A record.
+        query = struct.pack("!6H", 0, 0, 1, 0, 0, 0) + labels + struct.pack("!B2H", 0, 1, 1)
+        with socket.socket(type=socket.SOCK_DGRAM) as connection:
+            connection.settimeout(5)
+            connection.sendto(query, (ADDRESS, 53))
+            # The response ends with the record's time to live, length and address.
+            return struct.unpack("!IH4s", connection.recv(512)[-10:])[0]
 
-    def create(self, manifest):
-        self.kubectl("create", "--filename=-", stdin=json.dumps(manifest))
+    def load(self, image):
+        """Copies an image from the private Docker daemon to the node, and returns its name."""
+        if image not in self.images:
+            archive = self.home / "image.tar"
+            docker("save", f"--output={archive}", image)
+            wait_for("containerd", lambda: self.run("ctr", "version"))
+            self.run("ctr", "--namespace=k8s.io", "images", "import", archive)
+            archive.unlink()
+            self.images.add(image)
+        return image
 
-    def create_secret(self, name, values):
-        self.create({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": values})
+    def add_registry(self, name, url, ca=None):
+        """Makes the container runtime pull the images of the registry `name` from `url`."""
+        files = self.home / "certs.d" / name
+        files.mkdir()
+        settings = f'server = "{url}"\n[host."{url}"]\n'
+        if ca:
+            (files / "ca.pem").write_text(ca)
+            settings += f'ca = "{files}/ca.pem"\n'
+        (files / "hosts.toml").write_text(settings)
 
-    def create_shared_claim(self):
-        """Returns the Helm option that selects the claim."""
-        self.create({
-            "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "blobs"},
-            "spec": {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}},
-        })
-        return "--set=sharedVolume.existingClaim=blobs"
 
-    def statefulset(self):
-        return self.api("GET", f"/apis/apps/v1/namespaces/{self.namespace}/statefulsets/roadstead")
+cluster = functools.cache(Cluster)
 
-    def endpoints(self, service="roadstead"):
-        """Returns the ordinals of the pods to which a Service routes."""
-        path = f"/apis/discovery.k8s.io/v1/namespaces/{self.namespace}/endpointslices"
-        slices = self.api("GET", f"{path}?labelSelector=kubernetes.io/service-name={service}")["items"]
-        return {
-            int(endpoint["targetRef"]["name"].removeprefix("roadstead-"))
-            for item in slices for endpoint in item["endpoints"] or [] if endpoint["conditions"]["ready"]
-        }
 
-    def pod(self, ordinal):
-        return self.kubelet.pods[f"roadstead-{ordinal}"]
-
-    def address(self, ordinal, port=5000):
-        return f"{self.pod(ordinal).ip}:{port}"
-
-    def peer(self, ordinal):
-        return f"roadstead-{ordinal}.roadstead-headless.{self.namespace}.svc.cluster.local:7400"
-
-    def roadstead(self, ordinal, *arguments, **options):
-        return docker("exec", "--interactive", self.pod(ordinal).container, "roadstead", *arguments, **options)
-
-    def fail_pod(self, ordinal):
-        """Kills the pod's container and keeps it down until `recover_pod`."""
-        self.kubelet.held.add(f"roadstead-{ordinal}")
-        wait_for(f"pod {ordinal} to fail", lambda: not self.pod(ordinal).is_started and not self.pod(ordinal).reported[1])
-
-    def recover_pod(self, ordinal):
-        self.kubelet.held.remove(f"roadstead-{ordinal}")
-
-    def lose_volume(self, ordinal):
-        """Kills the pod, and waits until its replacement runs with an empty volume."""
-        self.fail_pod(ordinal)
-        self.kubectl("delete", "pvc", f"data-roadstead-{ordinal}", "--wait=false")
-        self.kubectl("delete", "pod", f"roadstead-{ordinal}")
-        self.recover_pod(ordinal)
-        wait_for("a new pod", lambda: not self.pod(ordinal).is_deleted and self.pod(ordinal).ip)
-
-    def wait_for_rollout(self):
-        """Waits until the controller has no more work and all pods are ready."""
-        def finished():
-            statefulset = self.statefulset()
-            status, replicas = statefulset["status"], statefulset["spec"]["replicas"]
-            assert status.get("observedGeneration") == statefulset["metadata"]["generation"], status
-            assert {status.get(count, 0) for count in ("replicas", "readyReplicas", "updatedReplicas")} == {replicas}, status
-            return True
-
-        try:
-            wait_for("the rollout", finished, seconds=300)
-        except AssertionError as error:
-            running = [pod for pod in self.kubelet.pods.values() if pod.container and not pod.is_deleted]
-            raise AssertionError("\n".join([str(error), *(f"{pod.name}:\n{logs(pod.container)}" for pod in running)])) from None
+@functools.cache
+def pause_image():
+    """Builds the image of the process that holds a pod's namespaces."""
+    root = directory()
+    run("cc", "-static", "-xc", "-o", root / "pause", "-", stdin="#include <unistd.h>\nint main(void) { pause(); }")
+    run("tar", "-cf", "root.tar", "pause", cwd=root)
+    docker("import", '--change=ENTRYPOINT ["/pause"]', root / "root.tar", "localhost/pause:test")
+    return "localhost/pause:test"

@@ -1,24 +1,24 @@
-"""The CronJob that reports images in use, against a real API server and a registry with TLS and robots."""
+"""The CronJob that reports images in use, in a real cluster and against a registry with TLS and robots."""
 
-import base64
+import itertools
 import json
 import os
 import unittest
 
 from client import Client, digest
+from engine import docker
 from harness import BINARY, DEPLOY, Server, certificates, code_blocks, directory, run, tool, wait_for
-from kube import HOST, control_plane
+from kube import HOST, cluster
 
 NAMESPACE = "roadstead-in-use"
 ACCOUNT = f"system:serviceaccount:{NAMESPACE}:reporter"
-ADDRESS, ADMIN = "127.0.0.1:5100", "127.0.0.1:5103"
+ADDRESS, ADMIN = f"{HOST}:5100", "127.0.0.1:5103"
 KINDS = {"Deployment": "apps/v1", "StatefulSet": "apps/v1", "DaemonSet": "apps/v1", "CronJob": "batch/v1", "Pod": "v1"}
 TAGS = [kind.lower() for kind in KINDS]
 
 
 def kubectl(*arguments, **options):
-    program = tool("kubernetes-client", "kubectl")
-    return run(program, f"--kubeconfig={control_plane().kubeconfig}", *arguments, env={"KUBECACHEDIR": str(directory())}, **options)
+    return cluster().kubectl(*arguments, **options)
 
 
 def admin(*arguments):
@@ -26,9 +26,9 @@ def admin(*arguments):
 
 
 def workload(kind):
-    """An object of this kind that runs the tag of the same name."""
+    """An object of this kind that runs the tag of the same name, once there is a node for it."""
     name = kind.lower()
-    spec = {"containers": [{"name": "main", "image": f"registry.example.com/app:{name}"}]}
+    spec = {"containers": [{"name": "main", "image": f"registry.example.com/app:{name}"}], "nodeSelector": {"pool": "absent"}}
     if kind == "CronJob":
         job = {"template": {"spec": {**spec, "restartPolicy": "Never"}}}
         spec = {"schedule": "@daily", "jobTemplate": {"spec": job}}
@@ -54,6 +54,8 @@ def define_knative_kind(kind):
 class Reporter(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
+        docker("import", os.environ["SERVER_ROOTFS"], "localhost/curl:test")
+        cls.image, cls.numbers = cluster().load("localhost/curl:test"), itertools.count()
         kubectl("create", "namespace", "shop")
         wait_for("the default account", lambda: kubectl("get", "serviceaccount", "default", "--namespace=shop"))
         for kind in KINDS:
@@ -61,12 +63,13 @@ class Reporter(unittest.TestCase):
 
     def setUp(self):
         kubectl("apply", "--validate=strict", f"--filename={DEPLOY / 'in-use/reporter.yaml'}")
-        files = certificates("127.0.0.1")
+        kubectl("patch", "cronjob", "reporter", f"--namespace={NAMESPACE}", '--patch={"spec": {"suspend": true}}')
+        files = certificates(HOST)
         (files / "htpasswd").write_text(run(BINARY, "htpasswd", "alice", stdin="secret"))
         (files / "config.yml").write_text(json.dumps({
             "version": "0.1",
             "storage": {"filesystem": {"rootdirectory": "data"}},
-            "http": {"addr": ADDRESS, "tls": {"certificate": f"{files}/127.0.0.1.pem", "key": f"{files}/127.0.0.1.key"}},
+            "http": {"addr": ADDRESS, "tls": {"certificate": f"{files}/{HOST}.pem", "key": f"{files}/{HOST}.key"}},
             "auth": {"htpasswd": {"realm": "test", "path": f"{files}/htpasswd"}},
             "cluster": {"admin": {"addr": ADMIN}},
         }))
@@ -88,41 +91,18 @@ class Reporter(unittest.TestCase):
     def get(self, kind, name):
         return json.loads(kubectl("get", kind, name, f"--namespace={NAMESPACE}", "--output=json"))
 
-    def report(self, with_warnings=False, **options):
-        """Runs the pod that the API server admits for the job, with its mounts and user but the host's programs."""
+    def report(self, fails=False):
+        """Runs the CronJob once, and returns its output. Debian stands in for its image, which has curl."""
         template = self.get("cronjob", "reporter")["spec"]["jobTemplate"]["spec"]["template"]
-        pod = json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "job"}, "spec": template["spec"]})
-        admitted = kubectl("create", "--dry-run=server", f"--namespace={NAMESPACE}", "-ojson", "-f-", stdin=pod)
-        spec = json.loads(admitted)["spec"]
-        (container,), security = spec["containers"], spec["securityContext"]
-        volumes = {volume["name"]: self.volume(volume, spec) for volume in spec["volumes"]}
-        mounts = [
-            f"mkdir -p {mount['mountPath']}; mount --bind {volumes[mount['name']]} {mount['mountPath']}"
-            for mount in container["volumeMounts"]
-        ]
-        start = 'exec "$@" 2>&1' if with_warnings else 'exec "$@"'
-        variables = {variable["name"]: variable["value"] for variable in container["env"]}
-        return run(
-            "unshare", "--mount", "sh", "-ec", "; ".join(["mount -t tmpfs tmpfs /run", *mounts, start]), "sh",
-            "setpriv", f"--reuid={security['runAsUser']}", f"--regid={security['runAsGroup']}", "--clear-groups",
-            "env", "--ignore-environment", "PATH=/usr/bin:/bin", *(f"{name}={it}" for name, it in variables.items()),
-            f"KUBERNETES_SERVICE_HOST={HOST}", "KUBERNETES_SERVICE_PORT=6443", *container["command"], **options,
-        )
-
-    def volume(self, volume, spec):
-        path, files, group = directory(), {}, spec["securityContext"]["fsGroup"]
-        if secret := volume.get("secret"):
-            data = self.get("secret", secret["secretName"])["data"]
-            files = {name: base64.b64decode(value).decode() for name, value in data.items()}
-        elif "projected" in volume:
-            token = kubectl("create", "token", spec["serviceAccountName"], f"--namespace={NAMESPACE}")
-            files = {"token": token, "ca.crt": control_plane().ca}
-        os.chown(path, 0, group)
-        path.chmod(0o2775)
-        for name, content in files.items():
-            (path / name).write_text(content)
-            (path / name).chmod((secret or volume["projected"])["defaultMode"])
-        return path
+        template["spec"]["containers"][0]["image"] = self.image
+        name = f"job-{next(self.numbers)}"
+        cluster().create({**template, "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": NAMESPACE}})
+        path = f"/api/v1/namespaces/{NAMESPACE}/pods/{name}"
+        wait_for("the job", lambda: cluster().get(path)["status"]["phase"] in ("Succeeded", "Failed"))
+        phase, output = cluster().get(path)["status"]["phase"], kubectl("logs", name, f"--namespace={NAMESPACE}")
+        kubectl("delete", "pod", name, f"--namespace={NAMESPACE}")
+        self.assertEqual(phase, "Failed" if fails else "Succeeded", output)
+        return output
 
     def in_use(self):
         return sorted(image["tags"][0] for image in admin("image", "list", "app")["images"] if image["is_in_use"])
@@ -150,7 +130,7 @@ class Reporter(unittest.TestCase):
         self.assertIn("(0 added, 0 removed)", result)
 
     def test_other_kinds_count_and_gaps_are_shown(self):
-        self.assertNotIn("warning", self.report(with_warnings=True))
+        self.assertNotIn("warning", self.report())
         for kind, spec in {"Service": {"template": {"spec": {"containers": [{"image": "app:unused"}]}}}, "Revision": {}}.items():
             define_knative_kind(kind)
             document = {"apiVersion": "serving.knative.dev/v1", "kind": kind, "metadata": {"name": "idle"}, "spec": spec}
@@ -158,15 +138,16 @@ class Reporter(unittest.TestCase):
         (commands,) = code_blocks("in-use.md", "### Other workload kinds")
         run("sh", "-ec", commands, env={
             "PATH": f"{os.path.dirname(tool('kubernetes-client', 'kubectl'))}:{os.environ['PATH']}",
-            "KUBECONFIG": str(control_plane().kubeconfig), "KUBECACHEDIR": str(directory()),
+            "KUBECONFIG": str(cluster().kubeconfig), "KUBECACHEDIR": str(directory()),
         })
         self.addCleanup(kubectl, "delete", "clusterrolebinding", "roadstead-in-use-knative")
         admin("image", "delete", "app:pod", "--force", "--yes")
 
-        response, *warnings = self.report(with_warnings=True).splitlines()
+        # The kubelet does not keep the order of lines from two streams.
+        *warnings, response = sorted(self.report().splitlines())
         self.assertIn("unused", self.in_use())
         self.assertEqual(json.loads(response)["unread"], ["shop/revision/idle names no image"])
-        self.assertEqual([line.split()[-1] for line in warnings], ['"unread"', '"trashed"'])
+        self.assertEqual([line.split()[-1] for line in warnings], ['"trashed"', '"unread"'])
 
     def test_a_failed_list_reports_nothing(self):
         self.report()

@@ -14,7 +14,7 @@ from engine import SYSTEMD_COMMAND, SYSTEMD_OPTIONS, docker, environment
 from harness import Server, certificates, directory, packages, run, shared, tool, wait_for
 from page import Shell, shared_files
 
-GATEWAY, S3 = "10.0.0.1", "s3.example.com"
+NETWORK, GATEWAY, S3 = "10.0.0.0/24", "10.0.0.1", "s3.example.com"
 NODES = {f"node{number}.example.com": f"10.0.0.1{number}" for number in (1, 2, 3)}
 SERVERS = {"registry.example.com": "10.0.0.10", **NODES}
 HOME = "/srv/reader"
@@ -86,15 +86,14 @@ class Workstation(Shell):
         container = start(cleanup, "workstation", options, "sleep", "infinity")
         super().__init__(cleanup, files, "/usr/bin/docker", f"--host=unix://{socket}", "exec", "--interactive", container, "bash")
 
-    def use_kubernetes(self, api):
-        config = run(tool("kubernetes-client", "kubectl"), f"--kubeconfig={api.kubeconfig}", "config", "view", "--raw", "--flatten")
-        (self.files / "kubeconfig").write_text(config)
+    def use_kubernetes(self, kubeconfig):
+        (self.files / "kubeconfig").write_text(kubeconfig.read_text())
         self.output(f"export KUBECONFIG={self.files}/kubeconfig")
 
 
 def boot_servers():
     """Boots the servers, and returns their containers by name once they accept SSH connections."""
-    docker("network", "create", "--subnet=10.0.0.0/24", f"--gateway={GATEWAY}", "servers")
+    docker("network", "create", f"--subnet={NETWORK}", f"--gateway={GATEWAY}", "servers")
     containers = {
         name: start(shared.callback, name, ["--network=servers", f"--ip={address}", *SYSTEMD_OPTIONS], *SYSTEMD_COMMAND)
         for name, address in SERVERS.items()

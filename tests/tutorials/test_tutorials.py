@@ -1,20 +1,17 @@
 """Follows each tutorial, and checks what its text claims between the code blocks."""
 
-import contextlib
+import base64
 import functools
 import json
 import re
 import signal
-import threading
 import unittest
-from concurrent.futures import ThreadPoolExecutor
 
-import pods
-from client import Client
-from engine import docker, logs
+import kube
+from client import Client, traffic
+from engine import docker
 from harness import REPOSITORY, code_blocks, shared, wait_for
-from kube import control_plane
-from machines import NODES, Workstation, boot_servers, start_s3
+from machines import NETWORK, NODES, Workstation, boot_servers, start_s3
 from page import Page
 
 PAGES = REPOSITORY / "docs/tutorials"
@@ -23,26 +20,6 @@ REGISTRY = "registry.example.com"
 
 # Stop the daemons and containers on SIGTERM, as on Ctrl-C.
 signal.signal(signal.SIGTERM, signal.default_int_handler)
-
-
-@contextlib.contextmanager
-def traffic(client):
-    """Pushes and pulls without retries until the block ends. Any error fails the test."""
-    done = threading.Event()
-
-    def work():
-        for _ in range(1000):
-            assert client.push() == client.pull()
-            if done.wait(0.3):
-                return
-
-    with ThreadPoolExecutor() as pool:
-        worker = pool.submit(work)
-        try:
-            yield
-        finally:
-            done.set()
-        worker.result()
 
 
 class Production:
@@ -121,26 +98,22 @@ class Tutorials(unittest.TestCase):
         self.assertEqual(sorted(docker("exec", cluster.servers[REGISTRY], "sh", "-c", workers).split()), ["haproxy", "root"])
 
     def test_team(self):
-        cluster, api = production(), control_plane()
-        wait_for("the controllers", lambda: api("GET", "/api/v1/namespaces/default/serviceaccounts/default"))
+        cluster, node = production(), kube.cluster()
+        node.run("ip", "route", "add", NETWORK, "via", kube.HOST)
+        node.add_registry(REGISTRY, f"https://{REGISTRY}", cluster.ca)
         shell = cluster.shell
-        shell.use_kubernetes(api)
+        shell.use_kubernetes(node.kubeconfig)
         page = Page(PAGES / "team.md", shell, failing=[f"docker push {REGISTRY}/billing/web:v1.0"])
         preview = page.follow_through("Remove old builds")
         self.assertEqual(re.findall(r"build-\d", preview), ["build-1"])
         ci = cluster.client("robot+shop+ci:" + shell.output("cat ci-secret"))
-        with ThreadPoolExecutor() as pool:
-            pod = pool.submit(pods.run_pod, api, "shop", "web")
-            try:
-                page.follow_through("Pull from Kubernetes")
-            finally:
-                # A failed pull explains why the page's wait timed out.
-                container = pod.result()
-        wait_for("the pod's output", lambda: logs(container) == "build 3")
+        page.follow_through("Pull from Kubernetes")
+        wait_for("the pod's output", lambda: node.kubectl("logs", "--namespace=shop", "web") == "build 3")
         page.finish()
 
         release, upload = "/v2/shop/web/manifests/v1.0", "/v2/shop/web/blobs/uploads/"
-        login = json.loads(pods.pull_secret(api, "shop", "registry"))["auths"][REGISTRY]
+        secret = node.get("/api/v1/namespaces/shop/secrets/registry")["data"][".dockerconfigjson"]
+        login = json.loads(base64.b64decode(secret))["auths"][REGISTRY]
         kubernetes = cluster.client("{username}:{password}".format(**login))
         kubernetes.request("GET", release)
         kubernetes.request("POST", upload, 403)
