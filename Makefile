@@ -247,7 +247,7 @@ deploy-test-install: ## Test `cargo install` of HEAD (ROCKSDB_LIB_DIR=directory 
 	@deploy/setup deploy-test-install
 	tests/deploy/run install
 
-upgrade: FROM ?= f9f67f7
+upgrade: FROM ?= 5652213
 upgrade: ## Upgrade from the previous release and roll back under load (FROM=commit of a release)
 	@deploy/setup test
 	$(build_test)
@@ -310,6 +310,7 @@ nightly-collect: ## Run the garbage collection and pressure suites
 
 nightly-upgrade: ## Upgrade from each earlier release, and move between stores
 	$(MAKE) upgrade
+	$(MAKE) upgrade FROM=f9f67f7
 	$(MAKE) upgrade FROM=2e04c76
 	$(MAKE) upgrade FROM=ffbcb9b
 	$(MAKE) moves

@@ -1,6 +1,9 @@
 //! The content of the release fixture: how it is written, and how it is checked.
 
+pub mod bundle;
 mod level_3;
+mod level_4;
+mod steps;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,6 +15,7 @@ use crate::cli::{CliOutput, run_cli, run_cli_json};
 use crate::fixture::{self, CONFIG, Document, LAYER};
 use crate::{Registry, Setup, process};
 pub use level_3::PASSWORD;
+pub use level_4::{IMPORTED_SECRET, ROTATED_SECRETS};
 
 /// The bytes of the interrupted upload that were sent before the fixture was saved.
 const UPLOADED: usize = 600;
@@ -36,7 +40,7 @@ pub struct Release {
 }
 
 /// Every release, oldest first.
-pub const RELEASES: [Release; 3] = [
+pub const RELEASES: [Release; 4] = [
     Release {
         commit: "ffbcb9b",
         level: 1,
@@ -48,6 +52,10 @@ pub const RELEASES: [Release; 3] = [
     Release {
         commit: "f9f67f7",
         level: 3,
+    },
+    Release {
+        commit: "5652213",
+        level: 4,
     },
 ];
 
@@ -85,6 +93,26 @@ impl Release {
         self.level >= 2
     }
 
+    /// Whether it writes and imports bundles.
+    pub fn has_bundles(self) -> bool {
+        self.level >= 4
+    }
+
+    /// Returns the files and directories that its fixture contains.
+    pub fn files(self) -> Vec<&'static str> {
+        let mut files = vec!["data", "backup", "hash", "upload"];
+        if self.level >= 2 {
+            files.push("secret");
+        }
+        if self.level >= 4 {
+            files.extend(ROTATED_SECRETS);
+        }
+        if self.has_bundles() {
+            files.extend([bundle::BUNDLE, bundle::KEY, bundle::INVENTORY]);
+        }
+        files
+    }
+
     /// Starts a prepared registry, and fills it with the kinds of state that the release can store.
     pub fn populate(self, registry: &mut Registry) {
         if self.level >= 3 {
@@ -93,9 +121,15 @@ impl Release {
         } else {
             registry.run();
         }
+        if self.level >= 4 {
+            level_4::populate(registry);
+        }
         populate_images(registry);
         if self.level >= 2 {
             populate_level_2(registry);
+        }
+        if self.has_bundles() {
+            bundle::write(registry);
         }
     }
 
@@ -107,6 +141,10 @@ impl Release {
             catalog = level_3::as_alice(catalog);
             repositories.insert(1, "shop/web");
             level_3::check(registry);
+        }
+        if self.level >= 4 {
+            repositories.splice(..0, ["bank/api", "lab/api"]);
+            level_4::check(registry);
         }
         let catalog = catalog.send().expect(200).json();
         assert_eq!(catalog["repositories"], json!(repositories));
@@ -202,12 +240,9 @@ fn populate_images(registry: &Registry) {
     run_cli(registry, &["gc", "pause"]).expect_exit(0);
 }
 
-/// Asserts that the registry serves the images of a fixture, and none that it deleted.
-fn check_images(registry: &Registry) {
-    let (app, other) = (
-        registry.repository("team/app"),
-        registry.repository("other"),
-    );
+/// Asserts that the registry serves the images of `team/app`.
+fn check_app(registry: &Registry) {
+    let app = registry.repository("team/app");
     let tags = app.tags("").expect(200).json();
     assert_eq!(tags["tags"], json!(["index", "latest", "list", "v1"]));
     for (manifest, tags) in manifests() {
@@ -224,10 +259,18 @@ fn check_images(registry: &Registry) {
     }
     let referrers = app.referrers(&image.digest(), "").expect(200).json();
     assert_eq!(referrers["manifests"], json!([referrer]));
-    for (repository, seed) in [(&app, 0), (&app, 1), (&app, 2), (&app, 3), (&other, 1)] {
-        let response = repository.get_blob(&fixture::digest(&blob(seed)));
+    for seed in 0..4 {
+        let response = app.get_blob(&fixture::digest(&blob(seed)));
         assert_eq!(response.expect(200).body, blob(seed));
     }
+}
+
+/// Asserts that the registry serves the images of a fixture, and none that it deleted.
+fn check_images(registry: &Registry) {
+    check_app(registry);
+    let other = registry.repository("other");
+    let response = other.get_blob(&fixture::digest(&blob(1)));
+    assert_eq!(response.expect(200).body, blob(1));
     let response = other.get_blob(&fixture::sha512(&blob(4)));
     assert_eq!(response.expect(200).body, blob(4));
     other.get_blob(&fixture::digest(&blob(5))).expect(404);

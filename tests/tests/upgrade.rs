@@ -8,7 +8,7 @@ use std::{env, fs, thread};
 use roadstead_tests::balancer::Balancer;
 use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
 use roadstead_tests::client::Image;
-use roadstead_tests::release::{CURRENT_LEVEL, RELEASES, Release};
+use roadstead_tests::release::{CURRENT_LEVEL, RELEASES, Release, bundle};
 use roadstead_tests::wait::{LONG, SetOnDrop, until};
 use roadstead_tests::{Client, Group, Registry, Setup, archive, fixture, release};
 
@@ -256,6 +256,25 @@ fn the_previous_release_restores_backups_up_to_its_level() {
     origin().check(&registry);
 }
 
+/// Sites upgrade at different times, so a receiver may still run an older release.
+#[test]
+fn the_previous_release_imports_bundles_if_it_has_the_command() {
+    let mut sender = origin().unpack();
+    sender.run();
+    bundle::write(&sender);
+    let mut receiver = Registry::prepare(Setup::default());
+    receiver.use_release(previous());
+    receiver.run();
+    if origin().has_bundles() {
+        bundle::import(&sender, &receiver);
+        sender.use_release(previous());
+        sender.restart();
+        bundle::check_increments(&sender);
+    } else {
+        run_cli(&receiver, &["bundle", "inventory"]).expect_failure(2, &["bundle"]);
+    }
+}
+
 #[test]
 #[ignore = "rewrites the checked-in fixture"]
 fn write_fixture() {
@@ -279,8 +298,7 @@ fn write_fixture() {
     tar.arg("-czf").arg(origin().fixture());
     // RocksDB's informational logs contain local paths.
     tar.args(["--exclude=LOG*", "--owner=0", "--group=0", "--sort=name"]);
-    tar.args(["data", "backup", "hash", "upload"]);
-    tar.args((origin().level >= 2).then_some("secret"));
+    tar.args(origin().files());
     assert!(
         tar.current_dir(registry.directory())
             .status()

@@ -4,15 +4,14 @@ use std::fs;
 use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::cli::{run_cli, run_cli_json};
+use super::steps::{SCANNER_SECRET, cli, expect_words, run_with_file, scan, trivy_report};
 use crate::client::Request;
 use crate::{Registry, moving};
 
 /// Encrypts the password of the upstream.
 const KEY: &str = "Zml4dHVyZSBrZXksIG5vdCBhIHJlYWwgc2VjcmV0ISE=";
-const SCANNER_SECRET: &str = "0123456789abcdef0123456789abcdef";
 const CVE: &str = "CVE-2099-0001";
 const DESCRIPTION: &str = "/api/v1/description?repository=shop/web";
 
@@ -56,19 +55,9 @@ pub(super) fn start_after_a_move(registry: &mut Registry) {
     registry.restart();
 }
 
-fn cli(registry: &Registry, line: &str) -> Value {
-    run_cli_json(registry, &Vec::from_iter(line.split(' ')))
-}
-
 pub(super) fn as_alice(request: Request) -> Request {
     let credentials = BASE64_STANDARD.encode(format!("alice:{PASSWORD}"));
     request.header("authorization", &format!("Basic {credentials}"))
-}
-
-fn run_with_file(registry: &Registry, line: &str, content: &str) {
-    let file = registry.directory().join("input").display().to_string();
-    fs::write(&file, content).expect("the file is writable");
-    run_cli(registry, &Vec::from_iter(line.split(' ').chain([&*file]))).expect_exit(0);
 }
 
 pub(super) fn populate(registry: &Registry) {
@@ -100,30 +89,13 @@ policy: {{blocklist: [{{digest: '{blocked}', reason: compromised}}]}}
     let text = json!({ "text": "The *shop*" }).to_string();
     let describe = registry.client().request("PUT", DESCRIPTION).body(text);
     as_alice(describe).send().expect(200);
-    scan(registry);
-}
-
-/// Acts as a worker that finds one vulnerability in `shop/web:running`.
-fn scan(registry: &Registry) {
-    let call = |method, path: &str, body: &str| {
-        let path = format!("/api/v1/scanner/{path}");
-        let request = registry.client().request(method, &path);
-        let request = request.header("authorization", &format!("Bearer {SCANNER_SECRET}"));
-        request.body(body.to_owned()).send()
-    };
     let finding = json!({ "VulnerabilityID": CVE, "Severity": "CRITICAL", "PkgName": "demo" });
-    let report = json!({ "SchemaVersion": 2, "ArtifactName": "image", "Results": [{ "Vulnerabilities": [finding] }] });
-    let report = report.to_string();
-    cli(registry, "vulnerabilities scan shop/web:running");
-    let lease = "jobs?scanner=trivy&database=1767225600000&lease_ms=60000&accepts_retry=true";
-    let job = call("POST", lease, "").expect(200).json()["job"].take();
-    let [repository, digest] = ["repository", "digest"].map(|it| job[it].as_str().expect("a job"));
-    let finish = format!(
-        "report?repository={repository}&digest={digest}&lease={}&report_bytes={}",
-        job["lease"],
-        report.len()
+    scan(
+        registry,
+        "shop/web:running",
+        "trivy",
+        &trivy_report(&finding),
     );
-    call("PUT", &finish, &report).expect(204);
 }
 
 pub(super) fn check(registry: &Registry) {
@@ -146,8 +118,6 @@ pub(super) fn check(registry: &Registry) {
         (&format!("vulnerabilities search {CVE}"), &["shop/web"]),
         ("store move status", &["finished"]),
     ] {
-        let output = run_cli(registry, &Vec::from_iter(command.split(' '))).expect_exit(0);
-        let is_complete = words.iter().all(|word| output.stdout.contains(word));
-        assert!(is_complete, "{command} lacks one of {words:?}: {output:?}");
+        expect_words(registry, command, words);
     }
 }

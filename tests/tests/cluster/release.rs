@@ -1,11 +1,11 @@
-//! This build opens the data directory, store, backup and archive that each release wrote.
+//! This build opens the data directory, store, backup, archive and bundle that each release wrote.
 
 use std::fs;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use roadstead_tests::archive;
 use roadstead_tests::cli::run_cli;
-use roadstead_tests::release::{self, CURRENT_LEVEL, RELEASES};
+use roadstead_tests::release::{self, CURRENT_LEVEL, RELEASES, bundle};
+use roadstead_tests::{Registry, Setup, archive};
 
 use crate::auth::fixture::{basic, client};
 
@@ -112,5 +112,43 @@ fn the_trash_restores_and_secrets_decrypt() {
         )
         .unwrap();
         run_cli(&registry, &["apply", "-f", &file]).expect_exit(0);
+    }
+}
+
+#[test]
+fn imported_and_overlapping_secrets_stay_valid() {
+    for release in RELEASES.into_iter().filter(|it| it.level >= 4) {
+        let mut registry = release.unpack();
+        registry.variable("REGISTRY_ACCESS_RULES", "[]");
+        registry.run();
+        let [previous, current] = release::ROTATED_SECRETS
+            .map(|file| fs::read_to_string(registry.directory().join(file)).unwrap());
+        for (name, secret) in [
+            ("bob", release::IMPORTED_SECRET),
+            ("robot$lab+harbor", release::IMPORTED_SECRET),
+            ("robot+lab+ci", &previous),
+            ("robot+lab+ci", &current),
+        ] {
+            let client = client(&registry, &basic(name, secret));
+            let list_tags = |repository| client.repository(repository).tags("");
+            list_tags("lab/api").expect(200);
+            list_tags("bank/api").expect_error(403, "DENIED");
+        }
+    }
+}
+
+#[test]
+fn the_bundle_verifies_and_imports() {
+    for release in RELEASES.into_iter().filter(|it| it.has_bundles()) {
+        bundle::import(&release.unpack(), &Registry::start(Setup::default()));
+    }
+}
+
+#[test]
+fn an_increment_omits_the_blobs_of_the_inventory_or_the_bundle() {
+    for release in RELEASES.into_iter().filter(|it| it.has_bundles()) {
+        let mut registry = release.unpack();
+        registry.run();
+        bundle::check_increments(&registry);
     }
 }

@@ -1,9 +1,9 @@
 //! A program written against the public Rust API of the releases. It must keep compiling.
 //!
 //! `embedding` uses the API as an outside program does. The other modules list what 0.2.0
-//! exported, and `v0_3` what 0.3.0 added. Never edit them to make a change compile: keep the old
-//! name in `compat`, or add a new type instead of a field or variant. Generated protobuf types are
-//! not listed, because they may gain fields and variants.
+//! exported, and `v0_3` and `v0_4` what later releases added. Never edit them to make a change
+//! compile: keep the old name in `compat`, or add a new type instead of a field or variant.
+//! Generated protobuf types are not listed, because they may gain fields and variants.
 
 #![allow(
     dead_code,
@@ -73,3 +73,4 @@ mod node;
 mod proto;
 mod storage;
 mod v0_3;
+mod v0_4;
