@@ -1,19 +1,24 @@
 //! An isolated test network in which traffic between any two hosts can be blocked, separately in
-//! each direction. Requires root.
+//! each direction, and in which links can be [impaired](Impairment). Requires root.
 //!
 //! Each host is a network namespace with one link to a bridge in a further namespace. Nothing is
 //! attached to the machine's own network. The test's clients run in the bridge's namespace, so they
-//! can reach a host that is partitioned from all others.
+//! can reach a host that is partitioned from all others. Delayed packets take a detour through a
+//! router, which has its own namespace on the bridge.
 //!
 //! Invariant: a namespace is kept alive only by a holder process, which exits when its pipe from
 //! the test process closes, and by the threads and processes started in it. No namespace leaks,
 //! however the test ends.
+
+mod delay_line;
+mod impairment;
 
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
+use std::panic::resume_unwind;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread;
@@ -24,15 +29,21 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use crate::client::client_with_timeout;
 use crate::group::PORT;
 use crate::mount::command;
+use delay_line::DelayLine;
+pub use impairment::Impairment;
 
 /// The address of the bridge, where the clients run.
 const HUB: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
+/// The address of the router that delays packets.
+const ROUTER: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 2);
 
 /// Hosts connected by a bridge.
 #[derive(Debug)]
 pub struct Network {
     hosts: Vec<Host>,
     namespaces: Vec<Namespace>,
+    delay_line: DelayLine,
+    _router: Namespace,
     // Dropped last, so that no link loses its bridge end first.
     hub: Namespace,
 }
@@ -80,7 +91,7 @@ impl Network {
             });
             match inside.join() {
                 Ok(done) => done,
-                Err(panic) => std::panic::resume_unwind(panic),
+                Err(panic) => resume_unwind(panic),
             }
         })
     }
@@ -96,22 +107,18 @@ impl Network {
         ));
         let namespaces: Vec<_> = (0..hosts).map(|_| Namespace::make()).collect();
         for (host, namespace) in namespaces.iter().enumerate() {
-            let holder = namespace.holder.id();
-            hub.run(&format!(
-                "ip link add host{host} type veth peer name port netns {holder}
-                 ip link set host{host} master bridge
-                 ip link set host{host} up"
-            ));
-            namespace.run(&format!(
-                "ip link set lo up
-                 ip address add {}/24 dev port
-                 ip link set port up",
-                address(host)
-            ));
+            namespace.attach(&hub, &format!("host{host}"), address(host));
         }
+        let router = Namespace::make();
+        router.attach(&hub, "router", ROUTER);
+        // Only the delay line may forward packets, and it can send none that exceeds the MTU.
+        router.run("echo 0 >/proc/sys/net/ipv4/conf/port/forwarding");
+        hub.run("ip link set router gso_max_segs 1");
         Self {
             hosts: Vec::new(),
             namespaces,
+            delay_line: router.within(DelayLine::start),
+            _router: router,
             hub,
         }
     }
@@ -119,6 +126,11 @@ impl Network {
     /// Returns one host.
     pub fn host(&self, host: usize) -> Host {
         self.hosts[host].clone()
+    }
+
+    /// Runs `work` on a host. The sockets that it opens stay on that host.
+    pub fn within<T: Send>(&self, host: usize, work: impl FnOnce() -> T + Send) -> T {
+        self.namespaces[host].within(work)
     }
 
     /// Drops all packets from host `from` to host `to`. The opposite direction is unaffected.
@@ -147,7 +159,7 @@ impl Network {
         ));
     }
 
-    /// Removes all partitions.
+    /// Removes all partitions. Impairments stay.
     #[track_caller]
     pub fn heal(&self) {
         for namespace in &self.namespaces {
@@ -198,6 +210,33 @@ impl Namespace {
 
     fn path(&self) -> String {
         format!("/proc/{}/ns/net", self.holder.id())
+    }
+
+    /// Links the namespace to the bridge in `hub`, where the link is named `device`.
+    #[track_caller]
+    fn attach(&self, hub: &Self, device: &str, address: Ipv4Addr) {
+        let holder = self.holder.id();
+        hub.run(&format!(
+            "ip link add {device} type veth peer name port netns {holder}
+             ip link set {device} master bridge
+             ip link set {device} up"
+        ));
+        self.run(&format!(
+            "ip link set lo up
+             ip address add {address}/24 dev port
+             ip link set port up"
+        ));
+    }
+
+    /// Runs `work` on a new thread in the namespace.
+    fn within<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        thread::scope(|scope| {
+            let inside = scope.spawn(|| {
+                self.enter();
+                work()
+            });
+            inside.join().unwrap_or_else(|panic| resume_unwind(panic))
+        })
     }
 
     /// Moves this thread into the namespace. Threads and processes that it starts later inherit the

@@ -1,5 +1,5 @@
-//! Chaos tests: a cluster of real processes under kills, pauses, network partitions and disk
-//! faults. Clients must make progress, every response must be correct, tag histories must be
+//! Chaos tests: a cluster of real processes under kills, pauses, network partitions, slow links and
+//! disk faults. Clients must make progress, every response must be correct, tag histories must be
 //! linearizable, and no acknowledged write may be lost.
 //!
 //! Run them with `make chaos SECONDS=60 SEED=1`. `make test` skips them because they take minutes
@@ -17,6 +17,7 @@ mod caller;
 mod elections;
 mod fault;
 mod finish;
+mod impairments;
 mod journal;
 mod late_owner;
 mod membership;
@@ -28,6 +29,7 @@ mod random;
 mod register;
 mod replacement;
 mod run;
+mod slow_links;
 mod stage;
 mod transfer;
 mod wiped;

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use roadstead_tests::network::Impairment;
 use roadstead_tests::{Rng, fixture, wait};
 use rustix::process::Signal;
 use serde_json::json;
@@ -14,6 +15,20 @@ const PADDING_BYTES: usize = 1 << 20;
 /// The write latency of a slow disk: longer than the heartbeat interval, but shorter than the
 /// election timeout.
 const SLOW: Duration = Duration::from_millis(250);
+
+/// The longest round trip that the default timers support.
+pub(super) const DELAY: Impairment = Impairment::Delay { round_trip_ms: 200 };
+/// A round trip at which responses arrive after their timeouts, or after an election.
+pub(super) const LONG_DELAY: Impairment = Impairment::Delay {
+    round_trip_ms: 2_500,
+};
+pub(super) const LOSS: Impairment = Impairment::Loss { percent: 5 };
+/// A loss at which connections stall for seconds.
+pub(super) const HEAVY_LOSS: Impairment = Impairment::Loss { percent: 30 };
+/// A link whose queue is smaller than one chunk of an upload.
+pub(super) const NARROW: Impairment = Impairment::Narrow {
+    kbit_per_second: 2_000,
+};
 
 /// The target of a fault.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -56,6 +71,10 @@ pub(super) enum Fault {
     Slow(Role),
     /// Partitions the node and one peer, which can still reach each other, from the rest.
     CutTwo(Role),
+    /// Impairs the node's link. Ending one impairment repairs all of its kind.
+    Impair(Role, Impairment),
+    /// Like `Impair`, for the links of all nodes.
+    ImpairAll(Impairment),
 }
 
 /// One step of a schedule: a fault, its duration, and the fault-free period after it.
@@ -70,19 +89,23 @@ pub(super) struct Step {
 
 const ROLES: [Role; 2] = [Role::Leader, Role::Follower];
 const DIRECTIONS: [Direction; 3] = [Direction::Both, Direction::In, Direction::Out];
+const IMPAIRMENTS: [Impairment; 5] = [DELAY, LONG_DELAY, LOSS, HEAVY_LOSS, NARROW];
 
 fn random_fault(rng: &mut Rng) -> Fault {
     let role = ROLES[rng.below(ROLES.len())];
     let direction = DIRECTIONS[rng.below(DIRECTIONS.len())];
+    let impairment = IMPAIRMENTS[rng.below(IMPAIRMENTS.len())];
     match rng.below(100) {
-        0..25 => Fault::Kill(role),
-        25..32 => Fault::KillAll,
-        32..52 => Fault::Pause(role),
-        52..75 => Fault::Cut(role, direction),
-        75..83 => Fault::CutPair(role, direction),
-        83..90 => Fault::Fill(role),
-        90..95 => Fault::Stall(role),
-        _ => Fault::Slow(role),
+        0..19 => Fault::Kill(role),
+        19..24 => Fault::KillAll,
+        24..39 => Fault::Pause(role),
+        39..56 => Fault::Cut(role, direction),
+        56..62 => Fault::CutPair(role, direction),
+        62..67 => Fault::Fill(role),
+        67..71 => Fault::Stall(role),
+        71..75 => Fault::Slow(role),
+        75..91 => Fault::Impair(role, impairment),
+        _ => Fault::ImpairAll(impairment),
     }
 }
 
@@ -116,10 +139,12 @@ pub(super) fn schedule(rng: &mut Rng, length: Duration) -> Vec<Step> {
 
 fn random_concurrent_fault(rng: &mut Rng) -> Fault {
     let direction = DIRECTIONS[rng.below(DIRECTIONS.len())];
-    match rng.below(3) {
+    let impairment = IMPAIRMENTS[rng.below(IMPAIRMENTS.len())];
+    match rng.below(4) {
         0 => Fault::Kill(Role::Follower),
         1 => Fault::Pause(Role::Follower),
-        _ => Fault::Cut(Role::Follower, direction),
+        2 => Fault::Cut(Role::Follower, direction),
+        _ => Fault::Impair(Role::Follower, impairment),
     }
 }
 
@@ -135,7 +160,7 @@ impl TestCluster<'_> {
         }
     }
 
-    fn cut(&self, node: usize, others: &[usize], direction: Direction) {
+    pub(super) fn cut(&self, node: usize, others: &[usize], direction: Direction) {
         for other in others {
             if direction != Direction::Out {
                 self.network.cut(*other, node);
@@ -193,6 +218,8 @@ impl TestCluster<'_> {
                 left[rng.below(left.len())]
             }
             (None, Fault::KillAll) => 0,
+            // A concurrent fault avoids this node, and can affect the leader or a follower.
+            (None, Fault::ImpairAll(_)) => rng.below(self.nodes()),
             (
                 None,
                 Fault::Kill(role)
@@ -202,7 +229,8 @@ impl TestCluster<'_> {
                 | Fault::Fill(role)
                 | Fault::Stall(role)
                 | Fault::Slow(role)
-                | Fault::CutTwo(role),
+                | Fault::CutTwo(role)
+                | Fault::Impair(role, _),
             ) => self.target(role, rng),
         };
         report(format!("{fault:?} on node {node} for {:?}", step.duration));
@@ -276,6 +304,17 @@ impl TestCluster<'_> {
                 }
                 self.sustain(node, step, rng, is_over, report);
                 self.network.heal();
+            }
+            Fault::Impair(_, impairment) => {
+                self.network.impair(&[node], impairment);
+                self.sustain(node, step, rng, is_over, report);
+                self.network.repair(impairment);
+            }
+            Fault::ImpairAll(impairment) => {
+                let all = Vec::from_iter(0..self.nodes());
+                self.network.impair(&all, impairment);
+                self.sustain(node, step, rng, is_over, report);
+                self.network.repair(impairment);
             }
         }
         report(format!("{fault:?} on node {node} is over"));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::fault::{Direction, Fault, Role, Step};
+use super::fault::{DELAY, Direction, Fault, HEAVY_LOSS, LONG_DELAY, LOSS, NARROW, Role, Step};
 use super::run::{run_scenario, run_schedule, seed};
 use super::stage::ClusterOptions;
 
@@ -122,6 +122,66 @@ fn two_of_five_nodes_are_partitioned() {
         },
     ];
     run_schedule("two of five cut off", 5, &seed(), |_| steps.to_vec());
+}
+
+/// The leader has no quorum, but still reaches one of the three voters that could elect another.
+#[test]
+fn three_of_five_nodes_replace_a_leader_without_a_quorum() {
+    let options = ClusterOptions::of(5);
+    run_scenario("leader cut off from two", &options, &seed(), |mut scene| {
+        let leader = scene.stage.group.leader();
+        let others = scene.stage.others(leader);
+        let (killed, connected, unreachable) = (others[0], &others[1..], &others[2..]);
+        scene.report(&format!("node {killed} is killed"));
+        scene.stage.group.nodes[killed].kill();
+        scene.expect_writes(connected);
+        scene.report(&format!("node {leader} is cut off from {unreachable:?}"));
+        scene.stage.cut(leader, unreachable, Direction::Both);
+        scene.expect_writes(connected);
+        // The former leader can still reach a voter, and must not disrupt its successor.
+        scene.wait(Duration::from_secs(5));
+        scene.expect_writes(connected);
+        let group = &scene.stage.group;
+        assert!(connected.iter().any(|node| group.is_leader(*node)));
+        scene.stage.restart(killed);
+    });
+}
+
+/// The cluster may be unavailable, but late and repeated messages must do no harm.
+#[test]
+fn links_are_too_bad_for_the_timers() {
+    let steps = [LONG_DELAY, HEAVY_LOSS].map(|impairment| {
+        [
+            step(Fault::Impair(Role::Leader, impairment), 5_000, 500),
+            step(Fault::Impair(Role::Follower, impairment), 3_000, 500),
+            step(Fault::ImpairAll(impairment), 5_000, 1_000),
+        ]
+    });
+    run_schedule("bad links", NODES, &seed(), |_| steps.concat());
+}
+
+#[test]
+fn a_node_fails_while_a_link_is_impaired() {
+    let faults = [
+        (
+            Fault::Impair(Role::Leader, DELAY),
+            Fault::Kill(Role::Follower),
+        ),
+        (
+            Fault::Impair(Role::Follower, LOSS),
+            Fault::Stall(Role::Follower),
+        ),
+        (Fault::ImpairAll(NARROW), Fault::Pause(Role::Follower)),
+        (
+            Fault::Cut(Role::Leader, Direction::Out),
+            Fault::Impair(Role::Follower, DELAY),
+        ),
+    ];
+    let steps = faults.map(|(fault, concurrent)| Step {
+        concurrent: Some(concurrent),
+        ..step(fault, 7_500, 500)
+    });
+    run_schedule("link and node", NODES, &seed(), |_| steps.to_vec());
 }
 
 #[test]

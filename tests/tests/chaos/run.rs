@@ -6,17 +6,20 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use roadstead_tests::wait::{self, SetOnDrop};
-use roadstead_tests::{Rng, panic_message, seed::Seed};
+use roadstead_tests::{Rng, fixture, panic_message, seed::Seed};
 
 use super::caller::{Common, Counts, Violation};
 use super::fault::Step;
 use super::finish::{self, Summary};
 use super::mover::{Mover, Series};
 use super::owner::Owner;
-use super::stage::{ClusterOptions, TestCluster, with_nodes};
+use super::stage::{ClusterOptions, PADDING, TestCluster, with_nodes};
 
 /// The number of clients that share each tag of a repository.
 const MOVERS: usize = 3;
+
+/// How long a fault that the cluster tolerates may keep a node from accepting writes.
+const OUTAGE_MAX: Duration = Duration::from_secs(10);
 
 /// The mix of clients in a run.
 #[derive(Debug)]
@@ -67,6 +70,31 @@ impl Scenario<'_, '_> {
     pub(super) fn report(&mut self, text: &str) {
         self.stage.faults += 1;
         self.common.journal.fault(text.to_owned());
+    }
+
+    /// Asserts that each of `nodes` acknowledges a write that is sent within [`OUTAGE_MAX`].
+    #[track_caller]
+    pub(super) fn expect_writes(&mut self, nodes: &[usize]) {
+        self.stage.padding += 1;
+        let manifest = fixture::index(&[]);
+        let accepts_write = |node: usize| {
+            let repository = self.common.clients[node].repository(PADDING);
+            let request = repository.request("PUT", "manifests/probe");
+            let request = request.header("content-type", &manifest.media_type);
+            let response = request.body(manifest.bytes()).try_send();
+            response.is_ok_and(|response| response.status == 201)
+        };
+        let mut waiting = nodes.to_vec();
+        let accepted = wait::poll(OUTAGE_MAX, || {
+            waiting.retain(|node| !accepts_write(*node));
+            (waiting.is_empty() || self.has_failed()).then_some(())
+        });
+        assert!(
+            accepted.is_some(),
+            "nodes {waiting:?} accept no write for {OUTAGE_MAX:?}\n{}{}",
+            self.common.journal.history(PADDING),
+            self.stage.logs()
+        );
     }
 
     /// Injects the steps in order.
