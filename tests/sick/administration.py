@@ -4,6 +4,7 @@ import math
 from functools import partial
 
 from checks import DIAGNOSIS, check_commands, check_content, check_diagnosis, check_exits, check_return
+from client import digest
 from clients import TIMEOUT, Image, KeepAlive
 from cluster import PROXY
 from faults import below_reserve
@@ -40,11 +41,14 @@ def forwarded_commands(role, cluster, report):
     """With `cluster.forward`, a full node stays ready, so the proxy also sends it admin connections."""
     KeepAlive(cluster).push(image := Image())
     node, peer, _ = cluster.assign(role)
+    # A forwarded connection gets the certificate of another node.
+    node.client.tls.check_hostname = False
     failures, count = [], 0
     with below_reserve(cluster, node, peer):
         report.log(f"fault on {node.name}")
         check_diagnosis(cluster, report, cluster.nodes, node, "disk_full:")
-        wait_for(f"{node.name} to forward a push", lambda: KeepAlive(cluster, node.client.address).push(Image()) or True)
+        upload = partial(node.client.request, "POST", f"/v2/app/blobs/uploads/?digest={digest(image.layer)}", 201, image.layer)
+        wait_for(f"{node.name} to forward a push", upload, DIAGNOSIS)
         wait_for(f"{node.name} to follow", lambda: cluster.by_role()[0] is not node, DIAGNOSIS)
         node.client.ready()
         for _ in range(ROUNDS):

@@ -33,11 +33,10 @@ def scrape(node):
             yield {"series": f"{name}{{{target},{labels}}}", "values": f"{value:f}+0x{MINUTES}"}
 
 
-def require_firing(cluster, node, condition):
-    """Requires an alert for the condition and the node, if all metrics stay as they are now."""
-    selectors = [f'name="{condition}",node="{node.id}"']
-    if alert := SPECIFIC_ALERTS.get(condition):
-        selectors.append(f'alertname="{alert}",instance="{node.name}"')
+def require_firing(cluster, node, conditions):
+    """Requires an alert for the node and one of the conditions, if all metrics stay as they are now."""
+    selectors = [f'name="{it}",node="{node.id}"' for it in conditions]
+    selectors += [f'alertname="{SPECIFIC_ALERTS[it]}",instance="{node.name}"' for it in conditions if it in SPECIFIC_ALERTS]
     firing = " or ".join(f'ALERTS{{alertstate="firing",{it}}}' for it in selectors)
     query = {"expr": f"group({firing})", "eval_time": f"{MINUTES}m", "exp_samples": [{"labels": "{}", "value": 1}]}
     inputs = [series for target in cluster.nodes for series in scrape(target)]

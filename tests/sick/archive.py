@@ -1,6 +1,7 @@
 """Cases in which the metadata archive pauses for a normal reason, so no condition may be raised for it."""
 
 import time
+from functools import partial
 
 from checks import check_exits, check_return
 from clients import Image, KeepAlive
@@ -8,31 +9,35 @@ from elections import killed
 from harness import wait_for
 from repeat import repeating
 
-TRANSFERS = 8
+TRANSFERS, CHECKS_MIN = 8, 15
 # Seconds that the archive may be behind before `archive_lag` is raised, and a margin.
 LAG_LIMIT = 35
 
 
-def archive_conditions(node):
+def archive_conditions(report, node):
     exported = [series for series in node.metrics() if series.startswith("roadstead_condition{")]
     reported = ["{name}: {cause}".format(**it) for it in node.conditions()]
-    return [it for it in exported if 'name="archive_' in it] + [it for it in reported if it.startswith("archive_")]
+    found = [it for it in exported if 'name="archive_' in it] + [it for it in reported if it.startswith("archive_")]
+    if found:
+        report.log(f"{node.name}: {found}")
+    return found
 
 
-def watching(nodes, pause):
-    return repeating([lambda node=node: archive_conditions(node) for node in nodes], pause)
+def watching(cluster, report, pause):
+    return repeating([partial(archive_conditions, report, node) for node in cluster.nodes], pause)
 
 
 def check_quiet(report, watched):
     raised = [it for it in watched.results if it]
     report.figures.append(f"{len(raised)} of {len(watched.results)} checks found an archive condition")
-    assert not raised, f"raised {raised[0]}"
-    assert len(watched.results) > len(watched.errors), f"most checks failed: {watched.errors[0]}"
+    assert not raised, f"raised {sorted(set().union(*raised))}"
+    # Checks of a node that is stopped fail.
+    assert len(watched.results) >= CHECKS_MIN, f"too few checks succeeded: {watched.errors[:1]}"
 
 
 def leader_change(cluster, report):
     client = KeepAlive(cluster)
-    with watching(cluster.nodes, pause=0) as watched:
+    with watching(cluster, report, pause=0.05) as watched:
         for _ in range(TRANSFERS):
             leader, follower, _ = cluster.by_role()
             leader.admin("cluster", "transfer", follower.peer)
@@ -56,7 +61,7 @@ def set_read_only(cluster, value):
 
 def read_only(cluster, report):
     KeepAlive(cluster).push(image := Image())
-    with watching(cluster.nodes, pause=1) as watched:
+    with watching(cluster, report, pause=1) as watched:
         set_read_only(cluster, "true")
         began = report.log("all nodes are read-only")
         for node in cluster.nodes:

@@ -40,7 +40,7 @@ def check_diagnosis(cluster, report, witnesses, node, pattern):
         found = [it for it in conditions if it["node"] == node.id and re.match(pattern, "{name}: {cause}".format(**it))]
         assert found, [(it["name"], it["node"], it["cause"]) for it in conditions]
         report.log(f"doctor on {witness.name}: {conditions}")
-        return found[0]["name"]
+        return {it["name"] for it in found}
 
     for witness in witnesses:
         wait_for(f"doctor on {witness.name} to report `{pattern}` for node {node.id}", partial(diagnosis, witness), DIAGNOSIS)
@@ -67,5 +67,5 @@ def check_exits(cluster, may_exit):
 
 
 def check_no_restore_advised(conditions):
-    advice = {f"{it['name']}: {it['remedy']}" for it in conditions if "restore" in it["remedy"]}
+    advice = {f"{it['name']}: {it['cause']}; {it['remedy']}" for it in conditions if "restore" in it["remedy"]}
     assert not advice, f"all voters are reachable, but doctor advises a restore: {advice}"

@@ -230,7 +230,7 @@ class Cluster(Site):
             for node in self.nodes:
                 node.client.ready()
                 exported = [series for series in node.metrics() if series.startswith("roadstead_condition{")]
-                assert not exported, f"{node.name} exports {exported}"
+                assert not exported, f"{node.name} exports {exported}; doctor reports {node.conditions()}"
             for node in self.nodes:
                 assert not (conditions := node.conditions()), f"doctor on {node.name} reports {conditions}"
             return True

@@ -40,7 +40,9 @@ def watching_doctor(cluster):
 def reported(report, doctor):
     """Returns every condition that `watching_doctor` has seen."""
     conditions = [condition for result in doctor.results for condition in result]
-    for line in sorted({"{name} (node {node}): {cause}; {remedy}".format(**it) for it in conditions}):
+    lines = ["{name} (node {node}): {cause}; {remedy}".format(**it) for it in conditions]
+    # One example is enough of lines that differ only in their durations.
+    for line in sorted({re.sub(r"[\d.]+m?s\b", "", it): it for it in lines}.values()):
         report.log(f"doctor: {line}")
     with report.check():
         assert not doctor.errors, f"doctor failed {len(doctor.errors)} times: {doctor.errors[0]}"
