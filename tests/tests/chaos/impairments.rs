@@ -12,18 +12,27 @@ use roadstead_tests::{Network, fixture};
 /// Connects two hosts, and returns how long it takes until `bytes` have arrived intact.
 fn transfer(network: &Network, from: usize, to: usize, bytes: usize) -> Duration {
     let address = (network.host(to).address, 0);
-    let listener = network.within(to, || TcpListener::bind(address).unwrap());
-    let (address, sent) = (listener.local_addr().unwrap(), fixture::random(1, bytes));
+    let listener = network.within(to, || TcpListener::bind(address).expect("a free port"));
+    let (address, sent) = (
+        listener.local_addr().expect("a bound socket"),
+        fixture::random(1, bytes),
+    );
     let began = Instant::now();
-    let connect = || TcpStream::connect_timeout(&address, LONG).unwrap();
+    let connect = || TcpStream::connect_timeout(&address, LONG).expect("a connection");
     let mut sender = network.within(from, connect);
-    sender.set_write_timeout(Some(LONG)).unwrap();
+    sender
+        .set_write_timeout(Some(LONG))
+        .expect("a valid timeout");
     let mut received = vec![0; bytes];
     thread::scope(|scope| {
-        scope.spawn(|| sender.write_all(&sent).unwrap());
-        let (mut receiver, _) = listener.accept().unwrap();
-        receiver.set_read_timeout(Some(LONG)).unwrap();
-        receiver.read_exact(&mut received).unwrap();
+        scope.spawn(|| sender.write_all(&sent).expect("the data is sent"));
+        let (mut receiver, _) = listener.accept().expect("a connection");
+        receiver
+            .set_read_timeout(Some(LONG))
+            .expect("a valid timeout");
+        receiver
+            .read_exact(&mut received)
+            .expect("the data arrives");
     });
     assert!(received == sent);
     began.elapsed()
@@ -33,16 +42,20 @@ fn transfer(network: &Network, from: usize, to: usize, bytes: usize) -> Duration
 fn losses(network: &Network, from: usize, to: usize) -> usize {
     let [sender, receiver] = [from, to].map(|host| {
         let address = (network.host(host).address, 0);
-        network.within(host, || UdpSocket::bind(address).unwrap())
+        network.within(host, || UdpSocket::bind(address).expect("a free port"))
     });
-    sender.connect(receiver.local_addr().unwrap()).unwrap();
+    sender
+        .connect(receiver.local_addr().expect("a bound socket"))
+        .expect("a route");
     let timeout = Duration::from_millis(200);
-    receiver.set_read_timeout(Some(timeout)).unwrap();
+    receiver
+        .set_read_timeout(Some(timeout))
+        .expect("a valid timeout");
     let mut lost = 0;
     // A batch fits into the receive buffer.
     for _ in 0..10 {
         for _ in 0..100 {
-            sender.send(b"x").unwrap();
+            sender.send(b"x").expect("the datagram is sent");
         }
         let arrived = (0..100).take_while(|_| receiver.recv(&mut [0]).is_ok());
         lost += 100 - arrived.count();
