@@ -289,6 +289,9 @@ pub(crate) const PEER_STATUS_AGE_MAX: Duration = Duration::from_secs(4);
 /// look like a slow network.
 pub(crate) const ROUND_TRIP_SAMPLES: usize = 3;
 
+/// The round trips of a call on a new connection: TCP, TLS and the call itself.
+pub(crate) const CONNECTION_ROUND_TRIPS: u32 = 3;
+
 /// Causes from an unreachable member's last report that its status repeats.
 pub(crate) const LAST_CAUSES_MAX: usize = 3;
 

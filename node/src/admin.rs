@@ -51,6 +51,7 @@ mod vulnerabilities;
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use roadstead_cluster::Metadata;
 use roadstead_proto::rpc::admin::administration_server::AdministrationServer;
@@ -92,7 +93,6 @@ use self::limits::{
 };
 pub(crate) use self::listener::{RemoteListener, STARTING, Waiting};
 use self::reflection::reflection;
-pub(crate) use self::removal::Departure;
 use crate::base::net::Bound;
 use crate::base::net::traffic::Traffic;
 use crate::base::telemetry::{Metrics, logs};
@@ -170,7 +170,8 @@ pub(crate) struct Exposure {
     pub(crate) remote: Option<RemoteListener>,
     /// Receives the client connections that sick members forward to the peer port.
     pub(crate) traffic: Traffic,
-    pub(crate) departure: Departure,
+    /// `cluster.drain.notice`
+    pub(crate) drain_notice: Duration,
     /// Where commands reach the registry API.
     pub(crate) registry_url: String,
 }
@@ -238,7 +239,7 @@ impl Administration {
             requires_auth,
             remote,
             traffic,
-            departure,
+            drain_notice,
             registry_url,
         } = exposure;
         let Features {
@@ -300,7 +301,7 @@ impl Administration {
         let departures = DeparturesServer::new(removal::Service {
             tools: tools.clone(),
             traffic: traffic.clone(),
-            departure,
+            notice: drain_notice,
         });
         let service = AdministrationServer::new(Service {
             tools,

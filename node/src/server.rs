@@ -187,8 +187,8 @@ async fn serve(
         webhooks: Endpoints::new(&config.notifications)
             .map_err(|error| Stopped::Config(with_causes(&error)))?,
         directories,
+        metrics: closing.new_metrics(),
         closing,
-        metrics: Arc::new(Metrics::new()),
         config: *config,
         capacity,
         runtime,

@@ -24,8 +24,9 @@ pub(super) enum Leader {
 }
 
 impl Metadata {
-    /// See `LocalNode::allow`.
-    pub(super) fn allow(&self, timeout: Duration) -> Duration {
+    /// Returns the timeout for something that involves other nodes, given the one for the default
+    /// timing. A network that needs a longer election timeout needs this one to be longer too.
+    pub fn allow(&self, timeout: Duration) -> Duration {
         self.shared.local.allow(timeout)
     }
 

@@ -312,15 +312,21 @@ impl Metadata {
             let metrics = metrics.borrow_watched();
             metrics.replication.clone().unwrap_or_default()
         };
-        let alive = others.into_iter().filter(|node| self.is_responsive(*node));
+        // A draining node would only have to hand over again, possibly without a quorum.
+        let status_of = |node: &u64| self.polled_status(*node).unwrap_or_default();
+        let alive = others
+            .into_iter()
+            .filter(|node| self.is_responsive(*node) && !status_of(node).is_draining);
+        // A read-only leader does not archive the metadata.
         let rank = |node: &u64| {
-            (
-                !self.is_deferring(*node),
-                matched.get(node).copied().flatten(),
-            )
+            let report = status_of(node).report.unwrap_or_default();
+            let position = matched.get(node).copied().flatten();
+            (!report.is_deferring, !report.is_read_only, position)
         };
         alive.max_by_key(rank).ok_or_else(|| {
-            Status::failed_precondition("cannot transfer leadership: no other voter is reachable")
+            Status::failed_precondition(
+                "cannot transfer leadership: no other voter is reachable, except draining ones",
+            )
         })
     }
 

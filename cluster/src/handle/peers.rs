@@ -19,7 +19,8 @@ use tonic::Status;
 use super::Metadata;
 use crate::consensus::Peer;
 use crate::limits::{
-    DESCRIBE_TIME, LAST_CAUSES_MAX, PEER_POLL_INTERVAL, PEER_STATUS_AGE_MAX, ROUND_TRIP_SAMPLES,
+    CONNECTION_ROUND_TRIPS, DESCRIBE_TIME, INTRODUCE_TIME, LAST_CAUSES_MAX, PEER_POLL_INTERVAL,
+    PEER_STATUS_AGE_MAX, ROUND_TRIP_SAMPLES, SLACK_MAX,
 };
 use crate::milliseconds;
 use crate::network::calls;
@@ -85,10 +86,13 @@ impl Polls {
         connection.or_else(|| self.status.as_ref()?.result.as_ref().err())
     }
 
+    fn round_trip(&self) -> Duration {
+        self.round_trips.into_iter().min().unwrap_or_default()
+    }
+
     fn link(&self, node: u64) -> Option<Link> {
         let (status, connection) = (self.status.as_ref()?, self.connection.as_ref()?);
-        let quickest = self.round_trips.iter().min();
-        let round_trip = quickest.filter(|_| status.result.is_ok());
+        let round_trip = status.result.is_ok().then(|| self.round_trip());
         let failing = self.failing_since.map(|since| since.elapsed());
         Some(Link {
             node,
@@ -96,7 +100,7 @@ impl Polls {
             age_ms: milliseconds(status.started.min(connection.started).elapsed()),
             failing_ms: failing.map_or(0, milliseconds),
             is_connected: status.result.is_ok(),
-            round_trip_ms: round_trip.copied().map_or(0, milliseconds),
+            round_trip_ms: round_trip.map_or(0, milliseconds),
         })
     }
 }
@@ -185,13 +189,21 @@ impl Metadata {
         others.map(|(node, peer)| (*node, peer.clone())).collect()
     }
 
+    /// Extends a timeout for a member's link, so that a slow member is not taken for a lost one.
+    fn allow_for(&self, node: u64, timeout: Duration) -> Duration {
+        let round_trip = self.shared.peers.polls().get(&node).map(Polls::round_trip);
+        let extension = round_trip.unwrap_or_default() * CONNECTION_ROUND_TRIPS;
+        self.allow(timeout).max(timeout + extension.min(SLACK_MAX))
+    }
+
     /// Returns a member's recent status, with its times advanced to the present.
     pub(super) fn polled_status(&self, node: u64) -> Result<NodeStatus, String> {
+        let age_max = self.allow_for(node, PEER_STATUS_AGE_MAX);
         let polls = self.shared.peers.polls();
         let attempt = polls.get(&node).and_then(|polls| polls.status.as_ref());
         let attempt = attempt.ok_or(NOT_POLLED)?;
         let (mut status, age) = (attempt.result.clone()?, attempt.started.elapsed());
-        if age > self.allow(PEER_STATUS_AGE_MAX) {
+        if age > age_max {
             return Err(NOT_POLLED.to_owned());
         }
         advance(&mut status, milliseconds(age));
@@ -205,11 +217,6 @@ impl Metadata {
             report.relayed.clear();
         }
         Some(status)
-    }
-
-    pub(super) fn is_deferring(&self, node: u64) -> bool {
-        let report = self.polled_status(node).ok().and_then(|it| it.report);
-        report.is_some_and(|it| it.is_deferring)
     }
 
     /// Returns whether a majority of the voters has responded to a poll after `since`.
@@ -227,10 +234,10 @@ impl Metadata {
     pub(super) async fn describe_peer(&self, there: &(u64, Peer)) -> Result<NodeStatus, String> {
         self.shared.local.followers.check(there.0)?;
         let unreachable = self.shared.peers.unreachable();
-        let described = self
-            .shared
-            .calls
-            .describe(there, unreachable, self.allow(DESCRIBE_TIME));
+        let described =
+            self.shared
+                .calls
+                .describe(there, unreachable, self.allow_for(there.0, DESCRIBE_TIME));
         described.await.map_err(|status| reason(&status))
     }
 
@@ -273,7 +280,9 @@ impl Metadata {
                     .record_status(started, result);
             }
             Part::Connection => {
-                let result = match calls::introduce(&there.1.address, &self.shared.local).await {
+                let limit = self.allow_for(node, INTRODUCE_TIME);
+                let found = calls::introduce_within(limit, &there.1.address, &self.shared.local);
+                let result = match found.await {
                     Ok(found) if found.instance == there.1.instance => Ok(()),
                     Ok(_) => Err("another node responds at its address".to_owned()),
                     Err(status) => Err(reason(&status)),

@@ -98,8 +98,16 @@ pub(crate) async fn introduce(
     address: &str,
     local: &LocalNode,
 ) -> Result<IntroduceResponse, Status> {
+    introduce_within(local.allow(INTRODUCE_TIME), address, local).await
+}
+
+/// Like [`introduce`], with another timeout.
+pub(crate) async fn introduce_within(
+    limit: Duration,
+    address: &str,
+    local: &LocalNode,
+) -> Result<IntroduceResponse, Status> {
     let mut client = client(address, local)?;
-    let limit = local.allow(INTRODUCE_TIME);
     with_timeout(limit, client.introduce(IntroduceRequest {})).await
 }
 

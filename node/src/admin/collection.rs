@@ -68,7 +68,9 @@ pub(super) async fn leader_status(tools: &Tools) -> Option<CollectionStatus> {
         let mut client = AdministrationClient::new(leader);
         client.get_collection_status(request).await.ok()
     };
-    let status = timeout(LEADER_STATUS_TIMEOUT, fetch).await.ok()??;
+    let status = timeout(tools.metadata.allow(LEADER_STATUS_TIMEOUT), fetch)
+        .await
+        .ok()??;
     Some(status.into_inner()).filter(|status| status.is_leader)
 }
 

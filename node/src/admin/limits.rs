@@ -42,10 +42,14 @@ pub(crate) const PUBLIC_MESSAGE_BYTES_MAX: usize = 4 << 10;
 pub(crate) const QUORUM_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a follower waits for the leader's part of the GC status.
-pub(crate) const LEADER_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const LEADER_STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a removal asks the member whether its clients have left.
 pub(super) const WITHDRAW_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a removal waits for that. Together with the change itself, it must fit into the time
+/// that the CLI waits for a response.
+pub(super) const WITHDRAW_TIME_MAX: Duration = Duration::from_mins(1);
 
 /// How long that member may take to release its uploads.
 pub(super) const WITHDRAW_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -8,10 +8,12 @@ use roadstead_proto::rpc::peer::change_request::Change;
 use roadstead_proto::rpc::peer::departures_client::DeparturesClient;
 use roadstead_proto::rpc::peer::departures_server::Departures;
 use roadstead_proto::rpc::peer::{WithdrawRequest, WithdrawResponse};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Request, Response, Status};
 
-use super::limits::{WITHDRAW_CALL_TIMEOUT, WITHDRAW_POLL_INTERVAL, WITHDRAW_RELEASE_TIMEOUT};
+use super::limits::{
+    WITHDRAW_CALL_TIMEOUT, WITHDRAW_POLL_INTERVAL, WITHDRAW_RELEASE_TIMEOUT, WITHDRAW_TIME_MAX,
+};
 use super::{Tools, cluster};
 use crate::base::conditions::members::status_of;
 use crate::base::conditions::tolerance::removal_objection;
@@ -30,7 +32,7 @@ pub(super) async fn remove(tools: &Tools, node: u64) -> Result<(), Status> {
         && leaves_a_quorum(&status, node)
         && let Err(error) = withdraw(tools, member).await
     {
-        // It has stopped, or its release does not know the call.
+        // It has stopped, its release does not know the call, or clients ignore its readiness.
         tracing::warn!(node, %error, "cannot move clients away before the removal");
     }
     cluster::change(tools, Change::Remove(node)).await
@@ -47,7 +49,8 @@ fn leaves_a_quorum(status: &ClusterStatus, node: u64) -> bool {
 
 async fn withdraw(tools: &Tools, member: &Member) -> Result<(), Source> {
     let mut client = DeparturesClient::new(tools.metadata.admin_channel(&member.address)?);
-    loop {
+    let deadline = Instant::now() + WITHDRAW_TIME_MAX;
+    while Instant::now() < deadline {
         let response = client.withdraw(WithdrawRequest { node: member.node });
         if timeout(WITHDRAW_CALL_TIMEOUT, response)
             .await??
@@ -58,15 +61,7 @@ async fn withdraw(tools: &Tools, member: &Member) -> Result<(), Source> {
         }
         sleep(WITHDRAW_POLL_INTERVAL).await;
     }
-}
-
-/// How long a node waits for its clients to leave.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Departure {
-    /// `cluster.drain.notice`
-    pub(crate) notice: Duration,
-    /// The time that requests in flight may take after that.
-    pub(crate) timeout: Duration,
+    Err(format!("it still has clients after {WITHDRAW_TIME_MAX:?}").into())
 }
 
 /// The side of the member that is being removed.
@@ -74,7 +69,8 @@ pub(crate) struct Departure {
 pub(super) struct Service {
     pub(super) tools: Tools,
     pub(super) traffic: Traffic,
-    pub(super) departure: Departure,
+    /// `cluster.drain.notice`
+    pub(super) notice: Duration,
 }
 
 #[tonic::async_trait]
@@ -89,11 +85,7 @@ impl Departures for Service {
                 "the request is for node {meant}, but this is node {own}"
             )));
         }
-        let Departure {
-            notice,
-            timeout: limit,
-        } = self.departure;
-        let is_done = self.traffic.withdrawal().request(notice, limit);
+        let is_done = self.traffic.withdrawal().request(self.notice);
         self.traffic.set_route(Route::Leaving);
         if is_done {
             // Another node copies an upload that was not released.

@@ -95,7 +95,7 @@ pub(super) struct Quorum(pub(super) Metadata);
 #[tonic::async_trait]
 impl Probe for Quorum {
     async fn get_quorum(&self, _: Request<GetQuorumRequest>) -> RpcResult<GetQuorumResponse> {
-        let read = timeout(QUORUM_PROBE_TIMEOUT, self.0.read(|_| Ok(()))).await;
+        let read = timeout(self.0.allow(QUORUM_PROBE_TIMEOUT), self.0.read(|_| Ok(()))).await;
         let has_quorum = matches!(read, Ok(Ok(())));
         Ok(Response::new(GetQuorumResponse { has_quorum }))
     }

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::limits::{CLOSE_TIMEOUT, RELEASE_TIMEOUT};
 use crate::base::runtime::lock;
+use crate::base::telemetry::Metrics;
 
 /// What a node has started that would outlive it. Clones share their state.
 #[derive(Debug, Clone, Default)]
@@ -21,11 +22,19 @@ pub(super) struct Closing(Arc<Mutex<Started>>);
 struct Started {
     metadata: Option<Metadata>,
     arbiters: Vec<ArbiterHandle>,
+    metrics: Option<Arc<Metrics>>,
 }
 
 impl Closing {
     pub(super) fn own_metadata(&self, metadata: Metadata) {
         lock(&self.0).metadata = Some(metadata);
+    }
+
+    /// Creates the node's metrics.
+    pub(super) fn new_metrics(&self) -> Arc<Metrics> {
+        let metrics = Arc::new(Metrics::new());
+        lock(&self.0).metrics = Some(Arc::clone(&metrics));
+        metrics
     }
 
     /// Starts a thread for actors.
@@ -37,7 +46,11 @@ impl Closing {
 
     /// Stops everything, however far the node has come. The node must have dropped its own handles.
     pub(super) fn close(self, runtime: Runtime) {
-        let Started { metadata, arbiters } = std::mem::take(&mut *lock(&self.0));
+        let Started {
+            metadata,
+            arbiters,
+            metrics,
+        } = std::mem::take(&mut *lock(&self.0));
         for arbiter in arbiters {
             arbiter.stop();
         }
@@ -50,6 +63,9 @@ impl Closing {
         }
         // Nothing that a hung store call could still do was acknowledged.
         runtime.shutdown_timeout(RELEASE_TIMEOUT);
+        if let Some(metrics) = metrics {
+            metrics.clear_sources();
+        }
         if metadata.is_some_and(|metadata| !close_databases(metadata)) {
             tracing::warn!("timed out closing the metadata; all acknowledged writes are on disk");
         }

@@ -59,6 +59,9 @@ pub(super) const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the leader checks its queues.
 pub(super) const BACKLOG_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The requests of one such check. Each may take an interval.
+pub(super) const BACKLOG_REQUESTS: u32 = 3;
+
 /// How often a cluster member tests its disk and the store, and any node after a failure.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -82,7 +85,7 @@ pub(super) const STORE_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const SICK_AFTER: Duration = Duration::from_millis(2_500);
 
 /// The round trips by which such a report may be older. Two polls of a link take this many at most.
-pub(super) const FRESH_ROUND_TRIPS: u64 = 4;
+pub(super) const FRESH_ROUND_TRIPS: u64 = 6;
 
 /// How long a sick node must be well before it takes clients again.
 pub(super) const WELL_AFTER: Duration = Duration::from_secs(5);

@@ -241,14 +241,11 @@ impl Serving {
             requires_auth: config.cluster.admin_access.requires_auth,
             remote: listeners.remote_administration,
             traffic: shared.traffic.clone(),
-            departure: admin::Departure {
-                notice: config
-                    .cluster
-                    .group
-                    .as_ref()
-                    .map_or(Duration::ZERO, |it| it.drain.notice),
-                timeout: config.http.drain_timeout,
-            },
+            drain_notice: config
+                .cluster
+                .group
+                .as_ref()
+                .map_or(Duration::ZERO, |group| group.drain.notice),
             registry_url: super::listeners::registry_url(&config.http, &listeners.http),
         };
         let administration = Administration::start_with(

@@ -41,7 +41,8 @@ macro_rules! kinds {
 kinds! {
     NO_QUORUM: "no_quorum", "quorum", Error,
         "No majority of the voters responds.",
-        "start the missing nodes; if they are lost, restore the cluster (docs/guides/backup.md)";
+        "start the missing nodes; if they run, check the network, and ask one of them. For nodes \
+         that have lost their data, see docs/runbook.md#roadsteadnoleader";
     NODE_UNREACHABLE: "node_unreachable", "quorum", Error,
         "A member does not respond. The cause repeats the errors that it last reported.",
         "start it and check the network, or replace it (docs/guides/operations.md)";

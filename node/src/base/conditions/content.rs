@@ -85,9 +85,9 @@ pub(super) fn archive(cluster: &ClusterStatus, found: &mut Found) {
     let (kind, cause) = match &leader.archive {
         None if is_starting(leader) => return,
         None if is_read_only(leader) => {
-            if let Some(writable) =
-                statuses(cluster).find(|it| !is_read_only(it) && !is_starting(it))
-            {
+            let is_writable =
+                |it: &&NodeStatus| !is_read_only(it) && !is_starting(it) && !it.is_draining;
+            if let Some(writable) = statuses(cluster).find(is_writable) {
                 let cause = format!(
                     "the leader is read-only, so pushes to node {} are not archived",
                     writable.node

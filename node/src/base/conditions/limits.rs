@@ -28,6 +28,10 @@ pub(super) const LINK_FAILURE_MIN: Duration = Duration::from_secs(3);
 /// The round trip for which the default timing is meant, in milliseconds.
 pub(super) const DEFAULT_ROUND_TRIP_MS: u64 = 200;
 
+/// How many times as slow as the others a node must be to be sick. Nodes that are all short of CPU
+/// time would otherwise step aside in turn.
+pub(super) const SLOW_LINK_FACTOR: u64 = 3;
+
 /// Election timeouts that a request should be able to wait: an election takes up to three.
 pub(super) const PROPOSAL_ELECTIONS: u64 = 4;
 

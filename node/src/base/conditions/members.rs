@@ -129,6 +129,9 @@ fn isolation(cluster: &ClusterStatus, found: &mut Found) {
         {
             continue;
         }
+        if slow_links::slow_link(status, leader.node).is_some() {
+            continue;
+        }
         let has_started = status.uptime_ms >= milliseconds(LINK_FAILURE_MIN);
         let hears_nothing = has_started && status.report.as_ref().is_some_and(|it| !it.has_leader);
         let cannot_call = broken_link(status, leader).is_some_and(|it| !it.is_connected);

@@ -6,7 +6,7 @@ use roadstead_proto::rpc::peer::{Link, NodeStatus};
 
 use super::Found;
 use super::catalog::PEER_LINK_SLOW;
-use super::limits::{DEFAULT_ROUND_TRIP_MS, PROPOSAL_ELECTIONS};
+use super::limits::{DEFAULT_ROUND_TRIP_MS, PROPOSAL_ELECTIONS, SLOW_LINK_FACTOR};
 use super::members::{active_leader, has_quorum, link, status_of, statuses};
 use crate::config::limits::PROPOSAL_TIMEOUT;
 
@@ -21,24 +21,32 @@ pub(super) fn slow_link(from: &NodeStatus, to: u64) -> Option<&Link> {
     link(from, to).filter(|link| is_slow(from, link))
 }
 
-/// Returns whether a node reaches a majority of the voters quickly, counting itself.
-fn has_quick_majority(cluster: &ClusterStatus, from: &NodeStatus) -> bool {
-    let is_quick = |to: u64| {
-        to == from.node || link(from, to).is_some_and(|it| it.is_connected && !is_slow(from, it))
+/// Returns the round trip in which a node reaches a majority of the voters, counting itself, unless
+/// that is too slow.
+fn majority_round_trip_ms(cluster: &ClusterStatus, from: &NodeStatus) -> Option<u64> {
+    let round_trip_to = |to: u64| {
+        let quick = link(from, to).filter(|it| it.is_connected && !is_slow(from, it));
+        quick
+            .map(|it| it.round_trip_ms)
+            .or((to == from.node).then_some(0))
     };
     let voters = cluster.members.iter().filter(|member| member.is_voter);
-    voters.clone().filter(|voter| is_quick(voter.node)).count() > voters.count() / 2
+    let mut round_trips = Vec::from_iter(voters.clone().filter_map(|it| round_trip_to(it.node)));
+    round_trips.sort_unstable();
+    round_trips.get(voters.count() / 2).copied()
 }
 
-/// Returns whether clients would be served better without `from`, because of its link to `to`.
-fn is_sickness(cluster: &ClusterStatus, from: &NodeStatus, to: u64) -> bool {
-    let is_well_connected = |status: &NodeStatus| has_quick_majority(cluster, status);
+/// Returns whether clients would be served better without `from`, because of a slow link.
+fn is_sickness(cluster: &ClusterStatus, from: &NodeStatus, link: &Link) -> bool {
+    let does_better = |other: &NodeStatus| {
+        let round_trip_ms = majority_round_trip_ms(cluster, other);
+        round_trip_ms.is_some_and(|it| it * SLOW_LINK_FACTOR <= link.round_trip_ms)
+    };
     let voters = cluster.members.iter().filter(|member| member.is_voter);
-    let is_left_behind =
-        !is_well_connected(from) && voters.filter_map(status_of).any(is_well_connected);
+    let is_left_behind = majority_round_trip_ms(cluster, from).is_none()
+        && voters.filter_map(status_of).any(does_better);
     is_left_behind
-        || active_leader(cluster)
-            .is_some_and(|leader| leader.node == to && is_well_connected(leader))
+        || active_leader(cluster).is_some_and(|it| it.node == link.node && does_better(it))
 }
 
 pub(super) fn check(cluster: &ClusterStatus, found: &mut Found) {
@@ -48,9 +56,9 @@ pub(super) fn check(cluster: &ClusterStatus, found: &mut Found) {
         return;
     };
     for (from, to, link) in slow {
-        let is_sick = is_sickness(cluster, from, to.node);
+        let is_sick = is_sickness(cluster, from, link);
         let is_fault_of_peer =
-            slow_link(to, from.node).is_some() && is_sickness(cluster, to, from.node);
+            slow_link(to, from.node).is_some_and(|back| is_sickness(cluster, to, back));
         if is_fault_of_peer && !is_sick {
             continue;
         }
@@ -117,6 +125,15 @@ mod tests {
             }
             assert_eq!(summary(&cluster), expected, "{links:?}");
         }
+    }
+
+    #[test]
+    fn a_node_that_is_little_slower_than_the_others_is_not_sick() {
+        let mut cluster = cluster(3);
+        for (one, other, round_trip_ms) in [(1, 2, 400), (1, 3, 500), (2, 3, 300)] {
+            delay(&mut cluster, one, other, round_trip_ms);
+        }
+        assert_eq!(summary(&cluster), "1>2 1>3 2>1 3>1");
     }
 
     #[test]

@@ -219,9 +219,11 @@ async fn open(
         .metadata_mut()
         .insert(CLIENT, client.to_string().parse()?);
     let mut relay = RelayClient::new(metadata.admin_channel(member)?);
-    Ok(timeout(ACCEPT_TIMEOUT, relay.forward(request))
-        .await??
-        .into_inner())
+    Ok(
+        timeout(metadata.allow(ACCEPT_TIMEOUT), relay.forward(request))
+            .await??
+            .into_inner(),
+    )
 }
 
 /// Reads until the end or an error. HTTP's framing detects a truncated message.

@@ -22,7 +22,6 @@ pub(crate) struct Withdrawal {
 
 #[derive(Debug, Clone, Copy)]
 struct Progress {
-    began: Instant,
     requested: Instant,
     last_client: Instant,
 }
@@ -47,23 +46,21 @@ impl Withdrawal {
         lock(&self.progress).is_some_and(|progress| progress.requested.elapsed() < LEASE)
     }
 
-    /// Starts or extends the withdrawal. Returns whether it is done: no connection is open and no
-    /// client has come for `notice`, or `timeout` has passed after the first `notice`.
-    pub(crate) fn request(&self, notice: Duration, timeout: Duration) -> bool {
+    /// Starts or extends the withdrawal. Returns whether it is done: no connection is open, and no
+    /// client has come for `notice`.
+    pub(crate) fn request(&self, notice: Duration) -> bool {
         let (now, mut progress) = (Instant::now(), lock(&self.progress));
         progress.take_if(|progress| progress.requested.elapsed() >= LEASE);
         let progress = progress.get_or_insert_with(|| {
             tracing::info!("moving clients away before this node is removed");
             Progress {
-                began: now,
                 requested: now,
                 last_client: now,
             }
         });
         progress.requested = now;
         let is_idle = Arc::strong_count(&self.connections) == 1;
-        (is_idle && progress.last_client.elapsed() >= notice)
-            || progress.began.elapsed() >= notice + timeout
+        is_idle && progress.last_client.elapsed() >= notice
     }
 }
 
@@ -84,7 +81,7 @@ mod tests {
                 withdrawal.note_client();
             }
             connection.take_if(|_| second >= connection_until);
-            if withdrawal.request(5 * SECOND, 60 * SECOND) {
+            if withdrawal.request(5 * SECOND) {
                 return Some(second);
             }
             advance(SECOND).await;
@@ -93,19 +90,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn waits_for_the_last_client_and_connection_but_not_forever() {
+    async fn waits_for_the_last_client_and_connection() {
         assert_eq!(done_after(0, 0).await, Some(5));
         assert_eq!(done_after(8, 0).await, Some(13));
         assert_eq!(done_after(0, 40).await, Some(40));
-        assert_eq!(done_after(99, 99).await, Some(65));
+        assert_eq!(done_after(99, 99).await, None);
     }
 
     #[tokio::test(start_paused = true)]
     async fn ends_when_it_is_no_longer_requested() {
         let withdrawal = Withdrawal::default();
-        assert!(!withdrawal.request(SECOND, SECOND) && withdrawal.is_requested());
+        assert!(!withdrawal.request(SECOND) && withdrawal.is_requested());
         advance(LEASE).await;
         assert!(!withdrawal.is_requested());
-        assert!(!withdrawal.request(SECOND, SECOND), "it starts again");
+        assert!(!withdrawal.request(SECOND), "it starts again");
     }
 }

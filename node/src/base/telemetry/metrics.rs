@@ -290,6 +290,13 @@ impl Metrics {
         lock(&self.sources.features).insert(name, Arc::new(source));
     }
 
+    /// Drops the components that scrapes read. They also report to these metrics, so neither would
+    /// ever be dropped otherwise.
+    pub(crate) fn clear_sources(&self) {
+        lock(&self.sources.raft).take();
+        lock(&self.sources.features).clear();
+    }
+
     /// Encodes all metrics in the format of [`CONTENT_TYPE`].
     #[must_use]
     pub fn encode(&self) -> String {

@@ -13,7 +13,7 @@ use crate::base::format::{age, count};
 use crate::base::integrity::ownership::{self, Refusal};
 use crate::content::in_use::silence_ms;
 use crate::maintenance::verify::scrub::Scrub;
-use crate::server::limits::BACKLOG_INTERVAL;
+use crate::server::limits::{BACKLOG_INTERVAL, BACKLOG_REQUESTS};
 use crate::supply_chain::scan_queue;
 
 /// Runs until Raft stops. `admin` is this node's admin API.
@@ -36,7 +36,8 @@ pub(in crate::server) async fn watch_backlogs(
         }
         content::scrub(scrub.status(), &mut found);
         let level = metadata.feature_level().unwrap_or_default();
-        let backlogs = timeout(BACKLOG_INTERVAL, Box::pin(fetch(admin.clone(), level))).await;
+        let limit = metadata.allow(BACKLOG_INTERVAL) * BACKLOG_REQUESTS;
+        let backlogs = timeout(limit, Box::pin(fetch(admin.clone(), level))).await;
         let backlogs = backlogs.unwrap_or_else(|_| Backlogs::unavailable("the request timed out"));
         backlogs.check(&mut found);
         if level >= scans::LEVEL {
