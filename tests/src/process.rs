@@ -293,11 +293,14 @@ impl Registry {
         }
     }
 
-    /// Sends `SIGTERM` and waits for the process to exit.
+    /// Sends `SIGTERM` and waits for the process to exit. No feature may keep the metadata open.
     #[track_caller]
     pub fn stop(&mut self) -> ExitStatus {
         self.signal(Signal::TERM);
-        self.wait_for_exit()
+        let status = self.wait_for_exit();
+        let logs = self.logs();
+        assert!(!logs.contains("timed out closing the metadata"), "{logs}");
+        status
     }
 
     /// Kills the process with `SIGKILL`, simulating a crash.

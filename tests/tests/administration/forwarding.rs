@@ -1,4 +1,4 @@
-//! Calls that only the leader can run work through every node.
+//! Calls that another node must run work through every node.
 
 use std::fs;
 
@@ -7,6 +7,7 @@ use roadstead_tests::tls::Authority;
 use roadstead_tests::visitor::{Visitor, text};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Group, Registry, Setup};
+use tonic::Code;
 use tonic::transport::Endpoint;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -124,4 +125,44 @@ fn health_is_served_on_the_peer_port_and_fails_during_a_drain() {
         }
     });
     run_cli(node, &["cluster", "status"]).expect_exit(0);
+}
+
+#[test]
+fn a_sick_node_passes_admin_calls_on_with_the_rights_of_their_caller() {
+    let ca = Authority::new();
+    let [certificate, key] = ["tls.crt", "tls.key"].map(|name| ca.file(name).display().to_string());
+    let mut group = Group::prepare_with(3, |_| {
+        format!("forward: true\nadmin:\n  tls: {{certificate: '{certificate}', key: '{key}'}}")
+    });
+    group.nodes[0].variable("REGISTRY_STORAGE_RESERVE", "1000TiB");
+    for node in &mut group.nodes {
+        remote::expose(node, ACCESS);
+        node.spawn();
+    }
+    group.wait_until_ready();
+    let (sick, id) = (&group.nodes[0], group.id(0));
+    group.client(1).repository("team/app").push_image("v1", 1);
+    sick.wait_for_log(&["node is sick"]);
+    let [vera, root] = ["vera", "root"].map(|it| Operator::logged_in(sick, &ca, it));
+
+    // The full node would refuse the copy.
+    until("a healthy node copies the image", LONG, || {
+        let output = root.run("image copy team/app:v1 other/app:v1");
+        (output.code == Some(0)).then_some(())
+    });
+    vera.run("repository list").expect_exit(0);
+    vera.run("gc run").expect_failure(7, &["operator role"]);
+    assert_eq!(vera.json("cluster status")["answered_by"].to_string(), id);
+    let client = ca.builder().http2_prior_knowledge().build().unwrap();
+    let method = "roadstead.admin.v1.Administration/ListRepositories";
+    for credentials in [None, Some(remote::basic("root", "wrong"))] {
+        for prefix in ["", "/relayed"] {
+            let url = format!("{}{prefix}/{method}", remote::url(sick));
+            let code = remote::probe(&client, &url, credentials.as_deref());
+            assert!(
+                matches!(code, Some(Code::Unauthenticated | Code::ResourceExhausted)),
+                "{url}: {code:?}"
+            );
+        }
+    }
 }

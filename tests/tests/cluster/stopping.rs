@@ -5,8 +5,9 @@ use std::process::{Command, Stdio};
 use std::thread;
 
 use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
+use roadstead_tests::raw::Raw;
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Group, Registry, Setup, process};
+use roadstead_tests::{Group, Registry, Setup, fixture, process};
 use serde_json::{Value, json};
 
 /// Runs `roadstead cluster` on a pseudo-terminal and types `response`.
@@ -105,4 +106,62 @@ fn terminal_is_asked_before_a_removal_and_before_an_unsafe_drain() {
     });
     on_terminal(&group.nodes[0], &format!("{drain} --yes"), "n").expect_exit(0);
     group.nodes[1].wait_for_exit();
+}
+
+#[test]
+fn a_node_finishes_its_transfers_as_a_voter_before_it_is_removed() {
+    let mut group = Group::start(3);
+    let leader = group.leader();
+    let leaving = (leader + 1) % 3;
+    let (id, host) = (group.id(leaving), group.nodes[leaving].address());
+    let content = fixture::random(1, 32 << 20);
+    let digest = group.client(leader).repository("app").push_blob(&content);
+    let mut download = Raw::connect(&host);
+    download.send(format!(
+        "GET /v2/app/blobs/{digest} HTTP/1.1\r\nHost: {host}\r\n\r\n"
+    ));
+    assert_eq!(download.head().unwrap().unwrap().status, 200);
+    thread::scope(|scope| {
+        let via = &group.nodes[leader];
+        let removal = scope.spawn(|| run_cli(via, &["cluster", "remove", &id]));
+        until("it is being removed", LONG, || {
+            let status = run_cli(via, &["cluster", "status"]).stdout;
+            status.contains("node_draining").then_some(())
+        });
+        group.nodes[leaving]
+            .debug_client()
+            .get("/readyz")
+            .expect(503);
+        ok_to_stop(via, &[]).expect_failure(1, &["needs 2 of 3 voters", "is draining"]);
+        assert!(!removal.is_finished());
+        assert!(download.read(content.len()).unwrap() == content);
+        download.close();
+        removal.join().unwrap().expect_exit(0);
+    });
+    group.nodes[leaving].wait_for_exit();
+}
+
+#[test]
+fn the_last_node_that_accepts_pushes_must_not_stop() {
+    let mut group = Group::start(3);
+    let ids = [0, 1, 2].map(|node| group.id(node));
+    for node in [1, 2] {
+        group.nodes[node].variable("REGISTRY_STORAGE_RESERVE", "1000TiB");
+        group.nodes[node].restart();
+    }
+    let via = &group.nodes[0];
+    for full in &ids[1..] {
+        ok_to_stop(via, &[full, "--wait=30s"]).expect_exit(0);
+    }
+    until("the healthy node is needed", LONG, || {
+        let output = ok_to_stop(via, &[]);
+        assert_eq!(output.code, Some(1), "{output:?}");
+        let words = ["no other node accepts pushes", "low disk space"];
+        words
+            .iter()
+            .all(|it| output.stderr.contains(it))
+            .then_some(())
+    });
+    let status = run_cli(via, &["cluster", "status"]).stdout;
+    assert!(status.contains("failure tolerance 0"), "{status}");
 }

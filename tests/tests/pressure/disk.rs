@@ -1,8 +1,10 @@
 //! Full and nearly full disks.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
+use roadstead_tests::archive::assert_pulls;
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::{digest, index, random};
 use roadstead_tests::wait::{LONG, sleep_unless, until};
@@ -312,4 +314,31 @@ fn full_metadata_disk_loses_no_acknowledged_write() {
         assert_eq!(found.body, image.manifest.bytes());
     }
     repository.push_image("later", 2);
+}
+
+#[test]
+fn a_single_node_starts_on_a_full_disk_and_serves_pulls_and_deletes() {
+    for disk in [Mount::memory(512 << 20), Mount::ext4(512 << 20)] {
+        let mut registry = Registry::start(setup_on(&disk, &disk, "2%"));
+        let image = registry.repository("team/app").push_image("v1", 1);
+        let spare = disk.path().join("metadata/spare");
+        for is_killed in [false, true] {
+            until("the node has a spare file", LONG, || {
+                let blocks = fs::metadata(&spare).ok()?.blocks();
+                (blocks > 0).then_some(())
+            });
+            registry.repository("team/app").push_image("old", 2);
+            if is_killed {
+                registry.kill();
+            } else {
+                registry.stop();
+            }
+            let filler = disk.fill();
+            registry.run();
+            let repository = registry.repository("team/app");
+            assert_pulls(&repository, "v1", &image);
+            repository.delete_manifest("old").expect(202);
+            fs::remove_file(filler).unwrap();
+        }
+    }
 }

@@ -157,3 +157,18 @@ fn a_cancelled_upload_cannot_commit_to_the_old_store() {
     it.must("finish --yes --cancel-uploads");
     upload.put(digest(b"abandoned").as_str(), b"").expect(404);
 }
+
+#[test]
+fn a_stop_during_the_copy_closes_both_databases() {
+    let mut it = Scenario::start();
+    it.must(START_SLOWLY);
+    wait_for_phase(&it.node, "copying");
+    assert!(it.node.stop().success(), "{}", it.node.logs());
+    for database in ["log", "state/1"] {
+        let directory = it.node.directory().join("metadata").join(database);
+        let log = fs::read_to_string(directory.join("LOG")).unwrap();
+        assert!(log.contains("Shutdown complete"), "{database} is open");
+    }
+    it.node.run();
+    it.assert_images();
+}
