@@ -10,9 +10,11 @@ from operations.collection import is_paused
 DISK_LOW_SHARE = 0.15
 
 
-def require_raised(site, name, node_id):
-    wanted = (name, node_id)
-    wait_for(site, f"{name} for node {node_id}", lambda faults: wanted in [(it["name"], it["node"]) for it in faults])
+def require_raised(site, pattern, node_id):
+    def is_raised(faults):
+        return any(re.fullmatch(pattern, it["name"]) and it["node"] == node_id for it in faults)
+
+    wait_for(site, f"{pattern} for node {node_id}", is_raised)
 
 
 def is_unrepaired(world, site, condition):

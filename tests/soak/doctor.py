@@ -18,8 +18,7 @@ CONFIGURED = {
 
 def has_conditions(world):
     """Earlier releases have no conditions."""
-    version = world.cluster.run("--version").stdout.split()[1]
-    return [int(part) for part in version.split(".")[:2]] >= [0, 4]
+    return world.is_at_least(0, 4)
 
 
 def wait_for(site, what, accepts):

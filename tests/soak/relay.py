@@ -1,8 +1,10 @@
-"""A TCP relay that balances over servers, and can go down or cut connections."""
+"""A TCP relay that balances over servers, and can go down, or cut or delay connections."""
 
 import contextlib
+import functools
 import socket
 import threading
+import time
 
 
 def nobody(_connection):
@@ -19,6 +21,7 @@ class Relay:
         self.cuts = 0
         self._targets = targets
         self._refuses = nobody
+        self._delays = nobody
         self._clients = set()
         self._listener = socket.create_server(address)
         threading.Thread(target=self._accept, daemon=True).start()
@@ -43,6 +46,15 @@ class Relay:
         finally:
             self.limit = None
 
+    @contextlib.contextmanager
+    def delaying(self, seconds, selects=lambda _connection: True):
+        """Delays each direction of the selected connections by `seconds`, and by up to twice that while they are busy."""
+        self._delays = functools.cache(lambda connection: selects(connection) and seconds)
+        try:
+            yield
+        finally:
+            self._delays = nobody
+
     def _accept(self):
         while True:
             client, _ = self._listener.accept()
@@ -60,17 +72,19 @@ class Relay:
                 return
             with server:
                 self._clients.add(client)
-                responses = threading.Thread(target=self._copy, args=(server, client), daemon=True)
+                responses = threading.Thread(target=self._copy, args=(server, client, client), daemon=True)
                 responses.start()
-                self._copy(client, server)
+                self._copy(client, server, client)
                 responses.join()
                 self._clients.remove(client)
 
-    def _copy(self, source, sink):
+    def _copy(self, source, sink, client):
         carried = 0
         with contextlib.suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while (data := source.recv(65536)) and not self._refuses(source):
+                if delay := self._delays(client):
+                    time.sleep(delay)
                 if (limit := self.limit) is not None:
                     if carried + len(data) > limit:
                         sink.sendall(data[: max(limit - carried, 0)])

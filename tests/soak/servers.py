@@ -32,7 +32,7 @@ class Process:
         self.config = world.directory / f"{name}.yml"
         self.log = world.directory / f"{name}.log"
         self.is_paused = False
-        self._process = None
+        self._process, self._may_exit = None, False
         world.processes.append(self)
 
     def configure(self, config):
@@ -57,8 +57,16 @@ class Process:
         """What the process has logged since its last start."""
         return self.log.read_bytes()[self._log_start :].decode(errors="replace")
 
+    @contextlib.contextmanager
+    def exiting(self):
+        """Within the block, the process may exit by itself. Afterwards, it counts as stopped."""
+        self._may_exit = True
+        yield
+        self.end()
+        self._may_exit = False
+
     def must_run(self):
-        if self.has_exited:
+        if self.has_exited and not self._may_exit:
             raise Failure(f"{self.name} exited with {self._process.returncode}: {self.output().strip()[-600:]}")
 
     def send_signal(self, number):
@@ -133,6 +141,11 @@ class Node(Process):
         self.admin, self.remote, self.peer, self.debug = (world.new_address() for _ in range(4))
         self.datadir = world.directory / name
         self.slow_fsync_file = world.directory / f"{name}.slow-fsync"
+        # With a relay, peers still connect to `peer`, but the node listens elsewhere.
+        self.peer_listener, self.peer_relay = self.peer, None
+
+    def relay_peers(self, address):
+        self.peer_listener, self.peer_relay = address, Relay(self.peer, lambda: [address])
 
     def has_connection(self, connection):
         """Whether this node has the other end of a local TCP connection."""
@@ -161,6 +174,10 @@ class Site(Registry):
         nodes = [Node(world, f"{name}{number + 1}") for number in range(size)]
         super().__init__(world, name, nodes, world.authorization)
         self.is_cluster = size > 1
+        # Only where it is needed, because a relay hides the refused connections that start an early election.
+        if self.is_cluster and "sickness" in world.features:
+            for node in nodes:
+                node.relay_peers(world.new_address())
         # The directories of the bucket that are its store and, during a move, `storage.next`.
         self.root, self.next_root = name, None
         self.store = Relay(world.new_address(), lambda: [world.bucket.address])
@@ -186,7 +203,8 @@ class Site(Registry):
         if self.is_cluster:
             config["cluster"].update(
                 datadir=str(node.datadir),
-                listen=text(node.peer),
+                listen=text(node.peer_listener),
+                advertise=text(node.peer),
                 members=[text(member.peer) for member in self.nodes],
                 heartbeat="400ms",
                 election={"min": "1200ms", "max": "2s"},

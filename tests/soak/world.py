@@ -217,6 +217,11 @@ class World:
             self._supported[command] = self.sites[0].run(*command.split(), "--help").stdout
         return word in self._supported[command].split()
 
+    def is_at_least(self, major, minor):
+        """Whether the binary is this release or a later one, for behavior that no help mentions."""
+        version = self.cluster.run("--version").stdout.split()[1]
+        return [int(part) for part in version.split(".")[:2]] >= [major, minor]
+
     def holders(self, repository):
         """The running registries that can have a repository."""
         names = {registry.name for registry, name in self.targets if name == repository}

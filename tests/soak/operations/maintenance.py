@@ -1,13 +1,15 @@
-"""Reloads, guarded restarts and automatic replacement."""
+"""Reloads, guarded restarts, removals and automatic replacement."""
 
 import random
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 from failure import require, until
 from servers import Node, Site, text
 from world import World
 
 from operations import SKIPPED, operation, traffic
+from operations.faults import victim
 
 RELOADED, REJECTED = "configuration reloaded", "keeping the previous configuration"
 
@@ -55,6 +57,27 @@ def guarded_restart(world: World, rng: random.Random) -> str | None:
     with world.impatient(site):
         traffic(world, rng, 1)
     site.start()
+    world.ledger.changed.update(world.repositories(site))
+    return None
+
+
+@operation("maintenance")
+def remove_running_node(world: World, rng: random.Random) -> str | None:
+    """A node is removed while clients write. It exits, and joins again with an empty data directory."""
+    if not world.is_at_least(0, 5):
+        return SKIPPED
+    site = world.cluster
+    node = victim(rng, site)
+    world.log(f"  remove {node.name}")
+    with node.exiting(), ThreadPoolExecutor(1) as pool:
+        address = text(rng.choice(site.nodes).admin)
+        removal = pool.submit(site.run, "cluster", "remove", text(node.peer), "--address", address)
+        with world.impatient(site):
+            traffic(world, rng)
+        removal.result()
+        until(f"{node.name} exits", lambda: node.has_exited)
+    node.erase()
+    site.form()
     world.ledger.changed.update(world.repositories(site))
     return None
 

@@ -5,9 +5,10 @@ import signal
 
 import conditions
 import doctor
-from failure import until
+from failure import require, until
 from operations import SKIPPED, operation, traffic
 from operations.faults import victim
+from operations.maintenance import ok_to_stop
 from servers import text
 
 # Detection and recovery are damped, so each fault takes many seconds.
@@ -73,6 +74,17 @@ def huge_reserve(site, node):
     node.end(signal.SIGTERM)
 
 
+@contextlib.contextmanager
+def slow_link(site, node, round_trip):
+    """Delays the connections that peers open to the node, and those that it opens to them."""
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(node.peer_relay.delaying(round_trip / 2))
+        for peer in site.nodes:
+            if peer is not node:
+                stack.enter_context(peer.peer_relay.delaying(round_trip / 2, node.has_connection))
+        yield
+
+
 @operation("sickness", weight=2)
 def cut_node_from_store(world, rng):
     return sicken(world, rng, "store_unavailable", lambda site, node: site.store.down(node.has_connection))
@@ -91,6 +103,53 @@ def exhaust_disk(world, rng):
 @operation("sickness")
 def freeze(world, rng):
     return sicken(world, rng, "node_unreachable", frozen)
+
+
+@operation("sickness")
+def delay_peers(world, rng):
+    """The round trip is longer than a heartbeat, but well within the election timeout."""
+    if not world.is_at_least(0, 5) or not take_turn(world):
+        return SKIPPED
+    site = world.cluster
+    node = victim(rng, site)
+    world.log(f"  {node.name} has a slow link")
+    with slow_link(site, node, 0.4):
+        traffic(world, rng)
+    check_recovery(world, site)
+
+
+@operation("sickness")
+def delay_peers_beyond_timers(world, rng):
+    if not world.is_at_least(0, 5):
+        return SKIPPED
+    return sicken(world, rng, "peer_link_slow|node_isolated", lambda site, node: slow_link(site, node, 1.5))
+
+
+@contextlib.contextmanager
+def hung_fsyncs(site, node):
+    node.slow_fsync_file.write_text("hang")
+    yield
+    node.slow_fsync_file.unlink()
+
+
+@operation("sickness")
+def ask_to_stop_with_sick_voter(world, rng):
+    """A voter that cannot persist entries is no part of a majority, so only it may stop."""
+    if not world.is_at_least(0, 5) or not take_turn(world):
+        return SKIPPED
+    site = world.cluster
+    leader = site.leader()
+    sick = rng.choice([node for node in site.nodes if node is not leader])
+    sick_id = node_ids(site)[sick]
+    world.log(f"  the fsyncs of {sick.name} (node {sick_id}) hang")
+    with hung_fsyncs(site, sick), site.avoiding(sick):
+        traffic(world, rng, 1)
+        conditions.require_raised(site, "disk_slow", sick_id)
+        for node in site.nodes:
+            if node is not sick:
+                require(not ok_to_stop(site, node), f"{node.name} may stop while the fsyncs of {sick.name} hang")
+        require(ok_to_stop(site, sick, "--wait=30s"), f"{sick.name} may not stop, although only it is sick")
+    check_recovery(world, site)
 
 
 @operation("sickness")
