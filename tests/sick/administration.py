@@ -47,7 +47,8 @@ def forwarded_commands(role, cluster, report):
     with below_reserve(cluster, node, peer):
         report.log(f"fault on {node.name}")
         check_diagnosis(cluster, report, cluster.nodes, node, "disk_full:")
-        upload = partial(node.client.request, "POST", f"/v2/app/blobs/uploads/?digest={digest(image.layer)}", 201, image.layer)
+        url = f"/v2/app/blobs/uploads/?digest={digest(image.layer)}"
+        upload = partial(node.client.request, "POST", url, 201, image.layer)
         wait_for(f"{node.name} to forward a push", upload, DIAGNOSIS)
         wait_for(f"{node.name} to follow", lambda: cluster.by_role()[0] is not node, DIAGNOSIS)
         node.client.ready()

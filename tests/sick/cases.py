@@ -73,6 +73,6 @@ CASES = {
     **{f"remove:{role}": case(administration.remove_running, role, is_final=True) for role in ROLES},
     **{f"forward_admin:{role}": case(administration.forwarded_commands, role, setup=FORWARDING) for role in ROLES},
     "five_nodes": case(elections.leader_without_quorum, setup=FIVE_NODES),
-    "single_node:stopped": case(single_node.start_on_full_disk, Unit.stop, setup=SingleNode),
-    "single_node:killed": case(single_node.start_on_full_disk, Unit.kill, setup=SingleNode),
+    "single_node:stopped": case(single_node.start_on_full_disk, Unit.stop, setup=SingleNode, is_final=True),
+    "single_node:killed": case(single_node.start_on_full_disk, Unit.kill, setup=SingleNode, is_final=True),
 }
