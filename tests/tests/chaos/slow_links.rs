@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use roadstead_tests::Client;
 use roadstead_tests::network::Impairment;
+use roadstead_tests::wait::{poll, sleep_unless};
 
 use super::fault::{DELAY, LOSS, NARROW};
 use super::run::{Scenario, run_scenario, seed};
-use super::stage::ClusterOptions;
+use super::stage::{ClusterOptions, with_nodes};
 
 const NODES: usize = 3;
 const ALL: [usize; NODES] = [0, 1, 2];
@@ -43,6 +45,18 @@ fn impair_in_turn(name: &str, how: &[Impairment]) {
 #[test]
 fn links_are_delayed() {
     impair_in_turn("delay", &[DELAY]);
+}
+
+/// Without writes, only heartbeats show the leader that it has a quorum.
+#[test]
+fn an_idle_cluster_is_ready_over_delayed_links() {
+    with_nodes(&ClusterOptions::of(NODES), |stage| {
+        let clients = stage.clients();
+        stage.network.impair(&ALL, DELAY);
+        sleep_unless(ONSET * 2, || false);
+        let are_ready = || clients.iter().all(Client::is_ready).then_some(());
+        assert!(poll(ONSET, are_ready).is_some(), "{}", stage.logs());
+    });
 }
 
 #[test]
