@@ -12,7 +12,7 @@ from pathlib import Path
 import s3_servers
 import server
 from client import Client, digest, traffic
-from engine import docker, image
+from engine import docker, image, trivy_image
 from harness import BINARY, CHART, HA_VALUES, Server, certificates, directory, helm, released_chart, run, tool, wait_for
 from helm_release import Release
 from kube import ADDRESS, HOST, pause_image
@@ -366,7 +366,8 @@ class Operations(Case):
 class Pulls(Case):
     def test_kubelet_starts_only_images_that_the_gate_admits(self):
         release, files = Release(self, "gate"), directory()
-        release.upgrade(FAST, "--set-json=policy={}")
+        values = (FAST, f"--set=scanner.enabled=true,scanner.replicas=0,scanner.image={release.cluster.load(trivy_image())}")
+        release.upgrade(*values, "--set-json=policy={}")
         release.wait_for_rollout()
         address = release.service().address
         release.cluster.add_registry("registry.example.com", f"http://{address}")
@@ -376,7 +377,7 @@ class Pulls(Case):
                          env={"DOCKER_CONFIG": str(files), "NO_PROXY": "*"})
 
         def apply(policy):
-            release.helm("upgrade", "roadstead", CHART, FAST, f"--set-json=policy={json.dumps(policy)}")
+            release.helm("upgrade", "roadstead", CHART, *values, f"--set-json=policy={json.dumps(policy)}")
             wait_for("the policy", lambda: ("blocklist" in release.roadstead(0, "policy", "show")) == bool(policy))
 
         def pull_errors(name):
@@ -402,6 +403,8 @@ class Pulls(Case):
             self.assertEqual(release.get(f"pods/{name}")["status"]["phase"], "Pending")
 
         # The kubelet retries by itself.
+        release.upgrade("--set=scanner.replicas=1")
+        release.kubectl("wait", "--for=condition=Ready", "--timeout=180s", "pod/unscanned")
         apply({})
         release.kubectl("wait", "--for=condition=Ready", "--timeout=180s", "pods", *reasons, "late")
 
@@ -524,7 +527,16 @@ class Faults(Case):
         self.assert_voters(release, 3)
         layer = Client(release.address(0)).push()
 
+        healthy = release.pod(0)["metadata"]["uid"]
+
+        def is_replaced():
+            # The hook holds the last healthy pod once the others have reported their fault.
+            if "delaying shutdown" in release.log(0):
+                release.exec(0, "kill", "1")
+            return release.pod(0)["metadata"]["uid"] != healthy
+
         release.upgrade(f"--set=config.storage.s3.regionendpoint=http://{HOST}:1")
+        wait_for("the last pod", is_replaced, seconds=300)
         self.assert_voters(release, 3)
         self.assert_condition(release, "store_unavailable", 3)
         for ordinal in range(3):
@@ -593,6 +605,31 @@ class Faults(Case):
         self.assertEqual(release.processes(1), before)
         release.fail_pod(1)
         self.assert_endpoints(release, {0, 2})
+
+
+class Restore(Case):
+    def test_backup_is_restored_in_maintenance_mode(self):
+        release, backup = self.cluster("restore"), directory() / "metadata.backup"
+        layer = Client(release.address(0)).push()
+        release.roadstead(0, "cluster", "backup", "/tmp/metadata.backup")
+        release.kubectl("cp", "roadstead-0:/tmp/metadata.backup", backup)
+        Client(release.address(0)).push("later")
+
+        def restart(is_maintenance):
+            release.upgrade(f"--set=maintenance={is_maintenance}")
+            release.kubectl("delete", "pods", "--selector=app.kubernetes.io/name=roadstead")
+
+        restart("true")
+        for ordinal in range(3):
+            wait_for("the pod", lambda ordinal=ordinal: release.container(ordinal)["started"])
+            release.exec(ordinal, "mv", "/var/lib/registry/roadstead/metadata", "/var/lib/registry/metadata-old")
+        release.kubectl("cp", backup, "roadstead-0:/tmp/metadata.backup")
+        release.roadstead(0, "cluster", "restore", "/tmp/metadata.backup")
+        restart("false")
+        self.assert_voters(release, 3)
+        release.roadstead(0, "verify")
+        self.assertEqual(Client(release.address(2)).pull(), layer)
+        Client(release.address(2)).request("GET", "/v2/app/manifests/later", 404)
 
 
 class RenderedManifests(Case):

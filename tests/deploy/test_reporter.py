@@ -114,7 +114,8 @@ class Reporter(unittest.TestCase):
         patch = ("patch", "pod", "pod", "--namespace=shop", "--subresource=status", "--type=merge", "--patch")
         kubectl(*patch, json.dumps({"status": {"containerStatuses": [status]}}))
         self.addCleanup(kubectl, *patch, json.dumps({"status": {"containerStatuses": None}}))
-        self.assertEqual(json.loads(self.report())["images"], len(TAGS) + 1)
+        self.report()
+        self.assertEqual(self.in_use(), sorted([*TAGS, "by-digest"]))
 
         (user,) = admin("image", "inspect", "app:deployment")["used_by"]
         self.assertEqual(user, {"source": "prod", "workloads": ["shop/deployment/deployment"]})

@@ -95,7 +95,7 @@ peerTLS:
 
 # The termination grace period is the sum of these, plus 30 seconds.
 drain:
-  # How long a deleted pod keeps running while the quorum depends on it.
+  # How long a deleted pod keeps running while the quorum depends on it, or while it is the last healthy pod.
   quorumWaitSeconds: 900
   # How long a stopping cluster member keeps serving while it reports that it is not ready.
   noticeSeconds: 10

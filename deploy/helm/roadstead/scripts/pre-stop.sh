@@ -1,5 +1,5 @@
 #!/bin/sh
-# The preStop hook of a cluster member. Delays SIGTERM while the quorum depends on this pod.
+# The preStop hook of a cluster member. Delays SIGTERM while the cluster depends on this pod.
 # Kubernetes cannot cancel a deletion, so the script always succeeds and the wait is bounded.
 set -u
 
@@ -50,7 +50,7 @@ while [ "$(date +%s)" -lt $deadline ] && ! is_uninstalled; do
     if [ "$(metric roadstead_raft_has_leader)" -eq 1 ]; then
         # One or two voters can never spare a member.
         [ "$(metric roadstead_raft_voters)" -gt 2 ] || break
-        cluster ok-to-stop
+        reason=$(cluster ok-to-stop 2>&1)
         status=$?
     fi
     if [ $status = 1 ] && ! is_cluster_in_use; then
@@ -62,7 +62,7 @@ while [ "$(date +%s)" -lt $deadline ] && ! is_uninstalled; do
     1)
         failures=0
         # Kubernetes discards the output of hooks, so write to the container's log.
-        $reported || echo "delaying shutdown: the quorum depends on this pod" >/proc/1/fd/2
+        $reported || echo "delaying shutdown: ${reason#roadstead: }" >/proc/1/fd/2
         reported=true
         ;;
     *)
