@@ -12,7 +12,18 @@ import sick_nodes
 import single_node
 import slow_links
 from cluster import Cluster, SingleNode
-from faults import FAULTS, below_reserve, clock_ahead, expired_https, refused_store, silent_store, slow_disk, two_way_cut
+from faults import (
+    FAULTS,
+    below_reserve,
+    clock_ahead,
+    expired_https,
+    hung_disk,
+    mtu_black_hole,
+    refused_store,
+    silent_store,
+    slow_disk,
+    two_way_cut,
+)
 from links import Link, degraded
 from unit import Unit
 
@@ -53,6 +64,7 @@ CASES = {
     **{f"{it.name}:{role}": case(sick_nodes.on_one_node, it, role) for it in FAULTS for role in ROLES},
     **{f"{it.name}:all": case(sick_nodes.on_all_nodes, it) for it in FAULTS},
     **{f"keep_alive_{it.name}:{role}": case(sick_nodes.keep_alive, it, role) for it in SILENT for role in ROLES},
+    "peer_port_closed:leader": case(sick_nodes.unreachable_leader),
     **{f"pair:{name}": case(sick_nodes.at_once, *pair) for name, pair in PAIRS.items()},
     "delay_170ms:all": case(slow_links.tolerated, Link(round_trip=0.17), "all"),
     **{f"delay_200ms:{place}": case(slow_links.tolerated, Link(round_trip=0.2), place) for place in PLACES},
@@ -64,7 +76,8 @@ CASES = {
     "failover:200ms": case(elections.killed_leader, Link(round_trip=0.2)),
     "ok_to_stop:cut": case(ok_to_stop.with_broken_link, two_way_cut),
     "ok_to_stop:new_connections": case(ok_to_stop.with_broken_link, ok_to_stop.no_new_connections),
-    "ok_to_stop:hung_disk": case(ok_to_stop.with_hung_disk),
+    "ok_to_stop:hung_disk": case(ok_to_stop.with_stuck_follower, hung_disk, "disk_slow:"),
+    "ok_to_stop:mtu_black_hole": case(ok_to_stop.with_stuck_follower, mtu_black_hole, "log_stalled:"),
     "ok_to_stop:full_disks": case(ok_to_stop.with_full_disks),
     "archive:new_leader": case(archive.leader_change),
     "empty_replacement": case(sick_nodes.empty_replacement, is_final=True),

@@ -24,12 +24,14 @@ def descriptor(kind, content):
 
 
 class Image:
-    def __init__(self):
+    def __init__(self, annotations=None):
         self.tag, content = os.urandom(8).hex(), os.urandom(8192)
         self.layer = gzip.compress(content)
         rootfs = {"type": "layers", "diff_ids": [digest(content)]}
         self.config = json.dumps({"architecture": "amd64", "os": "linux", "rootfs": rootfs}).encode()
         parts = {"config": descriptor("config.v1+json", self.config), "layers": [descriptor("layer.v1.tar+gzip", self.layer)]}
+        if annotations:
+            parts["annotations"] = annotations
         self.manifest = json.dumps({"schemaVersion": 2, "mediaType": MANIFEST, **parts}).encode()
         self.digest = digest(self.manifest)
 

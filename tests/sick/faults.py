@@ -14,8 +14,8 @@ from harness import directory, run
 
 
 @contextlib.contextmanager
-def filled_disk(free_share, cluster, node, peer):
-    """Like a runaway log file, the filler also takes the space that the node frees."""
+def filled_disk(free_share, cluster, node, peer, keeps_growing=True):
+    """Like a runaway log file, a filler that keeps growing also takes the space that the node frees."""
     path, ended = node.disk / "filler", threading.Event()
 
     def fill():
@@ -27,7 +27,7 @@ def filled_disk(free_share, cluster, node, peer):
         return surplus > 0
 
     def keep_filling():
-        while not ended.wait(0.1):
+        while keeps_growing and not ended.wait(0.1):
             fill()
 
     for _ in range(1000):
@@ -86,6 +86,15 @@ def dropped_packets(cluster, node, peer):
 def one_way_cut(cluster, node, peer):
     """The node cannot connect to its peer, but the peer can connect to it."""
     return firewall(peer, f"INPUT -s {node.host} -p tcp --dport {PEER_PORT} -j DROP")
+
+
+def closed_peer_port(cluster, node, peer):
+    return firewall(node, f"INPUT -i eth0 -p tcp --dport {PEER_PORT} -j DROP")
+
+
+def mtu_black_hole(cluster, node, peer):
+    """Heartbeats reach the node, but large log entries do not."""
+    return firewall(node, f"INPUT -i eth0 -p tcp --dport {PEER_PORT} -m length --length 1400:65535 -j DROP")
 
 
 @contextlib.contextmanager

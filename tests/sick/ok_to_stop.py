@@ -1,11 +1,12 @@
 """Cases in which `ok-to-stop` must tell what would remain without a node."""
 
+import os
 import re
 
 from checks import DIAGNOSIS, check_diagnosis, check_exits, check_return
 from clients import Image, KeepAlive
 from cluster import PEER_PORT
-from faults import below_reserve, firewall, hung_disk
+from faults import below_reserve, firewall
 from harness import wait_for
 
 
@@ -53,16 +54,17 @@ def check_repair(cluster, report):
     check_exits(cluster, [])
 
 
-def with_hung_disk(cluster, report):
+def with_stuck_follower(inject, pattern, cluster, report):
     """A follower that cannot persist entries is no part of a majority, so only it may stop."""
-    leader, hung, healthy = cluster.by_role()
-    with hung_disk(cluster, hung, leader):
-        report.log(f"fault on {hung.name}")
-        KeepAlive(cluster, leader.client.address).push(Image())
-        check_diagnosis(cluster, report, cluster.nodes, hung, "disk_slow:")
+    leader, stuck, healthy = cluster.by_role()
+    with inject(cluster, stuck, leader):
+        report.log(f"fault on {stuck.name}")
+        # This log entry takes several packets.
+        KeepAlive(cluster, leader.client.address).push(Image({"padding": os.urandom(3000).hex()}))
+        check_diagnosis(cluster, report, cluster.nodes, stuck, pattern)
         check_verdict(cluster, report, healthy, 1)
         check_verdict(cluster, report, leader, 1)
-        check_verdict(cluster, report, hung, 0)
+        check_verdict(cluster, report, stuck, 0)
         check_tolerance(cluster, report, 0)
     check_repair(cluster, report)
 

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from checks import FAILOVER, check_commands, check_content, check_diagnosis, check_exits, check_return, check_stepped_aside
 from clients import Image, KeepAlive
+from faults import closed_peer_port
 from harness import wait_for
 from load import Load
 
@@ -26,6 +27,23 @@ def on_one_node(fault, role, cluster, report):
     check_commands(report, load, load.kinds, began)
     check_content(cluster, load)
     check_exits(cluster, [node] if fault.may_exit else [])
+
+
+def unreachable_leader(cluster, report):
+    """The leader still reaches its followers, but they cannot send it their clients' requests."""
+    with Load(cluster) as load:
+        leader, follower, _ = cluster.by_role()
+        with closed_peer_port(cluster, leader, follower):
+            began = report.log(f"fault on {leader.name} (node {leader.id})")
+            load.observe(load.kinds, began + FAILOVER, 3)
+            with report.check():
+                check_diagnosis(cluster, report, [leader], leader, "node_isolated:")
+                check_stepped_aside(cluster, leader)
+        with report.check():
+            check_return(cluster, report)
+    check_commands(report, load, load.kinds, began)
+    check_content(cluster, load)
+    check_exits(cluster, [])
 
 
 def on_all_nodes(fault, cluster, report):

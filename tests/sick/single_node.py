@@ -21,7 +21,7 @@ def start_on_full_disk(end, site, report):
     for image in images:
         client.push(image)
     end(node.unit)
-    with no_space(site, node, None):
+    with no_space(site, node, None, keeps_growing=False):
         node.start()
         began = report.log("started on a full disk")
         wait_for("the node to be ready", node.client.ready, START)
