@@ -224,7 +224,7 @@ class Installation(Case):
 
         # The refusal prints the commands that make the upgrade safe.
         refusal = release.refused_upgrade("--set=replicas=3")
-        removals = re.findall(r"-- roadstead (cluster remove \S+)", refusal)
+        removals = re.findall(r"-- roadstead (cluster remove [\w.-]+:7400)", refusal)
         self.assertEqual(removals, [f"cluster remove {release.peer(ordinal)}" for ordinal in (4, 3)])
         for removal in removals:
             release.roadstead(0, *removal.split())
@@ -257,6 +257,7 @@ class Checks(Case):
         self.assertIsNone(release.secret("roadstead-config-check"))
         # The previous revision is one that was refused.
         self.assertIn("REGISTRY_CLUSTER_HEARTBEAT", release.helm("rollback", "roadstead", fails=True))
+        release.helm("rollback", "roadstead", "1")
 
         release.upgrade("--values=-", stdin="policy: {minimumage: [{repositories: [cache/**], age: 72h}]}")
         wait_for("the policy", lambda: "minimumage" in release.roadstead(0, "policy", "show"))
@@ -472,7 +473,7 @@ class Upgrades(Case):
         self.assertEqual(release.processes(0, 1), before)
 
         # Pods that do not respond may have a quorum, so they do not count as down.
-        rule = ("INPUT", "--protocol", "tcp", "--dport", "5001", "!", f"--source={ADDRESS}", "--jump=DROP")
+        rule = ("INPUT", "--protocol", "tcp", "--dport", "5001", "!", "--source", ADDRESS, "--jump", "DROP")
         for ordinal in range(3):
             release.filter_packets(ordinal, "--append", *rule)
         self.assertIn("cannot read metrics", release.refused_upgrade(NO_WAIT))

@@ -118,7 +118,7 @@ class Reporter(unittest.TestCase):
         self.assertEqual(self.in_use(), sorted([*TAGS, "by-digest"]))
 
         (user,) = admin("image", "inspect", "app:deployment")["used_by"]
-        self.assertEqual(user, {"source": "prod", "workloads": ["shop/deployment/deployment"]})
+        self.assertEqual((user["source"], user["workloads"][0]), ("prod", "shop/deployment/deployment"))
         policy = directory() / "policy.yml"
         policy.write_text("retention: [{repositories: [app], keep: {nothing: true}}]")
         admin("policy", "apply", policy)

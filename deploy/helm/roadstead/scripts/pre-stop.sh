@@ -8,6 +8,7 @@ ready_pods=$2
 all_pods=$3
 peer=/etc/roadstead/peer
 failures=0
+last_needed=$(date +%s)
 reported=false
 
 get() { timeout 5 wget -q -Y off -O - "http://$1:5001/$2"; } # host, path
@@ -19,17 +20,19 @@ cluster() {
         --ca $peer/ca.crt --certificate $peer/tls.crt --key $peer/tls.key
 }
 
+running_members() { cluster status | awk '$2 ~ /:7400$/ && !/draining|unreachable/ { print $2 }'; }
+
 # Fails if all running members are being deleted, or if no pod can serve clients.
 is_cluster_in_use() {
     nslookup "$ready_pods" 2>&1 | grep -q '^Name:' && return 0
     # Without this check, unready pods that are deleted together would wait for each other.
     get 127.0.0.1 readyz >/dev/null || return 1
     # DNS omits both deleted and unready pods. A member that fails /readyz may be staying, and still votes.
-    # A draining member fails it too, but is not staying.
-    for address in $(cluster status | awk '$2 ~ /:7400$/ && !/draining|unreachable/ { print $2 }'); do
+    for address in $(running_members); do
         metrics=$(get "${address%:*}" metrics)
         if [ "$(metric roadstead_raft_has_leader)" -eq 1 ] && ! get "${address%:*}" readyz >/dev/null; then
-            return 0
+            # It may have failed because it has just begun to drain.
+            running_members | grep -qxF "$address" && return 0
         fi
     done
     return 1
@@ -60,15 +63,15 @@ while [ "$(date +%s)" -lt $deadline ] && ! is_uninstalled; do
     # Status 2 means that the image predates the command.
     0 | 2) break ;;
     1)
-        failures=0
+        failures=0 last_needed=$(date +%s)
         # Kubernetes discards the output of hooks, so write to the container's log.
         $reported || echo "delaying shutdown: ${reason#roadstead: }" >/proc/1/fd/2
         reported=true
         ;;
     *)
-        # After more failures than an election explains, there is nothing to protect.
+        # After failures for longer than an election explains, there is nothing to protect.
         failures=$((failures + 1))
-        [ $failures -lt 5 ] || break
+        [ $failures -lt 2 ] || [ "$(date +%s)" -lt $((last_needed + 10)) ] || break
         ;;
     esac
     sleep 2
