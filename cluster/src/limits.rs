@@ -289,6 +289,15 @@ pub(crate) const PEER_STATUS_AGE_MAX: Duration = Duration::from_secs(4);
 /// look like a slow network.
 pub(crate) const ROUND_TRIP_SAMPLES: usize = 3;
 
+/// How much longer than its round trips a new connection takes when it is late. TCP repeats a lost
+/// first packet after a second.
+pub(crate) const LATE_CONNECTION_TIME: Duration = Duration::from_millis(900);
+
+/// A link is lossy if this many of the last [`CONNECTION_SAMPLES`] connections were late. That is
+/// usual from about 10% loss.
+pub(crate) const LATE_CONNECTIONS_MIN: usize = 5;
+pub(crate) const CONNECTION_SAMPLES: usize = 24;
+
 /// The round trips of a call on a new connection: TCP, TLS and the call itself.
 pub(crate) const CONNECTION_ROUND_TRIPS: u32 = 3;
 

@@ -219,6 +219,8 @@ async fn serve(
         never = Box::pin(reloader.run(&metadata)) => never,
         () = serving.fenced() => Err(Stopped::Failed(archive::Error::Fenced.to_string())),
     };
+    // Forwarded connections need no metadata, so they can finish after a removal.
+    let can_finish = result.is_ok() || serving.is_forwarding_its_last_clients();
     serving.drain();
     if let Err(Stopped::Failed(cause)) = &result {
         monitor::report_failure(&metadata, cause).await;
@@ -230,7 +232,7 @@ async fn serve(
             () = signals.interrupted() => {}
         }
     }
-    let is_graceful = result.is_ok() && !environment.config.http.drain_timeout.is_zero();
+    let is_graceful = can_finish && !environment.config.http.drain_timeout.is_zero();
     serving.stop(is_graceful, signals.interrupted()).await;
     tracing::info!("stopped");
     result
@@ -368,7 +370,6 @@ async fn open(
     metrics: Arc<Metrics>,
     closing: &Closing,
 ) -> Result<(Stores, Metadata), bootstrap::BootstrapError> {
-    spare::release_if_needed(&datadir);
     let is_member = group.is_some() && Metadata::has_joined(&datadir);
     let (mut stores, outage) = Stores::open(config, &datadir, is_member, metrics).await?;
     let failure = stores.failure.take();
@@ -392,6 +393,7 @@ async fn open(
         feature_level_max: feature_level,
         cluster,
     };
+    spare::release_if_needed(&options.datadir);
     let metadata = Metadata::open(&options).await?;
     closing.own_metadata(metadata.clone());
     if let Some(error) = failure {

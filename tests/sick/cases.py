@@ -70,6 +70,7 @@ CASES = {
     **{f"delay_200ms:{place}": case(slow_links.tolerated, Link(round_trip=0.2), place) for place in PLACES},
     **{f"delay_1500ms:{role}": case(slow_links.too_slow_for_one, Link(round_trip=1.5), role) for role in ROLES},
     **{f"loss:{place}": case(slow_links.tolerated, Link(round_trip=0.02, loss=0.03), place) for place in PLACES},
+    "heavy_loss:leader": case(slow_links.losing_packets, Link(round_trip=0.02, loss=0.2)),
     **{f"narrow:{place}": case(slow_links.saturated, place) for place in PLACES},
     "failover:killed": case(elections.killed_leader, None),
     "failover:silent": case(elections.silent_leader),

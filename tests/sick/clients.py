@@ -61,7 +61,8 @@ class Image:
 
 
 class Program:
-    def __init__(self, cluster):
+    def __init__(self, cluster, timeout=TIMEOUT):
+        self._timeout = timeout
         file = directory() / "config.json"
         file.write_text(json.dumps({"auths": {PROXY: {"auth": base64.b64encode(cluster.user.encode()).decode()}}}))
         self._environment = {
@@ -73,7 +74,7 @@ class Program:
         }
 
     def run(self, *command):
-        run(*command, env=self._environment, timeout=TIMEOUT)
+        run(*command, env=self._environment, timeout=self._timeout)
 
 
 class Crane(Program):

@@ -25,12 +25,12 @@ class Command:
 
 
 class Load:
-    def __init__(self, cluster, cached_by=None):
+    def __init__(self, cluster, cached_by=None, timeout=TIMEOUT):
         """Clients pull the latest image, or with `cached_by`, one in every blob cache by "tag" or by "digest"."""
         self.commands, self.acknowledged = [], []
         self._cached_by = cached_by
         self._actions = {"admin": partial(cluster.remote, "repository", "list", f"--context={PROXY}:5056", timeout=TIMEOUT)}
-        for client in (Crane(cluster), Skopeo(cluster), KeepAlive(cluster)):
+        for client in (Crane(cluster, timeout), Skopeo(cluster, timeout), KeepAlive(cluster)):
             self._actions[f"{client.name} push"] = partial(self._push, client)
             self._actions[f"{client.name} pull"] = partial(self._pull, client)
         self.kinds = list(self._actions)

@@ -38,8 +38,8 @@ def check_verdict(cluster, report, subject, status, reason=""):
             assert result.returncode == status and reason in result.output, verdict
 
 
-def check_tolerance(cluster, report, tolerance):
-    for node in cluster.nodes:
+def check_tolerance(nodes, report, tolerance):
+    for node in nodes:
         status = node.admin("cluster", "status").stdout
         with report.check():
             found = re.findall(r"failure tolerance (\d+)", status)
@@ -50,7 +50,7 @@ def check_repair(cluster, report):
     check_return(cluster, report)
     for node in cluster.nodes:
         node.admin("cluster", "ok-to-stop", node.peer, "--wait=30s")
-    check_tolerance(cluster, report, 1)
+    check_tolerance(cluster.nodes, report, 1)
     check_exits(cluster, [])
 
 
@@ -65,7 +65,8 @@ def with_stuck_follower(inject, pattern, cluster, report):
         check_verdict(cluster, report, healthy, 1)
         check_verdict(cluster, report, leader, 1)
         check_verdict(cluster, report, stuck, 0)
-        check_tolerance(cluster, report, 0)
+        # The stuck node may have no quorum itself.
+        check_tolerance([leader, healthy], report, 0)
     check_repair(cluster, report)
 
 

@@ -20,6 +20,8 @@ def start_on_full_disk(end, site, report):
     client, images = KeepAlive(site, node.client.address), [Image() for _ in range(3)]
     for image in images:
         client.push(image)
+    # As on a large disk, the reserve exceeds the space that the node frees to start.
+    node.configure({"storage.reserve": "20%"})
     end(node.unit)
     with no_space(site, node, None, keeps_growing=False):
         node.start()

@@ -26,6 +26,8 @@ from repeat import repeating
 
 NARROW = Link(rate=20e6, queue=0.3, port=0)
 PUSHES, BLOB_SIZE = 5, 12 << 20
+# Seconds within which a node must notice lost packets. It judges by its last 24 connections.
+LOSS_DIAGNOSIS = 90
 TIMERS = {"cluster.heartbeat", "cluster.election.min", "cluster.election.max", "cluster.proposaltimeout"}
 
 
@@ -101,6 +103,18 @@ def too_slow_for_one(link, role, cluster, report):
     check_end(cluster, report, load, began)
 
 
+def losing_packets(link, cluster, report):
+    """Raft copes with the loss, but slowly, so the leader must notice and step aside."""
+    node, _, _ = cluster.by_role()
+    with degraded(link, cluster, node):
+        began = report.log(f"{link} on {node.name} (node {node.id})")
+        wait_for("the node to report its links", lambda: any("peer_link_slow" in it for it in node.metrics()), LOSS_DIAGNOSIS)
+        report.figures.append(f"reported after {time.monotonic() - began:.0f} s")
+        wait_for(f"{node.name} to hand over leadership", lambda: not node.is_leader(), LOSS_DIAGNOSIS)
+    check_return(cluster, report)
+    check_exits(cluster, [])
+
+
 def advised_settings(node):
     conditions = node.conditions()
     slow = [it for it in conditions if it["name"] == "peer_link_slow"]
@@ -113,7 +127,8 @@ def advised_settings(node):
 
 def too_slow_for_all(link, cluster, report):
     """An operator applies the settings in the remedy to every node, and the cluster then works."""
-    load = Load(cluster)
+    # A push makes about 20 requests in a row, and each takes several round trips.
+    load = Load(cluster, timeout=120 * link.round_trip)
     with between_all(link, cluster):
         with watching_doctor(cluster) as doctor, report.check():
             began = report.log(f"{link} between all nodes")

@@ -19,8 +19,9 @@ use tonic::Status;
 use super::Metadata;
 use crate::consensus::Peer;
 use crate::limits::{
-    CONNECTION_ROUND_TRIPS, DESCRIBE_TIME, INTRODUCE_TIME, LAST_CAUSES_MAX, PEER_POLL_INTERVAL,
-    PEER_STATUS_AGE_MAX, ROUND_TRIP_SAMPLES, SLACK_MAX,
+    CONNECTION_ROUND_TRIPS, CONNECTION_SAMPLES, DESCRIBE_TIME, INTRODUCE_TIME, LAST_CAUSES_MAX,
+    LATE_CONNECTION_TIME, LATE_CONNECTIONS_MIN, PEER_POLL_INTERVAL, PEER_STATUS_AGE_MAX,
+    ROUND_TRIP_SAMPLES, SLACK_MAX,
 };
 use crate::milliseconds;
 use crate::network::calls;
@@ -52,6 +53,8 @@ struct Polls {
     connection: Option<Attempt<()>>,
     responded_at: Option<Instant>,
     round_trips: [Duration; ROUND_TRIP_SAMPLES],
+    /// Which of the last connections succeeded late.
+    late_connections: [bool; CONNECTION_SAMPLES],
     /// Since when one part or the other has been failing.
     failing_since: Option<Instant>,
     /// The errors that the member last reported. They often explain why it has stopped.
@@ -63,7 +66,7 @@ impl Polls {
         if let Ok(status) = &result {
             self.responded_at = Some(Instant::now());
             self.round_trips.rotate_right(1);
-            self.round_trips[0] = started.elapsed();
+            self.round_trips[0] = Duration::from_millis(milliseconds(started.elapsed()));
             self.causes = causes_of(status).unwrap_or_else(|| mem::take(&mut self.causes));
         }
         self.status = Some(Attempt { started, result });
@@ -71,6 +74,10 @@ impl Polls {
     }
 
     fn record_connection(&mut self, started: Instant, result: Result<(), String>) {
+        let expected = self.round_trip() * CONNECTION_ROUND_TRIPS;
+        self.late_connections.rotate_right(1);
+        self.late_connections[0] =
+            result.is_ok() && started.elapsed() >= expected + LATE_CONNECTION_TIME;
         self.connection = Some(Attempt { started, result });
         self.update_failure(started);
     }
@@ -93,6 +100,7 @@ impl Polls {
     fn link(&self, node: u64) -> Option<Link> {
         let (status, connection) = (self.status.as_ref()?, self.connection.as_ref()?);
         let round_trip = status.result.is_ok().then(|| self.round_trip());
+        let late = self.late_connections.iter().filter(|is_late| **is_late);
         let failing = self.failing_since.map(|since| since.elapsed());
         Some(Link {
             node,
@@ -100,6 +108,7 @@ impl Polls {
             age_ms: milliseconds(status.started.min(connection.started).elapsed()),
             failing_ms: failing.map_or(0, milliseconds),
             is_connected: status.result.is_ok(),
+            is_lossy: status.result.is_ok() && late.count() >= LATE_CONNECTIONS_MIN,
             round_trip_ms: round_trip.map_or(0, milliseconds),
         })
     }
@@ -329,5 +338,26 @@ mod tests {
             reported.push(polls.link(2).unwrap().round_trip_ms);
         }
         assert_eq!(reported, [0, 0, 700, 5, 5, 5, 600]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_link_is_lossy_while_its_connections_keep_succeeding_late() {
+        let mut polls = Polls::default();
+        polls.record_status(Instant::now(), Ok(NodeStatus::default()));
+        let timeout = Err("timed out".to_owned());
+        for (count, taken_ms, result, expected) in [
+            (9, 2_000, timeout, false),
+            (4, 1_000, Ok(()), false),
+            (1, 1_000, Ok(()), true),
+            (19, 5, Ok(()), true),
+            (1, 5, Ok(()), false),
+        ] {
+            for _ in 0..count {
+                let started = Instant::now();
+                advance(Duration::from_millis(taken_ms)).await;
+                polls.record_connection(started, result.clone());
+            }
+            assert_eq!(polls.link(2).unwrap().is_lossy, expected, "{count}");
+        }
     }
 }

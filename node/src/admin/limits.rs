@@ -47,12 +47,15 @@ pub(crate) const LEADER_STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a removal asks the member whether its clients have left.
 pub(super) const WITHDRAW_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a removal waits for that. Together with the change itself, it must fit into the time
-/// that the CLI waits for a response.
+/// How often it repeats the request while the membership changes.
+pub(super) const WITHDRAW_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a removal waits for the clients. Together with the change itself, it must fit into the
+/// time that the CLI waits for a response.
 pub(super) const WITHDRAW_TIME_MAX: Duration = Duration::from_mins(1);
 
 /// How long that member may take to release its uploads.
-pub(super) const WITHDRAW_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const WITHDRAW_RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long it may take to respond, including that.
 pub(super) const WITHDRAW_CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,22 +3,24 @@
 
 use std::time::Duration;
 
-use roadstead_proto::rpc::admin::{ClusterStatus, Member};
+use roadstead_proto::rpc::admin::ClusterStatus;
 use roadstead_proto::rpc::peer::change_request::Change;
 use roadstead_proto::rpc::peer::departures_client::DeparturesClient;
 use roadstead_proto::rpc::peer::departures_server::Departures;
 use roadstead_proto::rpc::peer::{WithdrawRequest, WithdrawResponse};
 use tokio::time::{Instant, sleep, timeout};
+use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use super::limits::{
-    WITHDRAW_CALL_TIMEOUT, WITHDRAW_POLL_INTERVAL, WITHDRAW_RELEASE_TIMEOUT, WITHDRAW_TIME_MAX,
+    WITHDRAW_CALL_TIMEOUT, WITHDRAW_POLL_INTERVAL, WITHDRAW_RELEASE_TIMEOUT,
+    WITHDRAW_RENEWAL_INTERVAL, WITHDRAW_TIME_MAX,
 };
 use super::{Tools, cluster};
 use crate::base::conditions::members::status_of;
 use crate::base::conditions::tolerance::removal_objection;
 use crate::base::error::Source;
-use crate::base::net::traffic::{Route, Traffic};
+use crate::base::net::traffic::Traffic;
 
 pub(super) async fn remove(tools: &Tools, node: u64) -> Result<(), Status> {
     let status = cluster::show(tools).await?;
@@ -27,15 +29,30 @@ pub(super) async fn remove(tools: &Tools, node: u64) -> Result<(), Status> {
             "node {node} must not be removed: {reason}; repair or remove the sick nodes first"
         )));
     }
+    let change = cluster::change(tools, Change::Remove(node));
     let mut members = status.members.iter();
-    if let Some(member) = members.find(|it| it.node == node && it.status.is_some())
-        && leaves_a_quorum(&status, node)
-        && let Err(error) = withdraw(tools, member).await
-    {
+    let reachable = members.find(|it| it.node == node && it.status.is_some());
+    let Some(member) = reachable.filter(|_| leaves_a_quorum(&status, node)) else {
+        return change.await;
+    };
+    let channel = tools.metadata.admin_channel(&member.address);
+    let channel = channel.map_err(|error| Status::internal(error.to_string()))?;
+    let mut client = DeparturesClient::new(channel);
+    if let Err(error) = wait_for_clients(&mut client, node).await {
         // It has stopped, its release does not know the call, or clients ignore its readiness.
         tracing::warn!(node, %error, "cannot move clients away before the removal");
     }
-    cluster::change(tools, Change::Remove(node)).await
+    let keep_withdrawn = async {
+        loop {
+            sleep(WITHDRAW_RENEWAL_INTERVAL).await;
+            // The node exits once it is removed.
+            let _ = withdraw(&mut client, node).await;
+        }
+    };
+    tokio::select! {
+        changed = change => changed,
+        never = keep_withdrawn => never,
+    }
 }
 
 /// Returns whether the leader will accept the removal. Otherwise the node must keep its clients.
@@ -47,16 +64,19 @@ fn leaves_a_quorum(status: &ClusterStatus, node: u64) -> bool {
     status.has_quorum && others.clone().filter_map(status_of).count() > others.count() / 2
 }
 
-async fn withdraw(tools: &Tools, member: &Member) -> Result<(), Source> {
-    let mut client = DeparturesClient::new(tools.metadata.admin_channel(&member.address)?);
+/// Returns whether the node's clients have left.
+async fn withdraw(client: &mut DeparturesClient<Channel>, node: u64) -> Result<bool, Source> {
+    let response = timeout(
+        WITHDRAW_CALL_TIMEOUT,
+        client.withdraw(WithdrawRequest { node }),
+    );
+    Ok(response.await??.get_ref().is_done)
+}
+
+async fn wait_for_clients(client: &mut DeparturesClient<Channel>, node: u64) -> Result<(), Source> {
     let deadline = Instant::now() + WITHDRAW_TIME_MAX;
     while Instant::now() < deadline {
-        let response = client.withdraw(WithdrawRequest { node: member.node });
-        if timeout(WITHDRAW_CALL_TIMEOUT, response)
-            .await??
-            .get_ref()
-            .is_done
-        {
+        if withdraw(client, node).await? {
             return Ok(());
         }
         sleep(WITHDRAW_POLL_INTERVAL).await;
@@ -86,7 +106,7 @@ impl Departures for Service {
             )));
         }
         let is_done = self.traffic.withdrawal().request(self.notice);
-        self.traffic.set_route(Route::Leaving);
+        self.traffic.set_route(self.traffic.route());
         if is_done {
             // Another node copies an upload that was not released.
             let _ = timeout(WITHDRAW_RELEASE_TIMEOUT, self.tools.uploads.release_all()).await;

@@ -74,6 +74,9 @@ pub(super) const PROBE_GRACE: Duration = Duration::from_secs(2);
 /// How long a flush of the metadata disk may take. Each write of the cluster waits for one.
 pub(super) const FSYNC_TIME_MAX: Duration = Duration::from_secs(1);
 
+/// How long a node that is behind may apply nothing. A new connection for entries takes less.
+pub(super) const LOG_STALL_TIME: Duration = Duration::from_secs(4);
+
 /// Objects that a probe writes to a file system, where only some directories may be unwritable.
 pub(super) const LOCAL_PROBE_OBJECTS: usize = 8;
 

@@ -2,6 +2,7 @@
 
 mod backlogs;
 pub(super) mod probes;
+mod progress;
 mod sickness;
 
 use std::sync::Arc;
@@ -14,11 +15,12 @@ use tokio::time::sleep;
 
 pub(super) use self::backlogs::watch_backlogs;
 use self::probes::Probe;
+use self::progress::Progress;
 use self::sickness::{Sickness, forwarding_targets, has_better_peer, service_with, successor};
-use super::limits::{FSYNC_TIME_MAX, HEALTH_INTERVAL, LAST_REPORT_TIME};
+use super::limits::{FSYNC_TIME_MAX, HEALTH_INTERVAL, LAST_REPORT_TIME, LOG_STALL_TIME};
 use crate::admin::cluster_status;
 use crate::base::conditions::catalog::{
-    DISK_LOW, DISK_SLOW, DISK_UNWRITABLE, NODE_DRAINING, NODE_FAILED,
+    DISK_LOW, DISK_SLOW, DISK_UNWRITABLE, LOG_STALLED, NODE_DRAINING, NODE_FAILED,
 };
 use crate::base::conditions::limits::DISK_LOW_PERCENT;
 use crate::base::conditions::{self, Found, THIS_NODE, service};
@@ -47,8 +49,10 @@ pub(super) struct Monitor {
 impl Monitor {
     /// Reports this node's health now, and returns a task that updates it.
     pub(super) fn start(self, shared: &Arc<Shared>) -> impl Future<Output = ()> + Send + use<> {
-        let mut sickness = Sickness::default();
-        self.update(shared, &mut sickness);
+        // The first evaluation already depends on it.
+        update_report(|report| report.is_read_only = self.is_read_only);
+        let (mut sickness, mut progress) = (Sickness::default(), Progress::default());
+        self.update(shared, &mut sickness, &mut progress);
         let shared = Arc::downgrade(shared);
         async move {
             loop {
@@ -56,7 +60,7 @@ impl Monitor {
                 let Some(shared) = shared.upgrade() else {
                     return;
                 };
-                if let Some(to) = self.update(&shared, &mut sickness) {
+                if let Some(to) = self.update(&shared, &mut sickness, &mut progress) {
                     tokio::spawn(hand_over(self.guard.metadata().clone(), to));
                 }
             }
@@ -64,22 +68,30 @@ impl Monitor {
     }
 
     /// Returns the member to which this node should give its leadership now.
-    fn update(&self, shared: &Shared, sickness: &mut Sickness) -> Option<u64> {
+    fn update(
+        &self,
+        shared: &Shared,
+        sickness: &mut Sickness,
+        progress: &mut Progress,
+    ) -> Option<u64> {
         let metadata = self.guard.metadata();
         let (node, is_leader) = (metadata.identity().node, metadata.status().is_leader);
-        self.observe(shared);
+        self.observe(shared, progress);
         conditions::raise_stuck_jobs(is_leader);
         // An unreadable state stops the node.
         let cluster = cluster_status(metadata.polled_members().ok()?, node);
         let own = service::worst_sickness(&cluster, node);
         let sick_of = sickness.observe(own);
-        let is_serving = shared.check_serving().is_ok() && !shared.traffic.is_withdrawn();
+        let is_leaving = shared.is_draining() || shared.traffic.is_withdrawn();
+        let is_serving = shared.check_serving().is_ok() && !is_leaving;
+        // Clients still arrive for a while, and a sick node that is leaving would fail them.
         let route = sick_of
-            .filter(|_| is_serving)
+            .filter(|_| is_serving || is_leaving)
             .map(|sickness| self.route(&cluster, shared, sickness));
         shared.traffic.set_route(route.unwrap_or_default());
         // Peers learn of a decline before this node acts on it, so two never defer to each other.
-        let service = if is_serving && cluster.has_quorum {
+        let is_proven = self.store.has_passed() || cluster.members.len() == 1;
+        let service = if is_serving && is_proven && cluster.has_quorum {
             service_with(own).min(service_with(sick_of))
         } else {
             Service::Nothing
@@ -88,7 +100,6 @@ impl Monitor {
             report.set_service(service);
             report.is_fit = service == Service::Everything;
             report.is_deferring = shared.traffic.is_deferring();
-            report.is_read_only = self.is_read_only;
             report.accepts_forwarded = shared.traffic.has_tunnels();
             report.secrets_keys = self.keyring.get().fingerprints();
         });
@@ -112,7 +123,7 @@ impl Monitor {
         }
     }
 
-    fn observe(&self, shared: &Shared) {
+    fn observe(&self, shared: &Shared, progress: &mut Progress) {
         let expires = self.tls.as_ref().map(Acceptor::expires);
         let space = shared.registry.space();
         let space_error = space.check().err().map(|error| with_causes(&error));
@@ -149,6 +160,7 @@ impl Monitor {
             let condition = found.add(&DISK_LOW, THIS_NODE, cause);
             (condition.key, condition.remedy) = ("blobs".to_owned(), disk.advice().to_owned());
         }
+        self.check_log(progress, &mut found);
         if shared.traffic.is_withdrawn() {
             found
                 .add(&NODE_DRAINING, THIS_NODE, "it is being removed")
@@ -159,6 +171,25 @@ impl Monitor {
             tls.check(&mut found);
         }
         conditions::raise("monitor", found);
+    }
+
+    fn check_log(&self, progress: &mut Progress, found: &mut Found) {
+        let metadata = self.guard.metadata();
+        let (status, statistics) = (metadata.status(), metadata.statistics());
+        let applied = status.last_applied_index;
+        // A quorum that acknowledges heartbeats should also commit the leader's entries.
+        let lag = if status.is_leader && statistics.has_leader {
+            status.last_log_index.saturating_sub(applied)
+        } else {
+            statistics.apply_lag
+        };
+        // A slow disk has its own condition, and leaves the node its pulls.
+        if progress.observe(applied, lag) >= metadata.allow(LOG_STALL_TIME)
+            && self.disk.failure().is_none()
+        {
+            let cause = format!("its log has stalled at entry {applied}");
+            found.add(&LOG_STALLED, THIS_NODE, cause);
+        }
     }
 }
 

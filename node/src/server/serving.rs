@@ -23,6 +23,7 @@ use crate::base::integrity::disk_space::Space;
 use crate::base::integrity::divergence::Heartbeats;
 use crate::base::integrity::marker::StoreGuard;
 use crate::base::integrity::ownership;
+use crate::base::net::traffic::Route;
 use crate::base::runtime::Arbiters;
 use crate::base::runtime::leader;
 use crate::base::telemetry::limits::LOG_FLUSH_TIMEOUT;
@@ -322,6 +323,12 @@ impl Serving {
             Some(archiver) => archiver.fenced().await,
             None => std::future::pending().await,
         }
+    }
+
+    /// Returns whether this node is being removed, and passes its clients to another member.
+    pub(super) fn is_forwarding_its_last_clients(&self) -> bool {
+        let traffic = &self.shared.traffic;
+        traffic.is_withdrawn() && matches!(traffic.route(), Route::Through(_))
     }
 
     /// Signals load balancers and peers to stop sending work to this node.

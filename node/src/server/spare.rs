@@ -10,7 +10,7 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::limits::{LOG_CHECK_INTERVAL, SPARE_BYTES, SPARE_DISK_PARTS, SPARE_FREE_FACTOR};
+use super::limits::{PROBE_INTERVAL, SPARE_BYTES, SPARE_DISK_PARTS, SPARE_FREE_FACTOR};
 
 const FILE: &str = "spare";
 
@@ -35,7 +35,7 @@ pub(super) async fn create_when_possible(datadir: PathBuf) {
     loop {
         let datadir = datadir.clone();
         match spawn_blocking(move || create(&datadir)).await {
-            Ok(Ok(false)) => sleep(LOG_CHECK_INTERVAL).await,
+            Ok(Ok(false)) => sleep(PROBE_INTERVAL).await,
             // Some file systems cannot allocate space in advance.
             Ok(Err(error)) => return tracing::debug!(%error, "cannot create the spare file"),
             Ok(Ok(true)) | Err(_) => return,

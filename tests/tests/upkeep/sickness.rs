@@ -115,3 +115,26 @@ fn a_forwarding_node_stays_ready_and_keeps_the_address_of_its_client() {
     eventually("it is ready", || is_ready(&group, 0));
     wait_for_condition(&group.nodes[1], "disk_full", "refuses pushes");
 }
+
+#[test]
+fn a_sick_node_keeps_forwarding_while_it_drains() {
+    let mut group = Group::prepare_with(3, |_| "forward: true\ndrain: {notice: 10m}".to_owned());
+    group.nodes[0].variable("REGISTRY_STORAGE_RESERVE", "1000TiB");
+    for node in &mut group.nodes {
+        node.spawn();
+    }
+    group.wait_until_ready();
+    let sick = &group.nodes[0];
+    let accepts_an_upload = || {
+        let response = sick.client().request("POST", "/v2/a/blobs/uploads/").send();
+        response.status == 202
+    };
+    eventually("it forwards", accepts_an_upload);
+    sick.signal(rustix::process::Signal::TERM);
+    wait_for_condition(&group.nodes[1], "node_draining", "is draining");
+    eventually("its monitor has noticed the drain", || {
+        let metrics = sick.debug_client().get("/metrics").body;
+        String::from_utf8_lossy(&metrics).contains("node_draining")
+    });
+    assert!(!is_ready(&group, 0) && accepts_an_upload());
+}

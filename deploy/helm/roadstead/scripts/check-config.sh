@@ -7,6 +7,15 @@ check() { # value, command...
     shift
     output=$("$@" 2>&1) && return
     echo "$output"
+    # A node only warns about some unknown keys. `health` loads the file as a node does, and then finds no node.
+    case $value:$output in
+    config:*"is not a known key"*)
+        if roadstead health 2>&1 | grep -q 'the node is not ready'; then
+            echo "warning: the pods ignore those keys, and \`config\` was checked only in part"
+            return
+        fi
+        ;;
+    esac
     case $output in
     # Init containers, injectors and other charts provide files that this Job does not have.
     *"No such file or directory"*) echo "warning: \`$value\` was checked only in part, because a file is missing" ;;

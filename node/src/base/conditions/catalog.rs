@@ -50,15 +50,20 @@ kinds! {
         "A node's metadata service has failed, and the node is exiting.",
         "check the metadata disk and the node's log, and start it again";
     NODE_ISOLATED: "node_isolated", "quorum", Sickness,
-        "The cluster has a leader, but this node has no contact with it.",
+        "A node has no contact with the leader, or most voters cannot connect to the leader.",
         "check the network between the peer ports, in both directions";
+    LOG_STALLED: "log_stalled", "quorum", Sickness,
+        "A node has applied no log entry for 4 seconds, although some are waiting.",
+        "wait if it is receiving a snapshot; otherwise check its disk, and that large packets \
+         pass between it and its peers (MTU). If it is the leader, stop it";
     PEER_LINK_DOWN: "peer_link_down", "quorum", Error,
         "A node cannot open a new connection to a running member.",
         "check the firewall, DNS and `cluster.tls` of both nodes; stop no node until then";
     PEER_LINK_SLOW: "peer_link_slow", "quorum", Warning,
-        "A round trip between two members takes more than half of `cluster.election.min`. The \
-         node is sick if the others have a quick majority without it.",
-        "repair the network, or set the timeouts that the condition names on every node";
+        "A link loses many packets, or its round trip exceeds half of `cluster.election.min`; the \
+         remedy then names the timeouts to set. An error without a quorum, or if the others do \
+         better without the node, which is then sick.",
+        "look for packet loss or congestion between the two nodes";
     NODE_DRAINING: "node_draining", "quorum", Warning,
         "A node is stopping, or is being removed.",
         "start it again after it has stopped";

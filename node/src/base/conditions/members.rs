@@ -118,6 +118,22 @@ fn isolation(cluster: &ClusterStatus, found: &mut Found) {
     let Some(leader) = active_leader(cluster) else {
         return;
     };
+    let cannot_call =
+        |status: &NodeStatus| broken_link(status, leader).is_some_and(|it| !it.is_connected);
+    let voters = cluster.members.iter().filter(|it| it.is_voter);
+    let shut_out = voters
+        .clone()
+        .filter_map(status_of)
+        .filter(|it| cannot_call(it));
+    if shut_out.count() > voters.count() / 2 {
+        // It keeps its quorum through the connections that it opens, so Raft would not replace it.
+        let cause = format!(
+            "most voters cannot connect to the leader, node {}",
+            leader.node
+        );
+        found.add(&NODE_ISOLATED, leader.node, cause);
+        return;
+    }
     for status in statuses(cluster).filter(|it| it.node != leader.node) {
         let node = status.node;
         // A slow or failed disk stalls Raft too, and checking the network would not help.
@@ -134,8 +150,10 @@ fn isolation(cluster: &ClusterStatus, found: &mut Found) {
         }
         let has_started = status.uptime_ms >= milliseconds(LINK_FAILURE_MIN);
         let hears_nothing = has_started && status.report.as_ref().is_some_and(|it| !it.has_leader);
-        let cannot_call = broken_link(status, leader).is_some_and(|it| !it.is_connected);
-        if hears_nothing || cannot_call || (node == cluster.answered_by && !cluster.has_quorum) {
+        if hears_nothing
+            || cannot_call(status)
+            || (node == cluster.answered_by && !cluster.has_quorum)
+        {
             let cause = format!(
                 "node {node} is cut off from the leader, node {}",
                 leader.node

@@ -4,7 +4,8 @@ use roadstead_proto::rpc::admin::ClusterStatus;
 use roadstead_proto::rpc::peer::{Condition, NodeStatus, Service};
 
 use super::catalog::{
-    DISK_FULL, DISK_SLOW, DISK_UNWRITABLE, Kind, NODE_FAILED, NODE_ISOLATED, PEER_LINK_SLOW,
+    DISK_FULL, DISK_SLOW, DISK_UNWRITABLE, Kind, LOG_STALLED, NODE_FAILED, NODE_ISOLATED,
+    PEER_LINK_SLOW,
 };
 
 fn is_among(condition: &Condition, kinds: &[Kind]) -> bool {
@@ -25,7 +26,10 @@ pub(crate) fn left_by(sickness: &Condition) -> Service {
 
 /// Returns whether a node with this sickness may be unable to write its Raft log in time.
 pub(super) fn hinders_log(sickness: &Condition) -> bool {
-    is_among(sickness, &[DISK_SLOW, DISK_UNWRITABLE, NODE_FAILED])
+    is_among(
+        sickness,
+        &[DISK_SLOW, DISK_UNWRITABLE, LOG_STALLED, NODE_FAILED],
+    )
 }
 
 /// Returns whether the whole cluster would suffer if `node` were the leader.

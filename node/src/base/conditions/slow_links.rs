@@ -1,4 +1,4 @@
-//! Links whose round trip is too long for the Raft timing.
+//! Links that lose many packets, or whose round trip is too long for the Raft timing.
 
 use roadstead_cluster::{Timing, milliseconds};
 use roadstead_proto::rpc::admin::ClusterStatus;
@@ -10,8 +10,25 @@ use super::limits::{DEFAULT_ROUND_TRIP_MS, PROPOSAL_ELECTIONS, SLOW_LINK_FACTOR}
 use super::members::{active_leader, has_quorum, link, status_of, statuses};
 use crate::config::limits::PROPOSAL_TIMEOUT;
 
-/// Returns whether a link of `from` is too slow for that node's timing.
+/// Returns whether a link of `from` delays its calls, for either reason.
 pub(crate) fn is_slow(from: &NodeStatus, link: &Link) -> bool {
+    link.is_lossy || exceeds_timing(from, link)
+}
+
+/// Says what is wrong with a slow link.
+pub(super) fn describe(from: &NodeStatus, link: &Link) -> String {
+    let (node, to, taken_ms) = (from.node, link.node, link.round_trip_ms);
+    if exceeds_timing(from, link) {
+        format!(
+            "the round trip from node {node} to node {to} takes {taken_ms}ms, which is too long for \
+             the election timeout"
+        )
+    } else {
+        format!("the link from node {node} to node {to} loses or delays many packets")
+    }
+}
+
+fn exceeds_timing(from: &NodeStatus, link: &Link) -> bool {
     let report = from.report.as_ref();
     report.is_some_and(|report| link.round_trip_ms > report.round_trip_max_ms)
 }
@@ -40,13 +57,19 @@ fn majority_round_trip_ms(cluster: &ClusterStatus, from: &NodeStatus) -> Option<
 fn is_sickness(cluster: &ClusterStatus, from: &NodeStatus, link: &Link) -> bool {
     let does_better = |other: &NodeStatus| {
         let round_trip_ms = majority_round_trip_ms(cluster, other);
-        round_trip_ms.is_some_and(|it| it * SLOW_LINK_FACTOR <= link.round_trip_ms)
+        round_trip_ms.is_some_and(|it| link.is_lossy || it * SLOW_LINK_FACTOR <= link.round_trip_ms)
     };
     let voters = cluster.members.iter().filter(|member| member.is_voter);
     let is_left_behind = majority_round_trip_ms(cluster, from).is_none()
         && voters.filter_map(status_of).any(does_better);
-    is_left_behind
-        || active_leader(cluster).is_some_and(|it| it.node == link.node && does_better(it))
+    // A moderate delay to the leader alone is usually congestion at the leader.
+    let limit_ms = from.report.as_ref().map_or(0, |it| it.round_trip_max_ms);
+    let is_far_from = |leader: &NodeStatus| {
+        leader.node == link.node
+            && link.round_trip_ms > limit_ms * SLOW_LINK_FACTOR
+            && does_better(leader)
+    };
+    is_left_behind || active_leader(cluster).is_some_and(is_far_from)
 }
 
 pub(super) fn check(cluster: &ClusterStatus, found: &mut Found) {
@@ -62,16 +85,14 @@ pub(super) fn check(cluster: &ClusterStatus, found: &mut Found) {
         if is_fault_of_peer && !is_sick {
             continue;
         }
-        let cause = format!(
-            "the round trip from node {} to node {} takes {}ms, which is too long for the election \
-             timeout",
-            from.node, to.node, link.round_trip_ms
-        );
+        let cause = describe(from, link);
         let condition = found.add(&PEER_LINK_SLOW, from.node, cause);
         condition.key = to.node.to_string();
         condition.is_sickness = is_sick;
         condition.is_error = is_sick || !has_quorum(cluster);
-        condition.remedy = remedy(longest_ms);
+        if exceeds_timing(from, link) {
+            condition.remedy = remedy(longest_ms);
+        }
     }
 }
 
@@ -115,7 +136,8 @@ mod tests {
             (350, vec![(1, 2), (1, 3), (2, 3)], ""),
             (900, vec![(1, 2), (1, 3)], "1>2! 1>3!"),
             (900, vec![(1, 3), (2, 3)], "3>1! 3>2!"),
-            (900, vec![(1, 3)], "3>1!"),
+            (900, vec![(1, 3)], "1>3 3>1"),
+            (1_500, vec![(1, 3)], "3>1!"),
             (900, vec![(2, 3)], "2>3 3>2"),
             (900, vec![(1, 2), (1, 3), (2, 3)], "1>2 1>3 2>1 2>3 3>1 3>2"),
         ] {
@@ -134,6 +156,17 @@ mod tests {
             delay(&mut cluster, one, other, round_trip_ms);
         }
         assert_eq!(summary(&cluster), "1>2 1>3 2>1 3>1");
+    }
+
+    #[test]
+    fn a_leader_that_loses_packets_is_sick() {
+        let mut cluster = cluster(3);
+        for link in &mut report(&mut cluster, 1).links {
+            link.is_lossy = true;
+        }
+        report(&mut cluster, 2).links[0].is_lossy = true;
+        assert_eq!(summary(&cluster), "1>2! 1>3!");
+        assert!(evaluate(&cluster)[0].remedy.contains("packet loss"));
     }
 
     #[test]

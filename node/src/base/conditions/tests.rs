@@ -187,3 +187,20 @@ fn a_change_of_leader_raises_no_archive_condition() {
     status(&mut cluster, 2).role = "leader".to_owned();
     assert_eq!(summary(&cluster), "");
 }
+
+#[test]
+fn a_leader_that_most_voters_cannot_call_is_the_isolated_node() {
+    let isolated = |cluster: &ClusterStatus| {
+        let conditions = evaluate(cluster).into_iter();
+        Vec::from_iter(
+            conditions
+                .filter(|it| it.name == "node_isolated")
+                .map(|it| it.node),
+        )
+    };
+    let mut cluster = cluster(3);
+    cut(&mut cluster, 2, 1);
+    assert_eq!(isolated(&cluster), [2]);
+    cut(&mut cluster, 3, 1);
+    assert_eq!(isolated(&cluster), [1]);
+}

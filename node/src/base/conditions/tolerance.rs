@@ -53,8 +53,17 @@ pub(crate) fn objection(cluster: &ClusterStatus, node: u64) -> Option<Objection>
     })
 }
 
-/// Returns why the voters that remain after the removal of `node` could not commit.
+/// Returns why the other nodes are too sick for `node` to be removed.
 pub(crate) fn removal_objection(cluster: &ClusterStatus, node: u64) -> Option<String> {
+    // One that has only just started must not fail the command, which does not wait.
+    let others = statuses(cluster).filter(|it| it.node != node);
+    let is_sick = |status: &NodeStatus| service::worst_sickness(cluster, status.node).is_some();
+    let are_all_sick = others.clone().next().is_some() && others.clone().all(is_sick);
+    commit_loss(cluster, node).or_else(|| service_loss(cluster, &[node]).filter(|_| are_all_sick))
+}
+
+/// Returns why the voters that remain after the removal of `node` could not commit.
+fn commit_loss(cluster: &ClusterStatus, node: u64) -> Option<String> {
     let removed = voters(cluster).find(|it| it.node == node)?;
     if problem(cluster, removed, Standard::Persisting).is_some() {
         return None;
@@ -189,19 +198,12 @@ pub(crate) fn log_problem(cluster: &ClusterStatus, status: &NodeStatus) -> Optio
 }
 
 fn link_problem(from: &NodeStatus, to: &NodeStatus, standard: Standard) -> Option<String> {
-    let (link, slow) = (link(from, to.node)?, slow_links::slow_link(from, to.node));
-    let (from, to) = (from.node, to.node);
-    match slow {
-        Some(slow) => (standard >= Standard::Quick).then(|| {
-            let taken_ms = slow.round_trip_ms;
-            format!("the round trip from node {from} to node {to} takes {taken_ms}ms")
-        }),
-        None if link.error.is_empty() => None,
-        None => Some(format!(
-            "node {from} cannot connect to node {to}: {}",
-            link.error
-        )),
+    let link = link(from, to.node)?;
+    if slow_links::is_slow(from, link) {
+        return (standard >= Standard::Quick).then(|| slow_links::describe(from, link));
     }
+    let (from, to, error) = (from.node, to.node, &link.error);
+    (!error.is_empty()).then(|| format!("node {from} cannot connect to node {to}: {error}"))
 }
 
 /// Returns whether `needed` of the `nodes` all reach each other, in both directions.

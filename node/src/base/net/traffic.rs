@@ -108,13 +108,10 @@ impl Traffic {
         self.0.withdrawal.is_requested()
     }
 
-    /// Sets the route, unless the node is withdrawn.
+    /// Sets the route. A node that is withdrawn can only forward.
     pub(crate) fn set_route(&self, next: Route) {
-        let next = if self.is_withdrawn() {
-            Route::Leaving
-        } else {
-            next
-        };
+        let is_leaving = self.is_withdrawn() && !matches!(next, Route::Through(_));
+        let next = if is_leaving { Route::Leaving } else { next };
         self.0.route.send_if_modified(|route| {
             std::mem::replace(route, next) == Route::Here && *route != Route::Here
         });

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use crate::base::runtime::lock;
 
-/// How long a withdrawal lasts after the last request for it: as long as a membership change may take.
-const LEASE: Duration = Duration::from_secs(30);
+/// How long a withdrawal lasts after the last request for it. Requests are a second apart.
+const LEASE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Withdrawal {

@@ -5,12 +5,14 @@ use std::time::Duration;
 use clap::Args;
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::{ClusterStatus, GetClusterStatusRequest};
-use roadstead_proto::rpc::peer::NodeStatus;
+use roadstead_proto::rpc::peer::{Condition, NodeStatus};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
-use crate::base::conditions::members::statuses;
+use crate::base::conditions::Found;
+use crate::base::conditions::catalog::LOG_STALLED;
+use crate::base::conditions::members::{has_quorum, statuses};
 use crate::base::conditions::tolerance::{Objection, log_problem, objection};
 use crate::cli::limits::{STOP_LINKS_TIMEOUT, STOP_POLL_INTERVAL, STOP_ROUND_TRIPS};
 use crate::cli::progress;
@@ -92,17 +94,22 @@ async fn poll(
     }
 }
 
-/// Returns the status once the running members have tested their disks and tried new connections to
-/// each other. They do so every second. An attempt that started before this call proves nothing,
-/// and such a connection counts as failed.
+/// Returns the status once the running members have caught up, tested their disks and tried new
+/// connections to each other. They do so every second. An attempt that started before this call
+/// proves nothing, and such a connection counts as failed.
 pub(super) async fn fresh_status(node: &mut Node) -> Result<ClusterStatus, Status> {
     let started = Instant::now();
+    let mut position = None;
     loop {
         let waited = started.elapsed();
         let response = node.client.get_cluster_status(GetClusterStatusRequest {});
         let mut status = response.await?.into_inner();
         let running = Vec::from_iter(statuses(&status).map(|it| it.node));
         let mut is_fresh = !statuses(&status).any(|it| has_untested_disk(&status, it, waited));
+        let newest = statuses(&status).map(|it| it.last_applied_index).max();
+        let behind = behind(&status, *position.get_or_insert(newest.unwrap_or_default()));
+        is_fresh &= behind.is_empty();
+        status.conditions.extend(behind);
         let members = status.members.iter_mut();
         let reports =
             members.filter_map(|it| it.status.as_mut().or(it.relayed.as_mut())?.report.as_mut());
@@ -123,6 +130,18 @@ pub(super) async fn fresh_status(node: &mut Node) -> Result<ClusterStatus, Statu
         }
         sleep(STOP_POLL_INTERVAL).await;
     }
+}
+
+/// Returns a condition for each node that has not reached `position`, for no reason that is known.
+fn behind(cluster: &ClusterStatus, position: u64) -> Vec<Condition> {
+    let mut found = Found::default();
+    for status in statuses(cluster).filter(|_| has_quorum(cluster)) {
+        if status.last_applied_index < position && log_problem(cluster, status).is_none() {
+            let cause = format!("node {} has not caught up", status.node);
+            found.add(&LOG_STALLED, status.node, cause);
+        }
+    }
+    found.0
 }
 
 /// Returns whether a node has neither passed nor failed a test of its disk within `waited`.

@@ -25,10 +25,11 @@ pub(crate) fn alive() -> HttpResponse {
 /// fails, and it is not draining, closed, blocked by an import, or sick beside a healthy member.
 pub(crate) async fn ready(shared: &Shared) -> Result<HttpResponse, RegistryError> {
     shared.check_serving()?;
-    match shared.traffic.route() {
-        Route::Elsewhere(sickness) => return Ok(error::sick(&sickness)),
-        Route::Leaving => return Err(RegistryError::Draining),
-        Route::Here | Route::Through(_) => {}
+    if shared.traffic.is_withdrawn() {
+        return Err(RegistryError::Draining);
+    }
+    if let Route::Elsewhere(sickness) = shared.traffic.route() {
+        return Ok(error::sick(&sickness));
     }
     let began = Instant::now();
     match timeout(READY_TIME, shared.registry.check_metadata()).await {

@@ -27,10 +27,17 @@ use crate::server::limits::{
 
 const SLOW: &str = "no response within";
 
-/// A repeated test. It holds the start of the first attempt since the last quick success, and the
-/// error of the latest one, so an attempt that hangs is noticed while it runs.
+/// A repeated test. Clones share its state.
 #[derive(Debug, Clone, Default)]
-pub(in crate::server) struct Probe(Arc<Mutex<Option<(Instant, String)>>>);
+pub(in crate::server) struct Probe(Arc<Mutex<Results>>);
+
+#[derive(Debug, Default)]
+struct Results {
+    /// The start of the first attempt since the last quick success, and the error of the latest
+    /// one, so an attempt that hangs is noticed while it runs.
+    failure: Option<(Instant, String)>,
+    has_passed: bool,
+}
 
 impl Probe {
     pub(in crate::server) fn disk(environment: &Environment<'_>) -> Self {
@@ -67,29 +74,33 @@ impl Probe {
     where
         F: Future<Output = Result<(), Source>> + Send + 'static,
     {
-        let interval = match environment.config.cluster.group {
-            Some(_) => PROBE_INTERVAL,
-            None => SINGLE_PROBE_INTERVAL,
+        // The other members wait for the first result.
+        let (delay, interval) = match environment.config.cluster.group {
+            Some(_) => (Duration::ZERO, PROBE_INTERVAL),
+            None => (SINGLE_PROBE_INTERVAL, SINGLE_PROBE_INTERVAL),
         };
         let probe = Self::default();
         environment
             .runtime
-            .spawn(probe.clone().run(interval, limit, attempt));
+            .spawn(probe.clone().run(delay, interval, limit, attempt));
         probe
     }
 
     async fn run<F: Future<Output = Result<(), Source>>>(
         self,
+        mut delay: Duration,
         interval: Duration,
         limit: Duration,
         attempt: impl Fn() -> F,
     ) {
         let slow = || format!("{SLOW} {limit:?}");
-        let mut delay = interval;
         loop {
             sleep(delay).await;
             let started = Instant::now();
-            let since = lock(&self.0).get_or_insert_with(|| (started, slow())).0;
+            let since = lock(&self.0)
+                .failure
+                .get_or_insert_with(|| (started, slow()))
+                .0;
             let error = match attempt().await {
                 Ok(()) => (started.elapsed() > limit).then(slow),
                 Err(error) => Some(with_causes(&*error)),
@@ -97,8 +108,15 @@ impl Probe {
             delay = error.as_ref().map_or(interval, |_| {
                 PROBE_INTERVAL.saturating_sub(started.elapsed())
             });
-            *lock(&self.0) = error.map(|error| (since, error));
+            let mut results = lock(&self.0);
+            results.has_passed |= error.is_none();
+            results.failure = error.map(|error| (since, error));
         }
+    }
+
+    /// Returns whether any attempt has succeeded in time.
+    pub(super) fn has_passed(&self) -> bool {
+        lock(&self.0).has_passed
     }
 
     /// Returns whether a [`Self::failure`] is about time, not about an error.
@@ -108,7 +126,7 @@ impl Probe {
 
     /// Returns the error, once the attempts have failed or been slow for a while.
     pub(super) fn failure(&self) -> Option<String> {
-        let (since, error) = lock(&self.0).clone()?;
+        let (since, error) = lock(&self.0).failure.clone()?;
         (since.elapsed() >= PROBE_GRACE).then_some(error)
     }
 }

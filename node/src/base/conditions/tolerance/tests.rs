@@ -124,3 +124,14 @@ fn a_removal_must_leave_a_majority_that_can_commit() {
         "{reason}"
     );
 }
+
+#[test]
+fn the_last_node_that_serves_must_not_be_removed() {
+    let mut cluster = cluster(3);
+    sicken(&mut cluster, 1, &STORE_UNAVAILABLE);
+    assert_eq!(removal_objection(&cluster, 3), None);
+    sicken(&mut cluster, 2, &STORE_UNAVAILABLE);
+    assert_eq!(removal_objection(&cluster, 2), None);
+    let reason = removal_objection(&cluster, 3).unwrap();
+    assert!(reason.contains("no other node serves"), "{reason}");
+}
