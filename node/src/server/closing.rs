@@ -51,9 +51,6 @@ impl Closing {
             arbiters,
             metrics,
         } = std::mem::take(&mut *lock(&self.0));
-        for arbiter in arbiters {
-            arbiter.stop();
-        }
         if let Some(metadata) = &metadata {
             match runtime.block_on(async { timeout(CLOSE_TIMEOUT, metadata.shutdown()).await }) {
                 Ok(Ok(())) => {}
@@ -63,6 +60,10 @@ impl Closing {
         }
         // Nothing that a hung store call could still do was acknowledged.
         runtime.shutdown_timeout(RELEASE_TIMEOUT);
+        // Actors stop last, because an HTTP worker may still be finishing a request.
+        for arbiter in arbiters {
+            arbiter.stop();
+        }
         if let Some(metrics) = metrics {
             metrics.clear_sources();
         }

@@ -244,11 +244,16 @@ impl Repositories {
         for _ in 0..REPOSITORY_TRIES {
             match self.mailbox(repository)?.ask(message()).await {
                 Ok(response) => return response,
-                Err(Undelivered::Full) => break,
+                Err(Undelivered::Full) => {
+                    return Err(RegistryError::TooMany("writes to this repository"));
+                }
                 Err(Undelivered::Closed) => {}
             }
         }
-        Err(RegistryError::TooMany("writes to this repository"))
+        Err(RegistryError::Unavailable {
+            what: "the repository",
+            source: "its actor has stopped".into(),
+        })
     }
 
     /// Returns the mailbox of a repository's actor, starting the actor if there is none.
