@@ -6,13 +6,14 @@ cache := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/roadstead
 # A shell opened before rustup ran does not have cargo in its PATH.
 export PATH := $(PATH):$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
 
-# Each of the three binaries has its own directory, so that one with fault injection never replaces
+# Each binary has its own directory, so that one with fault injection never replaces
 # another. Test harnesses and benchmarks find theirs through CARGO_TARGET_DIR.
 export CARGO_BUILD_BUILD_DIR ?= $(cache)/build
 export CARGO_TARGET_DIR ?= $(cache)/target
 test_binary := $(CARGO_TARGET_DIR)/debug/roadstead
 run_binary := $(CARGO_TARGET_DIR)/run/debug/roadstead
 release_binary := $(CARGO_TARGET_DIR)/release/roadstead
+profiling := $(CARGO_TARGET_DIR)/profiling
 
 # Always select the whole workspace: `-p` enables different features and recompiles dependencies.
 workspace := --locked --workspace
@@ -380,6 +381,14 @@ bench: ## Compare one node and a full deployment with other registries
 	@deploy/setup bench
 	$(build_release)
 	tests/stores/run minio -- tests/bench/run $(bench_arguments)
+
+# Frame pointers give perf its call graphs.
+profile: export ROADSTEAD = $(profiling)/roadstead
+profile: ## Build incrementally and run PARTS under perf (BENCH=cluster for parts of bench-cluster, and so on)
+	@test -n "$(PARTS)" || { echo 'select a part, as in: make profile BENCH=cluster PARTS=reads' >&2; exit 2; }
+	@deploy/setup profile
+	RUSTFLAGS=-Cforce-frame-pointers=yes $(cargo) build $(workspace) --profile profiling --bin roadstead
+	tests/stores/run minio -- tests/bench/profile "$(profiling)/perf" tests/bench/run$(addprefix -,$(BENCH)) $(PARTS)
 
 bench-gc: ## Compare garbage collection with Distribution
 	@deploy/setup bench-gc

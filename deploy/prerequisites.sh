@@ -273,6 +273,10 @@ needs_bench_features() {
     needs_bench
     need "has skopeo" "skopeo, the baseline for bundles" skopeo
 }
+needs_profile() {
+    needs_bench_features
+    need "has perf" "perf, the Linux profiler" linux-perf perf
+}
 needs_bench_store() {
     needs_stores_short
     need_distribution

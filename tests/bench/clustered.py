@@ -200,7 +200,7 @@ def idle(report, folder):
             say("another node leads than before: what an election takes is in the figures")
     named = {"leader" if number == leader else f"node {number}": share for number, share in used.items()}
     report.row(f"CPU time of a node of an idle cluster in {IDLE_SECONDS} s, % of a core", named, "{:.2f}")
-    report.at_most("CPU time of the busiest node of an idle cluster, % of a core", max(used.values()), 2)
+    report.at_most("CPU time of the busiest node of an idle cluster, % of a core", max(used.values()), 1)
 
 
 PARTS = {"reads": reads, "puts": puts, "failover": failover, "idle": idle}

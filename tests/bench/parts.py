@@ -263,7 +263,7 @@ def image_round(server, clients, images, patch, seconds):
 def images(report, folder):
     """Whole small images: config, layer of 1 KiB, manifest by tag; eight clients at a time."""
     rounds = Rounds()
-    with all_running(REGISTRIES, folder) as servers:
+    with all_running((*REGISTRIES, "zot"), folder) as servers:
         for number in range(ROUNDS):
             for server in servers:
                 for what, patch in (("patch", True), ("put", False)):
@@ -279,6 +279,7 @@ def images(report, folder):
     report.row("the same, CPU milliseconds per image", rounds.middle("put cpu"), "{:.2f}")
     report.row("memory after the small images, MB", resident, "{:.0f}")
     report.at_least("small image throughput relative to Distribution", rate["roadstead"] / rate[PEER], 4)
+    report.at_least("small image throughput relative to zot", rate["roadstead"] / rate["zot"], 4)
     report.at_least("small image throughput relative to olareg", rate["roadstead"] / rate["olareg"], 0.8)
 
 

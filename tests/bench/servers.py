@@ -4,6 +4,7 @@ Each runs on a loopback port with a folder of its own, is reached over plain HTT
 is ended by its process id.
 """
 
+import atexit
 import contextlib
 import http.client
 import json
@@ -233,6 +234,8 @@ class Server:
             own = children(self.process.pid)
             self.pid = own[0] if self.traced else self.process.pid
             self.pids = own if self.traced else [self.process.pid, *own]
+            if self.name == "roadstead" and os.environ.get("BENCH_PERF"):
+                profile(self.pid, self.folder.name)
         except BaseException:
             self.process.kill()
             self.process.wait()
@@ -284,6 +287,14 @@ class Server:
             say(f"{self.name} did not stop within {STOPPED_WITHIN} s and was killed")
             os.kill(self.pid, signal.SIGKILL)
             self.process.wait()
+
+
+def profile(pid, name):
+    """Records a process until it exits. The benchmark does not exit before the recording is complete."""
+    output = Path(os.environ["BENCH_PERF"]) / f"{name}-{pid}.data"
+    command = [program("perf"), "record", "--quiet", "--no-buildid", "-g", "-F", "499", "-p", str(pid), "-o", output]
+    process = subprocess.Popen(command, stdin=subprocess.DEVNULL)
+    atexit.register(process.wait)
 
 
 def children(parent):

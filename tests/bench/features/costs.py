@@ -20,27 +20,27 @@ from features.projects import project
 from gotools import Problem
 from layers import REPOSITORY, Layer
 from managed import Client, Managed, Settings, managed, users
-from parts import GIB, MIB, hashing, settled, wrk
+from parts import GIB, MIB, PEER, Rounds, hashing, settled, wrk
 from report import Report
 from scale import SCALE, scaled
-from servers import Server, apart, program, ran, say
+from servers import Server, all_running, apart, program, ran, say
 from wire import Connection, Image, digest_of, request
 
 ROUNDS = 3 if SCALE >= 1 else 1
 LAYER_MIB = max(int(512 * SCALE), 24)
-# CPU seconds per GiB of SHA-256 on the machine for which the targets were set, which has SHA instructions.
-REFERENCE_HASHING = 0.76
+# Whether the connection to the store is encrypted, the hashes of each byte, and the name in the report.
+TRANSPORTS = ((False, 2, "S3"), (True, 1, "S3 with TLS"))
 UPLOADS, UPLOAD_MIB = 200, max(int(12 * SCALE), 1)
 # The memory of a node according to docs/guides/sizing.md.
 SIZING_MIB = 512
 
 
 @contextlib.contextmanager
-def on_minio(directory: Path, **settings: Settings) -> Iterator[Managed]:
+def on_minio(directory: Path, is_encrypted: bool = False, **settings: Settings) -> Iterator[Managed]:
     """One node on a new MinIO server, without redirects."""
     directory.mkdir()
     try:
-        with minio(directory / "minio") as (bucket, _):
+        with minio(directory / "minio", is_encrypted) as (bucket, _):
             with managed(directory / "nodes", 1, {"storage": {**bucket, "redirect": {"disable": True}}, **settings}) as nodes:
                 yield nodes
     finally:
@@ -59,39 +59,41 @@ def cpu_per_gib(server: Server, size: int, work: Callable[..., object], *argumen
     return (server.cpu() - before) * GIB / size
 
 
-def judge_with_hashing(report: Report, what: str, rounds: list[float], bound: float) -> None:
-    """Records the CPU time of work that must hash its content once."""
+def judge_with_hashing(report: Report, what: str, rounds: list[float], hashes: int, bound: float) -> None:
+    """Records the CPU time of work that must hash its content. `bound` is the target for the rest of the work."""
     cpu, content = statistics.median(rounds), os.urandom(MIB) * 64
     alone = statistics.median(hashing(content) for _ in range(ROUNDS))
     report.row(f"{what}, CPU seconds per GiB", {"roadstead": cpu, "SHA-256 alone": alone}, "{:.2f}")
-    report.at_most(f"{what}, CPU seconds per GiB", cpu, bound)
-    report.row_at_most(f"{what}, CPU seconds per GiB beyond SHA-256", cpu - alone, "{:.2f}", bound - REFERENCE_HASHING)
+    beyond = "one hash" if hashes == 1 else "two hashes"
+    report.row_at_most(f"{what}, CPU seconds per GiB beyond {beyond}", cpu - hashes * alone, "{:.2f}", bound)
 
 
 def follower(report: Report, directory: Path) -> None:
     """`wrk` requests a manifest by tag from a follower, on 16 connections. One cluster of three nodes has no
     authentication. In the other, the client has a registry token, and only a project gives it access. The CPU time is
-    that of all three nodes; medians of five alternating rounds of 3 s."""
+    that of all three nodes, beside that of a single node; medians of five alternating rounds of 3 s."""
     rounds: dict[Managed, list[float]] = {}
     with (
+        managed(directory / "single", 1, {}) as single,
         managed(directory / "open", 3, {}) as plain,
         managed(directory / "guarded", 3, users(directory, credentials.USER)) as guarded,
     ):
         guarded.apply({**project("bench"), "members": [{"user": credentials.USER, "role": "owner"}]})
-        for nodes, password in ((plain, None), (guarded, credentials.BASIC)):
+        for nodes, password in ((single, None), (plain, None), (guarded, credentials.BASIC)):
             with Client(nodes.clients_at()[0], password) as client:
                 client.push_image("bench/app", "v1", Image("manifest"))
         guarded.apply(project("bench"))
         for _ in range(5 if SCALE >= 1 else 1):
-            for nodes in (plain, guarded):
+            for nodes in (single, plain, guarded):
                 server = nodes.nodes[(nodes.leader() + 1) % len(nodes.nodes)]
                 bearer = token(server, credentials.BASIC) if nodes is guarded else None
                 before = nodes.cpu()
                 _, count = wrk(f"http://127.0.0.1:{server.port}/v2/bench/app/manifests/v1", authorization=bearer)
                 rounds.setdefault(nodes, []).append((nodes.cpu() - before) * 1e6 / count)
-    without, with_token = map(statistics.median, rounds.values())
-    report.row("manifest GET on a follower, CPU microseconds", {"roadstead": without}, "{:.0f}")
-    report.row("the same with a token and a project", {"roadstead": with_token}, "{:.0f}")
+    alone, without, with_token = map(statistics.median, rounds.values())
+    report.row("manifest GET on a follower, CPU microseconds", {"roadstead": without, "single node": alone}, "{:.0f}")
+    report.row_at_most("manifest GET on a follower, CPU relative to a single node", without / alone, "{:.2f}", 2)
+    report.row("manifest GET on a follower with a token and a project, CPU microseconds", {"roadstead": with_token}, "{:.0f}")
     report.row_at_most("manifest GET on a follower with a token, CPU relative to none", with_token / without, "{:.2f}", 1.15)
 
 
@@ -114,11 +116,28 @@ def commits(report: Report, directory: Path) -> None:
 
 def store_push(report: Report, directory: Path) -> None:
     """One client pushes a new 512 MiB layer to a node on MinIO, by POST, PATCH and PUT. The median of three rounds."""
-    with on_minio(directory / "push") as nodes:
-        server = nodes.nodes[0]
-        layers = (Layer(LAYER_MIB) for _ in range(ROUNDS))
-        rounds = [cpu_per_gib(server, layer.size, layer.push, server) for layer in layers]
-    judge_with_hashing(report, "large push to S3", rounds, 3)
+    for is_encrypted, hashes, store in TRANSPORTS:
+        with on_minio(directory / "push", is_encrypted) as nodes:
+            server = nodes.nodes[0]
+            layers = (Layer(LAYER_MIB) for _ in range(ROUNDS))
+            rounds = [cpu_per_gib(server, layer.size, layer.push, server) for layer in layers]
+        judge_with_hashing(report, f"large push to {store}", rounds, hashes, 3)
+
+
+def first_pull(report: Report, directory: Path) -> None:
+    """One client pushes a new layer to the filesystem driver and pulls it immediately. The client and the server are
+    pinned to one core each. Medians of nine alternating rounds."""
+    with all_running(("roadstead", PEER, "zot"), directory) as servers, apart(*servers):
+        for mib in (10, scaled(200)):
+            rounds = Rounds()
+            for _ in range(ROUNDS * ROUNDS):
+                layer = Layer(mib)
+                for server in servers:
+                    layer.push(server)
+                    rounds.add("pull", server.name, layer.pull(server) * 1e3)
+            what, times = f"first pull of {mib} MiB after its push", rounds.middle("pull")
+            report.row(f"{what}, milliseconds", times, "{:.1f}")
+            report.at_most(f"{what}, time relative to the fastest peer", times["roadstead"] / min(times[PEER], times["zot"]), 1)
 
 
 def push_with_curl(server: encrypted.TlsServer, version: str, file: Path, digest: str) -> None:
@@ -159,7 +178,7 @@ def http2(report: Report, directory: Path) -> None:
         with apart(server):
             gets = [[encrypted.measure(server, path, version)[0] for version in versions] for _ in range(ROUNDS)]
     report.row("large push over HTTP/1.1, CPU seconds per GiB", {"roadstead": statistics.median(pushes["1.1"])}, "{:.2f}")
-    judge_with_hashing(report, "large push over HTTP/2", pushes["2"], 3.5)
+    judge_with_hashing(report, "large push over HTTP/2", pushes["2"], 1, 2.75)
     old, new = map(statistics.median, zip(*gets))
     report.row("blob GET over HTTP/1.1, CPU seconds per GiB", {"roadstead": old}, "{:.2f}")
     report.row("blob GET over HTTP/2, CPU seconds per GiB", {"roadstead": new}, "{:.2f}")
@@ -169,15 +188,17 @@ def http2(report: Report, directory: Path) -> None:
 def store_cache(report: Report, directory: Path) -> None:
     """One client pulls a new 512 MiB layer twice through a pull-through cache on MinIO, which has a blob cache and no
     redirects. The CPU time is that of the cache's node, until it is idle again. Medians of three rounds."""
-    first, second = [], []
-    with node(directory / "upstream") as upstream, on_minio(directory / "cache", proxy={"remoteurl": upstream.url}) as nodes:
-        server = nodes.nodes[0]
-        for _ in range(ROUNDS):
-            layer = Layer(LAYER_MIB)
+    layers, second = [Layer(LAYER_MIB) for _ in range(ROUNDS)], []
+    with node(directory / "upstream") as upstream:
+        for layer in layers:
             layer.push(upstream)
-            for rounds in (first, second):
-                rounds.append(cpu_per_gib(server, layer.size, layer.pull, server))
-    judge_with_hashing(report, "first pull through a cache on S3", first, 4)
+        for is_encrypted, hashes, store in TRANSPORTS:
+            with on_minio(directory / "cache", is_encrypted, proxy={"remoteurl": upstream.url}) as nodes:
+                server, first = nodes.nodes[0], []
+                for layer in layers:
+                    for rounds in (first, second):
+                        rounds.append(cpu_per_gib(server, layer.size, layer.pull, server))
+            judge_with_hashing(report, f"first pull through a cache on {store}", first, hashes, 4)
     report.row_at_most("second pull through a cache on S3, CPU seconds per GiB", statistics.median(second), "{:.2f}", 0.5)
 
 
@@ -216,13 +237,14 @@ def store_uploads(report: Report, directory: Path) -> None:
 
 
 METHOD = """
-CPU time is the registry's, without that of the store or the client. "SHA-256 alone" is OpenSSL on the same machine. The targets per GiB assume SHA instructions, with which hashing takes 0.76 s. On other machines, compare the time beyond SHA-256.
+CPU time is the registry's, without that of the store or the client. "SHA-256 alone" is OpenSSL on the same machine. Every upload is hashed for its digest. Without TLS, each request to S3 also signs a hash of its body. Hashing is several times faster with SHA instructions, so compare machines by the time beyond the hashes.
 """
 
 PARTS = {
     "follower-token": follower,
     "s3-commits": commits,
     "s3-push": store_push,
+    "first-pull": first_pull,
     "http2": http2,
     "s3-cache": store_cache,
     "s3-uploads": store_uploads,

@@ -17,6 +17,7 @@ from wire import Batches, digest_of, request
 sys.path.append(str(Path(__file__).resolve().parents[2] / "stores"))
 import s3_servers
 import server as store_server
+import tls
 
 RCLONE = "rclone=1.73.3"
 # As many as the move uses.
@@ -24,9 +25,9 @@ TRANSFERS = 16
 
 
 @contextlib.contextmanager
-def minio(directory):
-    """Yields the settings of a new bucket, for Roadstead and for rclone."""
-    with store_server.running("minio", directory, s3_servers.minio) as store:
+def minio(directory, is_encrypted=False):
+    """Yields the settings of a new bucket, for Roadstead and for rclone. Only the first can use TLS."""
+    with store_server.running("minio", directory, s3_servers.minio) as store, contextlib.ExitStack() as stack:
         found = {name.removeprefix("ROADSTEAD_STORE_").lower(): value for name, value in store.environment().items()}
         s3 = {
             "bucket": found["bucket"],
@@ -37,6 +38,9 @@ def minio(directory):
             "forcepathstyle": True,
             "rootdirectory": "/moved",
         }
+        if is_encrypted:
+            proxy = stack.enter_context(tls.before(store, directory / "tls"))
+            s3.update(regionendpoint=proxy["ROADSTEAD_STORE_TLS_ENDPOINT"], skipverify=True)
         remote = (
             f":s3,provider=Minio,endpoint='{found['endpoint']}',region={found['region']},no_check_bucket,"
             f"access_key_id={found['access_key']},secret_access_key='{found['secret_key']}':{found['bucket']}/rclone"

@@ -53,9 +53,9 @@ def delete_and_restore(report, directory):
     totals = json.loads(output)
     if (totals["tags"], totals["manifests"]) != (count, count):
         raise Problem(f"unexpected restore: {output}")
-    report.row_at_most(f"seconds to delete a repository with {count:,} tags", deleting, "{:.1f}", 30)
+    report.row_at_most(f"seconds to delete a repository with {count:,} tags", deleting, "{:.1f}", 20)
     report.row("seconds for the first page of their trash", {"roadstead": listing}, "{:.2f}")
-    report.row_at_most(f"seconds to restore a repository with {count:,} tags", restoring, "{:.1f}", 30)
+    report.row_at_most(f"seconds to restore a repository with {count:,} tags", restoring, "{:.1f}", 20)
 
 
 def pod(number, digest):
