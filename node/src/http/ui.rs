@@ -66,6 +66,9 @@ pub(super) fn refer(
         let headers = root.headers_mut();
         headers.insert(header::REFRESH, refresh);
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/html"));
+        // A browser requests `/favicon.ico` for a page that names no icon.
+        let page = r#"<!doctype html><link rel="icon" href="data:,">"#;
+        return root.set_body(page).map_into_boxed_body();
     }
     root
 }

@@ -68,6 +68,9 @@ fn root_refers_only_browsers_to_an_enabled_ui() {
     let enabled = Registry::start(Setup::default());
     assert_eq!(refresh(&enabled, "text/html,*/*").unwrap(), "0; url=/ui/");
     assert_eq!(refresh(&enabled, "*/*"), None);
+    let request = enabled.client().request("GET", "/");
+    let page = request.header("accept", "text/html").send().expect(200);
+    assert!(roadstead_tests::visitor::text(&page).contains(r#"<link rel="icon""#));
     let disabled = Registry::start(Setup::default().with("ui", "enabled: false"));
     assert_eq!(refresh(&disabled, "text/html,*/*"), None);
 }
