@@ -87,8 +87,8 @@ pub const OBJECT_BYTES_MAX: u64 = 5 << 40;
 /// upload use the whole memory budget.
 pub(crate) const CONCURRENT_PARTS: usize = 4;
 
-/// An upload reserves memory from the budget in multiples of this many bytes. A slow upload may
-/// always keep one such step.
+/// An upload reserves memory from the budget in multiples of this many bytes. Any upload may
+/// hold one such step without a reservation, which is less than its connection holds.
 pub(crate) const BUFFER_BYTES_STEP: u64 = 64 << 10;
 
 /// Address space in bytes that a buffer maps first. Most blobs are smaller.
@@ -193,8 +193,12 @@ pub(crate) const STORE_DELETE_BATCH_MAX: usize = 1000;
 /// Keys that a deletion processes concurrently, limited so that it does not use all connections.
 pub(crate) const STORE_CONCURRENT_DELETES: usize = 8;
 
-/// How long an upload waits for memory before it is rejected. It is shorter than client timeouts.
-pub(crate) const BUFFER_WAIT_TIME: Duration = Duration::from_secs(30);
+/// The largest request body in bytes that is hashed without a handoff to the blocking pool.
+pub(crate) const INLINE_HASH_BYTES_MAX: usize = 64 << 10;
+
+/// How long an upload waits for its turn at the memory, each time. Proxies give up after a minute,
+/// and a node that is not reading cannot notice that. It would then store what nobody waits for.
+pub(crate) const BUFFER_WAIT_TIME: Duration = Duration::from_secs(50);
 
 /// Bytes that a filesystem upload writes before it starts flushing them in the background.
 pub(crate) const WRITEBACK_BYTES: u64 = 4 << 20;
@@ -203,9 +207,9 @@ pub(crate) const WRITEBACK_BYTES: u64 = 4 << 20;
 /// many bytes are copied to a new key.
 pub(crate) const SEALED_FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Bytes at the start of a file that are written through the page cache, so that the first pull of
-/// a small layer does not wait for the disk.
-pub(crate) const DIRECT_AFTER_BYTES: u64 = 8 << 20;
+/// Bytes at the start of a file that are written through the page cache, because a deployment
+/// usually follows a push. Nearly all layers are smaller, except those of models.
+pub(crate) const DIRECT_AFTER_BYTES: u64 = 512 << 20;
 
 /// Bytes per direct write. Each write waits for the disk, so a smaller one would limit throughput.
 pub(crate) const DIRECT_BATCH_BYTES: usize = 2 << 20;

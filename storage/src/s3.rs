@@ -34,6 +34,7 @@ mod presigner;
 mod probe;
 mod quirks;
 mod requests;
+mod signing;
 
 pub use options::{Credentials, Options};
 

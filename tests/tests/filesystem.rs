@@ -1,4 +1,4 @@
-//! The `filesystem` driver with sealing and direct I/O.
+//! The `filesystem` driver with sealing.
 
 use std::fs;
 use std::ops::Range;
@@ -7,13 +7,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::FutureExt;
 use futures::stream::BoxStream;
 use roadstead_storage::contract::{self, Differences};
 use roadstead_storage::{
     BlobReader, BlobStore, BlobWriter, Checkpoint, Error, Filesystem, Marker, ObjectInfo, ObjectKey,
 };
-use roadstead_tests::fixture;
 use tempfile::TempDir;
 use url::Url;
 
@@ -142,54 +140,5 @@ async fn finish_rejects_a_sealed_object_that_was_changed_externally() {
             fs::write(&path, "b").unwrap();
         }
         assert_eq!(writer.finish().await.unwrap_err().kind(), kind);
-    }
-}
-
-#[tokio::test]
-async fn large_upload_survives_unaligned_checkpoints_and_cancelled_writes() {
-    let (directory, store) = store().await;
-    let whole = Bytes::from(fixture::random(1, 33_000_077));
-    for chunk_bytes in [3_001, 262_144, 5_000_011] {
-        let key = key(&chunk_bytes.to_string());
-        let mut writer = store.create(&key).await.unwrap();
-        let (mut next_checkpoint, mut is_cancelled) = (13_000_000, false);
-        while writer.offset() < whole.len() as u64 {
-            let start = writer.offset() as usize;
-            let write = writer.write(whole.slice(start..whole.len().min(start + chunk_bytes)));
-            is_cancelled = !is_cancelled;
-            if is_cancelled {
-                write.now_or_never().transpose().unwrap();
-            } else {
-                write.await.unwrap();
-            }
-            if writer.offset() >= next_checkpoint {
-                next_checkpoint += 9_000_000;
-                let checkpoint = writer.checkpoint().await.unwrap();
-                writer.write(Bytes::from(vec![0; 3_000_000])).await.unwrap();
-                drop(writer);
-                writer = store.resume(&key, &checkpoint).await.unwrap();
-            }
-        }
-        writer.finish().await.unwrap();
-        assert!(fs::read(directory.path().join(key.as_str())).unwrap() == whole);
-    }
-}
-
-/// Tests `DIRECT_UPLOADS_MAX`: the last upload gets no buffers and uses the page cache.
-#[tokio::test]
-async fn nine_large_uploads_are_written_concurrently() {
-    let (directory, store) = store().await;
-    let whole = Bytes::from(fixture::random(2, 13_000_000));
-    let mut writers = Vec::new();
-    for number in 0..9 {
-        let mut writer = store.create(&key(&number.to_string())).await.unwrap();
-        for chunk in whole.chunks(100_000) {
-            writer.write(whole.slice_ref(chunk)).await.unwrap();
-        }
-        writers.push(writer);
-    }
-    for (number, writer) in writers.into_iter().enumerate() {
-        writer.finish().await.unwrap();
-        assert!(fs::read(directory.path().join(number.to_string())).unwrap() == whole);
     }
 }

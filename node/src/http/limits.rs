@@ -43,7 +43,7 @@ pub const BODY_PIECES_WAITING: usize = 8;
 /// Maximum number of bodies per node that can queue `BODY_PIECES_WAITING` pieces. Each further body
 /// queues only one piece, so that a disk that stalls under thousands of uploads does not exhaust
 /// memory.
-pub const BODIES_AHEAD_MAX: usize = 64;
+pub const BODIES_AHEAD_MAX: usize = 16;
 
 /// HTTP/2 flow-control window of one request, in bytes. It is large enough to saturate a local
 /// network.

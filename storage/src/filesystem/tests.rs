@@ -12,6 +12,8 @@ use super::*;
 use crate::contract::{self, Differences};
 use crate::limits::{BATCH_BYTES, BATCH_CHUNKS, BATCHES_MAX, COPY_BYTES, SMALL_BATCH_BYTES};
 
+mod direct;
+
 async fn store() -> (TempDir, Filesystem) {
     let directory = tempfile::tempdir().unwrap();
     let store = Filesystem::open(directory.path()).await.unwrap();

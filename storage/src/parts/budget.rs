@@ -3,7 +3,8 @@
 //! An upload reserves memory as bytes arrive, and releases it once the store has them. When the
 //! budget is exhausted, idle buffers are evicted first: the empty ones that wait for reuse, then the
 //! tails cached between two requests of an upload, which the store already has. Next, uploads send
-//! their buffered bytes. Finally, they wait.
+//! their buffered bytes. Finally, they wait in turn. A tiny upload, such as an image
+//! config, needs no reservation and never waits.
 //!
 //! Slow uploads may keep only a share of the budget, and spill the rest to the store.
 //!
@@ -14,7 +15,6 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -23,7 +23,8 @@ use tokio::time::timeout;
 use super::block::{self, Block};
 use crate::error::{Error, Result};
 use crate::limits::{
-    BUFFER_BYTES_SPARE, BUFFER_BYTES_STEP, GATHERS_MAX, PART_BYTES_MIN, SLOW_SHARE_DIVISOR,
+    BUFFER_BYTES_SPARE, BUFFER_BYTES_STEP, BUFFER_WAIT_TIME, GATHERS_MAX, PART_BYTES_MIN,
+    SLOW_SHARE_DIVISOR,
 };
 
 /// Bytes per semaphore permit. A semaphore cannot count the memory of a large machine in single
@@ -226,7 +227,7 @@ impl Buffer {
     }
 
     /// Like `reserve`, for bytes that are read back from spills. Few buffers at a time hold those.
-    pub(super) async fn reserve_to_gather(&mut self, more: u64, limit: Duration) -> Result<()> {
+    pub(super) async fn reserve_to_gather(&mut self, more: u64) -> Result<()> {
         let reserving = async {
             // The other gathering uploads may be waiting for the spare reserve.
             let gather = if self.has_spare() {
@@ -238,25 +239,25 @@ impl Buffer {
                     None => gathers.acquire_owned().await.ok(),
                 }
             };
-            self.reserve(more, limit).await?;
+            self.reserve(more).await?;
             self.gather = gather;
             Ok(())
         };
-        let reserved = timeout(limit, reserving).await;
+        let reserved = timeout(BUFFER_WAIT_TIME, reserving).await;
         reserved.unwrap_or_else(|_elapsed| Err(no_memory()))
     }
 
-    /// Reserves memory for `more` bytes, waiting up to `limit`.
+    /// Reserves memory for `more` bytes, waiting up to [`BUFFER_WAIT_TIME`].
     ///
     /// If the call is cancelled, nothing is reserved.
-    pub(super) async fn reserve(&mut self, more: u64, limit: Duration) -> Result<()> {
+    pub(super) async fn reserve(&mut self, more: u64) -> Result<()> {
         // Register as a waiter before checking, so that a tail cached after the check is evicted
         // immediately.
         let _waiting = Waiting::new(&self.budget);
         if self.try_reserve(more) {
             return Ok(());
         }
-        let waited = timeout(limit, self.wait(more)).await;
+        let waited = timeout(BUFFER_WAIT_TIME, self.wait(more)).await;
         waited.map_err(|_elapsed| no_memory())
     }
 
@@ -277,7 +278,7 @@ impl Buffer {
     /// Returns the bytes to reserve before `more` can be appended, or `None` if they already fit.
     fn missing(&self, more: u64) -> Option<u64> {
         let needed = self.len() + more;
-        (needed > self.counted && !self.has_spare())
+        (needed > self.counted.max(BUFFER_BYTES_STEP) && !self.has_spare())
             .then(|| (needed - self.counted).next_multiple_of(BUFFER_BYTES_STEP))
     }
 
@@ -358,7 +359,6 @@ mod tests {
     use super::*;
 
     const MIB: u64 = 1 << 20;
-    const LIMIT: Duration = Duration::from_secs(30);
 
     fn filled(budget: &Arc<Budget>, bytes: u64) -> Buffer {
         let mut buffer = budget.buffer();
@@ -413,9 +413,9 @@ mod tests {
         let mut first = filled(&budget, 4 * MIB);
         let mut second = filled(&budget, 4 * MIB);
         let others: Vec<_> = (0..4).map(|_| filled(&budget, 4 * MIB)).collect();
-        first.reserve(4 * MIB, LIMIT).await.expect("the spare part");
+        first.reserve(4 * MIB).await.expect("the spare part");
         assert!(first.has_spare());
-        let mut waiting = Box::pin(second.reserve(4 * MIB, LIMIT));
+        let mut waiting = Box::pin(second.reserve(4 * MIB));
         assert!(waiting.as_mut().now_or_never().is_none(), "there is one");
         drop(first);
         waiting.await.expect("it is free again");
@@ -428,8 +428,8 @@ mod tests {
         let mut first = filled(&budget, 4 * MIB);
         let mut second = filled(&budget, 4 * MIB);
         let mut others: Vec<_> = (0..4).map(|_| filled(&budget, 4 * MIB)).collect();
-        first.reserve(4 * MIB, LIMIT).await.expect("the spare part");
-        let mut waiting = Box::pin(second.reserve(4 * MIB, LIMIT));
+        first.reserve(4 * MIB).await.expect("the spare part");
+        let mut waiting = Box::pin(second.reserve(4 * MIB));
         assert!(waiting.as_mut().now_or_never().is_none());
         let kept = others.pop().map(Buffer::keep);
         waiting.await.expect("what was kept");
@@ -467,8 +467,8 @@ mod tests {
         let budget = Budget::new(32 * MIB);
         let held = filled(&budget, 24 * MIB);
         let mut first = budget.buffer();
-        first.reserve(MIB, LIMIT).await.expect("the spare part");
-        let refused = budget.buffer().reserve(MIB, LIMIT).await.unwrap_err();
+        first.reserve(MIB).await.expect("the spare part");
+        let refused = budget.buffer().reserve(MIB).await.unwrap_err();
         assert_eq!(refused.kind(), "no_memory", "{refused}");
         drop(held);
     }

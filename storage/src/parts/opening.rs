@@ -16,7 +16,7 @@ use super::writer::{Writer, WriterContext, joined};
 use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
 use crate::key_locks::{KeyLock, KeyLocks};
-use crate::limits::{BUFFER_WAIT_TIME, CONCURRENT_PARTS};
+use crate::limits::CONCURRENT_PARTS;
 use crate::path::ObjectKey;
 use crate::store::BlobWriter;
 
@@ -214,7 +214,7 @@ impl TakingOver {
         if from == offset {
             return Ok(buffer);
         }
-        buffer.reserve(offset - from, BUFFER_WAIT_TIME).await?;
+        buffer.reserve(offset - from).await?;
         let bytes = match &self.payload.tail {
             None => self.of_object(0..offset).await?,
             Some(tail) => match self.store.get(&tail.name, 0..tail.bytes).await {
@@ -281,9 +281,7 @@ impl TakingOver {
         let mut parts = Vec::new();
         for (number, range) in (1..).zip(copies(bytes, RELAYED_PART_BYTES)) {
             let mut reservation = self.budget.buffer();
-            reservation
-                .reserve(range.end - range.start, BUFFER_WAIT_TIME)
-                .await?;
+            reservation.reserve(range.end - range.start).await?;
             let content = self.store.get(&self.from, range).await?;
             let tag = self
                 .store

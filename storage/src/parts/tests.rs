@@ -166,9 +166,8 @@ async fn upload_resumes_from_every_checkpoint_under_the_same_key() {
     assert_eq!(again.unwrap_err().kind(), "already_exists");
 }
 
-/// Waits accumulate until the writer sends a part.
 #[tokio::test(start_paused = true)]
-async fn total_memory_wait_is_bounded_and_the_writer_stays_usable() {
+async fn memory_wait_is_bounded_and_the_writer_stays_usable() {
     let fixture = fixture_with(Strict::default(), 24 << 20);
     let mut holders = Vec::new();
     for name in ["a", "b", "c", "d", "e"] {
@@ -179,12 +178,13 @@ async fn total_memory_wait_is_bounded_and_the_writer_stays_usable() {
     }
     let mut writer = fixture.opener.create(&key("z")).await.unwrap();
     let began = tokio::time::Instant::now();
-    let mut refused = None;
-    for _ in 0..3 {
-        refused = writer.write(pattern(MIB)).await.err();
-    }
+    let refused = writer.write(pattern(MIB)).await.err();
     assert_eq!(refused.map(|error| error.kind()), Some("no_memory"));
     assert!(began.elapsed() <= BUFFER_WAIT_TIME + Duration::from_secs(1));
+    let mut tiny = fixture.opener.create(&key("config")).await.unwrap();
+    let written = tiny.write(pattern(20_000)).now_or_never();
+    written.expect("a tiny upload does not wait").unwrap();
+    tiny.finish().await.unwrap();
     drop(holders);
     let offset = writer.offset() as usize;
     writer.checkpoint().await.unwrap();
@@ -385,16 +385,21 @@ async fn many_uploads_share_little_memory() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn uploads_to_a_slow_store_succeed_while_they_make_progress() {
+async fn a_burst_of_uploads_outlasts_the_wait_limit_by_taking_turns() {
     let store = Strict {
         gate: Some(Semaphore::new(0)),
         ..Strict::default()
     };
     let fixture = &fixture_with(store, 24 << 20);
     let chunk = &Bytes::from(vec![7; MIB]);
-    let uploads = ["a", "b", "c"].map(|name| async move {
-        let mut writer = fixture.opener.create(&key(name)).await.unwrap();
-        for _ in 0..60 {
+    // The store takes one part at a time, so a turn comes after most of the limit.
+    let uploads = (0..8).map(|number| async move {
+        let mut writer = fixture
+            .opener
+            .create(&key(&number.to_string()))
+            .await
+            .unwrap();
+        for _ in 0..20 {
             writer.write(chunk.clone()).await.unwrap();
         }
         writer.finish().await.unwrap()
@@ -406,5 +411,5 @@ async fn uploads_to_a_slow_store_succeed_while_they_make_progress() {
         }
     };
     let (sizes, ()) = tokio::join!(futures::future::join_all(uploads), slow_store);
-    assert_eq!(sizes, [60 * MIB as u64; 3]);
+    assert_eq!(sizes, [20 * MIB as u64; 8]);
 }

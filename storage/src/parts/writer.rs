@@ -9,13 +9,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::Instant;
 
 use super::PartStore;
 use super::budget::{Budget, Buffer, Idle};
@@ -25,7 +23,7 @@ use super::tail::name_of_tail;
 use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
 use crate::key_locks::KeyLock;
-use crate::limits::{BUFFER_WAIT_TIME, CONCURRENT_PARTS, PART_NUMBER_MAX};
+use crate::limits::{CONCURRENT_PARTS, PART_NUMBER_MAX};
 use crate::store::BlobWriter;
 
 mod spill;
@@ -84,8 +82,6 @@ pub(super) struct Writer {
     // Whether a previous writer may have started a multipart upload that no checkpoint refers to.
     has_others: bool,
     is_stopped: bool,
-    // The time spent waiting for memory since the writer last sent a part or created a checkpoint.
-    waited: Duration,
     // Dropped last. The key is unlocked once all requests have ended.
     lock: KeyLock,
 }
@@ -127,7 +123,6 @@ impl Writer {
             durable: None,
             has_others: false,
             is_stopped: false,
-            waited: Duration::ZERO,
             context,
             lock,
         }
@@ -294,10 +289,7 @@ impl Writer {
             return Ok(());
         };
         let mut buffer = self.context.budget.buffer();
-        let began = Instant::now();
-        let reserved = buffer.reserve(tail.bytes, self.remaining_wait()).await;
-        self.waited += began.elapsed();
-        reserved?;
+        buffer.reserve(tail.bytes).await?;
         let store = Arc::clone(&self.context.store);
         let reading = self.start(async move { store.get(&tail.name, 0..tail.bytes).await });
         let read = joined("read upload tail", reading.await);
@@ -305,12 +297,6 @@ impl Writer {
         buffer.push(&bytes)?;
         self.buffered = buffer;
         Ok(())
-    }
-
-    /// Returns how much longer this writer may wait for memory. Once the total wait exceeds the
-    /// limit, the call fails, but no data is lost.
-    fn remaining_wait(&self) -> Duration {
-        BUFFER_WAIT_TIME.saturating_sub(self.waited)
     }
 
     /// Sends the spilled and buffered bytes as the next part. Waits while the maximum number of
@@ -338,7 +324,7 @@ impl Writer {
             fresh.push(&bytes.split_off(bytes.len().min(equal as usize)))?;
         }
         let buffer = std::mem::replace(&mut self.buffered, fresh);
-        (self.waited, self.waits) = (Duration::ZERO, 0);
+        self.waits = 0;
         self.next_number += 1;
         self.sent += bytes.len() as u64;
         let request = async move {
@@ -566,10 +552,7 @@ impl BlobWriter for Writer {
                 0 => more.max(smallest.saturating_sub(self.unsent())),
                 _ => more,
             };
-            let (began, remaining_wait) = (Instant::now(), self.remaining_wait());
-            let reserved = self.buffered.reserve(wanted, remaining_wait).await;
-            self.waited += began.elapsed();
-            reserved?;
+            self.buffered.reserve(wanted).await?;
         }
         self.buffered.push(&bytes)?;
         self.offset += more;
@@ -618,7 +601,7 @@ impl BlobWriter for Writer {
             self.kept = Some(rest.keep());
         }
         self.recycled.clear();
-        (self.waited, self.waits) = (Duration::ZERO, 0);
+        self.waits = 0;
         let payload = self.payload();
         let checkpoint = payload.checkpoint(self.context.store.tag())?;
         // The previous tail becomes obsolete only now, and may be deleted only after this

@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::bucket::Bucket;
 use super::failure::status;
 use super::listing::next_position;
+use super::signing::Payload;
 use super::{deletion, quirks};
 use crate::error::{Cause, Error, Result};
 use crate::limits::{
@@ -103,6 +104,7 @@ impl Bucket {
     }
 
     pub(super) async fn put_object(&self, name: &str, bytes: Bytes) -> Result<()> {
+        let payload = Payload::of(&bytes, self.is_encrypted()).await?;
         let put = |md5| {
             let put = self
                 .client
@@ -117,12 +119,8 @@ impl Bucket {
                 .content_length(length(&bytes))
                 .body(ByteStream::from(bytes.clone()))
                 .customize()
+                .interceptor(payload.clone())
                 .config_override(Self::send_timeouts(bytes.len()));
-            let put = if self.is_encrypted() {
-                put.disable_payload_signing()
-            } else {
-                put
-            };
             put.send().boxed()
         };
         let response = self.checksums.send(&bytes, put).await?;
@@ -347,6 +345,7 @@ impl PartStore for Bucket {
         number: u32,
         bytes: Bytes,
     ) -> Result<String> {
+        let payload = Payload::of(&bytes, self.is_encrypted()).await?;
         let put = |md5| {
             let put = self
                 .client
@@ -359,12 +358,8 @@ impl PartStore for Bucket {
                 .content_length(length(&bytes))
                 .body(ByteStream::from(bytes.clone()))
                 .customize()
+                .interceptor(payload.clone())
                 .config_override(Self::send_timeouts(bytes.len()));
-            let put = if self.is_encrypted() {
-                put.disable_payload_signing()
-            } else {
-                put
-            };
             put.send().boxed()
         };
         let response = self.checksums.send(&bytes, put).await?;

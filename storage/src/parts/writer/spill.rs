@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use tokio::time::Instant;
 
 use super::{Sent, Writer, joined};
 use crate::error::Result;
@@ -56,10 +55,7 @@ impl Writer {
             return Ok(());
         }
         self.settle().await?;
-        let (began, bytes, limit) = (Instant::now(), self.spilled(), self.remaining_wait());
-        let reserved = self.buffered.reserve_to_gather(bytes, limit).await;
-        self.waited += began.elapsed();
-        reserved?;
+        self.buffered.reserve_to_gather(self.spilled()).await?;
         let reads = self.spills.iter().cloned().map(|spill| {
             let store = Arc::clone(&self.context.store);
             async move { store.get(&spill.name, 0..spill.bytes).await }
