@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
+use std::sync::Arc;
 
 use openraft::EntryPayload;
 use openraft::impls::leader_id_std;
@@ -35,9 +36,9 @@ pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type Applied = (Option<LogId>, StoredMembership);
 
-/// The command in a log entry.
+/// The command in a log entry. Raft copies an entry for the state machine and for each follower.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Proposal(pub(crate) Command);
+pub(crate) struct Proposal(pub(crate) Arc<Command>);
 
 impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -104,7 +105,7 @@ pub(crate) fn decode_vote(bytes: &[u8]) -> io::Result<Vote> {
 pub(crate) fn entry_message(entry: &Entry) -> raft::Entry {
     let payload = match &entry.payload {
         EntryPayload::Blank => raft::entry::Payload::Blank(raft::Blank {}),
-        EntryPayload::Normal(proposal) => raft::entry::Payload::Command(proposal.0.clone()),
+        EntryPayload::Normal(proposal) => raft::entry::Payload::Command((*proposal.0).clone()),
         EntryPayload::Membership(membership) => {
             raft::entry::Payload::Membership(encode_membership(membership))
         }
@@ -131,7 +132,9 @@ pub(crate) fn entry_of(entry: raft::Entry) -> io::Result<Entry> {
         .ok_or_else(|| invalid("an entry without an ID"))?;
     let payload = match entry.payload {
         Some(raft::entry::Payload::Blank(_)) => EntryPayload::Blank,
-        Some(raft::entry::Payload::Command(command)) => EntryPayload::Normal(Proposal(command)),
+        Some(raft::entry::Payload::Command(command)) => {
+            EntryPayload::Normal(Proposal(command.into()))
+        }
         Some(raft::entry::Payload::Membership(membership)) => {
             EntryPayload::Membership(decode_membership(&membership)?)
         }
@@ -238,7 +241,7 @@ mod tests {
         let membership = Membership::new(vec![BTreeSet::from([1])], nodes).unwrap();
         for payload in [
             EntryPayload::Blank,
-            EntryPayload::Normal(Proposal(command)),
+            EntryPayload::Normal(Proposal(command.into())),
             EntryPayload::Membership(membership),
         ] {
             let entry = Entry {

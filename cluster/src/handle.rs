@@ -21,6 +21,7 @@ mod reads;
 mod replacement;
 mod replay;
 mod resources;
+mod rounds;
 mod snapshot;
 mod start;
 mod statistics;
@@ -52,9 +53,9 @@ pub use self::describe::{MemberStatus, Members};
 use self::group::until;
 pub use self::ownership::StoreCheck;
 pub use self::passed::Passed;
-use self::reads::Rounds;
 pub use self::reads::Seen;
 pub use self::replay::Replay;
+use self::rounds::Rounds;
 use self::stores::{Stores, open_error};
 use crate::batcher::Batcher;
 use crate::clock::LeaderClock;
@@ -187,6 +188,7 @@ struct Shared {
     own_entry_in_term: AtomicU64,
     runtime: Handle,
     local: Arc<LocalNode>,
+    role: group::Role,
     calls: Arc<Calls>,
     appends: Batcher<Command, Result<Response, Error>>,
     rounds: Mutex<Rounds>,
@@ -198,6 +200,8 @@ struct Shared {
     peer_server: Option<ServerHandle>,
     release: Mutex<Option<Release>>,
     is_draining: AtomicBool,
+    // Whether the cluster is known to be at `feature_level_max`.
+    has_highest_level: AtomicBool,
     // Held from counting the reachable voters until the membership change completes.
     changing: tokio::sync::Mutex<()>,
     // Held while a member is replaced automatically.
@@ -324,6 +328,7 @@ impl Metadata {
             boot: AtomicU64::new(0),
             own_entry_in_term: AtomicU64::new(0),
             runtime: Handle::current(),
+            role: group::watch_role(raft.server_metrics()),
             calls,
             appends: Batcher::new(Handle::current()),
             rounds: Mutex::new(Rounds::new(local.allow(REQUEST_TIMEOUT))),
@@ -336,6 +341,7 @@ impl Metadata {
             peer_server,
             release: Mutex::default(),
             is_draining: AtomicBool::new(false),
+            has_highest_level: AtomicBool::new(false),
             changing: tokio::sync::Mutex::default(),
             replacing: tokio::sync::Mutex::default(),
             stepping: tokio::sync::Mutex::default(),
@@ -464,13 +470,12 @@ impl Metadata {
     /// Completes when Raft stops because its storage failed, or when this node is removed from its
     /// cluster or halted. The process must then exit.
     pub fn failed(&self) -> impl Future<Output = Error> + Send + use<> {
-        let (server, metrics) = (self.raft.server_metrics(), self.raft.metrics());
+        let (role, metrics) = (self.shared.role.clone(), self.raft.metrics());
         let (local, halted) = (Arc::clone(&self.shared.local), self.shared.fence.halted());
         async move {
-            // Wait on the server metrics, which rarely change and close when Raft stops. The full
-            // metrics contain the reason, but they are published on every iteration of Raft's loop
-            // and would wake this task for each entry.
-            let ended = until(server, |_| None::<Infallible>);
+            // The full metrics contain the reason, but they are published on every iteration of
+            // Raft's loop and would wake this task for each entry.
+            let ended = until(role, |_| None::<Infallible>);
             tokio::select! {
                 biased;
                 Err(ended) = ended => {

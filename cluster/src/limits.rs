@@ -122,6 +122,9 @@ pub(crate) const COMPACTION_BYTES_MAX: u64 = 512 << 20;
 pub(crate) const MEMO_ROW_BYTES_MAX: usize = 1 << 10;
 pub(crate) const MEMO_ROWS_MAX: usize = 4_096;
 
+/// The longest scan that is remembered, in rows. It covers the manifests of one step.
+pub(crate) const MEMO_WINDOW_ROWS_MAX: usize = 64;
+
 /// The largest row that a reading thread keeps until the state changes, and the bytes of all.
 pub(crate) const RECENT_ROW_BYTES_MAX: usize = 32 << 10;
 pub(crate) const RECENT_BYTES_MAX: usize = 512 << 10;
@@ -264,8 +267,12 @@ pub(crate) const NAME_HEAD_START: Duration = Duration::from_millis(250);
 /// network. No test reaches it: it is an hour.
 pub(crate) const SNAPSHOT_TIMEOUT_MS: u64 = 3_600_000;
 
-/// How long proposals wait for the previous batch before they are sent alongside it.
-pub(crate) const BATCH_WAIT: Duration = Duration::from_millis(2);
+/// How long proposals wait for the previous batch before they are sent alongside it. A busy cluster
+/// takes about this long for a commit, and smaller batches would make it busier.
+pub(crate) const BATCH_WAIT: Duration = Duration::from_millis(10);
+
+/// How long a read barrier waits for the readers that the previous one has released.
+pub(crate) const READERS_WAIT: Duration = Duration::from_millis(1);
 
 /// Tags and manifests that retention removes for one expired tag. Further manifests stay untagged.
 pub(crate) const REMOVALS_PER_TAG_MAX: usize = 1_024;

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::Instant as _;
-use openraft::async_runtime::watch::{Watch, WatchReceiver};
+use openraft::async_runtime::watch::{Watch, WatchReceiver, WatchSender};
 use openraft::metrics::RaftServerMetrics;
+use openraft::type_config::TypeConfigExt;
+use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{OptionalSend, OptionalSync, ServerState};
 use tokio::time::sleep;
 use tonic::Status;
@@ -21,6 +23,28 @@ pub(super) enum Leader {
     Local,
     Remote((u64, Peer)),
     Unknown,
+}
+
+/// A watch of Raft's server metrics.
+pub(super) type Role = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
+
+/// Returns a watch that changes with the role, the leader or the members, and closes when Raft stops.
+///
+/// A follower's server metrics also change with each heartbeat, and each read causes one. Tasks
+/// that wait for an election would all wake every time.
+pub(super) fn watch_role(mut server: Role) -> Role {
+    let lasting = |server: &RaftServerMetrics<TypeConfig>| RaftServerMetrics {
+        last_leader_contact: None,
+        ..server.clone()
+    };
+    let (sender, role) = TypeConfig::watch_channel(lasting(&server.borrow_and_update()));
+    tokio::spawn(async move {
+        while server.changed().await.is_ok() {
+            let new = lasting(&server.borrow_and_update());
+            sender.send_if_different(new);
+        }
+    });
+    role
 }
 
 impl Metadata {
@@ -41,8 +65,7 @@ impl Metadata {
     /// # Errors
     /// [`Error::Stopped`] if Raft has stopped.
     pub async fn leading(&self) -> Result<(), Error> {
-        let metrics = self.raft.server_metrics();
-        until(metrics, |server| {
+        until(self.shared.role.clone(), |server| {
             (server.state == ServerState::Leader).then_some(())
         })
         .await
@@ -72,7 +95,9 @@ impl Metadata {
             let other = |server: &RaftServerMetrics<TypeConfig>| {
                 server.current_leader.filter(|it| *it != leader)
             };
-            let replaced = until(self.raft.server_metrics(), other).await;
+            // The watch may still name the predecessor of `leader`.
+            let current = |_: &_| other(&self.raft.server_metrics().borrow_watched());
+            let replaced = until(self.shared.role.clone(), current).await;
             sleep(FORMER_LEADER_TIME).await;
             replaced
         };
@@ -180,5 +205,43 @@ where
         if metrics.changed().await.is_err() {
             return Err(Error::Stopped("Raft has stopped".into()));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use tokio::task::yield_now;
+
+    use super::*;
+    use crate::consensus::Vote;
+
+    #[tokio::test]
+    async fn heartbeats_do_not_change_the_role() {
+        let (raft, server) = TypeConfig::watch_channel(RaftServerMetrics {
+            id: 1,
+            vote: Vote::new_committed(1, 2),
+            state: ServerState::Follower,
+            current_leader: Some(2),
+            last_leader_contact: None,
+            membership_config: Default::default(),
+            committed_membership_config: Default::default(),
+        });
+        let (mut role, mut changes) = (watch_role(server), 0);
+        for heartbeat in 0..100 {
+            let mut server = raft.borrow_watched().clone();
+            let at = TypeConfig::now() + Duration::from_secs(heartbeat);
+            server.last_leader_contact = Some(at.into());
+            server.current_leader = Some(2 + heartbeat / 50);
+            raft.send(server).unwrap();
+            yield_now().await;
+            changes += role.changed().now_or_never().iter().count();
+        }
+        assert_eq!(
+            (changes, role.borrow_watched().current_leader),
+            (1, Some(3))
+        );
+        drop(raft);
+        assert!(role.changed().await.is_err());
     }
 }

@@ -169,7 +169,7 @@ impl Metadata {
 /// Must not be cancelled: after Raft has stopped, that makes openraft panic on the next call.
 async fn append(raft: StateRaft, commands: Vec<Command>) -> Vec<Result<Response, Error>> {
     let count = commands.len();
-    let proposals: Vec<_> = commands.into_iter().map(Proposal).collect();
+    let proposals: Vec<_> = commands.into_iter().map(|it| Proposal(it.into())).collect();
     let results = match raft
         .client_write_many(proposals, WriteOption::default())
         .await

@@ -1,5 +1,7 @@
 //! The cluster's feature level, as this node sees it.
 
+use std::sync::atomic::Ordering;
+
 use super::Metadata;
 use crate::error::Error;
 use crate::formation;
@@ -13,7 +15,14 @@ impl Metadata {
     /// # Errors
     /// [`Error::Fault`] if the local state cannot be read.
     pub fn feature_level(&self) -> Result<u64, Error> {
-        self.read_rows(|view| read::feature_level(view))
+        // Every write asks several times, and the level never falls.
+        let (is_highest, highest) = (&self.shared.has_highest_level, self.feature_level_max());
+        if is_highest.load(Ordering::Acquire) {
+            return Ok(highest);
+        }
+        let level = self.read_rows(|view| read::feature_level(view))?;
+        is_highest.fetch_or(level == highest, Ordering::Release);
+        Ok(level)
     }
 
     /// Checks that the cluster has reached a feature level. Contacts the leader only if this node

@@ -4,7 +4,7 @@
 //! must have applied. One barrier serves all readers that arrived before it began.
 
 use std::pin::pin;
-use std::sync::PoisonError;
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -17,54 +17,12 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::{Code, Status};
 
 use super::group::{Leader, no_leader, until};
+use super::rounds::{BarrierError, Rounds, lock, run};
 use super::{Metadata, passed, stopped};
 use crate::context::Span;
 use crate::error::Error;
 use crate::limits::{READ_INDEX_TIMEOUT, REQUEST_TIMEOUT, RETRY_AFTER, SLOW_QUORUM_WAIT};
 use crate::metadata::{Fault, View, read};
-
-/// The readers that are waiting for a barrier, and the outage that their attempts have observed.
-#[derive(Debug, Default)]
-pub(super) struct Rounds {
-    request_timeout: Duration,
-    // When a round last passed.
-    passed_at: Option<Instant>,
-    waiting: Vec<oneshot::Sender<Result<u64, BarrierError>>>,
-    is_running: bool,
-    // The start of the current outage. `None` if the last request for a read index reached a
-    // quorum.
-    outage_since: Option<Instant>,
-    // When the pending request for a read index was sent.
-    requested_at: Option<Instant>,
-}
-
-// A request takes at most `request_timeout`. Any time beyond that is a pause of this process,
-// during which the other nodes may have had a quorum.
-impl Rounds {
-    pub(super) fn new(request_timeout: Duration) -> Self {
-        Self {
-            request_timeout,
-            ..Self::default()
-        }
-    }
-
-    fn outage_start(&self, local_after: Duration) -> Option<Instant> {
-        // A leader that lost power does not refuse the request; it never responds.
-        let is_unanswered =
-            |at: &Instant| (local_after..=self.request_timeout).contains(&at.elapsed());
-        self.outage_since
-            .or(self.requested_at.filter(is_unanswered))
-    }
-
-    fn finish_request(&mut self, is_outage: bool) {
-        let waited = self
-            .requested_at
-            .take()
-            .map_or(Duration::ZERO, |at| at.elapsed());
-        let began = Instant::now() - waited.min(self.request_timeout);
-        self.outage_since = is_outage.then(|| self.outage_since.unwrap_or(began));
-    }
-}
 
 /// The result of a read that may have fallen back to local state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,26 +38,6 @@ pub struct Seen<T> {
 enum Wait {
     Passed { now_ms: Option<u64> },
     Outage,
-}
-
-/// The reason why a barrier failed. Every waiting reader receives a clone.
-#[derive(Debug, Clone)]
-pub(super) enum BarrierError {
-    Unavailable(String),
-    TimedOut(Duration),
-    Stopped(String),
-    Removed(u64),
-}
-
-impl From<BarrierError> for Error {
-    fn from(reason: BarrierError) -> Self {
-        match reason {
-            BarrierError::Unavailable(reason) => Self::Unavailable(reason.into()),
-            BarrierError::TimedOut(limit) => Self::TimedOut(limit),
-            BarrierError::Stopped(reason) => Self::Stopped(reason.into()),
-            BarrierError::Removed(node) => Self::Removed(node),
-        }
-    }
 }
 
 impl Metadata {
@@ -282,49 +220,17 @@ impl Metadata {
 
     /// Adds a reader to the next round, and starts the rounds if none is running.
     fn join_round(&self) -> oneshot::Receiver<Result<u64, BarrierError>> {
-        let (sender, passed) = oneshot::channel();
-        let mut rounds = self.rounds();
-        rounds.waiting.push(sender);
-        if !rounds.is_running {
-            rounds.is_running = true;
+        let (passed, is_first) = self.rounds().join();
+        if is_first {
             let metadata = self.clone();
-            self.shared
-                .runtime
-                .spawn(async move { metadata.run_rounds().await });
+            let rounds = async move { run(&metadata.shared.rounds, || metadata.round()).await };
+            self.shared.runtime.spawn(rounds);
         }
         passed
     }
 
-    fn rounds(&self) -> std::sync::MutexGuard<'_, Rounds> {
-        let rounds = self.shared.rounds.lock();
-        rounds.unwrap_or_else(PoisonError::into_inner)
-    }
-
-    async fn run_rounds(&self) {
-        loop {
-            let waiting = {
-                let mut rounds = self.rounds();
-                let waiting = std::mem::take(&mut rounds.waiting);
-                rounds.is_running = !waiting.is_empty();
-                if waiting.is_empty() {
-                    // Without readers there are no more attempts, so the end of the outage would go
-                    // unnoticed.
-                    rounds.outage_since = None;
-                }
-                waiting
-            };
-            if waiting.is_empty() {
-                return;
-            }
-            let passed = self.round().await;
-            if passed.is_ok() {
-                self.rounds().passed_at = Some(Instant::now());
-            }
-            for reader in waiting {
-                // The reader may have timed out or been cancelled.
-                let _ = reader.send(passed.clone());
-            }
-        }
+    fn rounds(&self) -> MutexGuard<'_, Rounds> {
+        lock(&self.shared.rounds)
     }
 
     async fn round(&self) -> Result<u64, BarrierError> {
@@ -447,32 +353,4 @@ fn is_outage(error: &Error) -> bool {
 fn reason_of(error: &Error) -> String {
     let source = std::error::Error::source(error);
     source.map_or_else(|| error.to_string(), ToString::to_string)
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::time::advance;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_pause_of_this_process_is_not_an_outage() {
-        let (short, default) = (Duration::from_millis(50), Duration::from_secs(5));
-        let mut rounds = Rounds {
-            requested_at: Some(Instant::now()),
-            ..Rounds::new(REQUEST_TIMEOUT)
-        };
-        advance(short).await;
-        assert_eq!(rounds.outage_start(short), rounds.requested_at);
-
-        advance(Duration::from_secs(60)).await;
-        assert_eq!(rounds.outage_start(default), None);
-        rounds.finish_request(true);
-        assert_eq!(
-            rounds.outage_start(default).unwrap().elapsed(),
-            REQUEST_TIMEOUT
-        );
-        rounds.finish_request(false);
-        assert_eq!(rounds.outage_start(short), None);
-    }
 }

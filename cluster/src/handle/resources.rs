@@ -34,6 +34,17 @@ impl Metadata {
         Ok(updated)
     }
 
+    /// Completes once this node has applied another entry. It never completes after Raft has stopped.
+    pub fn next_applied(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut applied = self.raft.watch_apply_progress();
+        let before = applied.get();
+        async move {
+            if applied.wait_until(|it| *it != before).await.is_err() {
+                std::future::pending().await
+            }
+        }
+    }
+
     /// Waits until this node's resources have another revision than `revision`.
     ///
     /// # Errors

@@ -387,8 +387,10 @@ fn is_held<V: View + ?Sized>(
     repository: &str,
     digest: &str,
 ) -> Result<bool, Fault> {
-    Ok(transaction.any(&keys::tags_of(repository, digest))?
-        || transaction.any(&keys::references(repository, digest))?)
+    Ok(
+        transaction.any_written_or_stored(&keys::tags_of(repository, digest))?
+            || transaction.any(&keys::references(repository, digest))?,
+    )
 }
 
 /// Updates `unheld_since_ms` to match whether the manifest is held.

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use prost::Message;
 use roadstead_proto::rpc::state::{Event, TrashRecord};
 
-use super::keys::{Key, Table, after};
-use super::view::{Fault, Row, View};
+use super::keys::{Key, Prefix, Table, after};
+use super::view::{Fault, Row, View, ViewExt};
 
 /// Changed rows by table and key. `None` marks a deleted row.
 pub type Changes = BTreeMap<(Table, Vec<u8>), Option<Vec<u8>>>;
@@ -64,6 +64,16 @@ impl<'a, V: View + ?Sized> Transaction<'a, V> {
         self.changes.insert((table, key), row);
     }
 
+    /// Returns whether any key begins with `prefix`. A row written here saves the search.
+    pub(super) fn any_written_or_stored<R>(&self, prefix: &Prefix<R>) -> Result<bool, Fault> {
+        let (table, start) = (prefix.table(), prefix.bytes());
+        let first = self.changes.range((table, start.to_vec())..).next();
+        let is_written = first.is_some_and(|((at, key), row)| {
+            *at == table && key.starts_with(start) && row.is_some()
+        });
+        Ok(is_written || self.any(prefix)?)
+    }
+
     /// Returns the highest feature level among the tables changed since the previous call.
     pub(super) fn take_written_level(&mut self) -> u64 {
         std::mem::take(&mut self.written_level)
@@ -106,6 +116,10 @@ impl<V: View + ?Sized> View for Transaction<'_, V> {
             .range((table, from.clone())..)
             .take_while(|((at, key), _)| *at == table && key.starts_with(prefix))
             .peekable();
+        // A search often follows the deletion of a row that it would find.
+        if changed.peek().is_some_and(|(_, row)| row.is_none()) {
+            page = page.saturating_add(1);
+        }
         // Only the changes among the returned rows are visited, so that a command's cost does not
         // grow with what it has already changed.
         while rows.len() < limit {
@@ -135,7 +149,7 @@ mod tests {
     use roadstead_proto::rpc::state::Tag;
 
     use super::super::keys;
-    use super::super::view::{Memory, ViewExt};
+    use super::super::view::Memory;
     use super::*;
 
     fn tag(digest: &str) -> Tag {

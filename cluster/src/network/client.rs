@@ -5,7 +5,8 @@
 //! nothing queues behind them.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use futures::{Stream, StreamExt, stream};
@@ -26,6 +27,7 @@ use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Channel;
 
+use self::heartbeats::Heartbeats;
 use super::calls::Calls;
 use super::channel::{bulk_connection, may_be_misdirected};
 use super::local::{LocalNode, Side};
@@ -33,6 +35,8 @@ use super::{transfer, wire};
 use crate::consensus::{Peer, TypeConfig, Vote, encode_log_id, vote_message};
 use crate::limits::{MESSAGE_BYTES_MAX, REQUEST_TIMEOUT};
 use crate::store::snapshot::{SnapshotDirectory, SnapshotOf};
+
+mod heartbeats;
 
 /// The factory for Raft's clients.
 #[derive(Debug, Clone)]
@@ -54,6 +58,7 @@ impl Network {
             peer: peer.clone(),
             appends,
             bulk: ArcSwapOption::empty(),
+            heartbeats: Mutex::default(),
         }
     }
 }
@@ -86,6 +91,8 @@ pub(crate) struct Client {
     peer: Peer,
     appends: Lane,
     bulk: ArcSwapOption<Channel>,
+    /// Only while every request has its response. The mutex makes the client `Sync`.
+    heartbeats: Mutex<Option<Heartbeats>>,
 }
 
 /// Reports a peer as unreachable, so that Raft retries after a backoff. This covers both missing
@@ -135,8 +142,13 @@ impl Client {
         }
     }
 
-    /// Sends one request and waits for its response. Raft suggests less than the heartbeat interval
-    /// for that, but it also uses a response that is late.
+    /// Returns how long to wait for a response. Raft suggests less than the heartbeat interval, but
+    /// it also uses a response that is late.
+    fn limit(&self, option: &RPCOption) -> Duration {
+        option.soft_ttl().max(self.local.allow(REQUEST_TIMEOUT))
+    }
+
+    /// Sends one request and waits for its response.
     async fn call<T, A>(
         &self,
         lane: Lane,
@@ -148,13 +160,32 @@ impl Client {
         ) -> Result<tonic::Response<A>, Status>,
     ) -> Result<A, Unreachable<TypeConfig>> {
         let request = self.local.addressed(message, &self.to);
-        let limit = option.soft_ttl().max(self.local.allow(REQUEST_TIMEOUT));
-        let called = timeout(limit, call(self.raft(lane)?, request)).await;
+        let called = timeout(self.limit(option), call(self.raft(lane)?, request)).await;
         let response = called.map_err(|elapsed| unreachable(&elapsed))?;
         let response = response.inspect_err(|status| self.refused(lane, status));
         Ok(response
             .map_err(|status| unreachable(&status))?
             .into_inner())
+    }
+
+    /// Records the response to a request of `term`. `acknowledged` is what the follower had
+    /// acknowledged before that request was sent: responses on other connections can overtake it.
+    fn appended(
+        &self,
+        response: peer::AppendResponse,
+        term: u64,
+        acknowledged: Option<u64>,
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let result = or_unreachable(wire::appended_of(response))?;
+        match &result {
+            Ok(Some(last)) => self.local.followers.record(self.to.node, term, last.index),
+            Err(AppendError::Conflict { log_id, .. }) if Some(log_id.index) <= acknowledged => {
+                self.local.followers.exclude(self.to.node);
+                self.check_excluded()?;
+            }
+            _ => {}
+        }
+        Ok(result)
     }
 }
 
@@ -184,33 +215,26 @@ impl NetStreamAppend<TypeConfig> for Client {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            let mut input = input;
+            let (client, mut input) = (&*self, input);
+            if matches!(client.appends, Lane::Shared) {
+                let responses =
+                    input.then(move |request| client.heartbeat(request, option.clone()));
+                return Ok(Box::pin(responses) as BoxStream<'s, _>);
+            }
             // After a failure, Raft delays the first request. Opening the call before that request
             // arrives would bypass the backoff and retry in a tight loop.
             let Some(first) = input.next().await else {
                 return Ok(Box::pin(stream::empty()) as BoxStream<'s, _>);
             };
-            let (node, term) = (self.to.node, first.vote.leader_id.term);
-            // Read before anything is sent: responses on other connections can overtake these.
-            let acknowledged = self.local.followers.acknowledged(node, term);
+            let term = first.vote.leader_id.term;
+            let acknowledged = client.local.followers.acknowledged(client.to.node, term);
             let requests = stream::iter([first]).chain(input);
             let requests = requests.map(|request| wire::append(&request));
             let call = async |mut raft: RaftClient<Channel>, request| raft.append(request).await;
-            let responses = self.call(self.appends, &option, requests, call).await?;
+            let responses = client.call(Lane::Bulk, &option, requests, call).await?;
             let responses = responses.map(move |response| {
                 let response = response.map_err(|status| unreachable(&status))?;
-                let result = or_unreachable(wire::appended_of(response))?;
-                match &result {
-                    Ok(Some(last)) => self.local.followers.record(node, term, last.index),
-                    Err(AppendError::Conflict { log_id, .. })
-                        if Some(log_id.index) <= acknowledged =>
-                    {
-                        self.local.followers.exclude(node);
-                        self.check_excluded()?;
-                    }
-                    _ => {}
-                }
-                Ok(result)
+                client.appended(response, term, acknowledged)
             });
             Ok(Box::pin(responses) as BoxStream<'s, _>)
         })

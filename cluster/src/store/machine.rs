@@ -205,7 +205,7 @@ fn apply_entry(
         EntryPayload::Blank => Ok(Response::default()),
         EntryPayload::Normal(Proposal(mut command)) => {
             if mistake("applies-at-its-own-time") {
-                command.now_ms += unix_ms() % 100;
+                Arc::make_mut(&mut command).now_ms += unix_ms() % 100;
             }
             apply(transaction, &command)
         }

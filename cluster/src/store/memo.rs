@@ -2,23 +2,43 @@
 //!
 //! Nearly every command reads the settings. The images of one step also share layers, and a search
 //! for a layer's first reference may have to skip the tombstones of all earlier ones.
+//! A search costs several times as much as a point read, so one also serves the later searches that
+//! its rows answer.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
-use crate::limits::{MEMO_ROW_BYTES_MAX, MEMO_ROWS_MAX};
+use crate::limits::{MEMO_ROW_BYTES_MAX, MEMO_ROWS_MAX, MEMO_WINDOW_ROWS_MAX};
 use crate::metadata::transaction::Changes;
 use crate::metadata::view::Row;
 use crate::metadata::{Fault, Table, View};
 
-/// The first row under each prefix, if it has one.
-type Firsts = BTreeMap<(Table, Vec<u8>), Vec<Row>>;
+/// For each prefix, the last scan from its start and the last one from a later key.
+type Windows = BTreeMap<(Table, Vec<u8>), [Option<Window>; 2]>;
+
+/// Consecutive rows under a prefix.
+struct Window {
+    from: Vec<u8>,
+    rows: Vec<Row>,
+    /// Whether the prefix has no further rows.
+    is_last: bool,
+}
+
+impl Window {
+    /// Returns the result of a scan, if these rows determine it.
+    fn serve(&self, from: &[u8], limit: usize) -> Option<&[Row]> {
+        let rest = &self.rows[self.rows.partition_point(|(key, _)| key.as_slice() < from)..];
+        let found = rest.get(..limit).or(self.is_last.then_some(rest));
+        found.filter(|_| self.from.as_slice() <= from)
+    }
+}
 
 /// Wraps a view that does not change while this exists.
 pub(super) struct Memo<'a> {
     view: &'a dyn View,
     rows: RefCell<Changes>,
-    firsts: RefCell<Firsts>,
+    windows: RefCell<Windows>,
+    window_rows: Cell<usize>,
 }
 
 impl<'a> Memo<'a> {
@@ -26,7 +46,8 @@ impl<'a> Memo<'a> {
         Self {
             view,
             rows: RefCell::default(),
-            firsts: RefCell::default(),
+            windows: RefCell::default(),
+            window_rows: Cell::default(),
         }
     }
 }
@@ -54,26 +75,41 @@ impl View for Memo<'_> {
         from: &[u8],
         limit: usize,
     ) -> Result<Vec<Row>, Fault> {
-        if limit != 1 || from > prefix {
+        if limit > MEMO_WINDOW_ROWS_MAX {
             return self.view.scan(table, prefix, from, limit);
         }
-        let (mut firsts, key) = (self.firsts.borrow_mut(), (table, prefix.to_vec()));
-        if let Some(first) = firsts.get(&key) {
-            return Ok(first.clone());
+        let (from, key) = (from.max(prefix), (table, prefix.to_vec()));
+        let mut windows = self.windows.borrow_mut();
+        let known = windows.get(&key);
+        let mut served = known.into_iter().flatten().flatten();
+        if let Some(rows) = served.find_map(|window| window.serve(from, limit)) {
+            return Ok(rows.to_vec());
         }
-        let first = self.view.scan(table, prefix, from, limit)?;
-        if firsts.len() < MEMO_ROWS_MAX && first.iter().all(|it| it.1.len() <= MEMO_ROW_BYTES_MAX) {
-            firsts.insert(key, first.clone());
+        // Read further ahead each time that a batch moves on under one prefix.
+        let slot = usize::from(from > prefix);
+        let before = known.and_then(|it| it[slot].as_ref());
+        let has_room = self.window_rows.get() < MEMO_ROWS_MAX;
+        let before = before.filter(|it| has_room && it.from.as_slice() <= from);
+        let wanted = before.map_or(0, |it| 4 * it.rows.len());
+        let wanted = wanted.clamp(limit, MEMO_WINDOW_ROWS_MAX);
+        let rows = self.view.scan(table, prefix, from, wanted)?;
+        let found = rows[..limit.min(rows.len())].to_vec();
+        if has_room && rows.iter().all(|it| it.1.len() <= MEMO_ROW_BYTES_MAX) {
+            self.window_rows.update(|count| count + 1 + rows.len());
+            windows.entry(key).or_default()[slot] = Some(Window {
+                from: from.to_vec(),
+                is_last: rows.len() < wanted,
+                rows,
+            });
         }
-        Ok(first)
+        Ok(found)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
-
     use super::*;
+    use crate::metadata::view::Memory;
 
     /// Returns each key as its row, and counts the reads.
     #[derive(Default)]
@@ -104,6 +140,34 @@ mod tests {
                 assert_eq!(memo.get(table, &key).unwrap(), Some(key));
             }
             assert_eq!(view.0.get(), reads);
+        }
+    }
+
+    /// Tries every three scans of every subset of four rows.
+    #[test]
+    fn scans_equal_those_of_the_view() {
+        let key = |at: usize| vec![b'a', at as u8];
+        for subset in 0..16 {
+            let stored = (0..4).filter(|at| subset >> at & 1 == 1).map(key);
+            let stored = stored.chain([b"b".to_vec()]);
+            let mut view = Memory::default();
+            view.write(
+                stored
+                    .map(|it| ((Table::Tags, it), Some(Vec::new())))
+                    .collect(),
+            );
+            for scans in 0..15_usize.pow(3) {
+                let memo = Memo::new(&view);
+                for scan in [scans % 15, scans / 15 % 15, scans / 225] {
+                    let from = (scan % 5).checked_sub(1).map(key).unwrap_or_default();
+                    let rows = |view: &dyn View| view.scan(Table::Tags, b"a", &from, scan / 5 + 1);
+                    assert_eq!(
+                        rows(&memo).unwrap(),
+                        rows(&view).unwrap(),
+                        "{subset} {scans}"
+                    );
+                }
+            }
         }
     }
 

@@ -28,6 +28,7 @@ use crate::metadata::{Table, View, keys};
 mod bounds;
 mod families;
 mod filters;
+mod reads;
 mod torn;
 
 /// Opens an empty state and returns it with its log position.
@@ -78,7 +79,7 @@ fn entry_of(index: u64, action: Action) -> Entry {
     };
     Entry {
         log_id: decode_log_id(&raft::LogId { term: 1, index }),
-        payload: EntryPayload::Normal(Proposal(command)),
+        payload: EntryPayload::Normal(Proposal(command.into())),
     }
 }
 

@@ -14,7 +14,7 @@ use roadstead_cluster::Metadata;
 use roadstead_cluster::resources::{kind_name, project_of};
 use roadstead_proto::rpc::resources::{Entry, Kind};
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::base::conditions::catalog::RESOURCE_INACTIVE;
 use crate::base::conditions::{self, Found, THIS_NODE};
@@ -23,8 +23,11 @@ use crate::base::secrets::{self, Keyring, Keys, Owner};
 use crate::config::resources::settings::{self, Declared};
 use crate::config::{Login, NodeConfig, Remote};
 
-/// How often the workers are compared with the set.
+/// How often the workers are compared with the set while the metadata changes.
 const SUPERVISION_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The same while it does not, because the keys may change too.
+const IDLE_SUPERVISION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Where the resources come from.
 #[derive(Debug, Clone)]
@@ -175,6 +178,8 @@ impl<T: Send + Sync + 'static> Live<T> {
         let mut running: Vec<(Arc<T>, JoinHandle<()>)> = Vec::new();
         let mut known: Items<T> = Arc::new([]);
         loop {
+            let earliest = Instant::now() + SUPERVISION_INTERVAL;
+            let applied = self.0.source.as_ref().map(|it| it.metadata.next_applied());
             let items = self.get();
             if !Arc::ptr_eq(&items, &known) {
                 let is_wanted = |item: &Arc<T>| items.iter().any(|it| Arc::ptr_eq(it, item));
@@ -191,7 +196,11 @@ impl<T: Send + Sync + 'static> Live<T> {
                 }
                 known = items;
             }
-            sleep(SUPERVISION_INTERVAL).await;
+            // Without a source, the set never changes.
+            let Some(applied) = applied else { return };
+            if timeout(IDLE_SUPERVISION_INTERVAL, applied).await.is_ok() {
+                sleep_until(earliest).await;
+            }
         }
     }
 }

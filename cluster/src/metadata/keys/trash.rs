@@ -100,6 +100,11 @@ pub(crate) fn referrer(repository: &str, subject: &str, digest: &str) -> Key<Pre
     Key::new(TABLE, join(["trash_referrer", repository, subject, digest]))
 }
 
+/// Returns the prefix of a repository's removed referrers.
+pub(crate) fn all_referrers(repository: &str) -> Prefix<Presence> {
+    Prefix::new(TABLE, join_prefix(["trash_referrer", repository]))
+}
+
 /// Returns the prefix of a subject's removed referrers.
 pub(crate) fn referrers(repository: &str, subject: &str) -> Prefix<Presence> {
     Prefix::new(TABLE, join_prefix(["trash_referrer", repository, subject]))

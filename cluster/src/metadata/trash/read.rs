@@ -120,8 +120,12 @@ impl Unit {
         subject: &str,
         removed_ms: RangeInclusive<u64>,
     ) -> Result<Vec<String>, Fault> {
-        let mut digests = Vec::new();
-        for key in view.keys(&keys::referrers(repository, subject), &[], TRASH_PARTS_MAX)? {
+        // The images of a step share the searches for any attachment, and most find none.
+        let (start, mut digests) = (subject.replacen(':', "-", 1), Vec::new());
+        let algorithm = start.split_inclusive('-').next().unwrap_or_default();
+        let limit_if = |has_any| if has_any { TRASH_PARTS_MAX } else { 0 };
+        let limit = limit_if(view.any(&keys::all_referrers(repository))?);
+        for key in view.keys(&keys::referrers(repository, subject), &[], limit)? {
             let digest = live::last_part(&key);
             if manifest(view, repository, &digest)?
                 .is_some_and(|it| removed_ms.contains(&at_ms(it.record.as_ref())))
@@ -130,8 +134,8 @@ impl Unit {
             }
         }
         let mut newest = BTreeMap::new();
-        let attached = keys::tags(repository, &subject.replacen(':', "-", 1));
-        for (key, row) in view.rows(&attached, &[], TRASH_PARTS_MAX)? {
+        let limit = limit_if(view.any(&keys::tags(repository, algorithm))?);
+        for (key, row) in view.rows(&keys::tags(repository, &start), &[], limit)? {
             let Some([_, _, name, digest]) = live::split(&key) else {
                 continue;
             };

@@ -84,12 +84,12 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
         for (digest, row) in &unit.manifests {
             self.manifest(digest, row)?;
         }
-        for (digest, _) in &unit.manifests {
-            manifest::update_unheld(self.transaction, self.moment, repository, digest)?;
-        }
         // Signatures precede the tag in the event log, so that replicas get them in time.
         for (tag, digest) in unit.tags.iter().chain([&(tag.clone(), digest.clone())]) {
             self.tag(tag, digest)?;
+        }
+        for (digest, _) in &unit.manifests {
+            manifest::update_unheld(self.transaction, self.moment, repository, digest)?;
         }
         Ok(())
     }

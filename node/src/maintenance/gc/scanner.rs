@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::{garbage, milliseconds};
+use roadstead_cluster::{Passed, garbage, milliseconds, trash};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{Condemn, ExpireManifests, ExpireUploads};
@@ -96,6 +96,33 @@ impl Scanner {
                 None => return Ok(()),
             }
         }
+    }
+
+    /// Returns whether a scan would find nothing to do. That is usual, so it takes one read barrier.
+    pub(super) async fn is_idle(&self, run: Run) -> Result<bool, CollectionError> {
+        let Cursors {
+            uploads,
+            links,
+            manifests,
+        } = &self.cursors;
+        if run.uploads
+            || run.manifests
+            || uploads.is_some()
+            || links.is_some()
+            || manifests.is_some()
+        {
+            return Ok(false);
+        }
+        let search = async {
+            self.worker.check(run).await?;
+            let now_ms = self.worker.now_ms().await?;
+            let is_idle = |view: &dyn View| {
+                Ok(!trash::has_expired_entries(view, now_ms, None)?
+                    && garbage::due_links(view, &[], now_ms, 1)?.items.is_empty())
+            };
+            Ok(self.worker.tools.metadata.read(is_idle).await?)
+        };
+        Passed::record(search).await.0
     }
 
     async fn scan_queues(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {

@@ -22,7 +22,10 @@ impl Node {
             return Ok(None);
         }
         let progress = Progress::of_run(Arc::clone(&self.progress));
-        let mut result = scanner.scan(run, &progress).await;
+        let mut result = match scanner.is_idle(run).await {
+            Ok(false) => scanner.scan(run, &progress).await,
+            checked => checked.map(drop),
+        };
         // Listing only after a successful scan logs the uploads once per purge interval.
         if result.is_ok() && run.uploads && self.options.purging.is_dry_run {
             result = scanner.list_abandoned(self.options.purging.age).await;
