@@ -406,7 +406,7 @@ async fn a_burst_of_uploads_outlasts_the_wait_limit_by_taking_turns() {
     });
     let slow_store = async {
         for _ in 0..1000 {
-            tokio::time::sleep(BUFFER_WAIT_TIME / 10).await;
+            tokio::time::sleep(Duration::from_secs(3)).await;
             fixture.store.gate.as_ref().unwrap().add_permits(1);
         }
     };
