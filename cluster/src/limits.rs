@@ -118,8 +118,15 @@ pub(crate) const FILE_GROWTH: i32 = 4;
 /// only caps the free space that a node requires.
 pub(crate) const COMPACTION_BYTES_MAX: u64 = 512 << 20;
 
-/// The largest row that is remembered while a batch is applied, and how many are.
+/// The largest row that `apply` remembers, and the bytes of all. The largest policy fits.
 pub(crate) const MEMO_ROW_BYTES_MAX: usize = 1 << 10;
+pub(crate) const MEMO_BYTES_MAX: usize = 3 << 19;
+
+/// The rows in a cache of `apply` or of a reading thread. More would not fit the CPU's own cache,
+/// which slows down bulk work.
+pub(crate) const CACHED_ROWS_MAX: usize = 2_048;
+
+/// The rows of all scans that one batch remembers.
 pub(crate) const MEMO_ROWS_MAX: usize = 4_096;
 
 /// The longest scan that is remembered, in rows. It covers the manifests of one step.
@@ -128,6 +135,11 @@ pub(crate) const MEMO_WINDOW_ROWS_MAX: usize = 64;
 /// The largest row that a reading thread keeps until the state changes, and the bytes of all.
 pub(crate) const RECENT_ROW_BYTES_MAX: usize = 32 << 10;
 pub(crate) const RECENT_BYTES_MAX: usize = 512 << 10;
+
+/// Tags and manifests in a step whose size the proposer chooses, on a single node and on a cluster.
+/// Small steps take more commits, but reads on a cluster wait for the step before them.
+pub(crate) const STEP_ITEMS_SINGLE: usize = 64;
+pub(crate) const STEP_ITEMS_CLUSTER: usize = 12;
 
 /// Removals up to which a command does not wait for its turn among the steps of long operations.
 pub(crate) const LIGHT_REMOVALS_MAX: usize = 8;
@@ -268,8 +280,13 @@ pub(crate) const NAME_HEAD_START: Duration = Duration::from_millis(250);
 pub(crate) const SNAPSHOT_TIMEOUT_MS: u64 = 3_600_000;
 
 /// How long proposals wait for the previous batch before they are sent alongside it. A busy cluster
-/// takes about this long for a commit, and smaller batches would make it busier.
-pub(crate) const BATCH_WAIT: Duration = Duration::from_millis(10);
+/// can take this long for a commit, and smaller batches would make it busier.
+pub(crate) const BATCH_WAIT: Duration = Duration::from_millis(25);
+
+/// The longest wait of a batch for the writers that the previous one has released. There is none if
+/// it would be shorter than the minimum, because timers round up to a millisecond.
+pub(crate) const WRITERS_WAIT_MAX: Duration = Duration::from_millis(5);
+pub(crate) const WRITERS_WAIT_MIN: Duration = Duration::from_micros(500);
 
 /// How long a read barrier waits for the readers that the previous one has released.
 pub(crate) const READERS_WAIT: Duration = Duration::from_millis(1);

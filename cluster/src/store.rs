@@ -23,6 +23,7 @@ pub(crate) mod machine;
 mod memo;
 pub(crate) mod options;
 mod recent;
+mod row_cache;
 pub(crate) mod snapshot;
 pub(crate) mod state;
 mod tail;

@@ -17,7 +17,6 @@ use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::state::Settings;
 use tokio::task::spawn_blocking;
 
-use super::memo::Memo;
 use super::snapshot::{SnapshotDirectory, SnapshotOf, Snapshots};
 use super::state::StateStore;
 use super::transfers::Transfers;
@@ -142,7 +141,6 @@ impl StateMachine {
         let (changes, responses) = self
             .state
             .latest(|view| {
-                let view: &dyn View = &Memo::new(view);
                 let mut transaction = Transaction::new(view);
                 let mut responses = Vec::with_capacity(batch.len());
                 for (entry, responder) in batch {

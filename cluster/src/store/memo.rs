@@ -1,4 +1,4 @@
-//! Answers the repeated reads of one batch from memory.
+//! Answers the repeated reads of `apply` from memory. Rows outlast a batch, and searches do not.
 //!
 //! Nearly every command reads the settings. The images of one step also share layers, and a search
 //! for a layer's first reference may have to skip the tombstones of all earlier ones.
@@ -8,8 +8,8 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
+use super::row_cache::RowCache;
 use crate::limits::{MEMO_ROW_BYTES_MAX, MEMO_ROWS_MAX, MEMO_WINDOW_ROWS_MAX};
-use crate::metadata::transaction::Changes;
 use crate::metadata::view::Row;
 use crate::metadata::{Fault, Table, View};
 
@@ -36,16 +36,17 @@ impl Window {
 /// Wraps a view that does not change while this exists.
 pub(super) struct Memo<'a> {
     view: &'a dyn View,
-    rows: RefCell<Changes>,
+    rows: RefCell<&'a mut RowCache>,
     windows: RefCell<Windows>,
     window_rows: Cell<usize>,
 }
 
 impl<'a> Memo<'a> {
-    pub(super) fn new(view: &'a dyn View) -> Self {
+    /// Every row in `rows` must equal that of the view.
+    pub(super) fn new(view: &'a dyn View, rows: &'a mut RowCache) -> Self {
         Self {
             view,
-            rows: RefCell::default(),
+            rows: RefCell::new(rows),
             windows: RefCell::default(),
             window_rows: Cell::default(),
         }
@@ -54,16 +55,16 @@ impl<'a> Memo<'a> {
 
 impl View for Memo<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
-        let (mut rows, row_key) = (self.rows.borrow_mut(), (table, key.to_vec()));
-        if let Some(row) = rows.get(&row_key) {
-            return Ok(row.clone());
+        let mut rows = self.rows.borrow_mut();
+        if let Some(row) = rows.get(table, key) {
+            return Ok(row);
         }
         let row = self.view.get(table, key)?;
-        // These tables have few rows, which bounds the memory.
+        // Most commands read these tables. Other large rows would only displace small ones.
         if matches!(table, Table::Settings | Table::Members | Table::Policy)
-            || rows.len() < MEMO_ROWS_MAX && row.as_ref().map_or(0, Vec::len) <= MEMO_ROW_BYTES_MAX
+            || row.as_ref().map_or(0, Vec::len) <= MEMO_ROW_BYTES_MAX
         {
-            rows.insert(row_key, row.clone());
+            rows.insert(table, key, row.clone());
         }
         Ok(row)
     }
@@ -135,7 +136,8 @@ mod tests {
             (Table::ManifestBodies, MEMO_ROW_BYTES_MAX + 1, 3),
         ] {
             let view = Echo::default();
-            let memo = Memo::new(&view);
+            let mut cache = RowCache::new(usize::MAX);
+            let memo = Memo::new(&view, &mut cache);
             for key in [b'a', b'b', b'a'].map(|it| vec![it; bytes]) {
                 assert_eq!(memo.get(table, &key).unwrap(), Some(key));
             }
@@ -157,7 +159,8 @@ mod tests {
                     .collect(),
             );
             for scans in 0..15_usize.pow(3) {
-                let memo = Memo::new(&view);
+                let mut cache = RowCache::new(usize::MAX);
+                let memo = Memo::new(&view, &mut cache);
                 for scan in [scans % 15, scans / 15 % 15, scans / 225] {
                     let from = (scan % 5).checked_sub(1).map(key).unwrap_or_default();
                     let rows = |view: &dyn View| view.scan(Table::Tags, b"a", &from, scan / 5 + 1);
@@ -174,7 +177,8 @@ mod tests {
     #[test]
     fn a_prefix_is_searched_from_its_start_only_once() {
         let view = Echo::default();
-        let memo = Memo::new(&view);
+        let mut cache = RowCache::new(usize::MAX);
+        let memo = Memo::new(&view, &mut cache);
         for (from, found, reads) in [("", "a", 1), ("a", "a", 1), ("ab", "ab", 2), ("", "a", 2)] {
             let rows = memo.scan(Table::References, b"a", from.as_bytes(), 1);
             assert_eq!(rows.unwrap()[0].0, found.as_bytes());

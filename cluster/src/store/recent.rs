@@ -5,9 +5,9 @@
 //! involved.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use super::row_cache::RowCache;
 use crate::limits::{RECENT_BYTES_MAX, RECENT_ROW_BYTES_MAX};
 use crate::metadata::{Fault, Table};
 
@@ -42,18 +42,16 @@ impl Version {
     }
 }
 
-#[derive(Default)]
 struct Rows {
     version: u64,
-    /// By key, followed by the number of the table.
-    rows: HashMap<Vec<u8>, Option<Vec<u8>>>,
-    bytes: usize,
-    /// A buffer for the key that is looked up.
-    key: Vec<u8>,
+    rows: RowCache,
 }
 
 thread_local! {
-    static ROWS: RefCell<Rows> = RefCell::default();
+    static ROWS: RefCell<Rows> = RefCell::new(Rows {
+        version: CHANGING,
+        rows: RowCache::new(RECENT_BYTES_MAX),
+    });
 }
 
 /// Returns a row at the version that `version` returns. `read` reads it from the database, and its
@@ -68,21 +66,17 @@ pub(super) fn get(
         return read();
     };
     ROWS.with_borrow_mut(|recent| {
-        if recent.version != before || recent.bytes > RECENT_BYTES_MAX {
+        if recent.version != before {
             recent.rows.clear();
-            (recent.version, recent.bytes) = (before, 0);
+            recent.version = before;
         }
-        recent.key.clear();
-        recent.key.extend_from_slice(key);
-        recent.key.push(table as u8);
-        if let Some(row) = recent.rows.get(&recent.key) {
-            return Ok(row.clone());
+        if let Some(row) = recent.rows.get(table, key) {
+            return Ok(row);
         }
         let row = read()?;
         let bytes = key.len() + row.as_ref().map_or(0, Vec::len);
         if bytes <= RECENT_ROW_BYTES_MAX && version() == Some(before) {
-            recent.bytes += bytes + size_of::<(Vec<u8>, Option<Vec<u8>>)>();
-            recent.rows.insert(recent.key.clone(), row.clone());
+            recent.rows.insert(table, key, row.clone());
         }
         Ok(row)
     })

@@ -11,7 +11,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use openraft::StoredMembership;
 use roadstead_proto::digest::{Algorithm, Digest, Hasher};
@@ -22,9 +22,10 @@ use rocksdb::{
 };
 
 use super::recent::Version;
+use super::row_cache::RowCache;
 use super::{Database, Watch, database_error, directory, options, torn};
 use crate::consensus::{Applied, Membership, decode_applied, encode_applied};
-use crate::limits::{COMPACTION_BYTES_MAX, STATE_MEMTABLES_BYTES};
+use crate::limits::{COMPACTION_BYTES_MAX, MEMO_BYTES_MAX, STATE_MEMTABLES_BYTES};
 use crate::metadata::transaction::Changes;
 use crate::metadata::{Fault, Table};
 
@@ -48,6 +49,8 @@ struct Generation {
     number: u64,
     database: Database,
     version: Version,
+    /// The rows that the writer has read. Every write updates them.
+    writer_rows: Mutex<RowCache>,
     memtables: WriteBufferManager,
     files: Files,
 }
@@ -213,9 +216,9 @@ impl StateStore {
             generation.flush_memtables()?;
         }
         let mut batch = WriteBatch::default();
-        for ((table, key), row) in changes {
-            let key = table.stored_key(&key);
-            let table = generation.home(table)?;
+        for ((table, key), row) in &changes {
+            let key = table.stored_key(key);
+            let table = generation.home(*table)?;
             match row {
                 Some(row) => batch.put_cf(table, key, row),
                 None => batch.delete_cf(table, key),
@@ -223,7 +226,13 @@ impl StateStore {
         }
         batch.put_cf(generation.table(RAFT)?, APPLIED, encode_applied(applied));
         let write = || generation.database.write(batch);
-        generation.version.change(write).map_err(database_error)
+        let mut rows = generation.writer_rows();
+        let written = generation.version.change(write);
+        match written {
+            Ok(()) => rows.update(changes),
+            Err(_) => rows.clear(),
+        }
+        written.map_err(database_error)
     }
 
     /// Writes a durable copy of the state to `target`, which must not exist. The state may change
@@ -354,9 +363,16 @@ impl Generation {
             number,
             database,
             version: Version::new(),
+            writer_rows: Mutex::new(RowCache::new(MEMO_BYTES_MAX)),
             memtables,
             files,
         })
+    }
+
+    fn writer_rows(&self) -> MutexGuard<'_, RowCache> {
+        self.writer_rows
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Flushes all memtables, and waits until that completes or fails.

@@ -191,6 +191,31 @@ fn tables_that_share_a_column_family_are_isolated() {
     }
 }
 
+/// A stale row in `apply` would make the replicas diverge.
+#[test]
+fn the_writer_sees_every_write_and_every_installed_snapshot() {
+    let (_directory, state, applied) = opened();
+    let copies = tempfile::tempdir().unwrap();
+    let read = |table| state.latest(|view| view.get(table, b"k")).unwrap();
+    let rows = [Some(vec![1]), None, Some(vec![2; 4 << 20]), Some(vec![3])];
+    assert_eq!(read(Table::Blobs), None);
+    for (number, row) in rows.iter().enumerate() {
+        let change = ((Table::Blobs, b"k".to_vec()), row.clone());
+        state.write([change].into(), &applied).unwrap();
+        assert!(read(Table::Blobs) == *row, "write {number}");
+        assert_eq!(read(Table::Links), None);
+        state
+            .checkpoint(&copies.path().join(number.to_string()))
+            .unwrap();
+    }
+    for (number, row) in rows.iter().enumerate() {
+        state
+            .install(&copies.path().join(number.to_string()))
+            .unwrap();
+        assert!(read(Table::Blobs) == *row, "snapshot {number}");
+    }
+}
+
 /// Snapshots are taken while entries are being applied.
 #[test]
 fn checkpoint_is_consistent_during_concurrent_writes() {

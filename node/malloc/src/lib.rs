@@ -23,6 +23,8 @@ pub fn limit_retained_memory(large_bytes: i32, kept_bytes: i32) {
         // A call fails only if the value is out of range, which leaves the setting unchanged.
         libc::mallopt(libc::M_MMAP_THRESHOLD, large_bytes);
         libc::mallopt(libc::M_TRIM_THRESHOLD, kept_bytes);
+        // Every large allocation first merges the fast bins, which costs more than they save.
+        libc::mallopt(libc::M_MXFAST, 0);
     }
     #[cfg(not(target_env = "gnu"))]
     let _ = (large_bytes, kept_bytes);

@@ -12,6 +12,7 @@ use super::limits::{ACCOUNTS_PER_PAGE, UPKEEP_INTERVAL};
 use super::passwords::Passwords;
 use crate::base::conditions::Job;
 use crate::base::error::RegistryError;
+use crate::base::runtime::polling::next_poll;
 
 /// Runs until the node stops.
 pub(super) async fn run(accounts: Accounts) {
@@ -37,7 +38,7 @@ pub(super) async fn run(accounts: Accounts) {
                 Err(error) => tracing::debug!(%error, "account scan failed; retrying"),
             }
         }
-        tokio::time::sleep(UPKEEP_INTERVAL).await;
+        next_poll(UPKEEP_INTERVAL).await;
     }
 }
 

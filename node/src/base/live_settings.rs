@@ -14,11 +14,12 @@ use roadstead_cluster::Metadata;
 use roadstead_cluster::resources::{kind_name, project_of};
 use roadstead_proto::rpc::resources::{Entry, Kind};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use crate::base::conditions::catalog::RESOURCE_INACTIVE;
 use crate::base::conditions::{self, Found, THIS_NODE};
 use crate::base::runtime::lock;
+use crate::base::runtime::polling::next_poll;
 use crate::base::secrets::{self, Keyring, Keys, Owner};
 use crate::config::resources::settings::{self, Declared};
 use crate::config::{Login, NodeConfig, Remote};
@@ -198,8 +199,9 @@ impl<T: Send + Sync + 'static> Live<T> {
             }
             // Without a source, the set never changes.
             let Some(applied) = applied else { return };
-            if timeout(IDLE_SUPERVISION_INTERVAL, applied).await.is_ok() {
-                sleep_until(earliest).await;
+            tokio::select! {
+                () = applied => sleep_until(earliest).await,
+                () = next_poll(IDLE_SUPERVISION_INTERVAL) => {}
             }
         }
     }

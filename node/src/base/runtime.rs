@@ -6,6 +6,7 @@
 pub(crate) mod leader;
 pub(crate) mod limits;
 pub(crate) mod mailbox;
+pub(crate) mod polling;
 pub(crate) mod quorum;
 
 use actix_rt::ArbiterHandle;

@@ -12,7 +12,6 @@ use roadstead_proto::rpc::admin::TrashProgress;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{TrashChanged, TrashItem};
 
-use self::limits::ITEMS_PER_COMMAND;
 pub(crate) use self::listing::{Filter, list};
 pub(crate) use self::purge::purge;
 pub(crate) use self::restore::{restore, restore_run};
@@ -27,7 +26,7 @@ async fn propose_all(
     mut report: impl FnMut(TrashChanged),
 ) -> Result<(), OperationError> {
     while !items.is_empty() {
-        let batch = items[..items.len().min(ITEMS_PER_COMMAND)].to_vec();
+        let batch = items[..items.len().min(metadata.items_per_step())].to_vec();
         let changed: TrashChanged = metadata.execute(command(batch)).await?;
         items = items
             .get(changed.handled.max(1) as usize..)

@@ -29,6 +29,7 @@ use crate::base::format::size;
 use crate::base::integrity::marker::StoreGuard;
 use crate::base::net::tls::Acceptor;
 use crate::base::net::traffic::Route;
+use crate::base::runtime::polling::next_poll;
 use crate::base::secrets::Keyring;
 use crate::http::Shared;
 use crate::maintenance::store_move::Pair;
@@ -56,7 +57,7 @@ impl Monitor {
         let shared = Arc::downgrade(shared);
         async move {
             loop {
-                sleep(HEALTH_INTERVAL).await;
+                next_poll(HEALTH_INTERVAL).await;
                 let Some(shared) = shared.upgrade() else {
                     return;
                 };

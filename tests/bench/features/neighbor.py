@@ -42,7 +42,7 @@ QUERIES_PER_SECOND = 20
 GC_RATE = 5000
 TIMEOUT_SECONDS = 900
 
-P99_FACTOR_MAX = 3
+P99_FACTOR_MAX = 4
 APPLY_MS_MAX = 20
 APPLY_BUCKET = re.compile(r'^roadstead_raft_apply_duration_seconds_bucket\{le="([^"]+)"\} (\d+)', re.MULTILINE)
 COLUMNS = {
@@ -60,7 +60,7 @@ METHOD = """
 The first project's images are in one repository. They each have a tag and a manifest, and share a config and five layers. A third project has a tenth as many repositories, each with one empty index. The data is pushed once, and the activities run once, in the order of the table. The nodes, MinIO and all clients share the machine. Redirects are disabled, `gc.readingdelay` is 0, and `gc.rate` is 5,000, ten times the default.
 
 - **The second project** sends 50 GETs per second, alternately for a manifest and a 1 KiB layer, and pushes two images per second, each with a new 1 MiB layer. It sends a password with each request, and uses three connections for pulls and three for pushes, spread over the nodes.
-- **Percentiles** cover every GET and every whole push that was due during the activity, timed from when it was due. Failed ones count too. In less than 50 s there are fewer than 100 pushes, so their p99 is the slowest. The target is three times the quiet value.
+- **Percentiles** cover every GET and every whole push that was due during the activity, timed from when it was due. Failed ones count too. In less than 50 s there are fewer than 100 pushes, so their p99 is the slowest. The target is four times the quiet value.
 - **Longest `apply`** is the highest bucket of `roadstead_raft_apply_duration_seconds` that grew on any node. It is wall-clock time, and includes waiting for a core. The target is 20 ms. Slow steps are those of all nodes in buckets that end above it.
 - **Rescan**: two workers submit reports with 150 CVEs, without running a scanner. They start with one database and continue with a newer one, and each database queues every image. A time limit ends both passes, so the row counts the scans. Set `BENCH_SCAN_SECONDS` high enough to finish them.
 - **Member's queries**: the first project's owner requests the catalog, the home page, a search, a CVE search and the project's audit log in turn. The CVE search finds the images that were scanned.

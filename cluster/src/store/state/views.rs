@@ -7,6 +7,7 @@ use rocksdb::{ReadOptions, Snapshot};
 use super::{Generation, StateStore};
 use crate::metadata::view::Row;
 use crate::metadata::{Fault, Table, View};
+use crate::store::memo::Memo;
 use crate::store::recent;
 
 impl StateStore {
@@ -23,17 +24,18 @@ impl StateStore {
         })
     }
 
-    /// Runs a query on the latest state without a snapshot. The result is consistent only for the
-    /// writer.
+    /// Runs a query of the writer. No write can begin until it ends.
     pub(crate) fn latest<T>(&self, query: impl FnOnce(&dyn View) -> T) -> T {
-        query(&LatestView {
-            generation: &self.current(),
+        let generation = self.current();
+        let view = LatestView {
+            generation: &generation,
             is_cached: false,
             at: OnceCell::new(),
-        })
+        };
+        query(&Memo::new(&view, &mut generation.writer_rows()))
     }
 
-    /// Like [`Self::latest`], for a reader that is likely to read the same rows again.
+    /// Runs a query without a snapshot, so each row may be from a later state than the one before.
     pub(crate) fn rows<T>(&self, query: impl FnOnce(&dyn View) -> T) -> T {
         query(&LatestView {
             generation: &self.current(),

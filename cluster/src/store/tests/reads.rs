@@ -1,22 +1,24 @@
-//! The reads that reach the database for each image of a large deletion and its restore.
+//! The reads that reach the database for each image of a push, a large deletion and its restore.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 use roadstead_proto::digest::Algorithm;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, Command};
 
+use crate::limits::MEMO_BYTES_MAX;
 use crate::metadata::view::{Memory, Row};
 use crate::metadata::{FEATURE_LEVEL, Fault, Table, Transaction, View, apply};
 use crate::store::memo::Memo;
+use crate::store::row_cache::RowCache;
 use crate::trash::{self, Cursor, Selection};
 
 const IMAGES: usize = 1_000;
 
-#[derive(Default)]
 struct Counted {
     state: Memory,
+    rows: RefCell<RowCache>,
     gets: Cell<usize>,
     seeks: Cell<usize>,
 }
@@ -46,11 +48,13 @@ impl Counted {
             action: Some(action),
             ..Command::default()
         };
-        let memo = Memo::new(self);
+        let mut rows = self.rows.borrow_mut();
+        let memo = Memo::new(&*self, &mut rows);
         let mut transaction = Transaction::new(&memo);
         let outcome = apply(&mut transaction, &command).unwrap().outcome.unwrap();
         assert!(!matches!(outcome, Outcome::Refusal(_)), "{outcome:?}");
         let changes = transaction.into_changes();
+        rows.update(changes.clone());
         self.state.write(changes);
         outcome
     }
@@ -62,8 +66,13 @@ impl Counted {
 }
 
 #[test]
-fn deleting_and_restoring_an_image_takes_few_reads() {
-    let mut machine = Counted::default();
+fn pushing_deleting_and_restoring_an_image_takes_few_reads() {
+    let mut machine = Counted {
+        state: Memory::default(),
+        rows: RefCell::new(RowCache::new(MEMO_BYTES_MAX)),
+        gets: Cell::default(),
+        seeks: Cell::default(),
+    };
     machine.apply(Action::FoundCluster(rpc::FoundCluster {
         cluster_id: "c".into(),
         grace_ms: 1_000_000,
@@ -83,7 +92,7 @@ fn deleting_and_restoring_an_image_takes_few_reads() {
             ..rpc::PutManifest::default()
         }));
     }
-    machine.take();
+    let push = machine.take();
 
     let mut outcome = machine.apply(Action::DeleteRepository(rpc::DeleteRepository {
         repository: "a".into(),
@@ -102,6 +111,7 @@ fn deleting_and_restoring_an_image_takes_few_reads() {
     while let Some(cursor) = next {
         let page;
         (page, next) = trash::next_items(&machine.state, &selection, &cursor).unwrap();
+        assert!(page.is_sorted_by_key(|(_, item)| &item.digest));
         for items in page.chunks(64) {
             let outcome = machine.apply(Action::RestoreTrash(rpc::RestoreTrash {
                 repository: "a".into(),
@@ -113,5 +123,5 @@ fn deleting_and_restoring_an_image_takes_few_reads() {
         }
     }
     assert_eq!(tags, IMAGES as u64);
-    assert_eq!([deletion, machine.take()], [[7, 3], [5, 0]]);
+    assert_eq!([push, deletion, machine.take()], [[4, 0], [7, 3], [5, 0]]);
 }

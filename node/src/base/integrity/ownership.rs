@@ -11,6 +11,7 @@ use super::divergence;
 use super::limits::{FIRST_CHECK_TIMEOUT, OWNERSHIP_POLL};
 use super::marker::StoreGuard;
 use crate::base::error::CollectionError;
+use crate::base::runtime::polling::next_poll;
 
 /// The bit that marks the incarnation of a rehearsal. The incarnation exists at every feature
 /// level, and every backup and marker carries it. The bit is low enough for JSON numbers to stay
@@ -88,7 +89,7 @@ pub(crate) fn watch(guard: StoreGuard) -> impl Future<Output = ()> + Send {
                 None => StoreCheck::Passed,
                 Some(_) => StoreCheck::Failed,
             });
-            sleep(OWNERSHIP_POLL).await;
+            next_poll(OWNERSHIP_POLL).await;
         }
     }
 }

@@ -9,6 +9,7 @@ use roadstead_cluster::Metadata;
 use roadstead_storage::Backoff;
 use tokio::time::sleep;
 
+use super::polling::next_poll;
 use crate::base::conditions::Job;
 use crate::base::error::{Source, with_causes};
 
@@ -33,7 +34,7 @@ pub(crate) trait LeaderWorker: Send + 'static {
     /// previous step, so cached positions must be discarded here.
     fn elected(&mut self) {}
 
-    /// Does a bounded amount of work and returns the delay before the next step.
+    /// Does a bounded amount of work and returns the delay before the next step. See [`next_poll`].
     fn step(&mut self) -> impl Future<Output = Result<Duration, Source>> + Send;
 }
 
@@ -67,12 +68,12 @@ where
         if let Some(job) = W::JOB {
             job.record(&result);
         }
-        let delay = match result {
+        let pause = match result {
             Ok(delay) => {
                 if std::mem::take(&mut failures) > 0 {
                     tracing::info!(worker = W::NAME, "background worker recovered");
                 }
-                delay
+                next_poll(delay)
             }
             Err(error) => {
                 // Log only once per outage.
@@ -85,10 +86,10 @@ where
                 }
                 let delay = backoff.delay(failures);
                 failures = failures.saturating_add(1);
-                delay
+                sleep(delay)
             }
         };
-        sleep(delay).await;
+        pause.await;
     }
 }
 
@@ -119,7 +120,7 @@ mod tests {
             let at = self.started.elapsed().as_millis();
             self.calls.lock().unwrap().push(at.to_string());
             match self.succeeds.next() {
-                Some(true) => Ok(Duration::from_secs(1)),
+                Some(true) => Ok(Duration::from_secs(2)),
                 _ => Err("unavailable".into()),
             }
         }
@@ -139,7 +140,7 @@ mod tests {
         assert_eq!([&calls[0], &calls[5]], ["elected"; 2]);
         let times = Vec::from_iter(calls.iter().filter_map(|call| call.parse::<u64>().ok()));
         let delays = Vec::from_iter(times.windows(2).map(|pair| pair[1] - pair[0]));
-        let expected = [187..=314, 375..=601, 450..=601, 1000..=1001, 187..=314];
+        let expected = [187..=314, 375..=601, 450..=601, 2000..=2001, 187..=314];
         assert_eq!(delays.len(), expected.len());
         let is_expected = expected.iter().zip(&delays).all(|(it, ms)| it.contains(ms));
         assert!(is_expected, "{delays:?}");

@@ -13,6 +13,7 @@ use super::disk::{Disk, digest_in, name_of};
 use super::limits::{UPKEEP_ENTRIES, UPKEEP_INTERVAL};
 use super::{Cache, Object};
 use crate::base::runtime::lock;
+use crate::base::runtime::polling::next_poll;
 
 impl Cache {
     /// Adds the files of earlier runs to the index as unverified.
@@ -26,7 +27,7 @@ impl Cache {
     pub(super) async fn keep_up(self: Arc<Self>, metadata: Metadata) {
         let (mut cursor, mut has_failed) = (String::new(), false);
         loop {
-            tokio::time::sleep(UPKEEP_INTERVAL).await;
+            next_poll(UPKEEP_INTERVAL).await;
             let (cache, metadata, last) = (Arc::clone(&self), metadata.clone(), cursor.clone());
             let checked = self.disk.run(move || {
                 cache.shrink()?;

@@ -47,9 +47,6 @@ pub(super) const UNREAD_BYTES_MAX: usize = 400;
 /// Images in one Kubernetes object.
 pub(super) const OBJECT_IMAGES_MAX: usize = 10_000;
 
-/// Entries of the trash that one command restores or renews.
-pub(super) const ITEMS_PER_COMMAND: usize = 64;
-
 /// Digests that one command of a report adds or removes.
 pub(super) const DIGESTS_PER_COMMAND: usize = 512;
 

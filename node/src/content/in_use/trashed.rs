@@ -12,11 +12,12 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{RenewTrash, RestoreTrash, TrashChanged, TrashItem};
 use roadstead_proto::rpc::state::{Caller, TrashEntry};
 
-use super::limits::{ITEMS_PER_COMMAND, SEARCH_INTERVAL, SEARCH_PAUSE_FACTOR};
+use super::limits::{SEARCH_INTERVAL, SEARCH_PAUSE_FACTOR};
 use crate::base::conditions::catalog::IN_USE_TRASHED;
 use crate::base::conditions::{self, CLUSTER, Found};
 use crate::base::error::Source;
 use crate::base::integrity::ownership;
+use crate::base::runtime::polling::next_poll;
 use crate::content::registry::WriteAccess;
 
 /// An entry of the trash that is in use.
@@ -132,7 +133,7 @@ async fn propose(
     for (repository, items) in groups {
         let mut items = items.as_slice();
         while !items.is_empty() {
-            let batch = items[..items.len().min(ITEMS_PER_COMMAND)].to_vec();
+            let batch = items[..items.len().min(metadata.items_per_step())].to_vec();
             let changed: TrashChanged =
                 metadata.execute(command(repository.clone(), batch)).await?;
             items = items
@@ -176,7 +177,7 @@ pub(crate) async fn watch(metadata: Metadata, access: Option<WriteAccess>) {
         } else {
             Duration::ZERO
         });
-        tokio::time::sleep(SEARCH_INTERVAL.max(took * SEARCH_PAUSE_FACTOR)).await;
+        next_poll(SEARCH_INTERVAL.max(took * SEARCH_PAUSE_FACTOR)).await;
         if !metadata.status().is_leader {
             conditions::raise(NAME, Found::default());
             searched = None;

@@ -14,6 +14,7 @@ use roadstead_proto::rpc::metadata::{ManifestName, RecordPulls, RenewHold};
 use super::blob_pulls::BlobPulls;
 use super::limits::{PULLS_FLUSH_INTERVAL, PULLS_PENDING_MAX, PULLS_PER_COMMAND};
 use crate::base::conditions::Job;
+use crate::base::runtime::polling::next_poll;
 
 /// The pulls of this node that are not yet in the metadata.
 #[derive(Debug)]
@@ -71,7 +72,7 @@ impl Pulls {
     /// Flushes periodically until Raft stops.
     pub(crate) async fn run(self: Arc<Self>, metadata: Metadata) {
         loop {
-            tokio::time::sleep(PULLS_FLUSH_INTERVAL).await;
+            next_poll(PULLS_FLUSH_INTERVAL).await;
             let result = self.flush(&metadata).await;
             Job::Node("pull times").record(&result);
             match result {

@@ -18,6 +18,7 @@ use super::readback::{self, Checked};
 use super::{Context, Error, Writer};
 use crate::base::conditions::Job;
 use crate::base::error::with_causes;
+use crate::base::runtime::polling::next_poll;
 
 /// Archives the metadata whenever this node is the leader.
 #[derive(Debug)]
@@ -115,7 +116,8 @@ impl Worker {
             is_requested = tokio::select! {
                 _ = &mut stopped => break,
                 () = metadata.archive().requested() => true,
-                () = sleep(if is_failing { RETRY_INTERVAL } else { POLL_INTERVAL }) => is_failing,
+                () = sleep(RETRY_INTERVAL), if is_failing => true,
+                () = next_poll(POLL_INTERVAL), if !is_failing => false,
             };
         }
         match self.close().await {

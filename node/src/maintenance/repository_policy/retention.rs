@@ -14,7 +14,7 @@ use roadstead_proto::rpc::policy::{ExpiredTags, Policy, RetentionRule, Retention
 use roadstead_proto::rpc::state::import::Phase;
 use tokio::time::{Instant, sleep};
 
-use super::limits::{COMMAND_PAUSE, POLL_INTERVAL, REMOVALS_PER_COMMAND, REPOSITORIES_PER_PAGE};
+use super::limits::{COMMAND_PAUSE, POLL_INTERVAL, REPOSITORIES_PER_PAGE};
 use super::{Policies, acting_as, creation, preview};
 use crate::base::error::{RegistryError, Source};
 use crate::base::integrity::ownership;
@@ -251,7 +251,8 @@ impl Policies {
             let mut expired = plan.expired.into_iter();
             while expired.len() > 0 {
                 let mut removals = Vec::new();
-                while removals.len() < REMOVALS_PER_COMMAND
+                // The removals of one tag are never split.
+                while removals.len() < self.metadata.items_per_step()
                     && let Some(expiry) = expired.next()
                 {
                     removals.extend(expiry.removals);

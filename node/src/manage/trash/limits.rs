@@ -1,8 +1,5 @@
 //! Limits of listings, restores and purges.
 
-/// Items in one command.
-pub(super) const ITEMS_PER_COMMAND: usize = 64;
-
 /// Problems that a restore describes. It counts the others.
 pub(super) const PROBLEMS_MAX: usize = 100;
 
