@@ -53,7 +53,9 @@ pub enum Error {
         source: Cause,
     },
     /// Other uploads use the whole memory budget. The writer remains usable.
-    #[error("{subject}: upload buffers are full; retry, or raise the driver's buffermemory")]
+    #[error(
+        "{subject}: upload buffers are full; retry. Unless the store is slow, raise the driver's buffermemory"
+    )]
     NoMemory {
         /// The operation that failed.
         subject: String,
