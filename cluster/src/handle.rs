@@ -25,6 +25,7 @@ mod rounds;
 mod snapshot;
 mod start;
 mod statistics;
+mod steps;
 mod stores;
 mod unarchived;
 mod uploads;

@@ -136,10 +136,10 @@ pub(crate) const MEMO_WINDOW_ROWS_MAX: usize = 64;
 pub(crate) const RECENT_ROW_BYTES_MAX: usize = 32 << 10;
 pub(crate) const RECENT_BYTES_MAX: usize = 512 << 10;
 
-/// Tags and manifests in a step whose size the proposer chooses, on a single node and on a cluster.
-/// Small steps take more commits, but reads on a cluster wait for the step before them.
-pub(crate) const STEP_ITEMS_SINGLE: usize = 64;
-pub(crate) const STEP_ITEMS_CLUSTER: usize = 12;
+/// Tags and manifests in a step whose size the proposer chooses, and about how long each takes.
+pub(crate) const STEP_ITEMS_MIN: usize = 12;
+pub(crate) const STEP_ITEMS_MAX: usize = 64;
+pub(crate) const STEP_ITEM_TIME: Duration = Duration::from_micros(300);
 
 /// Removals up to which a command does not wait for its turn among the steps of long operations.
 pub(crate) const LIGHT_REMOVALS_MAX: usize = 8;

@@ -46,11 +46,17 @@ pub(crate) struct Recorder {
     pub(crate) leader_changes: TermCounter,
     leader_contact: Mutex<Option<Instant>>,
     slow_flushes_ms: AtomicU64,
+    mean_flush: Mutex<Duration>,
 }
 
 impl Recorder {
     /// Records a flush of the log.
     pub(crate) fn flushed(&self, duration: Duration) {
+        let mean = (self.mean_flush() * 15 + duration) / 16;
+        *self
+            .mean_flush
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = mean;
         if duration > SLOW_FLUSH_TIME {
             self.slow_flushes_ms
                 .fetch_add(crate::milliseconds(duration), Ordering::Relaxed);
@@ -60,6 +66,14 @@ impl Recorder {
         if let Some(observer) = self.observer.get() {
             observer.fsync(duration);
         }
+    }
+
+    /// Returns a moving average of the recent flushes.
+    pub(crate) fn mean_flush(&self) -> Duration {
+        *self
+            .mean_flush
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the time spent in slow flushes since the last quick one.

@@ -15,8 +15,7 @@ use super::group::{Leader, no_leader};
 use crate::context::{RequestContext, Span};
 use crate::error::Error;
 use crate::limits::{
-    COMMAND_BYTES_MAX, LIGHT_REMOVALS_MAX, RETRY_AFTER, STEP_ITEMS_CLUSTER, STEP_ITEMS_SINGLE,
-    STEP_PAUSE_FACTOR, STEP_PAUSE_MAX,
+    COMMAND_BYTES_MAX, LIGHT_REMOVALS_MAX, RETRY_AFTER, STEP_PAUSE_FACTOR, STEP_PAUSE_MAX,
 };
 use crate::metadata::{events, level};
 use crate::outcome::{self, CommandError, FromOutcome};
@@ -77,15 +76,6 @@ impl Metadata {
             self.archived().await?;
         }
         response
-    }
-
-    /// Returns how many tags and manifests to put in one command of a long operation.
-    pub fn items_per_step(&self) -> usize {
-        if self.is_sole_voter() {
-            STEP_ITEMS_SINGLE
-        } else {
-            STEP_ITEMS_CLUSTER
-        }
     }
 
     async fn propose_with_retries(&self, action: Action) -> Result<Response, Error> {

@@ -1,6 +1,5 @@
 //! Cluster metrics through a push, a failover and the loss of the quorum.
 
-use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Group, Registry, fixture};
 
@@ -17,24 +16,6 @@ fn wait_for(node: &Registry, name: &str, is_expected: impl Fn(u64) -> bool) -> u
     until(name, LONG, || {
         sample(node, name).filter(|it| is_expected(*it))
     })
-}
-
-/// Reads on a cluster wait for the step before them. Background commands can only add to the count.
-#[test]
-fn a_restore_on_a_cluster_takes_small_steps() {
-    let group = Group::start(3);
-    let node = &group.nodes[0];
-    let repository = node.repository("a");
-    let image = repository.push_image("0", 1);
-    for tag in 1..120 {
-        repository.put_manifest(tag, &image.manifest).expect(201);
-    }
-    run_cli(node, &["repository", "delete", "a", "--yes"]).expect_exit(0);
-    let proposals = || sample(node, "raft_proposal_duration_seconds_count").expect("a count");
-    let before = proposals();
-    assert_eq!(run_cli_json(node, &["trash", "restore", "a"])["tags"], 120);
-    let steps = proposals() - before;
-    assert!(steps >= 10, "{steps}");
 }
 
 #[test]

@@ -95,11 +95,6 @@ pub(crate) fn holders(repository: &str, digest: &str) -> Prefix<Presence> {
     Prefix::new(TABLE, join_prefix(["trash_holder", repository, digest]))
 }
 
-/// Returns the prefix of the holders of all manifests of a repository, ordered by digest.
-pub(crate) fn all_holders(repository: &str) -> Prefix<Presence> {
-    Prefix::new(TABLE, join_prefix(["trash_holder", repository]))
-}
-
 /// Returns the key that records the subject of a removed referrer.
 pub(crate) fn referrer(repository: &str, subject: &str, digest: &str) -> Key<Presence> {
     Key::new(TABLE, join(["trash_referrer", repository, subject, digest]))

@@ -138,9 +138,6 @@ pub fn next_items(view: &dyn View, selection: &Selection, cursor: &Cursor) -> Re
     let (is_first, from) = (cursor.stage == 0, cursor.from.as_slice());
     let mut items = Vec::new();
     let (next, stages) = match selection {
-        Selection::Deletion(name, at_ms) if is_first => {
-            (deleted_tags(view, name, *at_ms, from, &mut items)?, 2)
-        }
         Selection::Run(_) | Selection::Deletion(..) => {
             let (prefix, start_ms, run) = match selection {
                 Selection::Deletion(name, at_ms) => (keys::entries_at(*at_ms, name), *at_ms, 0),
@@ -229,28 +226,6 @@ pub fn next_items(view: &dyn View, selection: &Selection, cursor: &Cursor) -> Re
     let stage = cursor.stage + u8::from(next.is_none());
     let from = next.unwrap_or_default();
     Ok((items, (stage < stages).then_some(Cursor { stage, from })))
-}
-
-/// Adds a page of the tags that the deletion of a repository removed, and returns the start of the
-/// next. They are ordered by digest, like most of the rows that restoring them reads and writes.
-fn deleted_tags(
-    view: &dyn View,
-    repository: &str,
-    deleted_ms: u64,
-    from: &[u8],
-    items: &mut Vec<(String, TrashItem)>,
-) -> Result<Option<Vec<u8>>, Fault> {
-    page(view, &keys::all_holders(repository), from, |key, _| {
-        if let Some([_, _, digest, holder]) = live::split(key)
-            && let Some(row) = trash::tag(view, repository, holder, digest)?
-            && row
-                .record
-                .is_some_and(|record| record.at_ms == deleted_ms && record.run == 0)
-        {
-            items.push(item(repository, holder, digest));
-        }
-        Ok(())
-    })
 }
 
 /// Visits one page of rows, and returns the start of the next.

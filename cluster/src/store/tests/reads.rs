@@ -111,7 +111,6 @@ fn pushing_deleting_and_restoring_an_image_takes_few_reads() {
     while let Some(cursor) = next {
         let page;
         (page, next) = trash::next_items(&machine.state, &selection, &cursor).unwrap();
-        assert!(page.is_sorted_by_key(|(_, item)| &item.digest));
         for items in page.chunks(64) {
             let outcome = machine.apply(Action::RestoreTrash(rpc::RestoreTrash {
                 repository: "a".into(),
