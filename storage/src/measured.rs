@@ -308,7 +308,9 @@ impl BlobWriter for MeasuredWriter {
     }
 
     async fn yield_memory(&mut self) -> Result<()> {
-        self.inner.yield_memory().await
+        // Most of these calls write nothing, so only a failure counts as a write.
+        let result = self.inner.yield_memory().await;
+        result.or_else(|error| self.start(Action::Write).stop(Err(error)))
     }
 
     async fn checkpoint(&mut self) -> Result<Checkpoint> {

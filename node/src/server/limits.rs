@@ -56,6 +56,9 @@ pub(crate) const STORE_OPEN_RETRY: Duration = Duration::from_secs(3);
 /// How often a node evaluates the conditions and decides whether it is ready.
 pub(super) const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How long a node reports that it has refused an upload for lack of buffer memory.
+pub(super) const REFUSAL_REPORT_TIME: Duration = Duration::from_secs(5 * 60);
+
 /// How often the leader checks its queues.
 pub(super) const BACKLOG_INTERVAL: Duration = Duration::from_secs(5);
 

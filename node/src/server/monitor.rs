@@ -4,6 +4,7 @@ mod backlogs;
 pub(super) mod probes;
 mod progress;
 mod sickness;
+pub(super) mod writes;
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ pub(super) use self::backlogs::watch_backlogs;
 use self::probes::Probe;
 use self::progress::Progress;
 use self::sickness::{Sickness, forwarding_targets, has_better_peer, service_with, successor};
+use self::writes::Writes;
 use super::limits::{FSYNC_TIME_MAX, HEALTH_INTERVAL, LAST_REPORT_TIME, LOG_STALL_TIME};
 use crate::admin::cluster_status;
 use crate::base::conditions::catalog::{
@@ -39,6 +41,7 @@ pub(super) struct Monitor {
     pub(super) guard: StoreGuard,
     pub(super) pair: Option<Arc<Pair>>,
     pub(super) store: Probe,
+    pub(super) writes: Arc<Writes>,
     pub(super) disk: Probe,
     pub(super) tls: Option<Acceptor>,
     pub(super) keyring: Keyring,
@@ -162,6 +165,7 @@ impl Monitor {
             (condition.key, condition.remedy) = ("blobs".to_owned(), disk.advice().to_owned());
         }
         self.check_log(progress, &mut found);
+        self.writes.check(&mut found);
         if shared.traffic.is_withdrawn() {
             found
                 .add(&NODE_DRAINING, THIS_NODE, "it is being removed")

@@ -133,7 +133,8 @@ impl Serving {
         let monitor = Monitor {
             guard: guard.clone(),
             pair: configured.pair.clone(),
-            store: Probe::store(environment, guard.clone(), stores.writes),
+            store: Probe::store(environment, guard.clone(), Arc::clone(&stores.writes)),
+            writes: stores.writes,
             disk: Probe::disk(environment),
             tls: listeners.http.tls.clone(),
             keyring: environment.keyring.clone(),

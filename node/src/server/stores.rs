@@ -7,7 +7,7 @@ use roadstead_cluster::Metadata;
 use roadstead_storage::{BlobStore, Measured};
 
 use super::bootstrap::BootstrapError;
-use super::monitor::probes::Writes;
+use super::monitor::writes::Writes;
 use super::store_outage::{self, Outage};
 use super::{nfs, open_store};
 use crate::base::store;

@@ -137,6 +137,10 @@ kinds! {
     STORE_UNAVAILABLE: "store_unavailable", "store", Sickness,
         "The object store fails, is silent for 2 seconds, or belongs to another cluster.",
         "restore the node's route, mount, bucket or credentials, or the store's free space";
+    UPLOADS_REFUSED: "uploads_refused", "store", Warning,
+        "In the last 5 minutes, an upload got 503 after it had waited for buffer memory.",
+        "check the store and the link to it, or run fewer pushes at a time; if the store is fast, \
+         raise the driver's `buffermemory`";
     VERIFICATION_REQUIRED: "verification_required", "store", Error,
         "Replication, webhooks, retention and deletes are suspended, usually after a restore.",
         "confirm that this is the metadata to keep before you verify it, because blobs that it \

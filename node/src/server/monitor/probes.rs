@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,15 +10,15 @@ use bytes::Bytes;
 use futures::future::join_all;
 use roadstead_cluster::conditions::update_report;
 use roadstead_cluster::{milliseconds, unix_ms};
-use roadstead_storage::{Action, ObjectKey, Observer, Outcome};
+use roadstead_storage::ObjectKey;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
+use super::writes::Writes;
 use crate::base::error::{Source, with_causes};
 use crate::base::integrity::marker::StoreGuard;
 use crate::base::runtime::lock;
-use crate::base::telemetry::Metrics;
 use crate::server::Environment;
 use crate::server::limits::{
     FSYNC_TIME_MAX, LOCAL_PROBE_OBJECTS, PROBE_GRACE, PROBE_INTERVAL, SINGLE_PROBE_INTERVAL,
@@ -175,32 +175,4 @@ async fn test_store(guard: StoreGuard, writes: Option<Arc<Writes>>) -> Result<()
         writes.has_failed.store(false, Ordering::Relaxed);
     }
     Ok(())
-}
-
-/// Notes failed writes to the store, and passes every measurement on to the metrics.
-#[derive(Debug)]
-pub(in crate::server) struct Writes {
-    metrics: Arc<Metrics>,
-    has_failed: AtomicBool,
-}
-
-impl Writes {
-    pub(in crate::server) fn new(metrics: Arc<Metrics>) -> Self {
-        Self {
-            metrics,
-            has_failed: AtomicBool::new(false),
-        }
-    }
-}
-
-impl Observer for Writes {
-    fn observe(&self, driver: &'static str, action: Action, duration: Duration, outcome: Outcome) {
-        use Action::{Checkpoint, Create, Finish, Put, Write};
-        if matches!(action, Create | Write | Checkpoint | Finish | Put)
-            && matches!(outcome, Outcome::Failed(kind) if !["no_memory", "busy"].contains(&kind))
-        {
-            self.has_failed.store(true, Ordering::Relaxed);
-        }
-        self.metrics.observe(driver, action, duration, outcome);
-    }
 }
