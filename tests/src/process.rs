@@ -438,8 +438,7 @@ impl Registry {
             finished,
             partial: 0,
         };
-        let limit = std::time::Duration::from_secs(10);
-        let found = wait::poll(limit, || (self.objects() == expected).then_some(()));
+        let found = wait::poll(wait::LONG, || (self.objects() == expected).then_some(()));
         let actual = self.objects();
         assert!(
             found.is_some(),
