@@ -7,7 +7,7 @@
 //! After a batch with several concurrent writers, the next therefore waits briefly for most of them.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use futures::FutureExt;
 use tokio::runtime::Handle;
@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout};
 use crate::limits::{
     BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, BATCH_WAIT, WRITERS_WAIT_MAX, WRITERS_WAIT_MIN,
 };
+use crate::mutex::lock;
 
 /// Batches requests of type `Q` that have responses of type `R`. Clones share the queue.
 #[derive(Debug)]
@@ -86,7 +87,7 @@ impl<Q: Send + 'static, R: Send + 'static> Batcher<Q, R> {
         F: Future<Output = Vec<R>> + Send + 'static,
     {
         let (reply, response) = oneshot::channel();
-        let mut queue = self.queue();
+        let mut queue = lock(&self.queue);
         queue.waiting.push_back((request, bytes, reply));
         let count = queue.waiting.len();
         queue.expected.take_if(|(expected, _)| *expected <= count);
@@ -109,7 +110,7 @@ impl<Q: Send + 'static, R: Send + 'static> Batcher<Q, R> {
                     .spawn(batch.map(|responses| respond(replies, responses)));
                 continue;
             };
-            let gathered = self.queue().expect_writers(replies.len());
+            let gathered = lock(&self.queue).expect_writers(replies.len());
             respond(replies, responses);
             // Waiting must cost less than the batch that it saves.
             let limit = (began.elapsed() / 2).min(WRITERS_WAIT_MAX);
@@ -120,7 +121,7 @@ impl<Q: Send + 'static, R: Send + 'static> Batcher<Q, R> {
     }
 
     fn next_batch(&self) -> Option<(Vec<Q>, Vec<oneshot::Sender<R>>)> {
-        let mut queue = self.queue();
+        let mut queue = lock(&self.queue);
         let (mut requests, mut replies, mut total) = (Vec::new(), Vec::new(), 0);
         while requests.len() < BATCH_ENTRIES_MAX
             && total < BATCH_BYTES_MAX
@@ -132,10 +133,6 @@ impl<Q: Send + 'static, R: Send + 'static> Batcher<Q, R> {
         }
         queue.is_draining = !requests.is_empty();
         queue.is_draining.then_some((requests, replies))
-    }
-
-    fn queue(&self) -> MutexGuard<'_, Queue<Q, R>> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,10 +4,12 @@
 //! since then on the leader's monotonic clock, including suspend. It never reads the wall clock, so
 //! changing the system time cannot expire a hold.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
+
+use crate::mutex::lock;
 
 /// The leader's clock.
 #[derive(Debug, Default)]
@@ -30,7 +32,7 @@ impl LeaderClock {
         term: u64,
         base_ms: impl FnOnce() -> Result<u64, E>,
     ) -> Result<u64, E> {
-        let mut current = self.term.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = lock(&self.term);
         let term = match *current {
             Some(known) if known.number == term => known,
             _ => {

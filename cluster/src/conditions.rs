@@ -4,7 +4,7 @@
 //! request them as soon as it is.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use roadstead_proto::rpc::peer::{
@@ -14,6 +14,7 @@ use rustls::pki_types::CertificateDer;
 use x509_parser::parse_x509_certificate;
 
 use crate::limits::{RELOAD_ERROR_BYTES_MAX, SETTINGS_REPORTED_MAX};
+use crate::mutex::lock;
 
 static AUTHENTICATION: Mutex<Authentication> = Mutex::new(Authentication::Unspecified);
 static HEALTH: Mutex<Option<NodeHealth>> = Mutex::new(None);
@@ -155,8 +156,4 @@ pub(crate) fn reloads() -> Vec<ReloadStatus> {
     let all = by_setting.into_iter();
     all.map(|(setting, error)| ReloadStatus { setting, error })
         .collect()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -25,6 +25,7 @@ mod formation;
 mod handle;
 mod identity;
 mod limits;
+mod mutex;
 mod network;
 mod opaque;
 mod outcome;

@@ -5,13 +5,15 @@
 //! hash map or reads local configuration. `tests/tests/tidy.rs` enforces this.
 //!
 //! In reading order:
-//! - `keys` defines the tables.
+//! - `keys` defines the tables, and `level` what each feature level adds.
 //! - `view` and `transaction` read and change them.
 //! - `apply` executes commands, with one file for each group of commands.
 //! - `invariant` checks the resulting state.
 //! - `read` provides queries, and `garbage` those of the garbage collector.
 
 pub mod keys;
+pub mod level;
+mod moment;
 pub mod transaction;
 pub mod view;
 
@@ -19,11 +21,11 @@ pub mod apply;
 
 mod blob;
 mod collection;
+pub(crate) mod command_level;
 mod deletion;
 mod hold;
 pub(crate) mod immutability;
 mod last_use;
-pub(crate) mod level;
 pub(crate) mod manifest;
 mod membership;
 mod reach;

@@ -1,7 +1,9 @@
 //! Serial numbers for this node's proposals, with which the state machine deduplicates retries.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use crate::mutex::lock;
 
 /// Allocates serials and tracks the lowest outstanding one.
 #[derive(Debug, Clone, Default)]
@@ -26,7 +28,7 @@ pub(crate) struct Serial {
 impl Serials {
     /// Allocates the next serial.
     pub(crate) fn next(&self) -> Serial {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.state);
         state.last += 1;
         let number = state.last;
         state.outstanding.insert(number);
@@ -45,14 +47,14 @@ impl Serial {
 
     /// Returns the lowest outstanding serial, which may be this one.
     pub(crate) fn lowest_outstanding(&self) -> u64 {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = lock(&self.state);
         state.outstanding.first().copied().unwrap_or(self.number)
     }
 }
 
 impl Drop for Serial {
     fn drop(&mut self) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.state);
         state.outstanding.remove(&self.number);
     }
 }

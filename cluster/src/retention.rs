@@ -16,11 +16,9 @@ use self::order::{drop_newest, drop_newest_images};
 use self::rules::{groups, selects};
 pub use self::rules::{keeps_tags, needs_level_3, rule_for, rule_for_tag};
 use crate::image::graph::{Graph, Tagged};
+pub use crate::metadata::level::PUSH_TIMES as PUSH_TIME_LEVEL;
 use crate::metadata::policy::Immutability;
 use crate::metadata::{Fault, View, activity, read};
-
-/// The feature level from which copied tags have a push time, and rules can use creation times.
-pub const PUSH_TIME_LEVEL: u64 = crate::metadata::manifest::ORIGIN_LEVEL;
 
 /// The time of a plan.
 #[derive(Debug, Clone, Copy)]

@@ -8,9 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::{fs, io};
 
+use crate::mutex::lock;
 use crate::store::directory;
 
 /// The explanation for operators. Peers compare it, so its wording must not change.
@@ -40,31 +41,27 @@ struct Acknowledged {
 }
 
 impl Followers {
-    fn lock(&self) -> MutexGuard<'_, Acknowledged> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn record(&self, node: u64, term: u64, index: u64) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         let last = state.last.entry(node).or_default();
         *last = (*last).max((term, index));
     }
 
     /// The highest index that `node` has acknowledged in `term`.
     pub(crate) fn acknowledged(&self, node: u64, term: u64) -> Option<u64> {
-        let (found, index) = *self.lock().last.get(&node)?;
+        let (found, index) = *lock(&self.0).last.get(&node)?;
         (found == term).then_some(index)
     }
 
     pub(crate) fn exclude(&self, node: u64) {
-        if self.lock().rolled_back.insert(node) {
+        if lock(&self.0).rolled_back.insert(node) {
             tracing::error!("{}", message(node));
         }
     }
 
     /// Fails with the explanation if `node` was excluded.
     pub(crate) fn check(&self, node: u64) -> Result<(), String> {
-        if self.lock().rolled_back.contains(&node) {
+        if lock(&self.0).rolled_back.contains(&node) {
             return Err(message(node));
         }
         Ok(())

@@ -2,11 +2,12 @@
 
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use crate::consensus::Vote;
 use crate::limits::SLOW_FLUSH_TIME;
+use crate::mutex::lock;
 
 /// Receives latencies. Called on the write path, so it must not block.
 pub trait LatencyObserver: Debug + Send + Sync {
@@ -53,10 +54,7 @@ impl Recorder {
     /// Records a flush of the log.
     pub(crate) fn flushed(&self, duration: Duration) {
         let mean = (self.mean_flush() * 15 + duration) / 16;
-        *self
-            .mean_flush
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = mean;
+        *lock(&self.mean_flush) = mean;
         if duration > SLOW_FLUSH_TIME {
             self.slow_flushes_ms
                 .fetch_add(crate::milliseconds(duration), Ordering::Relaxed);
@@ -70,10 +68,7 @@ impl Recorder {
 
     /// Returns a moving average of the recent flushes.
     pub(crate) fn mean_flush(&self) -> Duration {
-        *self
-            .mean_flush
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.mean_flush)
     }
 
     /// Returns the time spent in slow flushes since the last quick one.
@@ -83,15 +78,11 @@ impl Recorder {
 
     /// Records that this node accepted entries or a heartbeat from the leader.
     pub(crate) fn leader_contact(&self) {
-        let contact = self.leader_contact.lock();
-        *contact.unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *lock(&self.leader_contact) = Some(Instant::now());
     }
 
     pub(crate) fn since_leader_contact(&self) -> Option<Duration> {
-        let contact = self.leader_contact.lock();
-        contact
-            .unwrap_or_else(PoisonError::into_inner)
-            .map(|at| at.elapsed())
+        lock(&self.leader_contact).map(|at| at.elapsed())
     }
 
     /// Records a vote that `node` persisted. Unlike Raft's sampled metrics, votes miss no term.

@@ -8,6 +8,7 @@ pub(crate) mod format;
 pub mod health;
 pub mod integrity;
 pub(crate) mod live_settings;
+pub(crate) mod mutex;
 pub mod net;
 pub(crate) mod remote_registry;
 pub mod runtime;

@@ -6,7 +6,7 @@
 //! the same calls get the same faults however they interleave with calls of other actions.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -19,6 +19,7 @@ use crate::action::Action;
 use crate::checkpoint::Checkpoint;
 use crate::error::Result;
 use crate::marker::Marker;
+use crate::mutex::lock;
 use crate::path::ObjectKey;
 use crate::store::{BlobReader, BlobStore, BlobWriter, ObjectInfo};
 
@@ -52,7 +53,7 @@ struct Script {
 impl Script {
     /// Counts the call and returns the fault to inject, if any.
     fn next(&self, action: Action) -> Option<Fault> {
-        let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut calls = lock(&self.calls);
         let nth = calls.count(action);
         let fault = self.plan.fault(action, nth)?;
         tracing::info!(%action, nth, ?fault, "injecting a fault");
@@ -114,20 +115,12 @@ impl Faulty {
 
     /// Returns the number of calls of an action so far.
     pub fn calls(&self, action: Action) -> u64 {
-        self.script
-            .calls
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .of(action)
+        lock(&self.script.calls).of(action)
     }
 
     /// Returns the number of faults injected so far, so that a test can check that any occurred.
     pub fn injected(&self) -> u64 {
-        self.script
-            .calls
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .injected
+        lock(&self.script.calls).injected
     }
 
     fn writer(&self, inner: Box<dyn BlobWriter>) -> Box<dyn BlobWriter> {

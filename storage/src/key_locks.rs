@@ -5,10 +5,11 @@
 //! between processes; there, the metadata decides which node may write a key.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 
+use crate::mutex::lock;
 use crate::path::ObjectKey;
 
 /// The keys that are in use.
@@ -46,7 +47,7 @@ impl KeyLocks {
             // Create the future before checking, so that a release in between still wakes it.
             let freed = self.freed.notified();
             {
-                let mut taken = self.taken();
+                let mut taken = lock(&self.taken);
                 match taken.get(key) {
                     Some(Phase::Held) => return None,
                     Some(Phase::Settling) => {}
@@ -65,16 +66,11 @@ impl KeyLocks {
     pub(crate) async fn settled(&self, key: &ObjectKey) {
         loop {
             let freed = self.freed.notified();
-            if self.taken().get(key) != Some(&Phase::Settling) {
+            if lock(&self.taken).get(key) != Some(&Phase::Settling) {
                 return;
             }
             freed.await;
         }
-    }
-
-    // Poisoning is harmless: every change to the map is a single step.
-    fn taken(&self) -> MutexGuard<'_, HashMap<ObjectKey, Phase>> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -90,10 +86,7 @@ impl KeyLock {
 
 impl Drop for KeyLock {
     fn drop(&mut self) {
-        self.0
-            .locks
-            .taken()
-            .insert(self.0.key.clone(), Phase::Settling);
+        lock(&self.0.locks.taken).insert(self.0.key.clone(), Phase::Settling);
     }
 }
 
@@ -101,13 +94,13 @@ impl Lease {
     /// Returns whether the lock was released, which means that no caller waits for the task's
     /// result.
     pub(crate) fn is_abandoned(&self) -> bool {
-        self.locks.taken().get(&self.key) == Some(&Phase::Settling)
+        lock(&self.locks.taken).get(&self.key) == Some(&Phase::Settling)
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.locks.taken().remove(&self.key);
+        lock(&self.locks.taken).remove(&self.key);
         self.locks.freed.notify_waiters();
     }
 }
@@ -144,6 +137,6 @@ mod tests {
         drop(lease);
         settled.await;
         assert!(next.await.is_some());
-        assert!(locks.taken().is_empty(), "nothing is left behind");
+        assert!(lock(&locks.taken).is_empty(), "nothing is left behind");
     }
 }

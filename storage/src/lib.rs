@@ -57,6 +57,7 @@ pub mod marker;
 pub mod measured;
 pub mod memory;
 pub mod middleware;
+mod mutex;
 mod parts;
 pub mod path;
 mod remote;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -18,6 +18,7 @@ use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
 use crate::limits::{MARKER_BYTES_MAX, READ_CHUNK_BYTES};
 use crate::marker::Marker;
+use crate::mutex::lock;
 use crate::path::ObjectKey;
 use crate::store::{BlobReader, BlobStore, BlobWriter, ObjectInfo, range_within};
 
@@ -99,11 +100,6 @@ impl Memory {
             sealed_size: Some(size),
         }
     }
-}
-
-// Poisoning is harmless: every change under a lock is a single step.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn has_writer(unfinished: &Arc<Mutex<BytesMut>>) -> bool {

@@ -10,8 +10,8 @@
 
 use std::cmp::Reverse;
 use std::error::Error;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use std::{io, iter};
 
@@ -24,6 +24,7 @@ use super::Metadata;
 use super::group::Leader;
 use crate::consensus::{Peer, Vote};
 use crate::limits::{PROBES_PER_HEARTBEAT, SILENT_HEARTBEATS};
+use crate::mutex::lock;
 use crate::network::calls;
 
 /// What this node has observed about the leader.
@@ -42,7 +43,7 @@ impl Leadership {
 
     /// Returns how long this node, the leader of `term`, has known of its election.
     pub(super) fn tenure(&self, term: u64) -> Duration {
-        let mut led = self.led.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut led = lock(&self.led);
         led.take_if(|(known, _)| *known != term);
         led.get_or_insert_with(|| (term, Instant::now()))
             .1

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use super::Metadata;
 use crate::error::Error;
 use crate::formation;
-use crate::metadata::level::BASE_LEVEL;
+use crate::metadata::level;
 use crate::metadata::read;
 use crate::network::calls;
 
@@ -31,7 +31,7 @@ impl Metadata {
     /// # Errors
     /// [`Error::FeatureLevel`], which explains how to raise the level; otherwise as [`Self::read`].
     pub async fn require_feature_level(&self, required: u64) -> Result<(), Error> {
-        if required <= BASE_LEVEL || required <= self.feature_level()? {
+        if required <= level::BASE || required <= self.feature_level()? {
             return Ok(());
         }
         let current = self.read(|view| read::feature_level(view)).await?;
@@ -57,7 +57,7 @@ impl Metadata {
                 }
             };
             // The first release does not report a level.
-            level = level.min(member.feature_level_max.max(BASE_LEVEL));
+            level = level.min(member.feature_level_max.max(level::BASE));
         }
         level
     }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 use std::{iter, mem};
 
@@ -24,6 +24,7 @@ use crate::limits::{
     ROUND_TRIP_SAMPLES, SLACK_MAX,
 };
 use crate::milliseconds;
+use crate::mutex::lock;
 use crate::network::calls;
 
 const NOT_POLLED: &str = "it has not responded recently";
@@ -115,12 +116,8 @@ impl Polls {
 }
 
 impl Peers {
-    fn polls(&self) -> MutexGuard<'_, BTreeMap<u64, Polls>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn link(&self, node: u64) -> Link {
-        let link = self.polls().get(&node).and_then(|polls| polls.link(node));
+        let link = lock(&self.0).get(&node).and_then(|polls| polls.link(node));
         link.unwrap_or_else(|| Link {
             node,
             error: NOT_POLLED.to_owned(),
@@ -131,14 +128,14 @@ impl Peers {
 
     /// Adds what an unreachable member last reported to the reason why it is unreachable.
     pub(super) fn explain(&self, node: u64, failure: String) -> String {
-        match self.polls().get(&node).filter(|it| !it.causes.is_empty()) {
+        match lock(&self.0).get(&node).filter(|it| !it.causes.is_empty()) {
             Some(poll) => format!("{failure}; it last reported: {}", poll.causes.join("; ")),
             None => failure,
         }
     }
 
     fn unreachable(&self) -> Vec<u64> {
-        let polls = self.polls();
+        let polls = lock(&self.0);
         let has_failed = |status: &Attempt<_>| status.result.is_err();
         let failed = polls
             .iter()
@@ -200,7 +197,7 @@ impl Metadata {
 
     /// Extends a timeout for a member's link, so that a slow member is not taken for a lost one.
     fn allow_for(&self, node: u64, timeout: Duration) -> Duration {
-        let round_trip = self.shared.peers.polls().get(&node).map(Polls::round_trip);
+        let round_trip = lock(&self.shared.peers.0).get(&node).map(Polls::round_trip);
         let extension = round_trip.unwrap_or_default() * CONNECTION_ROUND_TRIPS;
         self.allow(timeout).max(timeout + extension.min(SLACK_MAX))
     }
@@ -208,7 +205,7 @@ impl Metadata {
     /// Returns a member's recent status, with its times advanced to the present.
     pub(super) fn polled_status(&self, node: u64) -> Result<NodeStatus, String> {
         let age_max = self.allow_for(node, PEER_STATUS_AGE_MAX);
-        let polls = self.shared.peers.polls();
+        let polls = lock(&self.shared.peers.0);
         let attempt = polls.get(&node).and_then(|polls| polls.status.as_ref());
         let attempt = attempt.ok_or(NOT_POLLED)?;
         let (mut status, age) = (attempt.result.clone()?, attempt.started.elapsed());
@@ -231,7 +228,7 @@ impl Metadata {
     /// Returns whether a majority of the voters has responded to a poll after `since`.
     pub(super) fn has_heard_from_majority(&self, since: Instant) -> bool {
         let voters = self.settled_voters();
-        let polls = self.shared.peers.polls();
+        let polls = lock(&self.shared.peers.0);
         let has_responded = |node: &&u64| {
             let responded_at = polls.get(node).and_then(|polls| polls.responded_at);
             **node == self.shared.identity.node
@@ -265,7 +262,7 @@ impl Metadata {
                 _ = ticks.tick() => {
                     let others = self.others();
                     let is_member = |node: &u64| others.iter().any(|it| it.0 == *node);
-                    self.shared.peers.polls().retain(|node, _| is_member(node));
+                    lock(&self.shared.peers.0).retain(|node, _| is_member(node));
                     for there in others {
                         let parts = [Part::Status, Part::Connection].into_iter();
                         let due = parts.filter(|part| pending.insert((there.0, *part)));
@@ -282,7 +279,7 @@ impl Metadata {
         match part {
             Part::Status => {
                 let result = self.describe_peer(&there).await;
-                let mut polls = peers.polls();
+                let mut polls = lock(&peers.0);
                 polls
                     .entry(node)
                     .or_default()
@@ -296,7 +293,7 @@ impl Metadata {
                     Ok(_) => Err("another node responds at its address".to_owned()),
                     Err(status) => Err(reason(&status)),
                 };
-                let mut polls = peers.polls();
+                let mut polls = lock(&peers.0);
                 polls
                     .entry(node)
                     .or_default()
@@ -310,7 +307,7 @@ impl Metadata {
         let Some(tls) = &self.shared.local.tls else {
             return;
         };
-        let polls = self.shared.peers.polls();
+        let polls = lock(&self.shared.peers.0);
         let reachable = polls
             .values()
             .filter_map(|it| it.status.as_ref()?.result.as_ref().ok());

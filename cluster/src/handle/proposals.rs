@@ -17,6 +17,7 @@ use crate::error::Error;
 use crate::limits::{
     COMMAND_BYTES_MAX, LIGHT_REMOVALS_MAX, RETRY_AFTER, STEP_PAUSE_FACTOR, STEP_PAUSE_MAX,
 };
+use crate::metadata::command_level;
 use crate::metadata::{events, level};
 use crate::outcome::{self, CommandError, FromOutcome};
 
@@ -48,7 +49,7 @@ impl Metadata {
         if is_acknowledged(&action) {
             self.check_owner()?;
         }
-        self.require_feature_level(level::required_by(&action))
+        self.require_feature_level(command_level::required_by(&action))
             .await?;
         // However many long operations a node runs, other commands wait for one of their steps. A
         // step that has waited too long goes ahead, so that a slow disk does not fail it.
@@ -87,10 +88,10 @@ impl Metadata {
             lowest_outstanding: serial.lowest_outstanding(),
         });
         let (context, level) = (RequestContext::current(), self.feature_level()?);
-        let caller = context.caller.filter(|_| level >= events::LEVEL);
+        let caller = context.caller.filter(|_| level >= level::EVENTS);
         let caller = caller.map(|caller| Box::new(events::caller_at(level, &caller)));
         // A leader on the first release has no batch call.
-        let is_batched = level > level::BASE_LEVEL && context.trace.is_none();
+        let is_batched = level > level::BASE && context.trace.is_none();
         let command = Command {
             now_ms: 0,
             unix_ms: 0,

@@ -17,12 +17,13 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::{Code, Status};
 
 use super::group::{Leader, no_leader, until};
-use super::rounds::{BarrierError, Rounds, lock, run};
+use super::rounds::{BarrierError, Rounds, run};
 use super::{Metadata, passed, stopped};
 use crate::context::Span;
 use crate::error::Error;
 use crate::limits::{READ_INDEX_TIMEOUT, REQUEST_TIMEOUT, RETRY_AFTER, SLOW_QUORUM_WAIT};
 use crate::metadata::{Fault, View, read};
+use crate::mutex::lock;
 
 /// The result of a read that may have fallen back to local state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

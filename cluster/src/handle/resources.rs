@@ -1,6 +1,6 @@
 //! This node's snapshot of the replicated resources.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 
@@ -8,6 +8,7 @@ use super::Metadata;
 use super::group::until;
 use crate::error::Error;
 use crate::metadata::resources::{self, Snapshot};
+use crate::mutex::lock;
 
 #[derive(Debug, Default)]
 pub(super) struct Current {
@@ -28,7 +29,7 @@ impl Metadata {
         if self.read_rows(|view| resources::revision(view))? == known.revision() {
             return Ok(known);
         }
-        let _updating = updating.lock().unwrap_or_else(PoisonError::into_inner);
+        let _updating = lock(updating);
         let updated = Arc::new(self.read_local(|view| snapshot.load().updated(view))?);
         snapshot.store(Arc::clone(&updated));
         Ok(updated)

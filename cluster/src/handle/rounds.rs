@@ -4,7 +4,7 @@
 //! readers that it has just released would always miss it, and each round would serve only half of
 //! them. After a round with concurrent readers, the next therefore waits briefly for that many.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::error::Error;
 use crate::limits::READERS_WAIT;
+use crate::mutex::lock;
 
 /// The readers that are waiting for a barrier, and the outage that their attempts have observed.
 #[derive(Debug, Default)]
@@ -97,10 +98,6 @@ impl From<BarrierError> for Error {
             BarrierError::Removed(node) => Self::Removed(node),
         }
     }
-}
-
-pub(super) fn lock(rounds: &Mutex<Rounds>) -> MutexGuard<'_, Rounds> {
-    rounds.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Runs rounds until no reader is waiting.

@@ -1,11 +1,12 @@
 //! Asks a peer to release an upload, and handles the same request from peers.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
 use super::{Metadata, Release};
 use crate::limits::REQUEST_TIMEOUT;
+use crate::mutex::lock;
 
 impl Metadata {
     /// Requests that the owner of an upload release it, so that its data need not be copied. The
@@ -37,15 +38,11 @@ impl Metadata {
     /// Replaces the release handler. Shutdown clears it, because it may hold a `Metadata` that
     /// would keep the databases open.
     pub(super) fn set_release(&self, release: Option<Release>) {
-        let kept = self.shared.release.lock();
-        *kept.unwrap_or_else(PoisonError::into_inner) = release;
+        *lock(&self.shared.release) = release;
     }
 
     pub(crate) async fn release_here(&self, upload: String) {
-        let release = {
-            let release = self.shared.release.lock();
-            release.unwrap_or_else(PoisonError::into_inner).clone()
-        };
+        let release = { lock(&self.shared.release).clone() };
         if let Some(release) = release {
             release(upload).await;
         }

@@ -7,6 +7,8 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{ChangeAccount, Response};
 use roadstead_proto::rpc::state::{Account, AdminCall};
 
+use super::level;
+pub use super::level::PROVENANCE as PROVENANCE_LEVEL;
 use super::limits::{
     ACCOUNT_CHANGE_BYTES_MAX, ACCOUNT_SESSIONS_MAX, ACCOUNT_TOKENS_MAX, ACCOUNTS_MAX,
 };
@@ -15,10 +17,6 @@ use super::refusal::{done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{events, keys, read};
-
-/// The feature level from which accounts record their admission, robots record their creator, and
-/// the audit log records sign-ins and the credential of each caller.
-pub const PROVENANCE_LEVEL: u64 = 3;
 
 const SIGN_IN: &str = "SignIn";
 const SIGN_OUT: &str = "SignOut";
@@ -33,16 +31,16 @@ pub(super) fn required_level(command: &ChangeAccount) -> u64 {
             | Change::SignIn(SignIn {
                 admission: Some(_), ..
             }),
-        ) => PROVENANCE_LEVEL,
+        ) => level::PROVENANCE,
         Some(Change::CreateToken(create))
             if create
                 .token
                 .as_ref()
                 .is_some_and(|it| !it.limits.is_empty()) =>
         {
-            PROVENANCE_LEVEL
+            level::PROVENANCE
         }
-        Some(Change::RenewToken(_)) => super::resources::TEAMS_LEVEL,
+        Some(Change::RenewToken(_)) => level::TEAMS,
         _ => 2,
     }
 }
@@ -94,7 +92,7 @@ pub(super) fn change<V: View + ?Sized>(
         Ok(None) => transaction.delete(&key),
     }
     transaction.put(&keys::accounts::count(), &count);
-    let has_provenance = read::feature_level(transaction)? >= PROVENANCE_LEVEL;
+    let has_provenance = read::feature_level(transaction)? >= level::PROVENANCE;
     let Some((method, details)) = audit_entry(change, has_provenance) else {
         return Ok(done());
     };

@@ -5,18 +5,13 @@ use roadstead_proto::rpc::metadata::{OriginTimes, RecordPulls, Response};
 use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::state::{Activity, Counter};
 
-use super::apply::Moment;
 use super::keys;
+pub use super::level::{BLOB_PULLS as BLOB_LEVEL, ORIGIN_TIMES as ORIGIN_TIMES_LEVEL};
 use super::limits::PULL_RESOLUTION_MS;
+use super::moment::Moment;
 use super::refusal::done;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-
-/// The feature level from which pulls of blobs without a manifest are recorded.
-pub const BLOB_LEVEL: u64 = 4;
-
-/// The feature level from which a copied manifest can have the times of its first registry.
-pub const ORIGIN_TIMES_LEVEL: u64 = 4;
 
 /// Returns the recorded activity of a manifest.
 pub fn of<V: View + ?Sized>(view: &V, repository: &str, digest: &str) -> Result<Activity, Fault> {

@@ -5,24 +5,16 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Command, Response};
 use roadstead_proto::rpc::state::Clock;
 
+use super::moment::Moment;
 use super::refusal::refuse;
 use super::scans::commands as scans;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{
-    accounts, activity, blob, collection, deletion, events, forced, import, in_use, keys, level,
-    manifest, membership, policy, read, repository, request, retention, robot, signing_key, trash,
-    upload, usage,
+    accounts, activity, blob, collection, command_level, deletion, events, forced, import, in_use,
+    keys, level, manifest, membership, policy, read, repository, request, retention, robot,
+    signing_key, trash, upload, usage,
 };
-
-/// The time at which a command is applied. It is the same on every replica.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Moment {
-    /// Cluster time: the highest timestamp of any command so far.
-    pub(super) now_ms: u64,
-    /// The leader's wall-clock time, used for push times and for display.
-    pub(super) unix_ms: u64,
-}
 
 /// Applies one command. The outcome depends only on the state and the command.
 ///
@@ -36,7 +28,7 @@ pub fn apply<V: View + ?Sized>(
     let Some(action) = &command.action else {
         return Err(Fault::UnknownCommand);
     };
-    if !has_level(transaction, level::required_by(action))? {
+    if !has_level(transaction, command_level::required_by(action))? {
         return Ok(refuse(Reason::FeatureLevel));
     }
     let moment = advance_clock(transaction, command)?;
@@ -59,7 +51,7 @@ pub fn apply<V: View + ?Sized>(
 }
 
 fn has_level<V: View + ?Sized>(view: &V, required: u64) -> Result<bool, Fault> {
-    Ok(required <= level::BASE_LEVEL || required <= read::feature_level(view)?)
+    Ok(required <= level::BASE || required <= read::feature_level(view)?)
 }
 
 /// Executes a command, or returns the recorded response if it is a retry.

@@ -5,10 +5,10 @@ use roadstead_proto::rpc::metadata::{DeleteBlob, MarkDamaged, MountBlob, RenewHo
 use roadstead_proto::rpc::state::Event;
 use roadstead_proto::rpc::state::event::Kind;
 
-use super::apply::Moment;
 use super::events::event;
 use super::hold::{link, renew, unlink};
 use super::limits::REFERENCES_NAMED_MAX;
+use super::moment::Moment;
 use super::read::is_deleting;
 use super::refusal::{done, refuse, refuse_with_details};
 use super::transaction::Transaction;

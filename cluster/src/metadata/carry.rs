@@ -12,14 +12,13 @@ use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::state::object::State;
 use roadstead_proto::rpc::state::{Blob, Object, RestoreReview};
 
-use super::apply::Moment;
+use super::level;
+pub use super::level::RESTORE_REVIEW as REVIEW_LEVEL;
+use super::moment::Moment;
 use super::refusal::done;
 use super::transaction::{Changes, Transaction};
 use super::view::{Fault, View, ViewExt};
 use super::{events, import, imported, keys, read, scans, store_move, upload, usage};
-
-/// The feature level from which the review of a restore is stored.
-pub const REVIEW_LEVEL: u64 = 4;
 
 /// Returns what awaits an administrator's review.
 pub fn review(view: &dyn View) -> Result<RestoreReview, Fault> {
@@ -105,7 +104,7 @@ impl<'a> Amendment<'a> {
         self.accounts(later)?;
         self.robots(later)?;
         imported::carry_withdrawals(&mut self.state, view)?;
-        if self.level >= super::resources::LEVEL {
+        if self.level >= level::RESOURCES {
             self.resources(later)?;
             self.global_blocklist(view)?;
             self.sources(view)?;
@@ -126,11 +125,11 @@ impl<'a> Amendment<'a> {
 
     /// Stores what an administrator must review. Returns `false` if the feature level cannot.
     pub fn request_review(&mut self, items: Vec<String>) -> bool {
-        if self.level >= REVIEW_LEVEL {
+        if self.level >= level::RESTORE_REVIEW {
             self.state
                 .put(&keys::restore::review(), &RestoreReview { items });
         }
-        self.level >= REVIEW_LEVEL
+        self.level >= level::RESTORE_REVIEW
     }
 
     /// Sets or clears the damage mark of a blob.
@@ -161,7 +160,7 @@ impl<'a> Amendment<'a> {
             state.delete(&keys::reclaimable(it.since_ms, key));
         }
         let mut object = known
-            .filter(|_| self.level >= store_move::LEVEL)
+            .filter(|_| self.level >= level::STORE_MOVES)
             .or(own)
             .unwrap_or_default();
         object.state = Some(State::Live(digest.to_owned()));

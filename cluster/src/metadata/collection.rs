@@ -9,8 +9,8 @@ use roadstead_proto::rpc::metadata::{
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Link, Manifest, Settings, object};
 
-use super::apply::Moment;
 use super::hold::unlink;
+use super::moment::Moment;
 use super::read::is_deleting;
 use super::refusal::{done, respond};
 use super::transaction::Transaction;

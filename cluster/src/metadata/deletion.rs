@@ -8,12 +8,12 @@ use roadstead_proto::rpc::metadata::{ContinueDeletion, DeleteManifest, Response}
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{Deletion, Manifest};
 
-use super::apply::Moment;
 use super::events::event;
-use super::level::step_limit;
 use super::limits::{REFERRERS_PER_DELETION_STEP, TAGS_PER_DELETION_STEP};
 use super::manifest::{remove, remove_tag, renew_unheld};
+use super::moment::Moment;
 use super::read::is_deleting;
+use super::read::step_limit;
 use super::refusal::{deletion, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};

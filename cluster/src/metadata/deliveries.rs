@@ -3,14 +3,12 @@
 use roadstead_proto::rpc::metadata::{RecordDeliveries, Response};
 use roadstead_proto::rpc::state::Delivery;
 
+pub use super::level::DELIVERIES as LEVEL;
 use super::limits::DELIVERIES_MAX;
 use super::refusal::done;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{events, keys};
-
-/// The feature level from which deliveries are recorded.
-pub const LEVEL: u64 = 3;
 
 /// Returns the deliveries of the webhook with this cursor, newest first.
 pub fn recent<V: View + ?Sized>(view: &V, cursor: &str) -> Result<Vec<Delivery>, Fault> {

@@ -8,17 +8,15 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{Response, SetDescription};
 use roadstead_proto::rpc::state::Description;
 
-use super::apply::Moment;
 use super::events::{CHANGE_DESCRIPTION, repository_call};
 use super::keys::{self as all, description as keys};
+pub use super::level::DESCRIPTIONS as LEVEL;
 use super::limits::DESCRIPTION_BYTES_MAX;
+use super::moment::Moment;
 use super::read;
 use super::refusal::{refuse, respond};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-
-/// The feature level of descriptions.
-pub const LEVEL: u64 = 3;
 
 /// Returns a repository's description, which is empty if it has none, or `None` if the repository
 /// does not exist.

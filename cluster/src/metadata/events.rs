@@ -10,24 +10,18 @@ use roadstead_proto::rpc::metadata::{AdvanceCursor, EvictEvents, Response, TrimE
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{AdminCall, Caller, Counter, Cursor, Event, Presence};
 
-use super::accounts::PROVENANCE_LEVEL;
-use super::apply::Moment;
 use super::keys::{self, Prefix, Table};
+use super::level;
+pub use super::level::{
+    CURSOR_BATCHES as BATCH_LEVEL, EVENT_EVICTION as EVICTION_LEVEL, EVENTS as LEVEL,
+};
 use super::limits::{CURSORS_MAX, EVENTS_PER_TRIM};
+use super::moment::Moment;
 use super::project_events::{self, Indexer};
 use super::read;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-
-/// The feature level from which events are recorded.
-pub const LEVEL: u64 = 2;
-
-/// The feature level from which events can be evicted.
-pub const EVICTION_LEVEL: u64 = 3;
-
-/// The feature level from which one command can advance several cursors.
-pub const BATCH_LEVEL: u64 = 4;
 
 /// The log contains the events after `trimmed`, up to and including `last`, except evicted ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,7 +79,7 @@ fn next<V: View + ?Sized>(view: &V, position: u64) -> Result<Option<Event>, Faul
 /// Returns a copy of `caller` without the fields that the feature level does not support.
 pub(crate) fn caller_at(level: u64, caller: &Caller) -> Caller {
     let mut caller = caller.clone();
-    if level < PROVENANCE_LEVEL {
+    if level < level::PROVENANCE {
         caller.credential.clear();
     }
     caller
@@ -201,7 +195,7 @@ pub(super) fn append<V: View + ?Sized>(
     caller: Option<&Caller>,
 ) -> Result<(), Fault> {
     let emitted = transaction.take_emitted();
-    if emitted.is_empty() || read::feature_level(transaction)? < LEVEL {
+    if emitted.is_empty() || read::feature_level(transaction)? < level::EVENTS {
         return Ok(());
     }
     let (mut sequence, mut indexer) = (last(transaction)?, Indexer::default());

@@ -7,14 +7,12 @@ use roadstead_proto::rpc::metadata::{
 };
 use roadstead_proto::rpc::state::{Link, Settings};
 
-use super::apply::Moment;
 use super::collection::{condemn_if, expire_unheld, has_live_subject};
+pub use super::level::FORCED_COLLECTION as LEVEL;
+use super::moment::Moment;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{import, keys, read, trash};
-
-/// The feature level of forced collection.
-pub const LEVEL: u64 = 2;
 
 /// A blob in more repositories than this is left out of estimates.
 const HOLDERS_CHECKED_MAX: usize = 1_024;

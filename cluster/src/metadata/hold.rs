@@ -8,7 +8,8 @@ use bytes::Bytes;
 use roadstead_proto::rpc::metadata::BlobPull;
 use roadstead_proto::rpc::state::{Blob, Link, Presence, Reclaimed, Repository, object};
 
-use super::apply::Moment;
+use super::level;
+use super::moment::Moment;
 use super::read::linked_blob;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
@@ -24,7 +25,7 @@ fn new_hold<V: View + ?Sized>(
     moment: Moment,
 ) -> Result<(Option<u64>, u64), Fault> {
     let settings = transaction.row(&keys::settings())?.unwrap_or_default();
-    let since_ms = (settings.feature_level >= super::forced::LEVEL).then_some(moment.now_ms);
+    let since_ms = (settings.feature_level >= level::FORCED_COLLECTION).then_some(moment.now_ms);
     Ok((
         since_ms,
         moment

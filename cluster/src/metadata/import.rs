@@ -18,21 +18,13 @@ use roadstead_proto::rpc::state::import::Phase;
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Blob, Import, ImportMark, Tag, object};
 
-use super::apply::Moment;
+use super::level;
+pub use super::level::{IMPORT as LEVEL, PUSH_TIMES as PUSH_TIME_LEVEL};
+use super::moment::Moment;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{hold, keys, manifest, read, retention, store_move, usage};
-
-/// The feature level that importing requires.
-pub const LEVEL: u64 = 2;
-
-/// The feature level from which an imported tag has a push time separate from the time of its link
-/// file.
-pub const PUSH_TIME_LEVEL: u64 = 3;
-
-/// The feature level at which an export can leave marks before the first import.
-const EARLY_MARKS_LEVEL: u64 = 3;
 
 /// Returns the state of the import. The phase is `None` before the first import.
 pub fn state<V: View + ?Sized>(view: &V) -> Result<Import, Fault> {
@@ -52,7 +44,7 @@ fn is_open(import: &Import) -> bool {
 /// Returns whether an export into the registry's own store can mark what it writes.
 pub fn accepts_export_marks<V: View + ?Sized>(view: &V) -> Result<bool, Fault> {
     Ok(match state(view)?.phase() {
-        Phase::None => read::feature_level(view)? >= EARLY_MARKS_LEVEL,
+        Phase::None => read::feature_level(view)? >= level::EARLY_EXPORT_MARKS,
         phase => phase == Phase::Imported,
     })
 }
@@ -174,7 +166,7 @@ fn set_origin<V: View + ?Sized>(
     origin_unix_ms: u64,
 ) -> Result<(), Fault> {
     let key = keys::tag(&set.repository, &set.tag);
-    if read::feature_level(transaction)? >= PUSH_TIME_LEVEL
+    if read::feature_level(transaction)? >= level::PUSH_TIMES
         && let Some(mut row) = transaction.row(&key)?
     {
         row.origin_unix_ms = Some(origin_unix_ms);

@@ -9,13 +9,11 @@ use roadstead_proto::rpc::resources::{Kind, Resource, ResourceName};
 use roadstead_proto::rpc::state::{Presence, Robot};
 
 use super::keys::{self, Key};
+use super::level;
 use super::limits::ROBOTS_MAX;
 use super::read;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt, for_each};
-
-/// The feature level of imported credentials and disabled robots.
-pub(super) const LEVEL: u64 = 4;
 
 /// Starts every imported hash. The node interprets the rest.
 pub const HASH_PREFIX: &str = "pbkdf2:";
@@ -49,7 +47,10 @@ fn replace_hash<V: View + ?Sized>(
     new: &[u8],
 ) -> Result<(), Fault> {
     // A restore can carry an imported hash into a state of a lower level.
-    if old != new && is_hash(old) && read::feature_level(transaction)? >= LEVEL {
+    if old != new
+        && is_hash(old)
+        && read::feature_level(transaction)? >= level::IMPORTED_CREDENTIALS
+    {
         transaction.put(&mark(old), &Presence {});
     }
     Ok(())
@@ -103,7 +104,7 @@ pub(super) fn carry_withdrawals<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     later: &dyn View,
 ) -> Result<(), Fault> {
-    if read::feature_level(transaction)? < LEVEL {
+    if read::feature_level(transaction)? < level::IMPORTED_CREDENTIALS {
         return Ok(());
     }
     let marks = keys::resources::withdrawals();

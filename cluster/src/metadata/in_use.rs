@@ -12,19 +12,14 @@ use roadstead_proto::rpc::metadata::{ChangeInUse, ReportBegun, Response};
 use roadstead_proto::rpc::state::{InUseImage, InUseSource, Presence};
 use roadstead_proto::wildcard;
 
-use super::apply::Moment;
 use super::keys::{self as all, in_use as keys};
+use super::level;
+pub use super::level::{IN_USE as LEVEL, IN_USE_DETAILS as DETAILS_LEVEL};
 use super::limits::{IN_USE_IMAGES_MAX, IN_USE_IMAGES_PER_STEP, IN_USE_SOURCES_MAX};
+use super::moment::Moment;
 use super::refusal::{deletion, done, refuse, respond};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt, for_each};
-
-/// The feature level of in-use reports.
-pub const LEVEL: u64 = 3;
-
-/// The feature level from which reports record more than digests and workloads, and an image in use
-/// can stay in the trash while others expire.
-pub const DETAILS_LEVEL: u64 = 4;
 
 /// Returns a source.
 pub fn source<V: View + ?Sized>(view: &V, name: &str) -> Result<Option<InUseSource>, Fault> {
@@ -240,7 +235,7 @@ pub(super) fn check<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) ->
 
 /// Returns the part of a row that a feature level can store.
 pub fn at_level(level: u64, image: InUseImage) -> InUseImage {
-    if level >= DETAILS_LEVEL {
+    if level >= level::IN_USE_DETAILS {
         return image;
     }
     InUseImage {

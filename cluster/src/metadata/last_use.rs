@@ -4,8 +4,8 @@ use roadstead_proto::rpc::metadata::record_use::Owner;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{RecordUse, Response};
 
-use super::apply::Moment;
 use super::keys;
+use super::moment::Moment;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};

@@ -1,124 +1,85 @@
-//! Feature levels keep new commands and tables away from members that run an older release.
+//! What each feature level adds. Levels keep new state away from members of an older release.
 //!
-//! Level 1 is frozen: its commands, rows and results must match the first release byte for byte.
-//! A new command declares its level in [`required_by`], and a new table in
-//! [`Table::feature_level`](super::Table::feature_level). Below that level the command is never
-//! proposed, and `apply` neither executes it nor writes to the table.
-
-use roadstead_proto::rpc::metadata::command::Action;
-
-use super::limits::SHORT_STEP_DIVISOR;
-use super::read;
-use super::view::{Fault, View};
-
-/// The level that every release supports.
-pub(crate) const BASE_LEVEL: u64 = 1;
+//! A released level is frozen: its commands, rows and results never change. `command_level` assigns
+//! commands to levels, and `Table::feature_level` tables. This module imports nothing.
 
 /// The highest feature level that this release supports.
 pub const FEATURE_LEVEL: u64 = 4;
 
-/// The feature level from which long operations take shorter steps.
-const SHORT_STEP_LEVEL: u64 = 4;
+/// Blobs, manifests, tags, uploads, members and garbage collection. Every release supports it.
+pub(crate) const BASE: u64 = 1;
 
-/// Returns the limit of one step at the cluster's level.
-pub(super) fn step_limit<V: View + ?Sized>(view: &V, limit: usize) -> Result<usize, Fault> {
-    let is_short = read::feature_level(view)? >= SHORT_STEP_LEVEL;
-    Ok(if is_short {
-        limit / SHORT_STEP_DIVISOR
-    } else {
-        limit
-    })
-}
+/// Robots, sessions, personal tokens and signing keys.
+pub(crate) const ACCOUNTS: u64 = 2;
+/// Events are recorded, and cursors follow them.
+pub const EVENTS: u64 = 2;
+/// Collection that overrides holds.
+pub const FORCED_COLLECTION: u64 = 2;
+/// The import of Distribution's files.
+pub const IMPORT: u64 = 2;
+/// The policy document, usage accounting and recorded pulls.
+pub const POLICIES: u64 = 2;
 
-/// Returns the feature level that introduced a command.
-pub(crate) fn required_by(action: &Action) -> u64 {
-    match action {
-        Action::RenewTrash(_) | Action::AcceptRestore(_) => 4,
-        Action::RecordPulls(pulls) if !pulls.blobs.is_empty() => super::activity::BLOB_LEVEL,
-        Action::RecordPulls(pulls) if !pulls.origins.is_empty() => {
-            super::activity::ORIGIN_TIMES_LEVEL
-        }
-        Action::AdvanceCursors(_) => super::events::BATCH_LEVEL,
-        Action::ExpireTrash(expire) if expire.checked_ms.is_some() => 4,
-        Action::ChangeResources(command) if super::resources::needs_level_4(command) => 4,
-        Action::SetPolicy(policy) if super::policy::needs_level_4(policy) => 4,
-        Action::RequestScans(request) if request.sweeps || !request.retired_scanner.is_empty() => 4,
-        Action::FinishScan(finish) if super::scans::commands::has_details(finish) => 4,
-        Action::EvictEvents(_)
-        | Action::RecordNotice(_)
-        | Action::RecordDeliveries(_)
-        | Action::RecordUse(_)
-        | Action::RestoreTrash(_)
-        | Action::LeaseScan(_)
-        | Action::RenewScan(_)
-        | Action::FinishScan(_)
-        | Action::RequestScans(_)
-        | Action::RecordSighting(_)
-        | Action::ChangeResources(_)
-        | Action::PurgeTrash(_)
-        | Action::ExpireTrash(_)
-        | Action::ChangeMove(_)
-        | Action::SetDescription(_)
-        | Action::RecordScrub(_)
-        | Action::DeleteLastBlob(_)
-        | Action::ChangeInUse(_) => 3,
-        Action::ChangeSettings(change) if change.trash_ms.is_some() => 3,
-        Action::ApplyRetention(plan)
-            if !plan.requested.is_empty() || plan.removals.iter().any(|it| it.is_untagged) =>
-        {
-            3
-        }
-        Action::SetPolicy(policy) if super::policy::has_gate_rules(policy) => 3,
-        Action::ApplyRetention(plan) if !plan.project_versions.is_empty() => 3,
-        Action::ChangeAccount(change) => super::accounts::required_level(change),
+/// Webhook deliveries are recorded.
+pub const DELIVERIES: u64 = 3;
+/// Repository descriptions.
+pub const DESCRIPTIONS: u64 = 3;
+/// An export can leave marks before the first import.
+pub(crate) const EARLY_EXPORT_MARKS: u64 = 3;
+/// Events can be evicted.
+pub const EVENT_EVICTION: u64 = 3;
+/// The signatures of an immutable image are protected.
+pub(crate) const IMMUTABLE_SIGNATURES: u64 = 3;
+/// Reports of the images in use.
+pub const IN_USE: u64 = 3;
+/// Events that change no content, such as an exceeded quota.
+pub const NOTICES: u64 = 3;
+/// Accounts record their admission and last use, robots their creator, and the audit log sign-ins
+/// and the credential of each caller.
+pub const PROVENANCE: u64 = 3;
+/// Copied and imported tags record their push time and origin, and retention can use creation times.
+pub const PUSH_TIMES: u64 = 3;
+/// A quota refusal has typed details.
+pub(crate) const QUOTA_DETAILS: u64 = 3;
+/// The tags that retention removed are recorded.
+pub(crate) const REMOVED_TAGS: u64 = 3;
+/// Projects, users and the other resources.
+pub const RESOURCES: u64 = 3;
+/// Vulnerability scans, and the rules of the pull gate other than signatures.
+pub const SCANS: u64 = 3;
+/// The scrub's progress is replicated.
+pub const SCRUB_PROGRESS: u64 = 3;
+/// The `filesystem` driver may seal uploads.
+pub const SEALED_UPLOADS: u64 = 3;
+/// Moves between stores.
+pub const STORE_MOVES: u64 = 3;
+/// `SetTag` checks for damaged blobs.
+pub(crate) const TAG_DAMAGE_CHECK: u64 = 3;
+/// The trash, and the removal of an image as a unit.
+pub const TRASH: u64 = 3;
 
-        Action::FoundCluster(_)
-        | Action::StartNode(_)
-        | Action::ConfirmMarker(_)
-        | Action::ChangeSettings(_)
-        | Action::RaiseFeatureLevel(_)
-        | Action::AdmitNode(_)
-        | Action::RemoveNode(_)
-        | Action::RestoreCluster(_)
-        | Action::ConfirmVerified(_)
-        | Action::BeginUpload(_)
-        | Action::CheckpointUpload(_)
-        | Action::ReleaseUpload(_)
-        | Action::ClaimUpload(_)
-        | Action::CommitUpload(_)
-        | Action::CancelUpload(_)
-        | Action::MountBlob(_)
-        | Action::DeleteBlob(_)
-        | Action::RenewHold(_)
-        | Action::MarkDamaged(_)
-        | Action::PutManifest(_)
-        | Action::DeleteManifest(_)
-        | Action::ContinueDeletion(_)
-        | Action::DeleteTag(_)
-        | Action::DeleteRepository(_)
-        | Action::Condemn(_)
-        | Action::Forget(_)
-        | Action::ExpireUploads(_)
-        | Action::ExpireManifests(_) => BASE_LEVEL,
-
-        Action::CreateRobot(_)
-        | Action::RotateRobot(_)
-        | Action::RevokeRobot(_)
-        | Action::PublishSigningKey(_)
-        | Action::OpenCursor(_)
-        | Action::AdvanceCursor(_)
-        | Action::DeleteCursor(_)
-        | Action::ForceCondemn(_)
-        | Action::ForceExpireManifests(_)
-        | Action::TrimEvents(_)
-        | Action::RecordAdminCall(_)
-        | Action::SetPolicy(_)
-        | Action::RecordPulls(_)
-        | Action::ApplyRetention(_)
-        | Action::BackfillUsage(_)
-        | Action::AdvanceImport(_)
-        | Action::ImportEntries(_)
-        | Action::ReleaseImported(_)
-        | Action::SetTag(_) => 2,
-    }
-}
+/// Pulls of blobs without a manifest are recorded.
+pub const BLOB_PULLS: u64 = 4;
+/// One command can advance several cursors.
+pub const CURSOR_BATCHES: u64 = 4;
+/// Imported credentials and disabled robots.
+pub(crate) const IMPORTED_CREDENTIALS: u64 = 4;
+/// In-use reports record more than digests and workloads, and an image in use can stay in the trash
+/// while others expire.
+pub const IN_USE_DETAILS: u64 = 4;
+/// A copied manifest can have the times of its first registry.
+pub const ORIGIN_TIMES: u64 = 4;
+/// Events are indexed by project.
+pub(crate) const PROJECT_EVENTS: u64 = 4;
+/// Pending blobs and manifests have their own limits.
+pub(crate) const QUOTA_ALLOWANCES: u64 = 4;
+/// The review of a restore is stored.
+pub const RESTORE_REVIEW: u64 = 4;
+/// A verdict belongs to a digest and a scanner, and lists aliases and packages.
+pub const SHARED_SCANS: u64 = 4;
+/// Long operations take shorter steps.
+pub(crate) const SHORT_STEPS: u64 = 4;
+/// Delegated projects, robots as members, renewals and overlapping secrets.
+pub const TEAMS: u64 = 4;
+/// A webhook resource can have a format.
+pub const WEBHOOK_FORMATS: u64 = 4;

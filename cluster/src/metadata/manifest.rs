@@ -9,20 +9,15 @@ use roadstead_proto::rpc::metadata::{DeleteTag, PutManifest, Response, SetTag};
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{Contents, Event, Manifest, ManifestBody, Presence, Tag};
 
-use super::apply::Moment;
 use super::events::event;
 use super::hold::{renew, repository_or_new, retain};
+use super::level;
+use super::moment::Moment;
 use super::read::{self, is_deleting};
 use super::refusal::{done, refuse, refuse_with_details};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{activity, immutability, keys, notices, policy, removed, scans, trash, usage};
-
-/// The feature level from which replicas record their push time and origin.
-pub(crate) const ORIGIN_LEVEL: u64 = 3;
-
-/// The feature level from which `SetTag` checks for damaged blobs.
-const DAMAGE_CHECK_LEVEL: u64 = 3;
 
 /// Stores a manifest and points its tags to it, atomically (OCI end-7).
 pub(super) fn put<V: View + ?Sized>(
@@ -41,7 +36,7 @@ pub(super) fn put<V: View + ?Sized>(
         return Ok(refuse(Reason::FeatureLevel));
     }
     let has_origin =
-        put.replica_unix_ms.is_some() && read::feature_level(transaction)? >= ORIGIN_LEVEL;
+        put.replica_unix_ms.is_some() && read::feature_level(transaction)? >= level::PUSH_TIMES;
     if is_superseded(transaction, put, stored.is_some())? {
         if has_origin {
             update_push_time(transaction, moment, put)?;
@@ -183,7 +178,7 @@ pub(super) fn tag_undamaged<V: View + ?Sized>(
     moment: Moment,
     set: &SetTag,
 ) -> Result<Response, Fault> {
-    if read::feature_level(transaction)? >= DAMAGE_CHECK_LEVEL {
+    if read::feature_level(transaction)? >= level::TAG_DAMAGE_CHECK {
         let contents = transaction.row(&keys::contents(&set.repository, &set.digest))?;
         let mut damaged = Vec::new();
         for digest in contents.unwrap_or_default().digests {

@@ -8,11 +8,12 @@ use roadstead_proto::rpc::metadata::{
 };
 use roadstead_proto::rpc::state::{Member, Settings};
 
-use super::apply::Moment;
+use super::level;
+use super::moment::Moment;
 use super::refusal::{done, refuse, respond};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{keys, policy, read, signing_key, usage};
+use super::{keys, read, signing_key, usage};
 
 /// The ID of the node that bootstraps a cluster.
 const BOOTSTRAP_NODE_ID: u64 = 1;
@@ -255,12 +256,12 @@ pub(super) fn raise_feature_level<V: View + ?Sized>(
     if !members.iter().all(|(_, member)| can_apply(member)) {
         return Ok(refuse(Reason::FeatureLevel));
     }
-    if settings.feature_level < policy::LEVEL && raise.level >= policy::LEVEL {
+    if settings.feature_level < level::POLICIES && raise.level >= level::POLICIES {
         usage::backfill::begin(transaction, moment)?;
     }
     let former = std::mem::replace(&mut settings.feature_level, raise.level);
     transaction.put(&keys::settings(), &settings);
-    if former < super::scans::SHARED_LEVEL && raise.level >= super::scans::SHARED_LEVEL {
+    if former < level::SHARED_SCANS && raise.level >= level::SHARED_SCANS {
         super::scans::queue::raised(transaction, moment)?;
     }
     Ok(done())

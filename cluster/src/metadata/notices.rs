@@ -8,14 +8,13 @@ use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{Event, Notice};
 
 use super::events::event;
+use super::level;
+pub use super::level::NOTICES as LEVEL;
 use super::limits::NOTICE_BYTES_MAX;
 use super::read;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View};
-
-/// The feature level from which notices are recorded.
-pub const LEVEL: u64 = 3;
 
 /// A push, a mount or a cache fill was refused because of a quota.
 pub const QUOTA_EXCEEDED: &str = "quota.exceeded";
@@ -37,12 +36,12 @@ pub const ACTIONS: &[&str] = &[
     CREDENTIAL_EXPIRING,
 ];
 
-/// Adds a notice to the event log. Does nothing below [`LEVEL`].
+/// Adds a notice to the event log. Does nothing below [`level::NOTICES`].
 pub(super) fn emit<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     notice: Notice,
 ) -> Result<(), Fault> {
-    if read::feature_level(transaction)? >= LEVEL {
+    if read::feature_level(transaction)? >= level::NOTICES {
         // The event has no tag, which keeps it out of the tag history.
         let event = event(Kind::Notice, &notice.repository, &notice.digest);
         transaction.emit(Event {

@@ -6,20 +6,19 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::policy::{Policy, StoredPolicy};
 use roadstead_proto::rpc::state::Counter;
 
-use super::apply::Moment;
 pub use super::immutability::{Immutability, check_signature_tag, immutability, is_immutable};
 use super::keys::policy as keys;
+use super::level;
+pub use super::level::POLICIES as LEVEL;
 use super::limits::POLICY_BYTES_MAX;
+use super::moment::Moment;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{activity, read, resources};
 
-/// The feature level of policies, usage accounting and pull recording.
-pub const LEVEL: u64 = 2;
-
 pub(super) fn is_enabled<V: View + ?Sized>(view: &V) -> Result<bool, Fault> {
-    Ok(read::feature_level(view)? >= LEVEL)
+    Ok(read::feature_level(view)? >= level::POLICIES)
 }
 
 /// Returns whether a document has rules for the pull gate that require feature level 3.

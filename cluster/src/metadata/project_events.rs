@@ -7,13 +7,11 @@ use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::state::{Counter, Event, Presence};
 
 use super::keys::{self as all, project_events as keys};
+use super::level;
 use super::transaction::Transaction;
 use super::usage::prefixes_of;
 use super::view::{Fault, View, ViewExt};
 use super::{read, resources};
-
-/// The feature level of the index.
-const LEVEL: u64 = 4;
 
 /// Returns the first event that the index covers, if it has begun.
 pub fn since<V: View + ?Sized>(view: &V) -> Result<Option<u64>, Fault> {
@@ -67,7 +65,7 @@ impl Indexer {
 
 fn projects_of<V: View + ?Sized>(view: &V, repository: &str) -> Result<Vec<String>, Fault> {
     let mut projects = Vec::new();
-    if read::feature_level(view)? >= LEVEL && resources::revision(view)? > 0 {
+    if read::feature_level(view)? >= level::PROJECT_EVENTS && resources::revision(view)? > 0 {
         for name in prefixes_of(repository).filter(|it| !it.is_empty()) {
             if view.has(&all::resources::entry(Kind::Project, name))? {
                 projects.push(name.to_owned());

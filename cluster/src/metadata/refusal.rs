@@ -4,8 +4,7 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{Deletion, Done, QuotaExcess, Refusal, Response};
 
-/// The feature level from which a quota refusal has typed details.
-const TYPED_QUOTA_LEVEL: u64 = 3;
+use super::level;
 
 /// Builds the response to a command that succeeded.
 pub(super) fn done() -> Response {
@@ -32,9 +31,9 @@ pub(super) fn refuse_with_details(reason: Reason, digests: Vec<String>) -> Respo
 }
 
 /// Returns the refusal of a command that would exceed a quota. Responses are stored for retries,
-/// so below `TYPED_QUOTA_LEVEL` they keep the form that older releases produce.
+/// so below `level::QUOTA_DETAILS` they keep the form that older releases produce.
 pub(super) fn refuse_quota(excess: QuotaExcess, level: u64) -> Response {
-    if level < TYPED_QUOTA_LEVEL {
+    if level < level::QUOTA_DETAILS {
         let numbers = [excess.used_bytes, excess.limit_bytes, excess.added_bytes];
         let mut details = vec![excess.prefix];
         details.extend(numbers.map(|bytes| bytes.to_string()));

@@ -10,14 +10,12 @@ use roadstead_proto::rpc::metadata::PutManifest;
 use roadstead_proto::rpc::state::Counter;
 use roadstead_proto::rpc::state::event::Kind;
 
-use super::apply::Moment;
+use super::level;
 use super::limits::{REMOVED_EVENTS_SEARCHED, REMOVED_FOR_MS, REMOVED_PER_TRIM};
+use super::moment::Moment;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{events, keys, read};
-
-/// The feature level from which removals are recorded.
-const LEVEL: u64 = 3;
 
 fn period(now_ms: u64) -> u64 {
     now_ms / REMOVED_FOR_MS
@@ -30,7 +28,7 @@ pub(super) fn note<V: View + ?Sized>(
     repository: &str,
     digest: &str,
 ) -> Result<(), Fault> {
-    if read::feature_level(transaction)? >= LEVEL {
+    if read::feature_level(transaction)? >= level::REMOVED_TAGS {
         let key = keys::removed(period(moment.now_ms), repository, digest);
         let value = moment.now_ms;
         transaction.put(&key, &Counter { value });
@@ -78,7 +76,9 @@ pub(super) fn is_recent<V: View + ?Sized>(
 /// Below feature level 3, makes a command require the content that the event log shows to have
 /// been pushed recently. `apply` then refuses the manifest if that content is gone.
 pub fn require_pushed(view: &dyn View, put: &mut PutManifest) -> Result<(), Fault> {
-    if put.contents.iter().all(|it| it.is_required) || read::feature_level(view)? >= LEVEL {
+    if put.contents.iter().all(|it| it.is_required)
+        || read::feature_level(view)? >= level::REMOVED_TAGS
+    {
         return Ok(());
     }
     let mut absent = BTreeSet::new();

@@ -6,16 +6,17 @@ use roadstead_proto::rpc::state::Deletion;
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::trash_record::Cause;
 
-use super::apply::Moment;
 use super::deletion::new_progress;
 use super::events::event;
 use super::hold::unlink;
-use super::level::step_limit;
+use super::level;
 use super::limits::{
     CONTENTS_PER_DELETION_STEP, LINKS_PER_DELETION_STEP, MANIFESTS_PER_DELETION_STEP,
     TAGS_PER_DELETION_STEP,
 };
 use super::manifest::{remove, remove_tag};
+use super::moment::Moment;
+use super::read::step_limit;
 use super::refusal::{deletion, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
@@ -128,7 +129,7 @@ fn announce_untagged<V: View + ?Sized>(
     if row.unheld_since_ms.is_some_and(|it| it < moment.now_ms)
         && row.subject.is_empty()
         && !row.deleting
-        && super::read::feature_level(transaction)? >= super::manifest::ORIGIN_LEVEL
+        && super::read::feature_level(transaction)? >= level::PUSH_TIMES
     {
         transaction.emit(event(Kind::ManifestDelete, repository, digest));
     }

@@ -16,12 +16,10 @@ use roadstead_proto::rpc::state::Robot;
 pub use self::names::{KINDS, PROJECT_SEPARATOR, is_within, kind_name, kind_of, project_of};
 pub use self::policies::{Policies, policies};
 pub use self::snapshot::Snapshot;
+pub use super::level::{RESOURCES as LEVEL, TEAMS as TEAMS_LEVEL};
 use super::limits::ROBOTS_MAX;
 use super::view::{Fault, View, ViewExt, for_each};
 use super::{imported, keys, read};
-
-/// The feature level of resources.
-pub const LEVEL: u64 = 3;
 
 /// Returns the revision of the store, or 0 if it was never changed.
 pub fn revision<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
@@ -137,13 +135,10 @@ pub(super) fn check<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) ->
     imported::check(view, violations)
 }
 
-/// The feature level of delegated projects, robots as members, renewals and overlapping secrets.
-pub const TEAMS_LEVEL: u64 = 4;
-
 /// Stands for the creation time of a robot that becomes a member in the command that creates it.
 pub const CREATED_NOW: u64 = u64::MAX;
 
-/// Returns whether a command needs [`TEAMS_LEVEL`].
+/// Returns whether a command needs [`level::TEAMS`].
 pub fn needs_level_4(command: &rpc::ChangeResources) -> bool {
     command.changes.iter().any(|change| {
         match change.resource.as_ref().and_then(|it| it.spec.as_ref()) {

@@ -5,8 +5,8 @@ use roadstead_proto::rpc::metadata::{ApplyRetention, Removal, Response};
 use roadstead_proto::rpc::policy::RetentionTotals;
 use roadstead_proto::rpc::state::trash_record::Cause;
 
-use super::apply::Moment;
 use super::collection::has_live_subject;
+use super::moment::Moment;
 use super::refusal::respond;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};

@@ -4,11 +4,11 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{CreateRobot, Response, RevokeRobot, RotateRobot};
 use roadstead_proto::rpc::state::{Grant, Robot};
 
-use super::apply::Moment;
 use super::limits::{
     ROBOT_ACTIONS_MAX, ROBOT_DESCRIPTION_BYTES_MAX, ROBOT_FIELD_BYTES_MAX, ROBOT_GRANTS_MAX,
     ROBOTS_MAX,
 };
+use super::moment::Moment;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};

@@ -3,7 +3,7 @@
 //! Nothing is written until the first worker or request creates the queue. From then on, storing a
 //! manifest queues it and removing it drops its row, whichever feature does so.
 //!
-//! From [`SHARED_LEVEL`], a row has one verdict for each scanner (`verdicts`), and the rows of one
+//! From [`level::SHARED_SCANS`], a row has one verdict for each scanner (`verdicts`), and the rows of one
 //! digest share their verdicts (`sharing`).
 
 pub(super) mod attachments;
@@ -32,16 +32,11 @@ use self::scannable::is_index;
 pub use self::scannable::{Class, classify, is_layer_type};
 pub use self::verdicts::{SCANNERS, is_outdated, job_scanner, newest_unix_ms, union, verdicts};
 use super::keys::{self as all, scans as keys};
+pub use super::level::{SCANS as LEVEL, SHARED_SCANS as SHARED_LEVEL};
 use super::limits::{SCAN_INDEXES_MAX, SCAN_PLATFORMS_MAX};
 use super::reach::Reach;
 use super::view::{Fault, View, ViewExt, decode};
 use super::{in_use, read};
-
-/// The feature level of scanning.
-pub const LEVEL: u64 = 3;
-
-/// The feature level from which a verdict belongs to a digest and a scanner, and has [`Details`].
-pub const SHARED_LEVEL: u64 = 4;
 
 /// What is known about the vulnerabilities of a manifest.
 #[derive(Debug, Clone, PartialEq)]

@@ -4,12 +4,10 @@ use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::state::Scrub;
 
 use super::keys;
+pub use super::level::SCRUB_PROGRESS as LEVEL;
 use super::refusal::done;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-
-/// The feature level from which the progress is replicated.
-pub const LEVEL: u64 = 3;
 
 /// Returns the progress, or `None` if none has been recorded.
 pub fn progress(view: &dyn View) -> Result<Option<Scrub>, Fault> {

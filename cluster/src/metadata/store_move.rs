@@ -15,16 +15,14 @@ use roadstead_proto::rpc::state::object::State;
 use roadstead_proto::rpc::state::store_move::Phase;
 use roadstead_proto::rpc::state::{Object, StoreMove};
 
-use super::apply::Moment;
 use super::garbage::Page;
 use super::keys::{self, Prefix, Table};
+pub use super::level::STORE_MOVES as LEVEL;
+use super::moment::Moment;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{import, read};
-
-/// The feature level that a move requires.
-pub const LEVEL: u64 = 3;
 
 /// The stores that are known to have an object during a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

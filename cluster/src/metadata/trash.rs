@@ -27,19 +27,18 @@ pub use self::read::{
 };
 pub use self::used::{Use, removed_tag, tagged_repositories, use_of};
 pub use self::walk::{Next, entries_within, walk};
-use super::apply::Moment;
 use super::keys;
+use super::level;
+pub use super::level::TRASH as LEVEL;
+use super::moment::Moment;
 use super::refusal::refuse;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use crate::image;
 
-/// The feature level of the trash.
-pub const LEVEL: u64 = 3;
-
 /// Returns how long removed content stays restorable, in milliseconds. Zero disables the trash.
 pub fn period_ms(settings: &Settings) -> u64 {
-    if settings.feature_level < LEVEL {
+    if settings.feature_level < level::TRASH {
         return 0;
     }
     settings
@@ -76,7 +75,9 @@ pub(super) fn begin<V: View + ?Sized>(
     is_final: bool,
 ) -> Result<(), Fault> {
     let settings = super::read::settings(transaction)?.unwrap_or_default();
-    if settings.feature_level >= LEVEL && (period_ms(&settings) > 0 || has_entries(transaction)?) {
+    if settings.feature_level >= level::TRASH
+        && (period_ms(&settings) > 0 || has_entries(transaction)?)
+    {
         transaction.removal = Some(TrashRecord {
             // A run's ID is the time at which it began, which a new leader may not have reached.
             at_ms: moment.now_ms.max(run).max(expired_before_ms(transaction)?),

@@ -14,10 +14,10 @@ use roadstead_proto::rpc::metadata::{
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{Blob, Committed, Event, Upload, object};
 
-use super::apply::Moment;
 use super::events::event;
 use super::hold::{link, reclaim, renew};
 use super::limits::{COMMITTED_FOR_MS, COMMITTED_SWEPT_MAX};
+use super::moment::Moment;
 use super::read::is_deleting;
 use super::refusal::{done, refuse, refuse_with_details, respond};
 use super::transaction::Transaction;

@@ -1,7 +1,7 @@
 //! Requests to other nodes, mostly to the leader. Connections to members are reused.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use prost::Message;
@@ -23,6 +23,7 @@ use crate::batcher::Batcher;
 use crate::consensus::Peer;
 use crate::context::Span;
 use crate::limits::{INTRODUCE_TIME, MESSAGE_BYTES_MAX};
+use crate::mutex::lock;
 
 /// The client for requests to other members.
 #[derive(Debug)]
@@ -142,10 +143,7 @@ impl Calls {
     }
 
     fn link(&self, node: u64, peer: &Peer) -> Result<Arc<Link>, Status> {
-        let mut connections = self
-            .connections
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut connections = lock(&self.connections);
         if let Some(link) = connections.get(&node).filter(|link| link.peer == *peer) {
             return Ok(Arc::clone(link));
         }
@@ -173,10 +171,7 @@ impl Calls {
 
     /// Makes the next call to a member open a new connection.
     pub(super) fn disconnect(&self, node: u64) {
-        let connections = self.connections.lock();
-        connections
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&node);
+        lock(&self.connections).remove(&node);
     }
 
     async fn await_response<T>(

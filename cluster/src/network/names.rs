@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -20,6 +20,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 use crate::limits::{LOOKUP_TIME, NAME_HEAD_START};
+use crate::mutex::lock;
 
 type Addresses = Vec<SocketAddr>;
 type Lookup = Shared<BoxFuture<'static, Result<Addresses, Arc<io::Error>>>>;
@@ -37,7 +38,7 @@ struct Name {
 static NAMES: LazyLock<Mutex<HashMap<String, Name>>> = LazyLock::new(Mutex::default);
 
 fn names() -> MutexGuard<'static, HashMap<String, Name>> {
-    NAMES.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&NAMES)
 }
 
 /// Records that the member with this advertised address has called from `caller`.

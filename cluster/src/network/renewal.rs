@@ -3,7 +3,7 @@
 //! Files that fit each other can still come from the wrong CA. Each node therefore tells its peers
 //! which CAs its files name, and a change of CA takes effect once the reachable members agree.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use roadstead_proto::Algorithm;
 use roadstead_proto::rpc::peer::PeerTrust;
@@ -15,6 +15,7 @@ use rustls::{CertificateError, Error};
 use x509_parser::parse_x509_certificate;
 
 use crate::conditions::set_certificates;
+use crate::mutex::lock;
 
 /// The certificates in one version of the files.
 pub(super) struct Certificates {
@@ -98,10 +99,6 @@ struct State {
 }
 
 impl Renewals {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Starts to check later versions against `host` and the `current` version.
     pub(super) fn begin(&self, host: &str, current: &Certificates) {
         let verified = current.verify(host);
@@ -109,7 +106,7 @@ impl Renewals {
             tracing::error!(error, "peers may refuse `cluster.tls.certificate`");
         }
         current.report_expiry();
-        let mut state = self.state();
+        let mut state = lock(&self.0);
         state.host = Some(host.to_owned());
         state.offered = verified.ok();
         state.in_effect = state.offered.clone().unwrap_or_default();
@@ -117,7 +114,7 @@ impl Renewals {
 
     /// Records that `next` takes effect, or returns why it must not.
     pub(super) fn admit(&self, next: &Certificates) -> Result<(), String> {
-        let mut state = self.state();
+        let mut state = lock(&self.0);
         let Some(host) = &state.host else {
             return Ok(());
         };
@@ -143,10 +140,10 @@ impl Renewals {
     }
 
     pub(crate) fn offered(&self) -> Option<PeerTrust> {
-        self.state().offered.clone()
+        lock(&self.0).offered.clone()
     }
 
     pub(crate) fn set_peers(&self, peers: Vec<(u64, Option<PeerTrust>)>) {
-        self.state().peers = peers;
+        lock(&self.0).peers = peers;
     }
 }

@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::Instant;
 
@@ -29,6 +29,7 @@ use crate::consensus::{
 };
 use crate::identity::Identity;
 use crate::limits::{ENTRIES_READ_BYTES_MAX, FLUSHES_WAITING_MAX};
+use crate::mutex::lock;
 use crate::statistics::Recorder;
 
 const ENTRIES: &str = "entries";
@@ -252,11 +253,6 @@ impl LogStore {
         Ok(self.meta(VOTE)?.is_none() && self.last_entry()?.is_none() && self.purged()?.is_none())
     }
 
-    // A panic aborts the process, so the lock is never poisoned.
-    fn tail(&self) -> MutexGuard<'_, Tail> {
-        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn table(&self, name: &str) -> io::Result<&ColumnFamily> {
         let absent = || io::Error::other(format!("the Raft log has no table `{name}`"));
         self.database.cf_handle(name).ok_or_else(absent)
@@ -305,7 +301,7 @@ impl LogStore {
     }
 
     fn read(&self, start: u64, end: Option<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
-        if let Some(entries) = end.and_then(|end| self.tail().get(start..end)) {
+        if let Some(entries) = end.and_then(|end| lock(&self.tail).get(start..end)) {
             return Ok(entries);
         }
         let from = start.to_be_bytes();
@@ -473,13 +469,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.database.write(batch).map_err(database_error)?;
         point(Point::LogAppended);
         for (entry, bytes) in written {
-            self.tail().push(entry, bytes);
+            lock(&self.tail).push(entry, bytes);
         }
         self.flusher.submit(Flush::Append(callback)).await
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        self.tail().clear();
+        lock(&self.tail).clear();
         let start = last.map_or(0, |last| last.index + 1);
         let mut batch = WriteBatch::default();
         let table = self.table(ENTRIES)?;
@@ -500,7 +496,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // Delete from index 0, because a power failure may have undone the previous purge.
         let (first, end) = (0_u64.to_be_bytes(), (upto.index + 1).to_be_bytes());
         batch.delete_range_cf(self.table(ENTRIES)?, first, end);
-        self.tail().clear();
+        lock(&self.tail).clear();
         point(Point::LogPurge);
         // No sync is needed. If this write is lost, the entries and the previous purge marker
         // reappear together.

@@ -8,13 +8,14 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use openraft::Snapshot;
 use roadstead_crash::{Point, point};
 
 use super::directory;
 use crate::consensus::{Applied, SnapshotMeta, TypeConfig, decode_applied, encode_applied};
+use crate::mutex::lock;
 
 /// The file with the snapshot's log position, next to the database directory.
 const POSITION: &str = "position";
@@ -93,7 +94,7 @@ impl Snapshots {
         &self,
         fill: impl FnOnce(&Path) -> io::Result<Applied>,
     ) -> io::Result<SnapshotOf> {
-        let _creating = self.creating.lock().unwrap_or_else(PoisonError::into_inner);
+        let _creating = lock(&self.creating);
         point(Point::SnapshotTake);
         let partial = self.root.join(PARTIAL);
         directory::remove(&partial)?;
@@ -118,7 +119,7 @@ impl Snapshots {
         point(Point::SnapshotKept);
         let snapshot = SnapshotDirectory { path };
         let made = Snapshot { meta, snapshot };
-        *self.lock_newest() = Some(made.clone());
+        *lock(&self.newest) = Some(made.clone());
         self.remove_others(&made.snapshot)?;
         point(Point::SnapshotTaken);
         Ok(made)
@@ -169,11 +170,7 @@ impl Snapshots {
 
     /// Returns the newest snapshot.
     pub(crate) fn newest(&self) -> Option<SnapshotOf> {
-        self.lock_newest().clone()
-    }
-
-    fn lock_newest(&self) -> MutexGuard<'_, Option<SnapshotOf>> {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.newest).clone()
     }
 }
 

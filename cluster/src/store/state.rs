@@ -28,6 +28,7 @@ use crate::consensus::{Applied, Membership, decode_applied, encode_applied};
 use crate::limits::{COMPACTION_BYTES_MAX, MEMO_BYTES_MAX, STATE_MEMTABLES_BYTES};
 use crate::metadata::transaction::Changes;
 use crate::metadata::{Fault, Table};
+use crate::mutex::lock;
 
 /// The column family that stores the applied log position.
 const RAFT: &str = "raft";
@@ -370,9 +371,7 @@ impl Generation {
     }
 
     fn writer_rows(&self) -> MutexGuard<'_, RowCache> {
-        self.writer_rows
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.writer_rows)
     }
 
     /// Flushes all memtables, and waits until that completes or fails.

@@ -8,7 +8,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use roadstead_cluster::{Metadata, RequestContext, events};
+use roadstead_cluster::metadata::level;
+use roadstead_cluster::{Metadata, RequestContext};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::state::{AdminCall, Caller};
 use tokio::sync::oneshot;
@@ -152,7 +153,7 @@ async fn record(metadata: &Metadata, caller: &Caller, call: AdminCall) {
     );
     if metadata
         .feature_level()
-        .is_ok_and(|level| level >= events::LEVEL)
+        .is_ok_and(|level| level >= level::EVENTS)
         && let Err(error) = metadata.propose(Action::RecordAdminCall(call)).await
     {
         tracing::warn!(

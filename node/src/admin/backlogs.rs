@@ -1,7 +1,7 @@
 //! Requests the status of the leader's queues, for `roadstead doctor` and for the leader itself.
 
 use bytes::Bytes;
-use roadstead_cluster::events;
+use roadstead_cluster::metadata::level;
 use roadstead_proto::rpc::admin::GetCollectionStatusRequest;
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 use roadstead_proto::rpc::events::ListEndpointsRequest;
@@ -30,7 +30,7 @@ where
         endpoints: Ok(Vec::new()),
         rules: Ok(Vec::new()),
     };
-    if feature_level >= events::LEVEL {
+    if feature_level >= level::EVENTS {
         let mut client = EventsClient::new(channel.clone());
         let listed = client.list_endpoints(ListEndpointsRequest {}).await;
         backlogs.endpoints = part(listed).map(|it| it.endpoints);

@@ -1,6 +1,6 @@
 //! The gRPC service for the policy document, usage and retention.
 
-use roadstead_cluster::policy;
+use roadstead_cluster::metadata::level;
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::policy::{
     ApplyPolicyRequest, ApplyPolicyResponse, DeniedImage, ExpiredTags, GetPolicyRequest,
@@ -30,7 +30,7 @@ pub(super) struct Service {
 
 impl Service {
     async fn require_level(&self) -> Result<(), Status> {
-        let level = self.tools.metadata.require_feature_level(policy::LEVEL);
+        let level = self.tools.metadata.require_feature_level(level::POLICIES);
         level.await.map_err(status::of_metadata)
     }
 

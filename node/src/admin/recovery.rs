@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::carry;
+use roadstead_cluster::metadata::level;
 use roadstead_proto::rpc::admin::recovery_server::Recovery;
 use roadstead_proto::rpc::admin::{
     AcceptRestoreReviewRequest, BackupPrefixes, GetRestoreReviewRequest, ListBackupPrefixesRequest,
@@ -39,7 +40,7 @@ impl Recovery for Service {
         _: Request<GetRestoreReviewRequest>,
     ) -> RpcResult<RestoreReview> {
         self.0
-            .require_feature_level(carry::REVIEW_LEVEL)
+            .require_feature_level(level::RESTORE_REVIEW)
             .await
             .map_err(status::of_metadata)?;
         self.0

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use roadstead_cluster::metadata::accounts::PROVENANCE_LEVEL;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::ROBOTS_MAX;
 use roadstead_cluster::resources::project_of;
 use roadstead_cluster::{Metadata, RequestContext, milliseconds, read};
@@ -141,7 +141,7 @@ impl Service {
     /// Returns the user of the current call, or an empty string if the feature level cannot record
     /// it.
     async fn caller(&self) -> Result<String, Status> {
-        let is_recorded = has_level(&self.0, PROVENANCE_LEVEL).await;
+        let is_recorded = has_level(&self.0, level::PROVENANCE).await;
         let is_recorded = is_recorded.map_err(status::of_metadata)?;
         let caller = RequestContext::current().caller.filter(|_| is_recorded);
         Ok(caller.map(|it| it.user.clone()).unwrap_or_default())

@@ -9,11 +9,12 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
-use roadstead_cluster::metadata::accounts::{self, PROVENANCE_LEVEL};
+use roadstead_cluster::metadata::accounts;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::{
     ACCOUNT_TOKENS_MAX, ACCOUNTS_MAX, ROBOT_ACTIONS_MAX, ROBOT_FIELD_BYTES_MAX,
 };
-use roadstead_cluster::{Error, Metadata, events, milliseconds, read, unix_ms};
+use roadstead_cluster::{Error, Metadata, milliseconds, read, unix_ms};
 use roadstead_proto::rpc::metadata::ChangeAccount;
 use roadstead_proto::rpc::metadata::change_account::{Change, CreateToken, SignIn};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -312,7 +313,7 @@ impl Accounts {
             ),
             Login::Oidc(subject) => (subject, String::new()),
         };
-        let has_admission = !subject.is_empty() && self.has_level(PROVENANCE_LEVEL).await?;
+        let has_admission = !subject.is_empty() && self.has_level(level::PROVENANCE).await?;
         let mut digits = random::<SECRET_BYTES>()?;
         if agent == Agent::Cli {
             digits.make_ascii_uppercase();
@@ -367,7 +368,7 @@ impl Accounts {
             return Err(AccountError::Lifetime);
         }
         // Until the audit log can evict a user's own entries, these would displace everyone's.
-        if !self.has_level(events::EVICTION_LEVEL).await? {
+        if !self.has_level(level::EVENT_EVICTION).await? {
             let quota = Quota::per_hour(TOKENS_PER_HOUR).allow_burst(TOKEN_BURST);
             let mut limiters = self.new_tokens.lock();
             let limiter =

@@ -1,13 +1,14 @@
 //! A bounded map shared by request threads.
 
 use std::hash::Hash;
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{LazyLock, Mutex, MutexGuard};
 
 use lru::LruCache;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::limits::CACHE_ENTRIES;
+use crate::base::mutex::lock;
 
 /// A SHA-256 hash that stands in for a secret.
 pub(super) type Fingerprint = [u8; 32];
@@ -35,6 +36,6 @@ impl<K: Hash + Eq, V> Default for Cache<K, V> {
 
 impl<K, V> Cache<K, V> {
     pub(super) fn lock(&self) -> MutexGuard<'_, LruCache<K, V>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use roadstead_cluster::metadata::accounts::PROVENANCE_LEVEL;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, milliseconds, unix_ms};
 use roadstead_proto::rpc::metadata::RecordUse;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -36,7 +36,7 @@ impl Recorder {
             || !self
                 .metadata
                 .feature_level()
-                .is_ok_and(|level| level >= PROVENANCE_LEVEL)
+                .is_ok_and(|level| level >= level::PROVENANCE)
         {
             return;
         }

@@ -1,6 +1,6 @@
 //! Presents the replicated users as an htpasswd file, so that their passwords are checked alike.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use roadstead_cluster::Metadata;
 use roadstead_cluster::resources::Snapshot;
@@ -10,6 +10,7 @@ use roadstead_proto::rpc::resources::{Entry, Kind};
 use super::htpasswd::Htpasswd;
 use super::passwords::Source;
 use super::secret::version;
+use crate::base::mutex::lock;
 
 /// Starts the stamp of a replicated user's password.
 pub(super) const STAMP_PREFIX: &str = "local:";
@@ -31,7 +32,7 @@ impl LocalUsers {
 
     /// Returns the users in this node's state, or none if it is unreadable.
     pub(super) fn get(&self) -> Arc<Source> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = lock(&self.current);
         let resources = self.metadata.resources().unwrap_or_default();
         if !resources.has_same(Kind::User, &current.0) {
             current.1 = source(&resources);

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use roadstead_cluster::RequestContext;
-use roadstead_cluster::metadata::accounts::{self, PROVENANCE_LEVEL};
+use roadstead_cluster::metadata::accounts;
+use roadstead_cluster::metadata::level;
 use roadstead_proto::rpc::metadata::change_account::Change;
 use roadstead_proto::rpc::state::{Account, Caller};
 
@@ -78,7 +79,7 @@ fn changes(accounts: &Accounts, level: u64, name: &str, account: Account) -> Vec
         .map(|session| Change::SignOut(session.id))
         .collect();
     // An account from a lower feature level is presumed to satisfy the current settings.
-    if level >= PROVENANCE_LEVEL && !account.subject.is_empty() && account.admission.is_none() {
+    if level >= level::PROVENANCE && !account.subject.is_empty() && account.admission.is_none() {
         changes.extend(accounts.users.admission.clone().map(Change::Adopt));
     }
     changes

@@ -20,7 +20,7 @@ pub(crate) mod tests;
 pub(crate) mod tolerance;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use roadstead_cluster::conditions::update_report;
 use roadstead_cluster::unix_ms;
@@ -30,6 +30,7 @@ use roadstead_proto::rpc::peer::Condition;
 use self::catalog::{Kind, NOT_CHECKED, Severity};
 pub(crate) use self::jobs::{Job, raise_stuck_jobs};
 use self::limits::{CAUSE_BYTES_MAX, LISTED_MAX};
+use crate::base::mutex::lock;
 
 /// Stands for this node in a raised condition, which may precede the node's ID.
 pub(crate) const THIS_NODE: u64 = u64::MAX;
@@ -45,10 +46,6 @@ static RAISED: Mutex<BTreeMap<&str, Vec<Condition>>> = Mutex::new(BTreeMap::new(
 
 /// The whole list, as this node last evaluated it.
 static CURRENT: Mutex<Vec<Condition>> = Mutex::new(Vec::new());
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// A list of conditions that is being built.
 #[derive(Debug, Default)]

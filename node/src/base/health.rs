@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use roadstead_storage::BlobStore;
@@ -16,6 +16,7 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
+use crate::base::mutex::lock;
 use crate::config::{self, CheckSchedule};
 use check::Check;
 
@@ -107,7 +108,7 @@ impl fmt::Debug for Health {
 
 impl Results {
     fn failures(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.failures)
     }
 
     /// Sets or clears the failure of a check. Returns whether the check was failing before.

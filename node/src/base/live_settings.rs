@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::base::conditions::catalog::RESOURCE_INACTIVE;
 use crate::base::conditions::{self, Found, THIS_NODE};
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::base::runtime::polling::next_poll;
 use crate::base::secrets::{self, Keyring, Keys, Owner};
 use crate::config::resources::settings::{self, Declared};

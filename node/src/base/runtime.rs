@@ -10,13 +10,8 @@ pub(crate) mod polling;
 pub(crate) mod quorum;
 
 use actix_rt::ArbiterHandle;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
-/// Locks a mutex. A panic aborts the process, so poisoning needs no handling.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The pool of threads that actors run on.
 #[derive(Debug, Clone)]

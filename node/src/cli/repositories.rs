@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use clap::{Args, Subcommand};
-use roadstead_cluster::trash;
+use roadstead_cluster::metadata::level;
 use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
 use roadstead_proto::rpc::admin::{
     DeleteRepositoryRequest, DeletionProgress, GetClusterStatusRequest, GetIdentityRequest,
@@ -270,7 +270,7 @@ async fn purge_trash(node: &mut Node, output: Output, name: &str) -> Result<bool
         .map_err(|error| node.failed(&error))?
         .get_ref()
         .feature_level
-        < trash::LEVEL
+        < level::TRASH
     {
         return Ok(false);
     }

@@ -7,6 +7,7 @@ mod trimmer;
 use std::ops::Range;
 
 use prost::Message;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View, project_events};
 use roadstead_cluster::{CommandError, Error, Metadata, events, read};
 use roadstead_proto::rpc::metadata::SetTag;
@@ -146,7 +147,7 @@ pub(crate) async fn search_by(
     before: Option<u64>,
     limit: usize,
 ) -> Result<Page, Error> {
-    metadata.require_feature_level(events::LEVEL).await?;
+    metadata.require_feature_level(level::EVENTS).await?;
     let read = |view: &dyn View| {
         let (mut found, next) = window(view, project, before.unwrap_or(u64::MAX), limit)?;
         found.retain(&matches);
@@ -202,7 +203,7 @@ pub(crate) async fn tag_history(
     before: Option<u64>,
     limit: usize,
 ) -> Result<Page, Error> {
-    metadata.require_feature_level(events::LEVEL).await?;
+    metadata.require_feature_level(level::EVENTS).await?;
     let (repository, tag, before) = (
         repository.as_str(),
         tag.as_str(),

@@ -35,7 +35,7 @@ use self::index::Index;
 use self::metrics::Counters;
 use crate::base::conditions::Job;
 use crate::base::error::with_causes;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 /// Opens a blob's object in the store, or a range of it.
 pub(crate) type Source = Box<

@@ -20,7 +20,7 @@ use self::limits::PROJECTS_CACHED;
 use self::metrics::{Counters, Outcome};
 pub(crate) use self::rule::{Check, Condition, Rule, Rules, Vulnerabilities, parse};
 use crate::base::error::RegistryError;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 /// Parses each document once per change.
 #[derive(Debug)]

@@ -5,6 +5,7 @@ mod reference;
 
 use roadstead_cluster::image::{self, Deletion, Obstacle};
 use roadstead_cluster::metadata::View;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, read, trash};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -72,7 +73,7 @@ impl Plan {
                 "select from 1 to {IMAGES_MAX} images"
             )));
         }
-        metadata.require_feature_level(trash::LEVEL).await?;
+        metadata.require_feature_level(level::TRASH).await?;
         let mut digests = Vec::new();
         for version in versions {
             digests.push(version.resolve(metadata, repository).await?);

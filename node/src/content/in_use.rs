@@ -10,6 +10,7 @@ pub(crate) mod trashed;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::{IN_USE_IMAGES_MAX, IN_USE_SOURCES_MAX};
 use roadstead_cluster::metadata::{Table, View, keys};
 use roadstead_cluster::{FromOutcome, Metadata, in_use, milliseconds, unix_ms};
@@ -79,14 +80,14 @@ pub(crate) async fn find(
     metadata: &Metadata,
     name: &str,
 ) -> Result<Option<Source>, OperationError> {
-    metadata.require_feature_level(in_use::LEVEL).await?;
+    metadata.require_feature_level(level::IN_USE).await?;
     let row = metadata.read(|view| in_use::source(view, name)).await?;
     Ok(row.map(|row| describe(name.to_owned(), row)))
 }
 
 /// Returns all sources.
 pub(crate) async fn list(metadata: &Metadata) -> Result<Vec<Source>, OperationError> {
-    metadata.require_feature_level(in_use::LEVEL).await?;
+    metadata.require_feature_level(level::IN_USE).await?;
     let rows = metadata.read(|view| in_use::sources(view)).await?;
     Ok(rows
         .into_iter()
@@ -99,7 +100,7 @@ pub(crate) async fn images(
     metadata: &Metadata,
     name: String,
 ) -> Result<Vec<String>, OperationError> {
-    metadata.require_feature_level(in_use::LEVEL).await?;
+    metadata.require_feature_level(level::IN_USE).await?;
     let source = metadata.read(|view| in_use::source(view, &name)).await?;
     let (source, reader) = (source.ok_or_else(|| unknown(&name))?, metadata.clone());
     let query = move |view: &dyn View| {
@@ -271,7 +272,7 @@ impl Report {
             return Err(OperationError::Invalid(report::too_many()));
         }
 
-        let unread = if level >= in_use::DETAILS_LEVEL {
+        let unread = if level >= level::IN_USE_DETAILS {
             self.unread
         } else {
             Vec::new()

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::CURSORS_MAX;
 use roadstead_cluster::{Metadata, events};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -207,7 +208,7 @@ impl LeaderWorker for Dispatcher {
             self.unsaved_since.get_or_insert_with(Instant::now);
         }
         if let Some(since) = self.unsaved_since {
-            let is_batched = self.metadata.feature_level()? >= events::BATCH_LEVEL;
+            let is_batched = self.metadata.feature_level()? >= level::CURSOR_BATCHES;
             if since.elapsed() >= save_delay(self.waiters.len(), is_batched) {
                 self.save(is_batched).await?;
                 self.unsaved_since = None;

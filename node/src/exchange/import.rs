@@ -19,7 +19,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::StreamExt;
-use roadstead_cluster::metadata::import::{LEVEL, state};
+use roadstead_cluster::metadata::import::state;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, garbage};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{AdvanceImport, ReleaseImported};
@@ -115,7 +116,7 @@ impl Importer {
             ));
         }
         if !dry_run {
-            self.metadata().require_feature_level(LEVEL).await?;
+            self.metadata().require_feature_level(level::IMPORT).await?;
         }
         if import.phase() == Phase::None {
             import.prefix = Tree::locate(self.store()).await?.ok_or(Error::NoTree)?;

@@ -11,8 +11,8 @@ use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::{HttpRequest, HttpResponse};
 
 use super::limits::{REASON_PHRASE_BYTES_MAX, REASON_PHRASES_MAX};
+use crate::base::mutex::lock;
 use crate::base::remote_registry::sites::REFUSAL;
-use crate::base::runtime::lock;
 
 /// actix-web accepts only a static phrase, so each distinct one is kept until the process ends.
 static PHRASES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());

@@ -28,7 +28,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use roadstead_cluster::Metadata;
-use roadstead_cluster::resources::{LEVEL, Snapshot, TEAMS_LEVEL, needs_level_4};
+use roadstead_cluster::metadata::level;
+use roadstead_cluster::resources::{Snapshot, needs_level_4};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::resources::{
@@ -46,7 +47,6 @@ use self::plan::{Plan, Request};
 pub(crate) use self::queries::Summary;
 pub(crate) use self::settings::SettingsHandler;
 use crate::auth::{Authenticator, Principal};
-use crate::config::WebhookFormat;
 use crate::maintenance::repository_policy::Policies;
 
 /// What one kind of resource adds to the common steps of a change.
@@ -174,7 +174,7 @@ impl Resources {
         &self,
         principal: &Principal,
     ) -> Result<(Principal, Arc<Snapshot>), ResourceError> {
-        Box::pin(self.metadata.require_feature_level(LEVEL)).await?;
+        Box::pin(self.metadata.require_feature_level(level::RESOURCES)).await?;
         Box::pin(self.metadata.read(|_| Ok(()))).await?;
         let snapshot = self.metadata.resources()?;
         Ok((principal.with_resources(&snapshot), snapshot))
@@ -196,10 +196,10 @@ impl Resources {
             let Plan { changes, results } = tokio::task::spawn_blocking(planning).await??;
             let command = ChangeResources { revision, changes };
             if needs_level_4(&command) {
-                Box::pin(self.metadata.require_feature_level(TEAMS_LEVEL)).await?;
+                Box::pin(self.metadata.require_feature_level(level::TEAMS)).await?;
             }
             if command.changes.iter().any(settings::sets_format) {
-                Box::pin(self.metadata.require_feature_level(WebhookFormat::LEVEL)).await?;
+                Box::pin(self.metadata.require_feature_level(level::WEBHOOK_FORMATS)).await?;
             }
             if request.is_dry_run || command.changes.is_empty() {
                 return Ok(results);

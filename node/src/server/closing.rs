@@ -11,7 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 
 use super::limits::{CLOSE_TIMEOUT, RELEASE_TIMEOUT};
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::base::telemetry::Metrics;
 
 /// What a node has started that would outlive it. Clones share their state.

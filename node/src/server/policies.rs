@@ -1,5 +1,6 @@
 //! Starts the workers for repository policies.
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, policy};
 
 use super::{Environment, Stopped, start_error};
@@ -19,7 +20,7 @@ pub(super) async fn apply_first(config: &NodeConfig, metadata: &Metadata) -> Res
     let Some(path) = &config.policies.file else {
         return Ok(());
     };
-    let level = with_quorum(|| metadata.require_feature_level(policy::LEVEL)).await;
+    let level = with_quorum(|| metadata.require_feature_level(level::POLICIES)).await;
     level.map_err(|error| {
         Stopped::Start(format!(
             "remove policy.file until this is resolved: {error}"

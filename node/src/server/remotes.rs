@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use roadstead_cluster::{Metadata, events};
+use roadstead_cluster::Metadata;
+use roadstead_cluster::metadata::level;
 
 use super::{Environment, Stopped};
 use crate::base::error::with_causes;
@@ -42,7 +43,7 @@ pub(super) async fn register(config: &NodeConfig, metadata: &Metadata) -> Result
         (false, _) => "proxy",
     };
     let register = || async {
-        metadata.require_feature_level(events::LEVEL).await?;
+        metadata.require_feature_level(level::EVENTS).await?;
         replication::resume::hold_new(config, metadata).await?;
         replication::register(&config.replication, metadata).await
     };

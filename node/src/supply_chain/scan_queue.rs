@@ -10,6 +10,7 @@ pub(crate) mod protocol;
 mod referrers;
 mod secret;
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::scans::State;
 use roadstead_cluster::{Metadata, scans};
@@ -79,7 +80,7 @@ pub(crate) async fn retire(metadata: &Metadata, scanner: &str) -> Result<(), Ope
             "the scanner must be {names}"
         )));
     }
-    metadata.require_feature_level(scans::SHARED_LEVEL).await?;
+    metadata.require_feature_level(level::SHARED_SCANS).await?;
     let mut request = RequestScans {
         retired_scanner: scanner.to_owned(),
         sweeps: true,

@@ -7,7 +7,7 @@
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::{Buf, Bytes};
 use memmap2::MmapMut;
@@ -16,6 +16,7 @@ use rustix::io::Errno;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::limits::{DIRECT_BATCH_BYTES, DIRECT_UPLOADS_MAX};
+use crate::mutex::lock;
 
 /// The `statfs` types of ext4 and XFS. On network and FUSE file systems, each direct write would
 /// wait for a round trip, and copy-on-write file systems would skip compression.
@@ -47,7 +48,7 @@ impl Buffers {
 
     /// Returns an empty buffer, or `None` if no memory is available.
     pub(super) fn take(self: &Arc<Self>) -> Option<Buffer> {
-        let mut unused = self.unused.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unused = lock(&self.unused);
         // A mapping is page-aligned, as direct I/O requires.
         let memory = unused
             .pop()
@@ -103,8 +104,7 @@ impl Buffer {
 
     /// Returns the memory to the upload.
     pub(super) fn recycle(self) {
-        let unused = self.owner.unused.lock();
-        let mut unused = unused.unwrap_or_else(PoisonError::into_inner);
+        let mut unused = lock(&self.owner.unused);
         unused.push(self.memory);
     }
 }

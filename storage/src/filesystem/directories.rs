@@ -4,13 +4,14 @@ use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use roadstead_crash::{Point, point};
 use uuid::Uuid;
 
 use crate::error::{Error, Result};
 use crate::limits::KNOWN_DIRECTORIES_MAX;
+use crate::mutex::lock;
 
 /// The directories under the root that are known to be durable.
 #[derive(Debug)]
@@ -29,7 +30,7 @@ impl Directories {
 
     /// Ensures that the directory exists and will survive a power failure.
     pub(super) fn ensure(&self, directory: &Path) -> Result<()> {
-        if directory == self.root || self.durable().contains(directory) {
+        if directory == self.root || lock(&self.durable).contains(directory) {
             return Ok(());
         }
         let Some(parent) = directory.parent() else {
@@ -44,7 +45,7 @@ impl Directories {
             Err(error) => return Err(unavailable_if_missing("create directory", directory, error)),
         }
         sync(parent)?;
-        let mut durable = self.durable();
+        let mut durable = lock(&self.durable);
         if durable.len() >= KNOWN_DIRECTORIES_MAX {
             durable.clear();
         }
@@ -62,7 +63,7 @@ impl Directories {
         match create() {
             // A directory cached as durable may have been removed externally.
             Err(Error::Unavailable { .. }) if !directory.is_dir() => {
-                self.durable().clear();
+                lock(&self.durable).clear();
                 create()
             }
             result => result,
@@ -90,11 +91,6 @@ impl Directories {
         }
         point(Point::MarkerRenamed);
         sync(path.parent().unwrap_or(&self.root))
-    }
-
-    // Poisoning is harmless: every change to the set is a single step.
-    fn durable(&self) -> MutexGuard<'_, HashSet<PathBuf>> {
-        self.durable.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -157,11 +153,9 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let directories = Directories::new(root.path());
         for name in 0..KNOWN_DIRECTORIES_MAX {
-            directories
-                .durable()
-                .insert(root.path().join(name.to_string()));
+            lock(&directories.durable).insert(root.path().join(name.to_string()));
         }
         directories.ensure(&root.path().join("a")).unwrap();
-        assert_eq!(directories.durable().len(), 1);
+        assert_eq!(lock(&directories.durable).len(), 1);
     }
 }

@@ -5,12 +5,13 @@
 //! call may hold.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use tokio::time::{Instant, sleep_until};
 
 use crate::error::{Error, Result};
 use crate::limits::{DELETE_STALL_TIMEOUT, HANGING_DELETES_MAX};
+use crate::mutex::lock;
 
 /// The deletes in progress, including those whose callers have stopped waiting.
 #[derive(Debug, Default)]
@@ -97,11 +98,6 @@ pub(super) fn timed_out(directory: &Path) -> Error {
         subject: format!("delete in {}", directory.display()),
         source: format!("timed out after {seconds} s; check the disk or mount").into(),
     }
-}
-
-// Poisoning is harmless: every change to the value is a single step.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -26,6 +26,7 @@ use crate::limits::{
     BUFFER_BYTES_SPARE, BUFFER_BYTES_STEP, BUFFER_WAIT_TIME, GATHERS_MAX, PART_BYTES_MIN,
     SLOW_SHARE_DIVISOR,
 };
+use crate::mutex::lock;
 
 /// Bytes per semaphore permit. A semaphore cannot count the memory of a large machine in single
 /// bytes.
@@ -123,11 +124,10 @@ impl Budget {
 
     /// Evicts an empty idle buffer, or else the oldest cached tail. Returns `false` if there is none.
     fn evict_idle(&self) -> bool {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = lock(&self.kept);
         while let Some(oldest) = kept.pop_front() {
             let slot = oldest.upgrade();
-            let taken =
-                slot.and_then(|slot| slot.lock().unwrap_or_else(PoisonError::into_inner).take());
+            let taken = slot.and_then(|slot| lock(&slot).take());
             if taken.is_some() {
                 return true;
             }
@@ -308,7 +308,7 @@ impl Buffer {
         (self.slow, self.gather) = (None, None);
         let (budget, is_empty) = (Arc::clone(&self.budget), self.is_empty());
         let slot = Arc::new(Mutex::new(Some(self)));
-        let mut kept = budget.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = lock(&budget.kept);
         kept.retain(|other| other.strong_count() > 0);
         if is_empty {
             kept.push_front(Arc::downgrade(&slot));
@@ -348,7 +348,7 @@ impl Drop for Waiting {
 impl Idle {
     /// Returns the buffer, unless it was evicted.
     pub(super) fn take(self) -> Option<Buffer> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        lock(&self.0).take()
     }
 }
 

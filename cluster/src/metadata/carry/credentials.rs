@@ -6,6 +6,7 @@ use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::state::{Counter, Credential, Robot};
 
 use super::{Amendment, Later};
+use crate::metadata::level;
 use crate::metadata::limits::{ACCOUNTS_MAX, ROBOTS_MAX};
 use crate::metadata::resources::project_of;
 use crate::metadata::view::{Fault, View, ViewExt};
@@ -131,13 +132,12 @@ impl Amendment<'_> {
         let Some(mut row) = row else {
             return imported::store_robot(&mut self.state, name, None);
         };
-        row.previous
-            .take_if(|_| self.level < crate::resources::TEAMS_LEVEL);
-        if self.level < accounts::PROVENANCE_LEVEL {
+        row.previous.take_if(|_| self.level < level::TEAMS);
+        if self.level < level::PROVENANCE {
             (row.version, row.last_used_unix_ms) = (0, 0);
             (row.created_by, row.rotated_by) = Default::default();
         }
-        if self.level < imported::LEVEL {
+        if self.level < level::IMPORTED_CREDENTIALS {
             row.login.clear();
             // This level cannot store the flag, so the secret must stop working in another way.
             if std::mem::take(&mut row.is_disabled) {

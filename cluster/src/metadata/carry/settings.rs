@@ -8,6 +8,7 @@ use roadstead_proto::rpc::resources::{
 use roadstead_proto::rpc::state::Presence;
 
 use super::{Amendment, Later};
+use crate::metadata::level;
 use crate::metadata::refusal::done;
 use crate::metadata::view::{Fault, View, ViewExt};
 use crate::metadata::{imported, in_use, keys, policy, resources};
@@ -144,7 +145,7 @@ impl Amendment<'_> {
                 self.state
                     .put(&keys::in_use::used_by(&digest, &name), &Presence {});
             })?;
-            if self.level < in_use::DETAILS_LEVEL {
+            if self.level < level::IN_USE_DETAILS {
                 current.unread.clear();
             }
             self.state.put(&keys::in_use::source(&name), &current);
@@ -165,7 +166,7 @@ fn user(own: &mut User, entry: &Entry, current: Option<&Entry>, level: u64) -> V
         is_disabled |= current.is_disabled;
         if own.password_hash != current.password_hash {
             own.password_hash.clone_from(&current.password_hash);
-            if level >= resources::TEAMS_LEVEL {
+            if level >= level::TEAMS {
                 own.superseded_hash.clone_from(&current.superseded_hash);
             }
             carried.push(format!("the current password of user {name}"));

@@ -8,6 +8,7 @@ use roadstead_proto::rpc::metadata::{self as rpc, Command};
 use roadstead_proto::rpc::scans::{LeaseScan, Scan, Severity, Summary};
 
 use super::*;
+use crate::metadata::level;
 use crate::metadata::limits::SCANNER_SEEN_MS;
 use crate::metadata::view::Memory;
 use crate::metadata::{apply, invariant};
@@ -82,7 +83,7 @@ impl Cluster {
             severity: Severity::High,
             is_fixable: true,
         }));
-        let has_details = read::feature_level(&self.state).unwrap() >= scans::SHARED_LEVEL;
+        let has_details = read::feature_level(&self.state).unwrap() >= level::SHARED_SCANS;
         let verdict = Summary {
             kind: if has_details { scanner } else { "" }.into(),
             fingerprint: ids.concat().bytes().map(u64::from).sum(),

@@ -6,13 +6,12 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
 
 use super::check_image_deletion;
+use crate::metadata::level;
 use crate::metadata::limits::ROWS_PER_SCAN;
 use crate::metadata::refusal::refuse_with_details;
 use crate::metadata::retention::attached_to;
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, View, keys, read};
-
-const LEVEL: u64 = 3;
 
 /// How the artifact types of cosign and notation signatures begin.
 const SIGNATURE_TYPES: [&str; 3] = [
@@ -26,7 +25,7 @@ fn check_subject<V: View + ?Sized>(
     repository: &str,
     subject: &str,
 ) -> Result<Option<Response>, Fault> {
-    if read::feature_level(view)? < LEVEL {
+    if read::feature_level(view)? < level::IMMUTABLE_SIGNATURES {
         return Ok(None);
     }
     Ok(

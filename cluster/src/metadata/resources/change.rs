@@ -13,8 +13,9 @@ use roadstead_proto::rpc::resources::{
 use roadstead_proto::rpc::state::{AdminCall, Counter, Credential, Event, Robot, event};
 
 use super::{cursors, has_content, kind_name, kind_of, policies, project_of, robot_entry};
-use crate::metadata::apply::Moment;
+use crate::metadata::level;
 use crate::metadata::limits::{RESOURCE_BYTES_MAX, RESOURCE_CHANGES_MAX, ROBOTS_MAX};
+use crate::metadata::moment::Moment;
 use crate::metadata::refusal::{done, refuse};
 use crate::metadata::transaction::Transaction;
 use crate::metadata::view::{Fault, View, ViewExt};
@@ -204,7 +205,7 @@ fn store<V: View + ?Sized>(
             created_by: transaction.user.clone(),
             created_after_event: events::bounds(transaction)?.last,
             is_self_created: (change.kind() == Kind::Project
-                && crate::read::feature_level(transaction)? >= super::TEAMS_LEVEL)
+                && crate::read::feature_level(transaction)? >= level::TEAMS)
                 .then_some(change.requires_empty),
             ..Entry::default()
         },

@@ -6,8 +6,8 @@
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Change, Entry, Kind};
 
-use crate::metadata::apply::Moment;
 use crate::metadata::limits::CURSORS_MAX;
+use crate::metadata::moment::Moment;
 use crate::metadata::transaction::Transaction;
 use crate::metadata::view::{Fault, View, ViewExt};
 use crate::metadata::{deliveries, events, keys};

@@ -5,8 +5,8 @@ use roadstead_proto::rpc::policy::{Policy, Quota, StoredPolicy};
 use roadstead_proto::rpc::resources::Project;
 
 use super::is_within;
-use crate::metadata::apply::Moment;
 use crate::metadata::keys::resources as keys;
+use crate::metadata::moment::Moment;
 use crate::metadata::transaction::Transaction;
 use crate::metadata::usage::{self, prefixes_of};
 use crate::metadata::view::{Fault, View, ViewExt, for_each};

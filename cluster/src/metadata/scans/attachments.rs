@@ -5,8 +5,8 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::state::Manifest;
 use roadstead_proto::rpc::state::trash_record::Cause;
 
-use crate::metadata::apply::Moment;
 use crate::metadata::limits::ROWS_PER_SCAN;
+use crate::metadata::moment::Moment;
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, Transaction, View, deletion, keys, manifest, read, trash};
 

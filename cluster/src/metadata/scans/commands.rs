@@ -11,11 +11,11 @@ use roadstead_proto::rpc::scans::{
 
 use super::queue::{Change, LEASED, begin_generation, first, lane_of};
 use super::{attachments, leased, newest_unix_ms, notice, scan, status, verdicts};
-use crate::metadata::apply::Moment;
 use crate::metadata::limits::{
     SCAN_EXPIRIES_PER_LEASE, SCAN_LOST_LEASES_MAX, SCAN_PLATFORMS_MAX, SCAN_POSTPONED_MAX_MS,
     SCAN_RETRY_MAX_MS, SCAN_RETRY_MIN_MS, SCANNER_SEEN_MS, SCANNERS_MAX,
 };
+use crate::metadata::moment::Moment;
 use crate::metadata::refusal::{done, refuse, respond};
 use crate::metadata::{Fault, Transaction, View};
 
@@ -67,7 +67,7 @@ fn lanes(request: &LeaseScan, priorities: usize) -> impl Iterator<Item = usize> 
         .flat_map(move |priority| [lane_of(0, priority), lane_of(own, priority)])
 }
 
-/// Returns whether a result has fields of [`super::SHARED_LEVEL`].
+/// Returns whether a result has fields of [`level::SHARED_SCANS`].
 pub(in crate::metadata) fn has_details(finish: &FinishScan) -> bool {
     finish.is_postponed
         || matches!(&finish.verdict, Some(Verdict::Summary(it)) if !it.kind.is_empty())

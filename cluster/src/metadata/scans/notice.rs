@@ -6,7 +6,8 @@ use roadstead_proto::rpc::metadata::PutManifest;
 use roadstead_proto::rpc::scans::Scan;
 use roadstead_proto::rpc::state::Notice;
 
-use super::{SHARED_LEVEL, platforms, scan, status, union, verdicts, with_indexes};
+use super::{platforms, scan, status, union, verdicts, with_indexes};
+use crate::metadata::level;
 use crate::metadata::limits::SCAN_NOTICE_ITEMS_MAX;
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, Transaction, View, keys, notices, read};
@@ -19,7 +20,7 @@ pub(super) fn finished<V: View + ?Sized>(
     row: &Scan,
 ) -> Result<(), Fault> {
     let mut notice = describe(repository, digest, row);
-    if read::feature_level(transaction)? >= SHARED_LEVEL {
+    if read::feature_level(transaction)? >= level::SHARED_SCANS {
         let (manifests, mut tags) = (with_indexes(transaction, repository, digest)?, Vec::new());
         for manifest in manifests.iter().take(SCAN_NOTICE_ITEMS_MAX) {
             let prefix = keys::tags_of(repository, manifest);
@@ -45,7 +46,7 @@ pub(in crate::metadata) fn pushed<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     put: &PutManifest,
 ) -> Result<(), Fault> {
-    if status(transaction)?.is_none() || read::feature_level(transaction)? < SHARED_LEVEL {
+    if status(transaction)?.is_none() || read::feature_level(transaction)? < level::SHARED_SCANS {
         return Ok(());
     }
     let platforms = platforms(transaction, &put.repository, &put.digest)?;

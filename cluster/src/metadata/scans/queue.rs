@@ -5,18 +5,19 @@ use roadstead_proto::rpc::scans::{Job, Lane, Priority, Queue, Scan};
 use roadstead_proto::rpc::state::{Counter, Manifest, Presence};
 
 use super::scannable::{Class, classify_at, classify_stored_at};
-use super::{SCANNERS, SHARED_LEVEL, State, revision, scan, status, verdicts, workloads};
-use crate::metadata::apply::Moment;
+use super::{SCANNERS, State, revision, scan, status, verdicts, workloads};
 use crate::metadata::keys::{self as all, Prefix, Table, scans as keys};
-use crate::metadata::level::step_limit;
+use crate::metadata::level;
 use crate::metadata::limits::{ROWS_PER_SCAN, SCAN_SWEEP_BYTES};
+use crate::metadata::moment::Moment;
+use crate::metadata::read::step_limit;
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, Transaction, View, read};
 
 /// The lane of leased jobs, which follows those of the priorities.
 pub(super) const LEASED: usize = Priority::Rescan as usize + 1;
 
-/// The number of lanes from [`SHARED_LEVEL`].
+/// The number of lanes from [`level::SHARED_SCANS`].
 const LANES: usize = LEASED + 1 + SCANNERS.len() * LEASED;
 
 pub(super) fn lane(job: &Job) -> usize {
@@ -105,7 +106,7 @@ impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
         mut queue: Queue,
     ) -> Result<Self, Fault> {
         let level = read::feature_level(transaction)?;
-        if level >= SHARED_LEVEL {
+        if level >= level::SHARED_SCANS {
             queue.lanes.resize(LANES, Lane::default());
         }
         Ok(Self {
@@ -136,9 +137,9 @@ impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
         Self::new(transaction, moment, queue)
     }
 
-    /// Returns whether the cluster has reached [`SHARED_LEVEL`].
+    /// Returns whether the cluster has reached [`level::SHARED_SCANS`].
     pub(super) fn is_shared(&self) -> bool {
-        self.level >= SHARED_LEVEL
+        self.level >= level::SHARED_SCANS
     }
 
     /// Makes every image due, whatever the database of its verdict.
@@ -338,7 +339,7 @@ impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
     }
 }
 
-/// Has every image scanned again, because its verdict lacks what [`SHARED_LEVEL`] records.
+/// Has every image scanned again, because its verdict lacks what [`level::SHARED_SCANS`] records.
 pub(in crate::metadata) fn raised<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,

@@ -9,7 +9,7 @@ use roadstead_proto::Manifest;
 use roadstead_proto::manifest::Content;
 use roadstead_proto::media_type::{DOCKER_MANIFEST, DOCKER_MANIFEST_LIST, OCI_IMAGE_INDEX};
 
-use super::SHARED_LEVEL;
+use crate::metadata::level;
 use crate::metadata::{Fault, View, read};
 
 /// Docker accepts these config types in any letter case, also when a dot and more text follow.
@@ -22,7 +22,7 @@ const DOCKER_PREFIXES: [&str; 6] = [
     "",
 ];
 
-/// The config types that `apply` takes for those of an image below [`SHARED_LEVEL`].
+/// The config types that `apply` takes for those of an image below [`level::SHARED_SCANS`].
 const IMAGE_CONFIGS: [&str; 6] = [
     "application/vnd.oci.image.config.v1+json",
     "application/vnd.docker.container.image.v1+json",
@@ -76,7 +76,7 @@ pub fn is_layer_type(media_type: &str) -> bool {
 }
 
 fn is_image_config(level: u64, media_type: &str) -> bool {
-    if level < SHARED_LEVEL {
+    if level < level::SHARED_SCANS {
         return IMAGE_CONFIGS.contains(&media_type);
     }
     let lower = media_type.to_ascii_lowercase();
@@ -89,7 +89,7 @@ fn is_image_config(level: u64, media_type: &str) -> bool {
 
 /// Sorts a manifest by its descriptors.
 pub fn classify(media_type: &str, body: &[u8]) -> Class {
-    classify_at(SHARED_LEVEL, media_type, body)
+    classify_at(level::SHARED_SCANS, media_type, body)
 }
 
 /// Like [`classify`], by the rules that `apply` follows at a feature level.
@@ -104,7 +104,7 @@ pub(super) fn classify_at(level: u64, media_type: &str, body: &[u8]) -> Class {
     let types = || layers.iter().map(|it| it.media_type.as_str());
     let is_present = |part: &str| types().any(|it| it.contains(part));
     let unscannable = UNSCANNABLE_LAYERS.iter().find(|it| is_present(it.0));
-    if let Some((_, reason)) = unscannable.filter(|_| level >= SHARED_LEVEL) {
+    if let Some((_, reason)) = unscannable.filter(|_| level >= level::SHARED_SCANS) {
         Class::Unscannable(reason)
     } else if media_type == DOCKER_MANIFEST || is_image_config(level, config.media_type.as_str()) {
         Class::Image
@@ -121,7 +121,7 @@ pub(super) fn classify_stored<V: View + ?Sized>(
     repository: &str,
     digest: &str,
 ) -> Result<Class, Fault> {
-    classify_stored_at(SHARED_LEVEL, view, repository, digest)
+    classify_stored_at(level::SHARED_SCANS, view, repository, digest)
 }
 
 pub(super) fn classify_stored_at<V: View + ?Sized>(

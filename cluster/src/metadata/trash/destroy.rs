@@ -6,12 +6,12 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{ExpireTrash, PurgeTrash, Response, TrashChanged};
 
 use super::{at_ms, period_ms, rows};
-use crate::metadata::apply::Moment;
 use crate::metadata::events::{PURGE_CONTENT, repository_call};
 use crate::metadata::hold::unlink;
 use crate::metadata::keys::{self as live, trash as keys};
-use crate::metadata::level::step_limit;
 use crate::metadata::limits::TRASH_ROWS_PER_STEP;
+use crate::metadata::moment::Moment;
+use crate::metadata::read::step_limit;
 use crate::metadata::refusal::respond;
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, Transaction, View, read, removed};

@@ -6,10 +6,10 @@ use roadstead_proto::rpc::state::{Counter, TrashRecord};
 
 use super::read::{self as trash, Unit};
 use super::{at_ms, rows};
-use crate::metadata::apply::Moment;
 use crate::metadata::keys::trash as keys;
-use crate::metadata::level::step_limit;
 use crate::metadata::limits::TRASH_ROWS_PER_STEP;
+use crate::metadata::moment::Moment;
+use crate::metadata::read::step_limit;
 use crate::metadata::refusal::respond;
 use crate::metadata::transaction::Transaction;
 use crate::metadata::view::ViewExt;

@@ -11,10 +11,10 @@ use roadstead_proto::rpc::state::{Activity, Manifest, Tag, TrashedManifest};
 
 use super::read::{self as trash, Unit};
 use super::rows;
-use crate::metadata::apply::Moment;
 use crate::metadata::keys::{self as live, trash as keys};
-use crate::metadata::level::step_limit;
 use crate::metadata::limits::TRASH_ROWS_PER_STEP;
+use crate::metadata::moment::Moment;
+use crate::metadata::read::step_limit;
 use crate::metadata::refusal::{refuse, refuse_with_details, respond};
 use crate::metadata::view::ViewExt;
 use crate::metadata::{

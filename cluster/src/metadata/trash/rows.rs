@@ -5,9 +5,9 @@ use roadstead_proto::rpc::state::{
 };
 
 use super::at_ms;
-use crate::metadata::apply::Moment;
 use crate::metadata::hold::release_blob;
 use crate::metadata::keys::{self as live, trash as keys};
+use crate::metadata::moment::Moment;
 use crate::metadata::read::linked_blob;
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, Transaction, View, activity, usage};

@@ -5,8 +5,8 @@
 use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::state::UsageBackfill;
 
-use crate::metadata::apply::Moment;
 use crate::metadata::limits::ROWS_PER_BACKFILL_STEP;
+use crate::metadata::moment::Moment;
 use crate::metadata::refusal::done;
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, Table, Transaction, View, activity, keys};

@@ -7,13 +7,11 @@ use roadstead_proto::rpc::metadata::{QuotaExcess, Response};
 use roadstead_proto::rpc::state::PrefixUsage;
 
 use super::{Share, prefix, prefixes_of, share_under};
+use crate::metadata::level;
 use crate::metadata::limits::{PENDING_QUOTA_FACTOR, QUOTA_MANIFEST_BYTES, QUOTA_MANIFEST_DIVISOR};
 use crate::metadata::refusal::refuse_quota;
 use crate::metadata::view::{Fault, View, ViewExt};
 use crate::metadata::{keys, read};
-
-/// The feature level from which pending blobs and manifests have their own limits.
-const LEVEL: u64 = 4;
 
 /// Returns the prefixes of a repository that have a quota.
 fn limited<'r, V: View + ?Sized>(
@@ -33,7 +31,8 @@ pub(in crate::metadata) fn is_detailed<V: View + ?Sized>(
     view: &V,
     repository: &str,
 ) -> Result<bool, Fault> {
-    Ok(!limited(view, repository)?.is_empty() && read::feature_level(view)? >= LEVEL)
+    Ok(!limited(view, repository)?.is_empty()
+        && read::feature_level(view)? >= level::QUOTA_ALLOWANCES)
 }
 
 fn excess(
@@ -164,7 +163,7 @@ pub(in crate::metadata) fn check_manifest<V: View + ?Sized>(
             .clamp(QUOTA_MANIFEST_BYTES.0, QUOTA_MANIFEST_BYTES.1)
             .max(row.limit() / QUOTA_MANIFEST_DIVISOR);
         if let Some(excess) = excess(name, row.manifest_bytes, limit, size)
-            && read::feature_level(view)? >= LEVEL
+            && read::feature_level(view)? >= level::QUOTA_ALLOWANCES
         {
             return refusal(
                 view,

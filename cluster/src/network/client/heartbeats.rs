@@ -2,8 +2,6 @@
 //!
 //! Every read barrier causes a heartbeat, and a new call costs several times as much as a message.
 
-use std::sync::PoisonError;
-
 use futures::{StreamExt, stream};
 use openraft::AnyError;
 use openraft::errors::{RPCError, Unreachable};
@@ -18,6 +16,7 @@ use tonic::transport::Channel;
 
 use super::{Client, Lane, unreachable};
 use crate::consensus::TypeConfig;
+use crate::mutex::lock;
 use crate::network::wire;
 
 #[cfg(test)]
@@ -41,11 +40,7 @@ impl Client {
         self.check_excluded()?;
         let (term, message) = (request.vote.leader_id.term, wire::append(&request));
         let acknowledged = self.local.followers.acknowledged(self.to.node, term);
-        let open = || {
-            self.heartbeats
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-        };
+        let open = || lock(&self.heartbeats);
         let kept = open().take();
         let exchange = async {
             // The follower may have ended the call since the last heartbeat.

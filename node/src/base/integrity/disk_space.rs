@@ -8,7 +8,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 
 use rustix::fs::statvfs;
@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 use super::limits::SPACE_CHECK_INTERVAL;
 pub use crate::base::error::FreeSpace;
 use crate::base::error::RegistryError;
+use crate::base::mutex::lock;
 use crate::config::Reserve;
 
 pub use crate::compat::renamed::disk_space::{CopyRoom, Room};
@@ -78,7 +79,7 @@ impl CopyReservation {
         loop {
             // Subscribe before checking, so that no update is missed.
             let updated = self.space.usage.updated.notified();
-            if let Err(error) = check_blobs(&self.space.usage.filesystems(), 0) {
+            if let Err(error) = check_blobs(&lock(&self.space.usage.filesystems), 0) {
                 return error;
             }
             updated.await;
@@ -129,7 +130,7 @@ impl Space {
                 while ended.recv_timeout(SPACE_CHECK_INTERVAL)
                     == Err(mpsc::RecvTimeoutError::Timeout)
                 {
-                    let previous = found.filesystems().clone();
+                    let previous = lock(&found.filesystems).clone();
                     found.set(measure(&previous));
                 }
             })?;
@@ -147,9 +148,7 @@ impl Space {
         if !self.usage.is_low.load(Ordering::Relaxed) {
             return Ok(());
         }
-        match self
-            .usage
-            .filesystems()
+        match lock(&self.usage.filesystems)
             .iter()
             .find(|filesystem| filesystem.is_low())
         {
@@ -164,7 +163,7 @@ impl Space {
     /// # Errors
     /// See [`Self::check`].
     pub fn set_aside(&self, bytes: u64) -> Result<CopyReservation, RegistryError> {
-        let (filesystems, copying) = (self.usage.filesystems(), &self.usage.copying);
+        let (filesystems, copying) = (lock(&self.usage.filesystems), &self.usage.copying);
         if bytes > 0 {
             let others = copying.load(Ordering::Relaxed);
             check_blobs(&filesystems, others.saturating_add(bytes))?;
@@ -178,7 +177,7 @@ impl Space {
 
     /// Returns the disk of the blobs, if it is local and is not also the metadata disk.
     pub(crate) fn blob_disk(&self) -> Option<FreeSpace> {
-        let filesystems = self.usage.filesystems();
+        let filesystems = lock(&self.usage.filesystems);
         let is_separate = filesystems.iter().any(|it| !it.has_blobs);
         filesystems
             .iter()
@@ -192,20 +191,14 @@ impl Space {
         let is_match = |filesystem: &FreeSpace| {
             filesystem.is_low() && filesystem.directory == directory && filesystem.free >= free_min
         };
-        self.usage.filesystems().iter().any(is_match)
+        lock(&self.usage.filesystems).iter().any(is_match)
     }
 }
 
 impl Usage {
-    fn filesystems(&self) -> MutexGuard<'_, Vec<FreeSpace>> {
-        self.filesystems
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Stores new measurements, and logs when a shortage begins or ends.
     fn set(&self, found: Vec<FreeSpace>) {
-        let mut filesystems = self.filesystems();
+        let mut filesystems = lock(&self.filesystems);
         let low = found.iter().find(|filesystem| filesystem.is_low());
         let was_low = self.is_low.swap(low.is_some(), Ordering::Relaxed);
         match (low, was_low) {

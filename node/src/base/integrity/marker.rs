@@ -7,7 +7,7 @@
 //! A marker with a higher incarnation is different: it proves that the cluster was restored
 //! elsewhere, so this node serves nothing until it sees its own marker again.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use roadstead_cluster::{Metadata, read};
 use roadstead_proto::rpc::state::Settings;
@@ -15,6 +15,7 @@ use roadstead_storage::{BlobStore, Marker};
 use uuid::Uuid;
 
 use crate::base::error::{RegistryError, with_causes};
+use crate::base::mutex::lock;
 
 /// Checks the store's marker and keeps the resulting alarm. Clones share the alarm.
 #[derive(Debug, Clone)]
@@ -97,7 +98,7 @@ impl StoreGuard {
     pub async fn recheck(&self) -> Result<Settings, GuardError> {
         let settings = self.metadata.settings().await?;
         let own = Uuid::try_parse(&settings.cluster_id).ok();
-        let recheck = self.lock_alarm().begin();
+        let recheck = lock(&self.alarm).begin();
         let was_superseded = self.metadata.check_owner().is_err();
         let found = match self.store.read_marker().await {
             Ok(found) => found,
@@ -119,7 +120,7 @@ impl StoreGuard {
                 cluster_id,
                 incarnation,
             }) if Some(cluster_id) == own && incarnation == settings.incarnation => {
-                if self.lock_alarm().end(recheck, None) {
+                if lock(&self.alarm).end(recheck, None) {
                     tracing::info!("store marker restored; accepting pushes");
                 }
                 // A later check may have found a different marker meanwhile.
@@ -183,11 +184,7 @@ impl StoreGuard {
 
     /// Returns the reason for the alarm, if it is raised.
     pub fn alarm(&self) -> Option<String> {
-        self.lock_alarm().reason.clone()
-    }
-
-    fn lock_alarm(&self) -> MutexGuard<'_, Alarm> {
-        self.alarm.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.alarm).reason.clone()
     }
 
     /// Checks that the store may be written to, according to the latest marker check.
@@ -200,7 +197,7 @@ impl StoreGuard {
     }
 
     fn raise_alarm(&self, recheck: u64, reason: String) -> GuardError {
-        if self.lock_alarm().end(recheck, Some(&reason)) {
+        if lock(&self.alarm).end(recheck, Some(&reason)) {
             tracing::error!(
                 "{reason}; pushes and garbage collection are suspended until the marker is \
                  restored"

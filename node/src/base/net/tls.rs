@@ -22,7 +22,7 @@ use self::acme::Issuer;
 use self::certificate::Certificate;
 pub(crate) use self::clients::PeerIdentity;
 use crate::base::conditions::Found;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::config::{CertificateSource, HttpTls};
 
 const REGISTRY_CERTIFICATE: &str = "http.tls.certificate";

@@ -26,7 +26,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::withdrawal::Withdrawal;
 use crate::base::error::Source;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 const CLIENT: &str = "roadstead-client";
 

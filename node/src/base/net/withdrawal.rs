@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 /// How long a withdrawal lasts after the last request for it. Requests are a second apart.
 const LEASE: Duration = Duration::from_secs(5);

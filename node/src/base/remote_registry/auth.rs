@@ -14,7 +14,7 @@ use super::Error;
 use super::credentials::Credentials;
 use super::limits::TOKENS_MAX;
 use super::tokens::{Token, challenge, endpoint, is_trusted, parameter, untrusted};
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::config::{Login, Remote};
 
 #[derive(Clone)]

@@ -5,7 +5,7 @@ use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use super::transport::Call;
 use super::{Client, Error};
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 impl Client {
     /// Sends a `HEAD`, and repeats it as a `GET` if it fails. Nexus can return 404 only for `HEAD`.

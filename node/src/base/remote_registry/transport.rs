@@ -16,7 +16,7 @@ use super::limits::{
 use super::response::{is_denial, location, successful};
 use super::tokens::challenge;
 use super::{Client, Error};
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 /// A request that can be sent repeatedly.
 pub(super) struct Call {

@@ -20,7 +20,7 @@ use super::response::{header, location, successful};
 use super::transport::Call;
 use super::{Client, Error};
 use crate::base::error::Source;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 const BINARY: &str = "application/octet-stream";
 

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use prometheus_client::collector::Collector;
@@ -25,6 +25,7 @@ use prometheus_client::registry::{Metric, Registry};
 use roadstead_storage::{Action, Observer, Outcome};
 
 use super::Dropped;
+use crate::base::mutex::lock;
 use latency::Latency;
 use process::Process;
 
@@ -592,8 +593,4 @@ impl Scrape<'_> {
         let help = format!("{help}.");
         metric.encode(self.0.encode_descriptor(name, &help, None, kind)?)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -11,6 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::limits::{LOG_BATCH_BYTES, LOG_BATCH_DELAY, LOG_PENDING_BYTES_MAX, LOG_STREAM_PAUSE};
+use crate::base::mutex::lock;
 
 #[cfg(test)]
 pub(super) mod tests;
@@ -161,7 +162,7 @@ impl State {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Runs the writer thread's loop.

@@ -10,7 +10,7 @@ use std::io;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
-use roadstead_cluster::activity::ORIGIN_TIMES_LEVEL;
+use roadstead_cluster::metadata::level;
 use roadstead_proto::{RepositoryName, Tag};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, sleep};
@@ -82,9 +82,10 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     let (target, is_check) = (Target(node), step.is_check);
     let here = here::read(node).await?;
-    if !is_check && target.feature_level().await? < ORIGIN_TIMES_LEVEL {
+    if !is_check && target.feature_level().await? < level::ORIGIN_TIMES {
         return Err(CliError::refused(format!(
-            "keeping Harbor's pull times needs feature level {ORIGIN_TIMES_LEVEL}; upgrade every node and run `roadstead cluster raise-feature-level {ORIGIN_TIMES_LEVEL}`"
+            "keeping Harbor's pull times needs feature level {0}; upgrade every node and run `roadstead cluster raise-feature-level {0}`",
+            level::ORIGIN_TIMES
         )));
     }
     let source = source::client(&harbor.account).map_err(CliError::general)?;

@@ -17,9 +17,6 @@ pub(crate) enum WebhookFormat {
 }
 
 impl WebhookFormat {
-    /// The feature level from which a resource can have a format. Older nodes reject the key.
-    pub(crate) const LEVEL: u64 = 4;
-
     pub(crate) fn named(name: &str) -> Option<Self> {
         Some(match name {
             "distribution" => Self::Distribution,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use roadstead_cluster::metadata::View;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::EVENTS_PER_TRIM;
 use roadstead_cluster::{Metadata, events, milliseconds};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -100,7 +101,7 @@ impl LeaderWorker for Trimmer {
     }
 
     async fn step(&mut self) -> Result<Duration, Source> {
-        let has_more = if self.metadata.feature_level()? < events::EVICTION_LEVEL {
+        let has_more = if self.metadata.feature_level()? < level::EVENT_EVICTION {
             self.trim(self.limits.entries_max.into()).await?
         } else {
             self.trim(u64::MAX).await? || self.evict().await?

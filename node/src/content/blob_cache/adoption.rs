@@ -12,7 +12,7 @@ use super::fill::{Progress, Stop};
 use super::limits::COPY_BYTES;
 use super::{Cache, Object};
 use crate::base::download_spool::read_chunk;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 enum Entry {
     /// The spool file itself has become the entry.

@@ -20,7 +20,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::limits::{DISK_TASKS_MAX, DISK_TIMEOUT, HEADROOM_BYTES_MAX};
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::config::blob_cache::BlobCache as Settings;
 
 /// The start of the name of a file that is being filled.

@@ -20,7 +20,7 @@ use super::index::Index;
 use super::limits::{RANGE_AHEAD_BYTES_MAX, RANGE_AHEAD_FACTOR, VERIFY_BYTES, WRITE_CHUNKS_MAX};
 use super::{Cache, Object};
 use crate::base::download_spool::read_chunk;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 #[derive(Clone)]
 pub(super) enum Progress {

@@ -12,7 +12,7 @@ use roadstead_cluster::metadata::{View, keys};
 use super::disk::{Disk, digest_in, name_of};
 use super::limits::{UPKEEP_ENTRIES, UPKEEP_INTERVAL};
 use super::{Cache, Object};
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::base::runtime::polling::next_poll;
 
 impl Cache {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::resources::Snapshot;
 use roadstead_cluster::trash::{self, Use};
 use roadstead_cluster::{CommandError, Error, Metadata, RequestContext, events, in_use, read};
@@ -200,7 +201,7 @@ fn describe(kept: &[Used], level: u64, resources: &Snapshot) -> Found {
         if used.how.was_automatic {
             cause += "; it cannot return while it exceeds a quota, has a damaged blob, or the registry is read-only or unverified";
         }
-        if level < in_use::DETAILS_LEVEL {
+        if level < level::IN_USE_DETAILS {
             cause +=
                 "; once it is due, nothing in the trash expires until you raise the feature level";
         }
@@ -212,7 +213,7 @@ fn describe(kept: &[Used], level: u64, resources: &Snapshot) -> Found {
         let project = resources
             .projects_of(&entry.repository)
             .next()
-            .filter(|_| level >= in_use::DETAILS_LEVEL);
+            .filter(|_| level >= level::IN_USE_DETAILS);
         condition.project = project.map_or("", |it| it.0.name()).to_owned();
     }
     found

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::{Error, Metadata, activity, milliseconds, unix_ms};
@@ -11,7 +12,7 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{BlobPull, RecordPulls};
 
 use super::limits::{PULLS_PENDING_MAX, PULLS_PER_COMMAND};
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 /// How long to keep each blob, in milliseconds, by `repository@digest`. Losing a pull is harmless,
 /// because the cache can fetch the blob again.
@@ -30,7 +31,7 @@ impl BlobPulls {
     /// Writes the pending pulls, except where one was recorded within `resolution_ms`.
     pub(super) async fn flush(&self, metadata: &Metadata, resolution_ms: u64) -> Result<(), Error> {
         let taken = Vec::from_iter(std::mem::take(&mut *lock(&self.0)));
-        if taken.is_empty() || metadata.feature_level()? < activity::BLOB_LEVEL {
+        if taken.is_empty() || metadata.feature_level()? < level::BLOB_PULLS {
             return Ok(());
         }
         let required_ms = metadata.read_local(|view| activity::resolution_ms(view))?;

@@ -1,9 +1,9 @@
 //! Operations on manifests and tags: pull, push and delete.
 
 use bytes::Bytes;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{View, removed};
-use roadstead_cluster::retention::PUSH_TIME_LEVEL;
-use roadstead_cluster::{CommandError, Seen, events, expect_outcome, read, trash};
+use roadstead_cluster::{CommandError, Seen, expect_outcome, read};
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Content, DeleteManifest, DeleteTag, PutManifest};
 use roadstead_proto::rpc::state::trash_record::Cause;
@@ -155,7 +155,7 @@ impl Registry {
         digest: &str,
     ) -> Result<Option<u64>, RegistryError> {
         let level = self.metadata.feature_level();
-        if level.map_err(RegistryError::metadata)? < events::LEVEL {
+        if level.map_err(RegistryError::metadata)? < level::EVENTS {
             return Ok(None);
         }
         let row = self
@@ -191,7 +191,7 @@ impl Registry {
             .metadata
             .feature_level()
             .map_err(RegistryError::metadata)?;
-        let cause = if level >= trash::LEVEL {
+        let cause = if level >= level::TRASH {
             cause.into()
         } else {
             0
@@ -292,8 +292,8 @@ impl Push<'_> {
                     .metadata
                     .feature_level()
                     .map_err(RegistryError::metadata)?;
-                put.replica_unix_ms = (level >= events::LEVEL).then_some(times.tag);
-                if level >= PUSH_TIME_LEVEL {
+                put.replica_unix_ms = (level >= level::EVENTS).then_some(times.tag);
+                if level >= level::PUSH_TIMES {
                     put.origin_unix_ms = times.push.unwrap_or(0);
                 }
             }

@@ -3,17 +3,19 @@
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View, untagged_age_ms};
-use roadstead_cluster::{Error, Metadata, activity, milliseconds, policy, read};
+use roadstead_cluster::{Error, Metadata, activity, milliseconds, read};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ManifestName, RecordPulls, RenewHold};
 
 use super::blob_pulls::BlobPulls;
 use super::limits::{PULLS_FLUSH_INTERVAL, PULLS_PENDING_MAX, PULLS_PER_COMMAND};
 use crate::base::conditions::Job;
+use crate::base::mutex::lock;
 use crate::base::runtime::polling::next_poll;
 
 /// The pulls of this node that are not yet in the metadata.
@@ -53,14 +55,10 @@ impl Pulls {
         }
     }
 
-    fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records that a client pulled a manifest.
     pub(crate) fn record(&self, repository: &str, digest: &str) {
         let manifest = [repository, digest].join("@");
-        self.pending().insert(manifest);
+        lock(&self.pending).insert(manifest);
     }
 
     /// Refreshes recorded times at least this often, even if retention does not need it.
@@ -92,16 +90,16 @@ impl Pulls {
     }
 
     async fn flush_manifests(&self, metadata: &Metadata) -> Result<(), Error> {
-        let taken = std::mem::take(&mut *self.pending());
+        let taken = std::mem::take(&mut *lock(&self.pending));
         if taken.manifests.is_empty() {
             return Ok(());
-        } else if metadata.feature_level()? < policy::LEVEL {
+        } else if metadata.feature_level()? < level::POLICIES {
             return renew_untagged(metadata, taken.manifests).await;
         }
         let manifests = Vec::from_iter(taken.manifests);
         let written = self.write(metadata, &manifests, taken.has_overflowed).await;
         if written.is_err() {
-            let mut pending = self.pending();
+            let mut pending = lock(&self.pending);
             pending.has_overflowed |= taken.has_overflowed;
             for manifest in manifests {
                 pending.insert(manifest);

@@ -1,8 +1,9 @@
 //! The queries that replication makes about this site's images.
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::REMOVED_EVENTS_SEARCHED;
 use roadstead_cluster::metadata::{Fault, View};
-use roadstead_cluster::retention::{self, PUSH_TIME_LEVEL};
+use roadstead_cluster::retention;
 use roadstead_cluster::{activity, events, image, policy, read, scans};
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::{Algorithm, Digest, Reference, RepositoryName, Tag};
@@ -48,7 +49,7 @@ pub(crate) fn head(
             .filter(|_| !manifest.is_cached)
             .and_then(retention::push_time),
         is_cached: manifest.is_cached,
-        stores_push_time: level >= PUSH_TIME_LEVEL,
+        stores_push_time: level >= level::PUSH_TIMES,
         pulled,
         pulled_until: match pulled {
             0 => 0,
@@ -56,7 +57,7 @@ pub(crate) fn head(
         },
         is_replica: match &tag {
             Some(tag) => Some(tag.is_replica),
-            None => (level >= PUSH_TIME_LEVEL).then_some(manifest.is_replica),
+            None => (level >= level::PUSH_TIMES).then_some(manifest.is_replica),
         },
         is_needed: holds.by_tag || holds.by_index || holds.by_platform || holds.by_use,
         is_protected: holds.by_use,
@@ -71,7 +72,7 @@ pub(crate) fn head(
     };
     let mut head = Head::new(digest, &manifest.media_type, None);
     // At feature level 1, a replicated tag has only the time of its arrival.
-    if level >= events::LEVEL {
+    if level >= level::EVENTS {
         head.tag_time = tag.map(|tag| tag.updated_at_unix_ms);
         head.state = Some(Box::new(state));
     }

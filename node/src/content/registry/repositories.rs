@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use roadstead_cluster::{Metadata, garbage, read, trash};
+use roadstead_cluster::metadata::level;
+use roadstead_cluster::{Metadata, garbage, read};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -70,7 +71,7 @@ impl Deletion {
             let repository = name.to_string();
             // Below that level, every deletion skips the trash.
             let purge =
-                purge && metadata.feature_level().map_err(RegistryError::metadata)? >= trash::LEVEL;
+                purge && metadata.feature_level().map_err(RegistryError::metadata)? >= level::TRASH;
             let action = Action::DeleteRepository(DeleteRepository { repository, purge });
             // An unknown repository means that a concurrent deletion finished first.
             if let Err(error) = metadata.execute::<()>(action).await

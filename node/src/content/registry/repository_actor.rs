@@ -5,7 +5,7 @@
 //! and share the log's group commit.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, ResponseFuture};
 use roadstead_cluster::{Metadata, RequestContext};
@@ -20,6 +20,7 @@ use super::limits::{
 };
 use super::write_order::{Scope, WriteOrder};
 use crate::base::error::RegistryError;
+use crate::base::mutex::lock;
 use crate::base::runtime::Arbiters;
 use crate::base::runtime::mailbox::{Mailbox, Undelivered};
 
@@ -258,7 +259,7 @@ impl Repositories {
 
     /// Returns the mailbox of a repository's actor, starting the actor if there is none.
     fn mailbox(&self, name: &RepositoryName) -> Result<Mailbox<RepositoryActor>, RegistryError> {
-        let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut active = lock(&self.active);
         if let Some(mailbox) = active.get(name).filter(|mailbox| mailbox.is_open()) {
             return Ok(mailbox.clone());
         }

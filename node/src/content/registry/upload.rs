@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use roadstead_cluster::CommandError;
 use roadstead_cluster::metadata::View;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, read};
 use roadstead_proto::digest::Hasher;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -43,9 +44,6 @@ mod release;
 mod relocation;
 mod session;
 mod sessions;
-
-/// The feature level from which the `filesystem` driver may seal uploads.
-const SEALING_LEVEL: u64 = 3;
 
 /// A piece of a request body. If the channel closes without `End`, the body was interrupted.
 #[derive(Debug)]
@@ -344,7 +342,7 @@ impl Upload {
     /// Lets the store seal the upload, if every member can resume it then.
     fn expect_finish(&mut self) {
         let level = self.tools.metadata.feature_level();
-        if level.is_ok_and(|level| level >= SEALING_LEVEL)
+        if level.is_ok_and(|level| level >= level::SEALED_UPLOADS)
             && let Some(writer) = &mut self.writer
         {
             writer.expect_finish();

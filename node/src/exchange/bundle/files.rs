@@ -15,7 +15,7 @@ use super::archive::{self, Extent, Listing, refusal};
 use super::contents::{Part, part_name};
 use super::limits::{CHUNK_BYTES, FILES_MAX, TRANSFERS_MAX};
 use crate::base::format;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 #[derive(Debug)]
 enum Storage {

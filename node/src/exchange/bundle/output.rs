@@ -13,7 +13,7 @@ use super::Error;
 use super::archive::{self, BLOCK_BYTES, refusal};
 use super::contents::{Part, part_name};
 use super::limits::PARTS_MAX;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 /// Where a new bundle goes.
 #[derive(Debug)]

@@ -5,8 +5,9 @@ use std::collections::{HashMap, HashSet};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use prost::Message;
-use roadstead_cluster::metadata::import::{PUSH_TIME_LEVEL, owns_tag};
+use roadstead_cluster::metadata::import::owns_tag;
 use roadstead_cluster::metadata::keys::{self, Key};
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_proto::manifest::Content;
 use roadstead_proto::rpc::metadata::import_entry::Kind;
@@ -89,7 +90,7 @@ impl<'a> Planner<'a> {
                 if self.entry.previous == self.entry.digest {
                     let lacks_push_time = owns_tag(mark.as_ref(), tag.as_ref())
                         && tag.is_some_and(|tag| tag.origin_unix_ms.is_none())
-                        && self.scan.importer.metadata().feature_level()? >= PUSH_TIME_LEVEL;
+                        && self.scan.importer.metadata().feature_level()? >= level::PUSH_TIMES;
                     return Ok(if lacks_push_time && !self.scan.dry_run {
                         Plan::Apply(self.entry)
                     } else {

@@ -1,9 +1,11 @@
 //! The counts and findings of one run.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use roadstead_proto::rpc::admin::{ImportFinding, ImportReport};
 use tokio::sync::mpsc;
+
+use crate::base::mutex::lock;
 
 /// The default logs its findings.
 #[derive(Debug, Default)]
@@ -26,7 +28,7 @@ impl Reporter {
     }
 
     pub(super) fn count<T>(&self, update: impl FnOnce(&mut ImportReport) -> T) -> T {
-        update(&mut self.report.lock().unwrap_or_else(PoisonError::into_inner))
+        update(&mut lock(&self.report))
     }
 
     pub(super) async fn skipped(&self, repository: &str, entry: String, reason: String) {

@@ -4,7 +4,7 @@
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use prost::Message;
-use roadstead_cluster::metadata::import::PUSH_TIME_LEVEL;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{View, keys};
 use roadstead_proto::RepositoryName;
@@ -187,7 +187,7 @@ impl Scan<'_> {
             None => times.insert(PushTimes::read(&self.tree, repository).await?),
         };
         let level = self.importer.metadata().feature_level()?;
-        times.apply_to(entry, level >= PUSH_TIME_LEVEL);
+        times.apply_to(entry, level >= level::PUSH_TIMES);
         Ok(())
     }
 

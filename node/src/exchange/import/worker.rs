@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::metadata::import::{LEVEL, state};
+use roadstead_cluster::metadata::import::state;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, read};
 use roadstead_proto::rpc::metadata::AdvanceImport;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -33,7 +34,7 @@ pub(crate) async fn schedule(
         ImportMode::Manual => return Ok(()),
         ImportMode::Unset => false,
         ImportMode::InPlace => true,
-        ImportMode::InPlaceIfEmpty => is_empty && level >= LEVEL,
+        ImportMode::InPlaceIfEmpty => is_empty && level >= level::IMPORT,
     };
     if phase != Phase::None || !(is_due || is_empty) {
         return Ok(());

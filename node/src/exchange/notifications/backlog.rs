@@ -9,7 +9,7 @@ use roadstead_proto::rpc::state::{Cursor, Event};
 
 use super::endpoint::Endpoint;
 use super::limits::{TALLY_READ_EVENTS, TALLY_READS_MAX};
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 /// The replicated delivery state of an endpoint.
 #[derive(Debug, Default)]

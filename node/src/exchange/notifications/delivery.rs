@@ -4,9 +4,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roadstead_cluster::metadata::View;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::DELIVERIES_MAX;
 use roadstead_cluster::metadata::notices::QUOTA_EXCEEDED;
-use roadstead_cluster::metadata::{View, deliveries};
 use roadstead_cluster::{Metadata, events};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{AdvanceCursor, OpenCursor, RecordDeliveries};
@@ -21,8 +22,8 @@ use crate::base::conditions::Job;
 use crate::base::error::{Source, outcome};
 use crate::base::integrity::ownership;
 use crate::base::live_settings::Version;
+use crate::base::mutex::lock;
 use crate::base::runtime::leader::{self, LeaderWorker};
-use crate::base::runtime::lock;
 use crate::exchange::event_feed::{Consumer, Feed, Subscription};
 
 /// The cursor is saved after this many events or this much time. Both limit how many events a new
@@ -76,7 +77,7 @@ pub(super) async fn record(
     sent.drain(..sent.len().saturating_sub(DELIVERIES_MAX));
     let is_recorded = !sent.is_empty()
         && endpoint.records_deliveries()
-        && metadata.feature_level()? >= deliveries::LEVEL;
+        && metadata.feature_level()? >= level::DELIVERIES;
     let action = match advance {
         advance if is_recorded => Action::RecordDeliveries(RecordDeliveries {
             name: cursor_name(endpoint.name()),

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::CacheError;
 use super::limits::FLIGHTS_MAX;
 use crate::base::error::RegistryError;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 /// A fetch in progress, whose state is a `T`.
 #[derive(Clone)]

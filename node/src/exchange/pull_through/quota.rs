@@ -1,6 +1,7 @@
 //! Checks quotas before a fetch. `apply` enforces them only when the blob is committed, which is
 //! too late to send an error to a client that is already receiving it.
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::notices;
 use roadstead_cluster::{read, usage};
 use roadstead_proto::Digest;
@@ -11,7 +12,7 @@ use tokio::time::Instant;
 use super::CachedRepository;
 use super::limits::QUOTA_NOTICE_INTERVAL;
 use crate::base::error::RegistryError;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 impl CachedRepository {
     /// Fails if the blob cannot fit. Returns whether it may be streamed, which requires room for
@@ -63,7 +64,7 @@ impl CachedRepository {
             if reported.is_some_and(|at| at.elapsed() < QUOTA_NOTICE_INTERVAL)
                 || !metadata
                     .feature_level()
-                    .is_ok_and(|it| it >= notices::LEVEL)
+                    .is_ok_and(|it| it >= level::NOTICES)
             {
                 return;
             }

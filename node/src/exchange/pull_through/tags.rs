@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 use super::limits::{PENDING_TAGS_MAX, STALE_AFTER};
 use super::{CacheError, CachedRepository, Lookup, Resolution};
 use crate::base::error::RegistryError;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 pub(super) type TagList = Arc<BTreeSet<Tag>>;
 

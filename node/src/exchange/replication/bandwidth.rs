@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 use super::Error;
 use super::limits::{BURST, PACED_BYTES};
 use super::site::Chunks;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 #[derive(Clone)]
 pub(super) struct Bandwidth {

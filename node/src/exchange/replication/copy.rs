@@ -16,9 +16,9 @@ use super::delete::Item;
 use super::rule::Pass;
 use super::site::absent_if_denied;
 use crate::base::error::RegistryError;
+use crate::base::mutex::lock;
 use crate::base::remote_registry::sites::TagTimes;
 use crate::base::remote_registry::{Document, Head, cosign_subject};
-use crate::base::runtime::lock;
 use crate::config::Direction;
 
 /// What to copy.

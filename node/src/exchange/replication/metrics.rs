@@ -11,7 +11,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use roadstead_proto::rpc::replication::RuleStatus;
 
 use super::Replicator;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::base::telemetry::metrics::{Metrics, Scrape};
 
 type Labeled<M> = Family<Vec<(&'static str, String)>, M>;

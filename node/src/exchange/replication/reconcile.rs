@@ -13,7 +13,7 @@ use super::delete::Item;
 use super::limits::{THOROUGH_MIN, THOROUGH_SHARE};
 use super::rule::Pass;
 use super::site::RuleSite;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::config::Direction;
 
 /// A repository, and the tag that is being copied from it. Tags are ordered by time, and attached

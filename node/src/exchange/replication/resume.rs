@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::resources::Snapshot;
 use roadstead_cluster::resources::cursors::{HELD, RULE_PREFIX};
@@ -34,7 +35,7 @@ fn is_held(cursor: &Cursor) -> bool {
 /// The rules that a restore of this state must hold. A rule that `config` lacks may be a push rule
 /// on another node.
 pub(crate) fn rules_to_hold(view: &dyn View, config: &Replication) -> Result<Vec<String>, Fault> {
-    if read::feature_level(view)? < events::LEVEL {
+    if read::feature_level(view)? < level::EVENTS {
         return Ok(Vec::new());
     }
     let mut names = BTreeSet::new();

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::notices;
 use roadstead_cluster::{events, unix_ms};
 use roadstead_proto::RepositoryName;
@@ -24,8 +25,8 @@ use super::rule::{Pass, Rule};
 use super::{AGENT, Error, cursor_name};
 use crate::base::conditions::Job;
 use crate::base::error::{Source, outcome};
+use crate::base::mutex::lock;
 use crate::base::runtime::leader::{self, LeaderWorker};
-use crate::base::runtime::lock;
 use crate::config::Direction;
 use crate::content::audit::field;
 use crate::exchange::event_feed::{Feed, Subscription};
@@ -171,7 +172,7 @@ impl Rule {
             cursor.reconciliation.unwrap_or_default().error,
         ];
         if known.iter().any(|it| cause(it) == cause(error))
-            || metadata.feature_level()? < notices::LEVEL
+            || metadata.feature_level()? < level::NOTICES
         {
             return Ok(());
         }

@@ -2,7 +2,7 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
-use roadstead_cluster::metadata::description::LEVEL;
+use roadstead_cluster::metadata::level;
 use roadstead_proto::RepositoryName;
 
 use super::feedback::{Changed, Feedback};
@@ -35,7 +35,7 @@ struct EditorPage<'a> {
 
 pub(super) fn may_edit(visit: &Visit<'_>, name: &RepositoryName) -> bool {
     let level = visit.web.metadata.feature_level();
-    level.is_ok_and(|level| level >= LEVEL)
+    level.is_ok_and(|level| level >= level::DESCRIPTIONS)
         && visit.editor().is_ok()
         && visit
             .principal()

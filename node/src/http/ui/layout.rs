@@ -1,6 +1,7 @@
 //! The values and links that every page needs.
 
-use roadstead_cluster::{resources, scans, trash};
+use roadstead_cluster::metadata::level;
+use roadstead_cluster::scans;
 use url::form_urlencoded::Serializer;
 use url::{Position, Url};
 
@@ -84,8 +85,8 @@ impl Visit<'_> {
                 self.web.metadata.read_rows(|view| scans::status(view)),
                 Ok(Some(_))
             ),
-            has_trash: !self.offers_sign_in() && level >= trash::LEVEL,
-            has_projects: has_standing && level >= resources::LEVEL,
+            has_trash: !self.offers_sign_in() && level >= level::TRASH,
+            has_projects: has_standing && level >= level::RESOURCES,
             query: Query::of(request),
         }
     }

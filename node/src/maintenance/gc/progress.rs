@@ -1,12 +1,13 @@
 //! Progress reporting: the current phase, the totals and the backlog.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use roadstead_cluster::garbage::Backlog;
 
 use super::CollectionError;
+use crate::base::mutex::lock;
 
 /// Totals of collected garbage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -150,14 +151,10 @@ impl Progress {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the current phase. Deletes and sweeps run concurrently with scans, and are reported
     /// only when no other phase is active.
     pub fn phase(&self) -> Phase {
-        let state = self.state();
+        let state = lock(&self.state);
         match state.phase {
             Phase::Idle => state.concurrent.first().copied().unwrap_or_default(),
             phase => phase,
@@ -166,31 +163,31 @@ impl Progress {
 
     /// Returns the totals so far.
     pub fn counts(&self) -> Counts {
-        self.state().counts
+        lock(&self.state).counts
     }
 
     /// Returns the report of the latest sweep, which may still be running.
     pub fn swept(&self) -> Option<SweepReport> {
-        self.state().swept.clone()
+        lock(&self.state).swept.clone()
     }
 
     /// Returns the most recently measured backlog.
     pub fn waits(&self) -> Option<BacklogSnapshot> {
-        self.state().waits
+        lock(&self.state).waits
     }
 
     pub(crate) fn record_backlog(&self, waits: BacklogSnapshot) {
-        self.state().waits = Some(waits);
+        lock(&self.state).waits = Some(waits);
     }
 
     /// Sets the phase of this run only. While a run waits for a worker, the node reports the phase
     /// of the work in progress.
     pub(crate) fn set_own_phase(&self, phase: Phase) {
-        self.state().phase = phase;
+        lock(&self.state).phase = phase;
     }
 
     pub(super) fn enter(&self, phase: Phase) {
-        self.state().phase = phase;
+        lock(&self.state).phase = phase;
         if let Some(node) = &self.node {
             node.enter(phase);
         }
@@ -198,9 +195,9 @@ impl Progress {
 
     pub(super) fn set_concurrent(&self, phase: Phase, is_running: bool) {
         if is_running {
-            self.state().concurrent.insert(phase);
+            lock(&self.state).concurrent.insert(phase);
         } else {
-            self.state().concurrent.remove(&phase);
+            lock(&self.state).concurrent.remove(&phase);
         }
         if let Some(node) = &self.node {
             node.set_concurrent(phase, is_running);
@@ -208,7 +205,7 @@ impl Progress {
     }
 
     pub(super) fn count(&self, add: impl Fn(&mut Counts)) {
-        add(&mut self.state().counts);
+        add(&mut lock(&self.state).counts);
         if let Some(node) = &self.node {
             node.count(add);
         }
@@ -216,25 +213,25 @@ impl Progress {
 
     /// Returns how many tags and manifests in the trash were destroyed.
     pub(crate) fn trashed(&self) -> (u64, u64) {
-        self.state().trashed
+        lock(&self.state).trashed
     }
 
     pub(super) fn count_trash(&self, tags: u64, manifests: u64) {
-        let trashed = &mut self.state().trashed;
+        let trashed = &mut lock(&self.state).trashed;
         *trashed = (trashed.0 + tags, trashed.1 + manifests);
     }
 
     /// Returns how many entries of the trash were due, but stay because they are in use.
     pub(crate) fn trashed_in_use(&self) -> u64 {
-        self.state().trashed_in_use
+        lock(&self.state).trashed_in_use
     }
 
     pub(super) fn count_trash_in_use(&self, entries: u64) {
-        self.state().trashed_in_use += entries;
+        lock(&self.state).trashed_in_use += entries;
     }
 
     pub(super) fn record_sweep(&self, swept: &SweepReport) {
-        self.state().swept = Some(swept.clone());
+        lock(&self.state).swept = Some(swept.clone());
         if let Some(node) = &self.node {
             node.record_sweep(swept);
         }

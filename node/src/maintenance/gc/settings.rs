@@ -6,7 +6,8 @@
 
 use std::time::Duration;
 
-use roadstead_cluster::{Metadata, milliseconds, trash};
+use roadstead_cluster::metadata::level;
+use roadstead_cluster::{Metadata, milliseconds};
 use roadstead_proto::rpc::metadata::ChangeSettings;
 use roadstead_proto::rpc::state::{self, Settings};
 
@@ -93,7 +94,7 @@ pub(crate) async fn sync_trash(
     period: Duration,
 ) -> Result<bool, CollectionError> {
     let (settings, trash_ms) = (metadata.settings().await?, Some(milliseconds(period)));
-    let has_trash = settings.feature_level >= trash::LEVEL;
+    let has_trash = settings.feature_level >= level::TRASH;
     if has_trash && settings.trash_ms != trash_ms {
         let change = ChangeSettings {
             trash_ms,
@@ -107,7 +108,7 @@ pub(crate) async fn sync_trash(
 /// Applies `gc.trash` once the feature level has been raised.
 pub(crate) async fn sync_trash_later(metadata: Metadata, period: Duration) {
     while let Ok(level) = metadata.feature_level() {
-        if level >= trash::LEVEL && sync_trash(&metadata, period).await.is_ok() {
+        if level >= level::TRASH && sync_trash(&metadata, period).await.is_ok() {
             return;
         }
         tokio::time::sleep(LEVEL_POLL_INTERVAL).await;

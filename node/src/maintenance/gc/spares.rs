@@ -12,7 +12,7 @@ use roadstead_storage::{ObjectInfo, ObjectKey};
 
 use super::limits::{COLLECTED_PER_STEP, SPARES_MAX};
 use super::{CollectionError, Tools};
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::content::registry::recheck;
 
 /// The keys of the copies that this process has found, by digest.

@@ -3,12 +3,13 @@
 //! All workers share the rate. The duty cycle applies to each worker separately, so a stalled store
 //! delays only the workers that use it. Steps take longer on a busy node, and so do the delays.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
 use super::limits::STEP_DELAY_MAX;
+use crate::base::mutex::lock;
 
 /// The throttle of one worker. Each clone is another worker that shares the rate.
 #[derive(Debug)]
@@ -79,7 +80,7 @@ impl Drop for Step {
 }
 
 fn update(deadline: &Mutex<Instant>, next: impl FnOnce(Instant) -> Instant) -> Instant {
-    let mut deadline = deadline.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut deadline = lock(deadline);
     *deadline = next(*deadline);
     *deadline
 }

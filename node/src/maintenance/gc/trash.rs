@@ -1,7 +1,8 @@
 //! Expires the trash.
 
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::{in_use, trash};
+use roadstead_cluster::metadata::level;
+use roadstead_cluster::trash;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ExpireTrash, TrashChanged};
 
@@ -21,7 +22,7 @@ impl Worker {
         progress: &Progress,
     ) -> Result<(), CollectionError> {
         let settings = self.check(run).await?;
-        if settings.feature_level < trash::LEVEL {
+        if settings.feature_level < level::TRASH {
             return Ok(());
         }
         let (metadata, now_ms) = (&self.tools.metadata, self.now_ms().await?);
@@ -41,7 +42,7 @@ impl Worker {
             return Ok(());
         }
         let checked_ms =
-            (settings.feature_level >= in_use::DETAILS_LEVEL).then(|| until_ms.unwrap_or(0));
+            (settings.feature_level >= level::IN_USE_DETAILS).then(|| until_ms.unwrap_or(0));
         let used = trashed::find(
             metadata,
             checked_ms.unwrap_or(until_ms.unwrap_or(0) + TRASH_LOOKAHEAD_MS),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::{activity, image, policy, read};
@@ -97,7 +98,7 @@ impl Worker {
         for (repository, removals) in selection.attached {
             let state = |view: &dyn View| Ok((read::feature_level(view)?, policy::revision(view)?));
             let (level, revision) = self.tools.metadata.read(state).await?;
-            if level >= policy::LEVEL {
+            if level >= level::POLICIES {
                 let _step = self.step(run, removals.len()).await?;
                 self.propose(Action::ApplyRetention(ApplyRetention {
                     revision,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_cluster::metadata::import;
-use roadstead_cluster::retention::{self, Facts, Now, PUSH_TIME_LEVEL, Plan};
+use roadstead_cluster::metadata::level;
+use roadstead_cluster::retention::{self, Facts, Now, Plan};
 use roadstead_cluster::{milliseconds, policy, read, resources, unix_ms};
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::metadata::ApplyRetention;
@@ -162,7 +163,7 @@ impl Pass {
         }
         // From that level on, a repeated push at another site arrives here.
         let misses_pushes =
-            metadata.feature_level().map_err(RegistryError::metadata)? < PUSH_TIME_LEVEL;
+            metadata.feature_level().map_err(RegistryError::metadata)? < level::PUSH_TIMES;
         let windows = Windows {
             pushed_ms: rule.keep_pushed_within_ms * u64::from(misses_pushes),
             pulled_ms: rule.keep_pulled_within_ms,

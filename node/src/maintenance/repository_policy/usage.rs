@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View};
-use roadstead_cluster::{Metadata, garbage, policy, read, usage};
+use roadstead_cluster::{Metadata, garbage, read, usage};
 use roadstead_proto::rpc::metadata::BackfillUsage;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::{Policy, PrefixSize, RepositorySize, UsagePage};
@@ -100,7 +101,7 @@ impl LeaderWorker for Backfill {
     const NAME: &'static str = "usage backfill";
 
     async fn step(&mut self) -> Result<Duration, Source> {
-        if self.0.feature_level()? < policy::LEVEL
+        if self.0.feature_level()? < level::POLICIES
             || self.0.read_local(|view| usage::is_complete(view))?
         {
             return Ok(POLL_INTERVAL);

@@ -14,7 +14,7 @@ use super::label::{Side, timely, unavailable};
 use super::limits::TARGET_CHECK_INTERVAL;
 use crate::base::error::with_causes;
 use crate::base::integrity::marker::marker_of;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::base::store;
 use crate::config::Driver;
 

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::limits::ERROR_SHOWN_MAX;
 use super::{Error, Mover};
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {

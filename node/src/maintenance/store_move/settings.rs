@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use roadstead_cluster::Metadata;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::store_move;
 use roadstead_proto::rpc::metadata::change_move::{Change, Restore};
 use roadstead_proto::rpc::state::StoreMove;
@@ -93,7 +94,7 @@ pub(crate) async fn open_for_restore(
 pub(crate) async fn adopt(metadata: &Metadata, store: &dyn BlobStore) -> Result<(), Error> {
     let restored = metadata.read(|view| store_move::state(view)).await?;
     let label = Label::read(store).await.map_err(Error::refused)?;
-    if metadata.feature_level()? < store_move::LEVEL {
+    if metadata.feature_level()? < level::STORE_MOVES {
         // Such metadata cannot record the move, and would forget what only the new store has.
         return match label.filter(|label| label.role == Role::Moving) {
             Some(_) => Err(Error::Refused(format!(

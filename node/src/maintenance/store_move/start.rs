@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 
 use futures::StreamExt;
 use futures::future::join_all;
-use roadstead_cluster::metadata::{import, store_move};
+use roadstead_cluster::metadata::import;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::read;
 use roadstead_crash::{Point, point};
 use roadstead_proto::rpc::admin::GetMoveReadinessRequest;
@@ -41,7 +42,7 @@ impl Mover {
         bytes_per_second: Option<u64>,
     ) -> Result<(), Error> {
         let metadata = self.metadata();
-        metadata.require_feature_level(store_move::LEVEL).await?;
+        metadata.require_feature_level(level::STORE_MOVES).await?;
         if self.resume(bytes_per_second).await? {
             return Ok(());
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::store_move;
 use roadstead_proto::rpc::metadata::change_move::{Change, Copied};
 use roadstead_proto::rpc::state::StoreMove;
@@ -24,8 +25,8 @@ use super::{Error, Mover};
 use crate::base::conditions::Job;
 use crate::base::error::Source;
 use crate::base::integrity::ownership;
+use crate::base::mutex::lock;
 use crate::base::runtime::leader::LeaderWorker;
-use crate::base::runtime::lock;
 
 /// Copies until nothing is left, and completes a move that is ending.
 pub(crate) struct Worker {
@@ -141,7 +142,7 @@ impl LeaderWorker for Worker {
             Some(it) if it.phase() == Phase::Switching => true,
             _ => {
                 self.mover.has_stray_label.load(Ordering::Relaxed)
-                    && metadata.feature_level()? >= roadstead_cluster::metadata::import::LEVEL
+                    && metadata.feature_level()? >= level::IMPORT
                     && ownership::check(&metadata).await.is_ok()
             }
         };

@@ -10,6 +10,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{keys, scrub};
 use roadstead_cluster::{Metadata, garbage, milliseconds, unix_ms};
 use roadstead_proto::rpc::admin::ScrubStatus;
@@ -24,8 +25,8 @@ use super::{Kind, RateLimiter, Verifier, VerifyError, VerifyOptions};
 use crate::base::conditions::Job;
 use crate::base::error::Source;
 use crate::base::integrity::ownership;
+use crate::base::mutex::lock;
 use crate::base::runtime::leader::LeaderWorker;
-use crate::base::runtime::lock;
 use crate::config;
 
 /// The state of this node's scrub and repairs. Clones share it.
@@ -247,7 +248,7 @@ impl Worker {
     async fn record(&mut self, progress: Progress) -> Result<(), VerifyError> {
         let metadata = &self.scrub.metadata;
         if self.recorded_at.elapsed() < self.interval
-            || metadata.feature_level()? < scrub::LEVEL
+            || metadata.feature_level()? < level::SCRUB_PROGRESS
             || self.scrub.recorded()?.as_ref() == Some(&progress)
         {
             return Ok(());

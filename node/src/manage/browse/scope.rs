@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use foldhash::fast::RandomState;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, Table, View, keys};
 use roadstead_cluster::scans::State;
@@ -156,7 +157,7 @@ impl Scope {
         };
         let queue = scans::status(view)?;
         let is_complete = queue.as_ref().is_some_and(|it| it.sweep.is_none())
-            && read::feature_level(view)? >= scans::SHARED_LEVEL;
+            && read::feature_level(view)? >= level::SHARED_SCANS;
         let queue = queue.unwrap_or_default();
         scans::for_each_scan_in(view, &reach, |repository, digest, row| {
             let Some(is_in_use) = select(repository, digest)? else {

@@ -7,6 +7,7 @@ mod tests;
 
 use std::collections::HashSet;
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::trash::Next;
 use roadstead_cluster::{Metadata, read, trash};
@@ -36,7 +37,7 @@ pub(crate) async fn list(
     filter: Filter,
     listing: Listing,
 ) -> Result<Page<TrashedItem>, OperationError> {
-    metadata.require_feature_level(trash::LEVEL).await?;
+    metadata.require_feature_level(level::TRASH).await?;
     let now_ms = metadata.cluster_time().await?;
     let (reader, principal) = (metadata.clone(), principal.clone());
     let query = move |view: &dyn View| page(view, &principal, &filter, &listing, now_ms);

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::View;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::trash::{self, Cursor, Selection};
 use roadstead_proto::media_type::{DOCKER_MANIFEST, OCI_IMAGE_MANIFEST};
 use roadstead_proto::rpc::admin::TrashProgress;
@@ -26,7 +27,7 @@ pub(crate) async fn restore(
     target: &Target,
     progress: impl Fn(&TrashProgress),
 ) -> Result<TrashProgress, OperationError> {
-    metadata.require_feature_level(trash::LEVEL).await?;
+    metadata.require_feature_level(level::TRASH).await?;
     let name = target.repository.as_str();
     let selections = match &target.version {
         None => vec![
@@ -76,7 +77,7 @@ pub(crate) async fn restore_run(
     run: u64,
     progress: impl Fn(&TrashProgress),
 ) -> Result<TrashProgress, OperationError> {
-    metadata.require_feature_level(trash::LEVEL).await?;
+    metadata.require_feature_level(level::TRASH).await?;
     let mut restorer = Restorer::new(metadata, progress);
     if run > 0 {
         restorer

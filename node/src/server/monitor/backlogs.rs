@@ -1,7 +1,8 @@
 //! Raises the conditions of the cluster's queues while this node is the leader.
 
 use roadstead_cluster::metadata::carry;
-use roadstead_cluster::{Metadata, in_use, scans};
+use roadstead_cluster::metadata::level;
+use roadstead_cluster::{Metadata, in_use};
 use tokio::time::{sleep, timeout};
 use tonic::service::Routes;
 
@@ -40,7 +41,7 @@ pub(in crate::server) async fn watch_backlogs(
         let backlogs = timeout(limit, Box::pin(fetch(admin.clone(), level))).await;
         let backlogs = backlogs.unwrap_or_else(|_| Backlogs::unavailable("the request timed out"));
         backlogs.check(&mut found);
-        if level >= scans::LEVEL {
+        if level >= level::SCANS {
             scan_queue::health::check(&metadata, is_scanning, &mut found);
         }
         check_sources(&metadata, &mut found);

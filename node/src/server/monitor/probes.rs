@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::writes::Writes;
 use crate::base::error::{Source, with_causes};
 use crate::base::integrity::marker::StoreGuard;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::server::Environment;
 use crate::server::limits::{
     FSYNC_TIME_MAX, LOCAL_PROBE_OBJECTS, PROBE_GRACE, PROBE_INTERVAL, SINGLE_PROBE_INTERVAL,

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::base::conditions::catalog::UPLOADS_REFUSED;
 use crate::base::conditions::{Found, THIS_NODE};
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::base::telemetry::Metrics;
 use crate::server::limits::REFUSAL_REPORT_TIME;
 

@@ -9,7 +9,7 @@ use roadstead_proto::RepositoryName;
 
 use super::limits::{RESULT_MS, RESULTS_CACHED};
 use crate::base::error::RegistryError;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::content::gate_rules::Rule;
 use crate::content::registry::Registry;
 use crate::supply_chain::signatures::ValidSignature;

@@ -5,6 +5,7 @@ use std::fmt;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use bytes::Bytes;
 use roadstead_cluster::metadata::keys;
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::scans::Class;
 use roadstead_cluster::{CommandError, Metadata, milliseconds, read, scans};
@@ -94,7 +95,7 @@ impl Jobs {
         must_return: impl Fn() -> bool,
     ) -> Result<Offer, OperationError> {
         let metadata = self.metadata();
-        metadata.require_feature_level(scans::LEVEL).await?;
+        metadata.require_feature_level(level::SCANS).await?;
         let (now_ms, started) = (metadata.cluster_time().await?, Instant::now());
         let current = || {
             let now_ms = now_ms + milliseconds(started.elapsed());
@@ -213,7 +214,7 @@ impl Jobs {
         tracing::warn!(repository, digest, reason, is_postponed, "scan failed");
         let level = self.metadata().feature_level().unwrap_or_default();
         let finish = FinishScan {
-            is_postponed: is_postponed && level >= scans::SHARED_LEVEL,
+            is_postponed: is_postponed && level >= level::SHARED_SCANS,
             ..without_files(lease, Verdict::Error(reason))
         };
         self.finish(finish).await

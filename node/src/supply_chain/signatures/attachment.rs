@@ -25,7 +25,7 @@ use super::limits::{
     ENVELOPE_BYTES_MAX, MANIFEST_BYTES_MAX,
 };
 use crate::base::error::RegistryError;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::content::registry::Registry;
 
 /// Starts the config types of SOCI indexes, whose files are binary tables of a layer's contents.

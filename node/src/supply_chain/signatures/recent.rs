@@ -12,7 +12,7 @@ use roadstead_proto::rpc::state::Event;
 use roadstead_proto::rpc::state::event::Kind;
 
 use super::limits::{CACHE_ENTRIES, READ_BACK_EVENTS_MAX, READ_BACK_EVENTS_PAGE, READ_BACK_MS};
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 
 /// A repository, a digest, and a user name that is empty for an anonymous client.
 type Push = (String, String, String);

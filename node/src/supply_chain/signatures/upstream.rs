@@ -12,7 +12,7 @@ use super::limits::{
     MANIFEST_BYTES_MAX, UPSTREAM_RETRY_DELAY, UPSTREAM_SUBJECTS_MAX, UPSTREAM_TIMEOUT,
 };
 use crate::base::error::{RegistryError, with_causes};
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::content::registry::Registry;
 use crate::exchange::pull_through::CachedRepository;
 

@@ -19,7 +19,7 @@ use super::limits::{
 use super::rejection::{Rejection, ValidUntil};
 use super::{cosign, notation};
 use crate::base::error::RegistryError;
-use crate::base::runtime::lock;
+use crate::base::mutex::lock;
 use crate::config::signatures::Rule;
 use crate::content::registry::Registry;
 

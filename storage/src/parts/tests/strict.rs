@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use super::*;
+use crate::mutex::lock;
 
 /// An in-memory store that records its requests.
 #[derive(Debug, Default)]
@@ -30,7 +31,7 @@ pub(super) struct Upload {
 
 impl Strict {
     pub(super) fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub(super) fn requests(&self) -> Vec<String> {

@@ -5,11 +5,12 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use roadstead_proto::UploadId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
+use crate::base::mutex::lock;
 use crate::content::registry::limits::CLAIMS_MAX;
 
 /// The set of uploads that are being claimed. Clones share the set.
@@ -51,7 +52,7 @@ impl Claims {
         }
         // The semaphore is never closed, so this always yields a permit.
         let permit = Arc::clone(&self.permits).acquire_owned().await.ok();
-        match self.lock().entry(id) {
+        match lock(&self.in_progress).entry(id) {
             Entry::Occupied(_) => None,
             Entry::Vacant(free) => {
                 let (end, ended) = watch::channel(());
@@ -67,19 +68,13 @@ impl Claims {
     }
 
     fn other(&self, id: UploadId) -> Option<watch::Receiver<()>> {
-        self.lock().get(&id).cloned()
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<UploadId, watch::Receiver<()>>> {
-        self.in_progress
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.in_progress).get(&id).cloned()
     }
 }
 
 impl Drop for ClaimGuard {
     fn drop(&mut self) {
-        self.claims.lock().remove(&self.id);
+        lock(&self.claims.in_progress).remove(&self.id);
     }
 }
 
@@ -107,7 +102,10 @@ mod tests {
         let again = claims.begin(id(1)).now_or_never().flatten();
         assert!(again.is_some());
         drop((again, other));
-        assert!(claims.lock().is_empty(), "nothing is left behind");
+        assert!(
+            lock(&claims.in_progress).is_empty(),
+            "nothing is left behind"
+        );
     }
 
     #[tokio::test]

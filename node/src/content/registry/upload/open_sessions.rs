@@ -1,7 +1,7 @@
 //! The table of upload sessions on this node.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::Actor;
@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::Upload;
 use super::session::{LastUse, UploadSession};
+use crate::base::mutex::lock;
 use crate::base::runtime::Arbiters;
 use crate::base::runtime::mailbox::Mailbox;
 use crate::content::registry::limits::UPLOAD_MAILBOX;
@@ -48,7 +49,7 @@ impl OpenSessions {
     /// Starts a session, which holds `permit` until it stops.
     pub(super) fn open(&self, upload: Upload, permit: OwnedSemaphorePermit) -> Session {
         let (id, repository) = (upload.id(), upload.repository().clone());
-        let mut table = self.table();
+        let mut table = lock(&self.table);
         table.opened += 1;
         let (number, last_use, sessions) = (table.opened, LastUse::new(), self.clone());
         let on_stop = Box::new(move || sessions.close(id, number));
@@ -65,32 +66,28 @@ impl OpenSessions {
     }
 
     fn close(&self, id: UploadId, number: u64) {
-        let sessions = &mut self.table().sessions;
+        let sessions = &mut lock(&self.table).sessions;
         if sessions.get(&id).is_some_and(|(it, _)| it.number == number) {
             sessions.remove(&id);
         }
     }
 
     pub(super) fn find(&self, id: UploadId) -> Option<Session> {
-        let table = self.table();
+        let table = lock(&self.table);
         let (session, _) = table.sessions.get(&id)?;
         session.mailbox.is_open().then(|| session.clone())
     }
 
     /// Returns the least recently used session, and how long it has been idle.
     pub(super) fn longest_idle(&self) -> Option<(Duration, Session)> {
-        let (table, now) = (self.table(), Instant::now());
+        let (table, now) = (lock(&self.table), Instant::now());
         let sessions = table.sessions.values().map(|(session, _)| session);
         let session = sessions.max_by_key(|session| session.last_use.idle(now))?;
         Some((session.last_use.idle(now), session.clone()))
     }
 
     pub(super) fn all(&self) -> Vec<Session> {
-        let table = self.table();
+        let table = lock(&self.table);
         table.sessions.values().map(|(it, _)| it.clone()).collect()
-    }
-
-    fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -10,9 +10,9 @@ use roadstead_proto::{Digest, Reference};
 
 use super::ImageCopy;
 use crate::base::error::RegistryError;
+use crate::base::mutex::lock;
 use crate::base::remote_registry::sites::TagTimes;
 use crate::base::remote_registry::{Document, Head, cosign_tags, declared_sizes};
-use crate::base::runtime::lock;
 use crate::config::Direction;
 use crate::content::registry::damage::damaged_blobs;
 use crate::exchange::replication::Error;

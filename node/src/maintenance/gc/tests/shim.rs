@@ -19,6 +19,8 @@ use roadstead_storage::{
 use tokio::sync::{Notify, Semaphore, oneshot};
 use url::Url;
 
+use crate::base::mutex::lock;
+
 /// Wraps the memory driver and injects the faults.
 #[derive(Debug)]
 pub(super) struct Shim {
@@ -74,10 +76,6 @@ impl Default for Shim {
             listings: AtomicU64::new(0),
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Shim {
