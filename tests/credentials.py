@@ -7,7 +7,6 @@ from pathlib import Path
 USER = "alice"
 PASSWORD = "test-password"
 HASH = "$2y$10$Bq0MwtZIZHk5xzpfNMt9XecaP2jffVSP9FFAvA4XDhUiXMrai2Ioy"
-BASIC = "Basic " + base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()
 
 # Basic challenges, and Bearer challenges with the built-in token service.
 MODES = ("htpasswd", "access")
@@ -17,6 +16,14 @@ RULES = f"""access:
     - {{repositories: ["public/**"], actions: [pull], anonymous: true}}
     - {{repositories: ["**"], actions: [push, delete], users: [{USER}]}}
 """
+
+
+def basic(user: str, password: str = PASSWORD) -> str:
+    """Returns the value of an Authorization header."""
+    return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
+
+
+BASIC = basic(USER)
 
 
 def auth_settings(directory: Path, mode: str) -> str:

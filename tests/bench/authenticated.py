@@ -1,6 +1,5 @@
 """Manifest GET with each kind of credential, compared with a registry without authentication."""
 
-import base64
 import contextlib
 import json
 import shutil
@@ -9,10 +8,11 @@ import urllib.request
 from pathlib import Path
 
 import credentials
+from admin import Admin
 from parts import ROUNDS, wrk
 from report import Report
 from scale import SCALE
-from servers import Server, free_port, ran, roadstead, running
+from servers import Server, running
 from wire import Connection, Image
 
 
@@ -29,10 +29,9 @@ def token(server: Server, authorization: str) -> str:
         return f"Bearer {json.load(response)['token']}"
 
 
-def robot(admin: str) -> str:
-    command = f"robot create bench --grant bench/*:pull --output json --address {admin}"
-    account = json.loads(ran([roadstead(), *command.split()]))
-    return "Basic " + base64.b64encode(f"{account['username']}:{account['secret']}".encode()).decode()
+def robot(admin: Admin) -> str:
+    account = json.loads(admin.run("robot", "create", "bench", "--grant=bench/*:pull", "--output=json"))
+    return credentials.basic(account["username"], account["secret"])
 
 
 def manifest_auth(report: Report, folder: Path) -> None:
@@ -43,8 +42,8 @@ def manifest_auth(report: Report, folder: Path) -> None:
         for name in ("open", "guarded"):
             with running("roadstead", root / name) as server, Connection(server.port) as connection:
                 connection.push_image("bench/app", "v1", Image("manifest"))
-        admin = f"127.0.0.1:{free_port(range(7400, 7500))}"
-        settings = credentials.auth_settings(root, "access") + f"cluster:\n  admin:\n    addr: {admin}\n"
+        admin = Admin()
+        settings = credentials.auth_settings(root, "access") + admin.settings
         guarded = GuardedServer("roadstead", root / "guarded", settings=settings)
         stack.callback(guarded.stop)
         cases = {

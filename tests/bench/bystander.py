@@ -13,8 +13,9 @@ from dataclasses import dataclass, field
 from multiprocessing.connection import Connection as Pipe
 from multiprocessing.sharedctypes import Synchronized
 
+from credentials import basic
 from gotools import Problem
-from managed import Client, basic
+from managed import Client
 from servers import say
 from wire import MANIFEST, Image, manifest, request
 

@@ -1,6 +1,5 @@
 """Roadstead nodes with users, metrics and an admin address each, on a directory or an object store."""
 
-import base64
 import contextlib
 import json
 import os
@@ -17,10 +16,6 @@ from servers import fetched, ran, roadstead
 from wire import Answer, Connection, request
 
 Settings = dict[str, Any]
-
-
-def basic(user: str) -> str:
-    return "Basic " + base64.b64encode(f"{user}:{credentials.PASSWORD}".encode()).decode()
 
 
 def authorized(head: bytes, authorization: Optional[str]) -> bytes:

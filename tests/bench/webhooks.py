@@ -5,30 +5,31 @@ import statistics
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from admin import Admin
 from gotools import Problem
+from kit.waiting import until
 from report import WEBHOOKS, replace_section, versions
 from scale import scaled
-from servers import free_port, ran, roadstead, running
+from servers import running
 from wire import MANIFEST, Batches, Connection, Image, request
 
 CLIENTS = 8
 ROUNDS = 5
-ADMIN_PORTS = range(7500, 7600)
 
 
 def settings(admin, url):
     endpoints = [{"name": "bench", "url": url}] if url else []
-    return f"cluster:\n  admin:\n    addr: 127.0.0.1:{admin}\nnotifications:\n  endpoints: {json.dumps(endpoints)}\n"
+    return admin.settings + f"notifications:\n  endpoints: {json.dumps(endpoints)}\n"
 
 
 def pending(admin):
-    status = ran([roadstead(), "notifications", "status", "--address", f"127.0.0.1:{admin}", "--output", "json"])
+    status = admin.run("notifications", "status", "--output", "json")
     return sum(endpoint["backlog"] for endpoint in json.loads(status)["endpoints"])
 
 
 def push_rate(directory, url):
     """Images pushed per second, and the seconds until their last event was delivered afterwards."""
-    admin = free_port(ADMIN_PORTS)
+    admin = Admin()
     images = [Image(f"image-{number}") for number in range(scaled(1200))]
     with running("roadstead", directory, settings=settings(admin, url)) as server:
 
@@ -41,10 +42,7 @@ def push_rate(directory, url):
         with ThreadPoolExecutor(CLIENTS) as pool:
             list(pool.map(push, range(CLIENTS)))
         pushed = time.monotonic()
-        while pending(admin):
-            if time.monotonic() - pushed > 60:
-                raise Problem("the events were not delivered within 60 s")
-            time.sleep(0.05)
+        until("the events are delivered", lambda: not pending(admin), 60, max_delay=0.05)
         return len(images) / (pushed - started), time.monotonic() - pushed
 
 
@@ -64,7 +62,7 @@ def pushes(report, directory):
 
 def memory_after(count, directory, url):
     """Resident MB before and after `count` tag pushes, ten in each request."""
-    admin = free_port(ADMIN_PORTS)
+    admin = Admin()
     image = Image("backlog")
     tags = "&".join(f"tag=t{number}" for number in range(10))
     put = request("PUT", f"/v2/bench/app/manifests/t0?{tags}", image.manifest, MANIFEST) + image.manifest

@@ -7,8 +7,8 @@ import json
 import os
 import shutil
 import subprocess
-import time
 
+from kit import waiting
 from registry import free_port
 
 TAB, ENTER, SPACE = "\ue004", "\ue007", " "
@@ -34,13 +34,7 @@ class DriverError(Exception):
 
 
 def until(what, condition):
-    deadline = time.monotonic() + TIMEOUT
-    while time.monotonic() < deadline:
-        with contextlib.suppress(ConnectionError, DriverError):
-            if condition():
-                return
-        time.sleep(0.05)
-    raise AssertionError(f"timed out waiting for {what}")
+    waiting.until(what, condition, TIMEOUT, ignoring=(ConnectionError, DriverError), max_delay=0.05)
 
 
 class Chromium:

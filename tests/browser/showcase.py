@@ -3,14 +3,13 @@
 import base64
 import json
 import os
-import subprocess
 import tempfile
 from pathlib import Path
 
 import content
-import gotools
 import programs
-from registry import Registry, free_port
+from kit.images import manifest_of
+from kit.nodes import Node
 from stage import Stage
 
 USER, PASSWORD = "alice", "correct-horse"
@@ -18,7 +17,6 @@ MARKUP = "\"><img src=x onerror=alert(1)><script>alert(1)</script>" + "W" * 3000
 REPORTS = Path(__file__).resolve().parents[2] / "node/src/supply_chain/vulnerabilities/samples"
 SETTINGS = """\
   prefix: {prefix}
-cluster: {{admin: {{addr: "{admin}"}}}}
 auth: {{htpasswd: {{realm: test, path: htpasswd}}}}
 access:
   rules: [{{repositories: ["**"], actions: [admin], users: [alice]}}]
@@ -66,18 +64,15 @@ def pods(image):
 class Showcase:
     def __init__(self, stack, prefix="/"):
         self.directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        target = os.environ.get("CARGO_TARGET_DIR") or gotools.cache() / "target"
-        self.binary = os.environ.get("ROADSTEAD") or Path(target, "debug", "roadstead")
-        entry = subprocess.check_output([self.binary, "htpasswd", USER], input=PASSWORD.encode())
-        (self.directory / "htpasswd").write_bytes(entry)
+        self.node = Node(self.directory)
+        self.address = self.node.address
+        self.node.settings = SETTINGS.format(prefix=prefix, address=self.address)
+        (self.directory / "htpasswd").write_text(self.node.run("htpasswd", USER, stdin=PASSWORD).stdout)
         (self.directory / "secrets.key").write_bytes(base64.b64encode(os.urandom(32)))
-        registry = Registry(self.binary, self.directory)
-        self.address, self.admin = registry.address, f"127.0.0.1:{free_port()}"
-        registry.settings = SETTINGS.format(prefix=prefix, admin=self.admin, address=self.address)
-        stack.enter_context(registry)
+        stack.enter_context(self.node)
         self.url = f"http://{self.address}{prefix}ui/"
         tools = programs.find({"crane", "oras", "helm", "cosign"}, print)
-        self.stage = Stage("browser", registry, self.directory, tools, None)
+        self.stage = Stage("browser", self.node, self.directory, tools, None)
 
     def push(self, reference, platforms=("amd64",), description="Checkout and payment API", steps=STEPS):
         layout = self.stage.layout(reference.replace("/", "-").replace(":", "-"))
@@ -101,7 +96,7 @@ class Showcase:
                 "rootfs": {"type": "layers", "diff_ids": [layer.diff_id for layer in layers]},
             }
             config = layout.blob(content.to_json(config), content.CONFIG)
-            manifest = {"schemaVersion": 2, "mediaType": content.MANIFEST, "config": config, "layers": blobs}
+            manifest = manifest_of(config, blobs)
             images.append(layout.blob(content.to_json(manifest), content.MANIFEST, platform=platform))
         digest = layout.tag(layout.index(images) if len(images) > 1 else images[0], "image")
         self.stage.run("crane", "push", layout.folder, f"{self.address}/{reference}")
@@ -145,17 +140,13 @@ class Showcase:
         run("helm", "package", "shop", "--version=1.2.0+build5")
         run("helm", "push", "--plain-http", "shop-1.2.0+build5.tgz", f"oci://{self.address}/charts")
         self.fill_trash()
-        self.command("in-use", "report", "--source=prod-eu", "-", stdin=json.dumps(pods(image)))
-        (self.directory / "policy.yml").write_text(json.dumps(POLICY))
-        self.command("policy", "apply", "policy.yml")
-        self.command("robot", "create", "builder", "--grant=shop/**:pull,push")
+        self.node.run("in-use", "report", "--source=prod-eu", "-", stdin=json.dumps(pods(image)))
+        self.node.apply(**POLICY)
+        self.node.run("robot", "create", "builder", "--grant=shop/**:pull,push")
 
     def fill_trash(self):
         self.push("shop/cart:pr-17", ("amd64", "arm64"), steps=STEPS[4:])
-        self.command("image", "delete", "shop/cart:pr-17", "--yes")
+        self.node.run("image", "delete", "shop/cart:pr-17", "--yes")
         self.stage.run("crane", "delete", self.push("shop/cart:1.0", steps=STEPS[4:]))
         self.push("sandbox/" + "gone" * 30 + ":1", steps=STEPS[4:])
-        self.command("repository", "delete", "sandbox/" + "gone" * 30, "--yes")
-
-    def command(self, *arguments, **options):
-        return self.stage.run(self.binary, *arguments, "--address", self.admin, **options)
+        self.node.run("repository", "delete", "sandbox/" + "gone" * 30, "--yes")

@@ -1,6 +1,5 @@
 """Schemathesis generates requests from the OpenAPI description, and checks the responses against it."""
 
-import base64
 import contextlib
 import json
 import os
@@ -11,6 +10,7 @@ from pathlib import Path
 
 import gotools
 import receiver
+from credentials import basic
 from showcase import PASSWORD, STEPS, USER, Showcase
 
 # The description cannot express every rule, such as that a pattern must lie within its project.
@@ -25,8 +25,7 @@ class OpenApi(unittest.TestCase):
         self.api = f"http://{self.site.address}/api/v1"
 
     def put(self, path, **document):
-        basic = base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()
-        headers = {"Authorization": f"Basic {basic}"}
+        headers = {"Authorization": basic(USER, PASSWORD)}
         request = urllib.request.Request(f"{self.api}/{path}", json.dumps(document).encode(), headers, method="PUT")
         urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request).close()
 

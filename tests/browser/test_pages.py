@@ -123,7 +123,7 @@ class Pages(PageTest):
     def test_delete_in_bulk_then_restore_and_purge(self):
         for version in ("2.3.12", "2.3.9", "2.3.10"):
             self.site.push(f"bulk:{version}", steps=STEPS[4:])
-        self.site.command("in-use", "report", "--source=staging", "-", stdin="bulk:2.3.9")
+        self.site.node.run("in-use", "report", "--source=staging", "-", stdin="bulk:2.3.9")
         self.sign_in(self.site.url, "r/bulk")
         self.browser.open(self.site.url + "r/bulk?sort=version&order=asc")
         self.assertRegex(self.browser.text(), r"(?s)2\.3\.9.*2\.3\.10.*2\.3\.12")

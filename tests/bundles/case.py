@@ -14,7 +14,8 @@ from typing import Optional
 import content
 import credentials
 import programs
-from sites import ADMIN, RUNTIME, Site, basic
+from kit.images import EMPTY, manifest_of
+from sites import ADMIN, RUNTIME, Site
 from stage import Stage
 
 # Exit codes.
@@ -83,7 +84,8 @@ class BundleCase(unittest.TestCase):
         directory.mkdir()
         (directory / "ca.pem").write_text("".join(credentials.certificate(it.home).read_text() for it in sites))
         logins = directory / "config.json"
-        logins.write_text(json.dumps({"auths": {it.address: {"auth": basic(user)} for it in sites}}))
+        login = credentials.basic(user).removeprefix("Basic ")
+        logins.write_text(json.dumps({"auths": {it.address: {"auth": login} for it in sites}}))
         return {
             "SSL_CERT_FILE": str(directory / "ca.pem"),
             "DOCKER_CONFIG": str(directory),
@@ -116,15 +118,10 @@ class BundleCase(unittest.TestCase):
         return self.layout.index([*platforms, *map(self.layout.attestation, platforms)])
 
     def referrer(self, subject: dict, artifact_type: str, document: dict, **fields) -> dict:
-        manifest = {
-            "schemaVersion": 2,
-            "mediaType": content.MANIFEST,
-            "artifactType": artifact_type,
-            "config": self.layout.blob(b"{}", "application/vnd.oci.empty.v1+json"),
-            "layers": [self.layout.blob(content.to_json(document), artifact_type)],
-            "subject": {key: subject[key] for key in ("mediaType", "digest", "size")},
-            **fields,
-        }
+        config = self.layout.blob(b"{}", EMPTY)
+        layer = self.layout.blob(content.to_json(document), artifact_type)
+        target = {key: subject[key] for key in ("mediaType", "digest", "size")}
+        manifest = manifest_of(config, [layer], artifactType=artifact_type, subject=target) | fields
         return self.layout.blob(content.to_json(manifest), content.MANIFEST)
 
     def push(self, name: str, image: Optional[dict] = None, site: Optional[Site] = None) -> str:

@@ -7,6 +7,7 @@ import tarfile
 from pathlib import Path
 
 import content
+from kit.images import index_of
 
 REF_NAME = "org.opencontainers.image.ref.name"
 CONTAINERD_NAME = "io.containerd.image.name"
@@ -17,8 +18,7 @@ def entries(directory: Path) -> list[dict]:
 
 
 def write_index(directory: Path, manifests: list[dict]) -> None:
-    index = {"schemaVersion": 2, "mediaType": content.INDEX, "manifests": manifests}
-    (directory / "index.json").write_bytes(content.to_json(index))
+    (directory / "index.json").write_bytes(content.to_json(index_of(manifests)))
 
 
 def blob_path(directory: Path, digest: str) -> Path:

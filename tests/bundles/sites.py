@@ -1,33 +1,25 @@
 """Registries with TLS, users and a remote admin port, and the machine from which their users work."""
 
-import base64
 import contextlib
 import http.client
 import json
-import os
 import select
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Optional
 
 import content
 import credentials
-import gotools
+from kit.nodes import free_address
+from kit.processes import BINARY
 from logins import SecureRegistry
-from registry import MANIFEST_TYPES, free_port
-from stage import ENDED_WITHIN
-
-TARGET = os.environ.get("CARGO_TARGET_DIR") or gotools.cache() / "target"
-BINARY = Path(os.environ.get("ROADSTEAD") or Path(TARGET, "debug", "roadstead")).absolute()
+from registry import MANIFEST_TYPES
 
 ADMIN = credentials.USER
 # Has no administrative role. May push to `*/open`, and pull from `*/shared`.
 MEMBER = "bob"
 # May only pull, so that no exemption of the pull gate applies.
 RUNTIME = "runtime"
-# Has not logged in, but is on the node and trusts its certificate.
-NOBODY = "nobody"
 RULES = [
     {"repositories": ["**"], "actions": ["admin"], "users": [ADMIN]},
     {"repositories": ["*/open"], "actions": ["push"], "users": [MEMBER]},
@@ -36,23 +28,18 @@ RULES = [
 ]
 
 
-def basic(user: str) -> str:
-    return base64.b64encode(f"{user}:{credentials.PASSWORD}".encode()).decode()
-
-
 class Site(SecureRegistry):
     """Commands run in `directory`. They have only what `roadstead login` saved, including the CA."""
 
+    user = ADMIN
+
     def __init__(self, directory: Path, settings: str = "") -> None:
-        directory.mkdir()
         super().__init__(BINARY, directory, "htpasswd")
-        self.directory = self.home = directory
         self._connection = None
-        self.local, self.remote = (f"127.0.0.1:{free_port()}" for _ in range(2))
+        self.remote = self.cluster["admin"]["listen"] = free_address()
         users = (ADMIN, MEMBER, RUNTIME)
         (directory / "htpasswd").write_text("".join(f"{user}:{credentials.HASH}\n" for user in users))
-        cluster = {"admin": {"addr": self.local, "listen": self.remote}}
-        self.settings += f"access: {json.dumps({'rules': RULES})}\ncluster: {json.dumps(cluster)}\n{settings}"
+        self.settings += f"access: {json.dumps({'rules': RULES})}\n{settings}"
 
     def __enter__(self) -> "Site":
         with contextlib.ExitStack() as stack:
@@ -78,39 +65,10 @@ class Site(SecureRegistry):
         options = ("--ca", credentials.certificate(self.home), "--username", user, "--password-stdin")
         self.run("login", f"https://{self.remote}", *options, user=user, stdin=credentials.PASSWORD)
 
-    def environment(self, user: str = ADMIN) -> dict[str, str]:
-        variables = {"PATH": os.environ["PATH"], "ROADSTEAD_CONTEXTS": str(self.home / f"{user}.json")}
-        if user == NOBODY:
-            variables.update(ROADSTEAD_ADMIN_ADDR=self.local, SSL_CERT_FILE=str(credentials.certificate(self.home)))
-        return variables
-
-    def spawn(self, *arguments, user: str = ADMIN, **streams) -> subprocess.Popen:
-        environment = {**self.environment(user), "TMPDIR": str(self.directory), "TERM": "xterm"}
-        return subprocess.Popen([BINARY, *map(str, arguments)], cwd=self.directory, env=environment, **streams)
-
-    def run(self, *arguments, status: int = 0, user: str = ADMIN, stdin: str = "") -> subprocess.CompletedProcess:
-        pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
-        with self.spawn(*arguments, user=user, text=True, **pipes) as process:
-            try:
-                stdout, stderr = process.communicate(stdin, ENDED_WITHIN)
-            finally:
-                process.kill()
-        command = " ".join(map(str, arguments))
-        assert process.returncode == status, f"`{command}` exited with {process.returncode}:\n{stdout}{stderr}"
-        return subprocess.CompletedProcess(arguments, status, stdout, stderr)
-
-    def json(self, *arguments, **options) -> dict:
-        return json.loads(self.run(*arguments, "--output=json", **options).stdout)
-
-    def apply(self, **policy) -> None:
-        path = self.home / "policy.yml"
-        path.write_text(json.dumps(policy))
-        self.run("policy", "apply", path)
-
     @contextlib.contextmanager
     def acting_as(self, user: str) -> Iterator[None]:
         """Within the block, HTTP requests have this user's credentials."""
-        self.headers["Authorization"] = f"Basic {basic(user)}"
+        self.headers["Authorization"] = credentials.basic(user)
         try:
             yield
         finally:
@@ -128,16 +86,10 @@ class Site(SecureRegistry):
         manifest = json.loads(body)
         for child in manifest.get("manifests", []):
             self.push(layout, child, repository)
-        for blob in [manifest["config"], *manifest["layers"]] if "config" in manifest else []:
-            data = layout.path(blob["digest"]).read_bytes()
-            self._write(
-                "POST", f"{repository}/blobs/uploads/?digest={blob['digest']}", data, "application/octet-stream"
-            )
-        self._write("PUT", f"{repository}/manifests/{tag or descriptor['digest']}", body, descriptor["mediaType"])
-
-    def _write(self, method: str, path: str, body: bytes, media_type: str) -> None:
-        status, _, answer = self.ask(method, f"/v2/{path}", headers={"Content-Type": media_type}, body=body)
-        assert status == 201, f"{method} {path} returned {status}: {answer}"
+        parts = [manifest["config"], *manifest["layers"]] if "config" in manifest else []
+        blobs = [layout.path(part["digest"]).read_bytes() for part in parts]
+        status, response = self.upload(f"{repository}:{tag or ''}", body, descriptor["mediaType"], *blobs)
+        assert status == 201, f"the push to {repository} returned {status}: {response}"
 
     def push_times(self, repository: str) -> dict[str, int]:
         items = json.loads(self.get(f"/api/v1/tags?repository={repository}")[1])["items"]

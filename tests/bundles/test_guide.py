@@ -4,13 +4,13 @@ import gzip
 import re
 import secrets
 import shutil
-import time
 from pathlib import Path
 
 import condatools
 import content
 import scanners
 from case import BundleCase, shared_site, slow, tools
+from kit.waiting import wait_for
 from scanners import Advisory
 from sites import BINARY, Site
 
@@ -53,11 +53,12 @@ class Guide(BundleCase):
         self.stage.run("oras", "push", *options, f"{self.sender.address}/{name}", layer)
 
     def wait_for_pull(self, tag: str, status: int) -> str:
-        deadline = time.monotonic() + SCANNED_WITHIN
-        while (response := self.receiver.pull(self.app, tag))[0] != status:
-            self.assertLess(time.monotonic(), deadline, (response, (self.directory / "worker.log").read_text()))
-            time.sleep(0.2)
-        return response[1]
+        def pull() -> str:
+            response = self.receiver.pull(self.app, tag)
+            assert response[0] == status, (response, (self.directory / "worker.log").read_text())
+            return response[1]
+
+        return wait_for(f"status {status} for {tag}", pull, SCANNED_WITHIN)
 
     def test_two_weeks(self) -> None:
         self.project, self.app, self.remaining = "prod", "prod/web", blocks("sh")

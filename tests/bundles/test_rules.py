@@ -1,6 +1,5 @@
 """A bundle is pulled and pushed by its caller, so every rule applies."""
 
-import base64
 import json
 import re
 from urllib.parse import urlsplit
@@ -8,7 +7,9 @@ from urllib.parse import urlsplit
 import content
 import layouts
 from case import INCOMPLETE, REFUSED, BundleCase, reasons, slow
-from sites import ADMIN, MEMBER, NOBODY, RUNTIME
+from credentials import basic
+from kit.nodes import NOBODY
+from sites import ADMIN, MEMBER, RUNTIME
 
 
 class Permissions(BundleCase):
@@ -34,8 +35,7 @@ class Permissions(BundleCase):
         path = f"{realm.path}?scope=repository:{self.project}/shared:pull"
         for user in (ADMIN, MEMBER):
             session = re.search(r'"Bearer ([^"]+)"', (site.home / f"{user}.json").read_text())[1]
-            login = base64.b64encode(f"token:{session}".encode()).decode()
-            issued = site.ask("GET", path, headers={"Authorization": f"Basic {login}"})[2]
+            issued = site.ask("GET", path, headers={"Authorization": basic("token", session)})[2]
             tokens.append(f"Bearer {json.loads(issued)['token']}")
         self.assertEqual([status(it) for it in tokens], [200, 200])
         site.run("logout", user=MEMBER)

@@ -13,12 +13,11 @@ from dataclasses import dataclass, replace
 import content
 import scanners
 from content import CONFIG, LAYER, MANIFEST, sha256, to_json
+from kit.images import EMPTY, UNCOMPRESSED_LAYER, descriptor, manifest_of
 
 DOCKER_MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 DOCKER_CONFIG = "application/vnd.docker.container.image.v1+json"
 DOCKER_LAYER = "application/vnd.docker.image.rootfs.diff.tar.gzip"
-UNCOMPRESSED_LAYER = "application/vnd.oci.image.layer.v1.tar"
-EMPTY = "application/vnd.oci.empty.v1+json"
 # What a started sample runs. It prints the name of the sample.
 COMMAND = ("/busybox", "cat", "/name")
 PAYLOAD = json.dumps({"critical": {"type": "cosign container image signature"}, "optional": None}).encode()
@@ -40,10 +39,6 @@ CONFIG_KEYS = {
 }
 
 
-def descriptor(media_type: str, data: bytes) -> dict:
-    return {"mediaType": media_type, "digest": sha256(data), "size": len(data)}
-
-
 @dataclass(frozen=True)
 class Sample:
     """A manifest with one layer."""
@@ -56,7 +51,7 @@ class Sample:
 
     def manifest(self, **more) -> bytes:
         config, layer = descriptor(self.config_type, self.config), descriptor(self.layer_type, self.layer)
-        return to_json({"schemaVersion": 2, "mediaType": self.media_type, "config": config, "layers": [layer], **more})
+        return to_json(manifest_of(config, [layer], mediaType=self.media_type, **more))
 
 
 def image_config(diff_id: str, key: str = "rootfs") -> bytes:

@@ -9,16 +9,17 @@ from pathlib import Path
 import content
 import credentials
 from credentials import PASSWORD, USER
-from registry import ANSWERED_WITHIN, Registry
+from kit.nodes import Node
+from registry import ANSWERED_WITHIN
 from scenarios import containerd, docker, podman
 from stage import Stage
 
 
-class SecureRegistry(Registry):
+class SecureRegistry(Node):
     """A registry with one of `credentials.MODES`, and by default with TLS."""
 
     def __init__(self, binary: Path, folder: Path, mode: str, has_tls: bool = True) -> None:
-        super().__init__(binary, folder)
+        super().__init__(folder, binary=binary)
         self.mode = mode
         self.settings = credentials.auth_settings(folder, mode)
         self.headers["Authorization"] = credentials.BASIC

@@ -2,17 +2,16 @@
 
 import contextlib
 import json
-import os
 import tempfile
 import unittest
 from pathlib import Path
 
 import content
 import credentials
-import gotools
 import programs
+from kit.processes import BINARY
 from logins import SecureRegistry, log_in
-from registry import MANIFEST_TYPES, free_port
+from registry import MANIFEST_TYPES
 from stage import Stage
 
 REPOSITORY = "public/app"
@@ -25,11 +24,8 @@ class PolicyCase(unittest.TestCase):
         stack = contextlib.ExitStack()
         self.addCleanup(stack.close)
         self.directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        target = os.environ.get("CARGO_TARGET_DIR") or gotools.cache() / "target"
-        self.binary = os.environ.get("ROADSTEAD") or Path(target, "debug", "roadstead")
-        self.admin = f"127.0.0.1:{free_port()}"
-        self.registry = SecureRegistry(self.binary, self.directory, "access", has_tls)
-        self.registry.settings += f"cluster:\n  admin:\n    addr: {self.admin}\n{settings}"
+        self.registry = SecureRegistry(BINARY, self.directory, "access", has_tls)
+        self.registry.settings += settings
         del self.registry.headers["Authorization"]
         stack.enter_context(self.registry)
         self.stage = Stage(self.id(), self.registry, self.directory, programs.find({"crane", *tools}, print), None)
@@ -39,12 +35,8 @@ class PolicyCase(unittest.TestCase):
         self.pushes = 0
         log_in(self.stage, "crane", "auth", validates=False)
 
-    def apply(self, **policy) -> None:
-        (self.directory / "policy.yml").write_text(json.dumps(policy))
-        self.stage.run(self.binary, "policy", "apply", "policy.yml", "--address", self.admin)
-
     def require(self, **rule) -> None:
-        self.apply(signatures=[{"repositories": ["public/**"], **rule}])
+        self.registry.apply(signatures=[{"repositories": ["public/**"], **rule}])
 
     def reference(self, digest: str) -> str:
         return f"{self.registry.address}/{REPOSITORY}@{digest}"
@@ -62,12 +54,10 @@ class PolicyCase(unittest.TestCase):
 
     def upload(self, manifest: bytes, media_type: str, *blobs: bytes, tag: str = "") -> str:
         """Pushes content exactly as given, which clients might refuse to do. Returns the digest of the manifest."""
-        digest, headers = content.sha256(manifest), {"Authorization": credentials.BASIC, "Content-Type": media_type}
-        requests = [("POST", f"blobs/uploads/?digest={content.sha256(blob)}", blob) for blob in blobs]
-        for method, path, body in [*requests, ("PUT", f"manifests/{tag or digest}", manifest)]:
-            status, _, answer = self.registry.ask(method, f"/v2/{REPOSITORY}/{path}", headers=headers, body=body)
-            self.assertEqual(status, 201, answer)
-        return digest
+        name = f"{REPOSITORY}:{tag}"
+        status, body = self.registry.upload(name, manifest, media_type, *blobs, Authorization=credentials.BASIC)
+        self.assertEqual(status, 201, body)
+        return content.sha256(manifest)
 
     def pull(self, reference: str) -> tuple[int, str]:
         """Returns the status and body for a client without exemptions. Without a token, any refusal would be 401."""

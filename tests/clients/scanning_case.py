@@ -6,12 +6,12 @@ import os
 import secrets
 import subprocess
 import tempfile
-import time
 from collections.abc import Callable
 
 import condatools
 import content
 import scanners
+from kit.waiting import Failure, until
 from policy_case import REPOSITORY, PolicyCase
 from scanners import Advisory
 
@@ -48,22 +48,24 @@ class ScanningCase(PolicyCase):
         self.publish(scanner, *advisories)
         program, log = condatools.installed(scanner), self.directory / f"worker-{scanner}.log"
         options = ("--scanner", scanner, "--program", program, "--secret-file", self.secret, "--update-interval=2s")
-        command = (self.binary, "scanner", f"--registry=https://{self.registry.address}", *options)
+        command = (self.registry.binary, "scanner", f"--registry=https://{self.registry.address}", *options)
         return self.stage.daemon(lambda: "database ready" in log.read_text(), *command, log=log)
-
-    def command(self, *arguments: str) -> dict:
-        return json.loads(self.stage.run(self.binary, *arguments, "--address", self.admin, "--output=json").stdout)
 
     def scans(self, digest: str, holds: Callable[[dict], bool] = lambda scan: not scan["is_pending"]) -> list[dict]:
         """Waits until a condition holds for the scan of each platform."""
-        deadline, image = time.monotonic() + 180, f"{REPOSITORY}@{digest}"
-        while not all(map(holds, scans := self.command("vulnerabilities", "status", image)["scans"])):
-            if time.monotonic() > deadline:
-                self.fail((scans, [log.read_text() for log in self.directory.glob("worker-*.log")]))
-            time.sleep(0.3)
+        scans = []
+
+        def probe() -> bool:
+            scans[:] = self.registry.json("vulnerabilities", "status", f"{REPOSITORY}@{digest}")["scans"]
+            return all(map(holds, scans))
+
+        try:
+            until("the scans", probe, 180)
+        except Failure as error:
+            self.fail((error, scans, [log.read_text() for log in self.directory.glob("worker-*.log")]))
         return scans
 
     def deny(self, *, allow: tuple[str, ...] = ()) -> None:
         """Denies unscanned images, and findings of high severity whose IDs are not in `allow`."""
         entries = [{"id": name, "until": "2099-01-01", "reason": "not reachable"} for name in allow]
-        self.apply(vulnerabilities=[{"repositories": ["**"], "deny": "high", "unscanned": "deny", "allow": entries}])
+        self.registry.apply(vulnerabilities=[{"repositories": ["**"], "deny": "high", "unscanned": "deny", "allow": entries}])

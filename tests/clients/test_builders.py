@@ -1,13 +1,12 @@
 """BuildKit and containerd 2 at the pull gate, directly and through the cache. Both require root."""
 
-import contextlib
 import json
 
 import content
 import credentials
 import scanners
+from kit.nodes import Node
 from policy_case import REPOSITORY
-from registry import Registry
 from scanners import Advisory
 from scanning_case import ScanningCase
 from scenarios import buildkit, containerd, containerd2
@@ -18,18 +17,13 @@ ATTESTED = ("--opt=platform=linux/amd64,linux/arm64", "--opt=attest:provenance=m
 
 
 class Builders(ScanningCase):
-    def cache(self) -> Registry:
+    def cache(self) -> Node:
         """Starts a cache of the registry, without a policy of its own."""
-        folder = self.directory / "cache"
-        folder.mkdir()
-        cache = Registry(self.binary, folder)
         authority = credentials.certificate(self.directory)
-        cache.settings = f"proxy:\n  remoteurl: https://{self.registry.address}\n  ca: {authority}\n"
-        stack = contextlib.ExitStack()
-        self.addCleanup(stack.close)
-        return stack.enter_context(cache)
+        settings = f"proxy:\n  remoteurl: https://{self.registry.address}\n  ca: {authority}\n"
+        return Node(self.directory / "cache", settings).start(self.addCleanup)
 
-    def start_builder(self, cache: Registry) -> None:
+    def start_builder(self, cache: Node) -> None:
         self.name = f"{self.registry.address}/{REPOSITORY}"
         authority = credentials.certificate(self.directory)
         registries = {self.registry.address: f'http = false\n  ca = ["{authority}"]', cache.address: "http = true"}
@@ -108,7 +102,7 @@ class Builders(ScanningCase):
         digest, vulnerable = self.push(layer=large), self.push(layer=content.layer(scanners.FILES))
         commands = {self.registry: (*ctr, "images", "pull"), cache: (*ctr, "images", "pull", containerd.PLAIN)}
 
-        def pull(node: Registry, tag: str, fails: bool = False) -> str:
+        def pull(node: Node, tag: str, fails: bool = False) -> str:
             containerd.forget(self.stage, ctr)
             return self.stage.run(*commands[node], f"{node.address}/{REPOSITORY}:{tag}", fails=fails).stderr
 

@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import os
 import secrets
 import tempfile
 import unittest
@@ -11,7 +10,7 @@ from urllib.parse import urlencode
 
 import content
 import programs
-from registry import Registry, free_port
+from kit.nodes import Node
 from scenarios import containerd, docker
 from stage import Stage
 from test_signatures import COSIGN_FORMATS, OFFLINE
@@ -26,13 +25,9 @@ class Gate(unittest.TestCase):
         stack = contextlib.ExitStack()
         self.addCleanup(stack.close)
         self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
-        self.secret, self.admin = secrets.token_hex(32), f"127.0.0.1:{free_port()}"
+        self.secret = secrets.token_hex(32)
         (self.folder / "secret").write_text(self.secret)
-        self.registry = Registry(os.environ["ROADSTEAD"], self.folder)
-        self.registry.settings = (
-            f"cluster:\n  admin:\n    addr: {self.admin}\nscanning:\n  secretfile: {self.folder / 'secret'}\n"
-        )
-        stack.enter_context(self.registry)
+        self.registry = stack.enter_context(Node(self.folder, f"scanning:\n  secretfile: {self.folder / 'secret'}\n"))
         tools = programs.find({"docker", "dockerd", "containerd", "ctr", "crane", "cosign"}, print)
         self.stage = Stage("gate", self.registry, self.folder, tools, None)
         stack.callback(self.stage.close)
@@ -40,10 +35,6 @@ class Gate(unittest.TestCase):
         self.digest = layout.tag(layout.image([content.random_layer(1, 1024)]), "1")
         self.image = f"{self.registry.address}/app:1"
         self.stage.run("crane", "push", "layout", self.image)
-
-    def apply(self, policy):
-        (self.folder / "policy.yml").write_text(json.dumps(policy))
-        self.stage.run(os.environ["ROADSTEAD"], "policy", "apply", "policy.yml", "--address", self.admin)
 
     def call(self, method, operation, body=b"", **arguments):
         with contextlib.closing(self.registry.connect()) as connection:
@@ -71,18 +62,18 @@ class Gate(unittest.TestCase):
             return [(it.method, it.status) for it in ran.requests if "/manifests/" in it.path]
 
         self.stage.run(*pull, self.image)
-        self.apply({"blocklist": [{"digest": self.digest, "reason": "compromised release"}]})
+        self.registry.apply(blocklist=[{"digest": self.digest, "reason": "compromised release"}])
         refused("is blocked: compromised release")
-        self.apply(SCANNED)
+        self.registry.apply(**SCANNED)
         self.assertEqual(refused("is waiting for its vulnerability scan"), requests_while_waiting)
         self.stage.run(*push, self.image)
         self.stage.run("crane", "push", "layout", self.image)
         self.report_finding()
         refused(f"{CVE} (high)")
         self.stage.run(*push, self.image)
-        self.apply(AGED)
+        self.registry.apply(**AGED)
         refused("is too new")
-        self.apply({})
+        self.registry.apply()
         self.stage.run(*pull, self.image)
 
     def test_docker(self):
@@ -92,13 +83,13 @@ class Gate(unittest.TestCase):
     def test_docker_builds_a_list_of_images_that_wait_for_their_scan(self):
         client, name = docker.start(self.stage), f"{self.registry.address}/app:all"
         self.stage.run(*client, "pull", self.image)
-        self.apply({**SCANNED, **AGED})
+        self.registry.apply(**SCANNED, **AGED)
         self.stage.run(*client, "push", self.image)
         self.stage.run(*client, "manifest", "create", "--insecure", name, self.image)
         self.stage.run(*client, "manifest", "push", "--insecure", name)
 
     def test_cosign_signs_an_image_that_is_refused(self):
-        self.apply({**SCANNED, **AGED})
+        self.registry.apply(**SCANNED, **AGED)
         self.registry.client_variables["COSIGN_PASSWORD"] = "secret"
         self.stage.run("cosign", "generate-key-pair")
         for options in COSIGN_FORMATS.values():

@@ -5,7 +5,6 @@ import json
 import os
 import socket
 import tempfile
-import time
 import unittest
 from pathlib import Path
 from unittest.mock import patch
@@ -14,7 +13,9 @@ import content
 import credentials
 import hub
 import programs
-from registry import Registry, free_port
+from kit.nodes import Node, is_listening
+from kit.waiting import until
+from registry import Registry
 from scenarios import containerd, docker
 from stage import Stage
 
@@ -56,10 +57,7 @@ class Mirror(unittest.TestCase):
 
     def roadstead(self, tokens=False, **sections):
         folder = Path(tempfile.mkdtemp(dir=self.folder))
-        registry = Registry(os.environ["ROADSTEAD"], folder)
-        registry.admin = f"127.0.0.1:{free_port()}"
-        sections["cluster"] = {"admin": {"addr": registry.admin}}
-        registry.settings = "".join(f"{name}: {json.dumps(value)}\n" for name, value in sections.items())
+        registry = Node(folder, "".join(f"{name}: {json.dumps(value)}\n" for name, value in sections.items()))
         if tokens:
             registry.settings += credentials.auth_settings(folder, "access")
             self.log_in(registry)
@@ -72,13 +70,8 @@ class Mirror(unittest.TestCase):
         storage = {**(storage or {"inmemory": {}}), "delete": {"enabled": deletes}}
         config = f"version: 0.1\nstorage: {json.dumps(storage)}\nhttp:\n  addr: {registry.address}\n"
         (folder / "config.yml").write_text(config + credentials.auth_settings(folder, "htpasswd"))
-
-        def is_listening():
-            with socket.socket() as probe:
-                return probe.connect_ex(("127.0.0.1", registry.port)) == 0
-
         program = os.environ.get("DISTRIBUTION", "docker-registry")
-        self.stage.daemon(is_listening, program, "serve", folder / "config.yml")
+        self.stage.daemon(lambda: is_listening(registry.port), program, "serve", folder / "config.yml")
         self.log_in(registry)
         return registry
 
@@ -100,15 +93,8 @@ class Mirror(unittest.TestCase):
         rule = {"name": "test", "direction": direction, "url": f"http://{remote.address}", **LOGIN, **rule}
         return self.roadstead(replication={"rules": [{"repositories": ["**"], **rule}]})
 
-    def replication(self, registry, command):
-        options = ("--address", registry.admin, "--output", "json")
-        return self.stage.run(os.environ["ROADSTEAD"], "replication", command, *options).stdout
-
     def catch_up(self, registry):
-        deadline = time.monotonic() + 60
-        while (rule := json.loads(self.replication(registry, "status"))["rules"][0])["backlog"]:
-            self.assertLess(time.monotonic(), deadline, rule)
-            time.sleep(0.1)
+        until("the backlog is empty", lambda: not registry.json("replication", "status")["rules"][0]["backlog"], 60)
 
     def test_docker_uses_a_distribution_configuration_for_docker_hub(self):
         upstream = self.docker_hub()
@@ -166,7 +152,7 @@ class Mirror(unittest.TestCase):
         layer = remote.manifest("app", self.images[0]["digest"]).json()["layers"][0]["digest"]
         self.assertEqual(remote.get(f"/v2/app/blobs/{layer}")[0], 307)
         target = self.replicating("pull", remote, manual=True)
-        self.replication(target, "run")
+        target.run("replication", "run")
         for registry in (target, self.roadstead(proxy={"remoteurl": f"http://{remote.address}", **LOGIN})):
             self.assertEqual(registry.check_whole("app", "latest"), (self.digest, 7))
 
@@ -181,9 +167,9 @@ class Mirror(unittest.TestCase):
             options = ("--tlog-upload=false", "--use-signing-config=false", "-y", "--registry-referrers-mode", mode)
             cosign("sign", *COSIGN, *options, "--key", "cosign.key", f"{source.address}/{mode}@{self.digest}")
         self.catch_up(source)
-        self.assertEqual(self.replication(source, "run"), "")
+        self.assertEqual(source.run("replication", "run", "--output=json").stdout, "")
         target = self.replicating("pull", remote, manual=True)
-        self.replication(target, "run")
+        target.run("replication", "run")
         self.assertEqual(target.tags("oci-1-1"), ["latest"])
         cache = self.roadstead(proxy={"remoteurl": f"http://{remote.address}", **LOGIN})
         verify = functools.partial(cosign, "verify", *COSIGN, "--insecure-ignore-tlog", "--key", "cosign.pub")

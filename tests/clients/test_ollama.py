@@ -1,15 +1,14 @@
 """`ollama push` and `ollama pull`, with a model that has only a header and random weights."""
 
-import contextlib
-import socket
 import struct
 from pathlib import Path
 
 import condatools
 import content
+from kit.nodes import Node, is_listening
 from policy_case import PolicyCase
 from proxies import PrefixProxy
-from registry import Registry, free_port
+from registry import free_port
 from tokens import Signer
 
 # Ollama downloads a larger blob in several ranges.
@@ -34,22 +33,12 @@ class Ollama(PolicyCase):
         self.program, port = condatools.installed("ollama"), free_port()
         # Without OLLAMA_NO_CLOUD, the server contacts its publisher.
         self.registry.client_variables.update(OLLAMA_HOST=f"127.0.0.1:{port}", OLLAMA_NO_CLOUD="1")
+        self.stage.daemon(lambda: is_listening(port), self.program, "serve")
 
-        def is_listening() -> bool:
-            with socket.socket() as probe:
-                return probe.connect_ex(("127.0.0.1", port)) == 0
+    def node(self, name: str, settings: str = "") -> Node:
+        return Node(self.directory / name, settings).start(self.addCleanup)
 
-        self.stage.daemon(is_listening, self.program, "serve")
-
-    def node(self, name: str, settings: str = "") -> Registry:
-        (self.directory / name).mkdir()
-        node = Registry(self.binary, self.directory / name)
-        node.settings = settings
-        stack = contextlib.ExitStack()
-        self.addCleanup(stack.close)
-        return stack.enter_context(node)
-
-    def proxy(self, node: Registry, **options) -> PrefixProxy:
+    def proxy(self, node: Node, **options) -> PrefixProxy:
         proxy = PrefixProxy(node.port, **options)
         self.addCleanup(proxy.close)
         return proxy
@@ -96,7 +85,7 @@ class Ollama(PolicyCase):
         self.assert_pulls(f"{self.registry.address}/public/model:1")
         self.assertIn("unauthorized", self.refusal(f"{self.registry.address}/team/model:1"))
         self.assert_pulls(f"{signed_in.address}/team/model:1")
-        self.apply(minimumage=[{"repositories": ["**"], "age": "72h"}])
+        self.registry.apply(minimumage=[{"repositories": ["**"], "age": "72h"}])
         self.assertIn("is too new", self.refusal(f"{self.registry.address}/public/model:1"))
 
     def test_pull_with_a_token_server_that_accepts_its_key(self) -> None:

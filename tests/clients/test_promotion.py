@@ -36,7 +36,7 @@ class Promotion(PolicyCase):
 
     def copy(self, tag: str) -> dict:
         names = (f"{self.registry.address}/{STAGING}:{tag}", REPOSITORY)
-        return json.loads(self.stage.run(self.binary, "image", "copy", *names, "--address", self.admin, "--output=json").stdout)
+        return self.registry.json("image", "copy", *names)
 
     def test_a_signature_that_names_the_source_verifies_at_the_target(self) -> None:
         for form in COSIGN_FORMATS:

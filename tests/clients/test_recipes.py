@@ -19,8 +19,10 @@ from pathlib import Path
 
 import condatools
 import content
+from credentials import basic
+from kit.images import index_of
+from kit.nodes import Node
 from policy_case import PolicyCase
-from registry import Registry, free_port
 from tokens import Signer
 
 GUIDE = Path(__file__).resolve().parents[2] / "docs/guides/integrations.md"
@@ -56,20 +58,15 @@ class Recipes(PolicyCase):
         self.addCleanup(server.shutdown)
         return f"http://127.0.0.1:{server.server_port}"
 
-    def node(self, settings: str) -> Registry:
-        (self.directory / "node").mkdir()
-        node = Registry(self.binary, self.directory / "node")
-        self.admin = f"127.0.0.1:{free_port()}"
-        node.settings = f"{settings}cluster:\n  admin:\n    addr: {self.admin}\n"
-        self.addCleanup(node.__exit__)
-        return node.__enter__()
+    def node(self, settings: str) -> Node:
+        return Node(self.directory / "node", settings).start(self.addCleanup)
 
-    def trusting(self, heading: str) -> tuple[Registry, Signer, str]:
+    def trusting(self, heading: str) -> tuple[Node, Signer, str]:
         """Starts a registry with a recipe's settings, but with the keys of its issuer from a file."""
         (settings, job), signer = blocks(heading), Signer(self.directory)
         return self.node(settings.replace("  audience:", f"  jwks: {signer.jwks}\n      audience:")), signer, job
 
-    def run_job(self, node: Registry, script: str, fails: bool, **variables: str) -> None:
+    def run_job(self, node: Node, script: str, fails: bool, **variables: str) -> None:
         """Runs the steps of a job, with crane in place of Docker."""
         crane = self.stage.tool("crane")
         docker = f"""docker() {{
@@ -109,12 +106,10 @@ class Recipes(PolicyCase):
         for tag in ("1.0.0", "1.1.0"):
             self.stage.run("crane", "push", "layout", f"{self.registry.address}/team/app:{tag}")
         command = shlex.split(blocks("An account for updaters")[0].splitlines()[0])[1:]
-        created = self.stage.run(self.binary, *command, "--address", self.admin, "--output=json")
-        return json.loads(created.stdout)["secret"]
+        return self.registry.json(*command)["secret"]
 
     def test_the_updater_reads_tags_and_push_times(self) -> None:
-        login = base64.b64encode(f"robot+updater:{self.create_updater()}".encode()).decode()
-        self.registry.headers["Authorization"] = f"Basic {login}"
+        self.registry.headers["Authorization"] = basic("robot+updater", self.create_updater())
         self.assertEqual(self.registry.tags("team/app"), ["1.0.0", "1.1.0"])
         self.registry.check_whole("team/app", "1.1.0")
         url = json.loads(blocks("Renovate")[0])["customDatasources"]["roadstead"]["defaultRegistryUrlTemplate"]
@@ -145,15 +140,15 @@ class Recipes(PolicyCase):
     def notified(self, heading: str) -> tuple[str, Message, bytes]:
         """Applies a recipe's webhook and pushes a tag. Returns the path, headers and body of the first event."""
         (self.directory / "keys").write_bytes(base64.b64encode(os.urandom(32)))
-        node = self.node(f"  host: https://{HOST}\nsecrets:\n  keyfile: {self.directory}/keys\n")
+        self.sender = self.node(f"  host: https://{HOST}\nsecrets:\n  keyfile: {self.directory}/keys\n")
         events: queue.Queue = queue.Queue()
         url = self.listen(lambda request, body: events.put((request.path, request.headers, body)) or b"ok")
         (self.directory / "hook.yml").write_text(re.sub("https://[^/]+", url, blocks(heading)[-1]))
-        self.stage.run(self.binary, "apply", "-f", "hook.yml", "--address", self.admin)
+        self.sender.run("apply", "-f", self.directory / "hook.yml")
         # An empty index needs no upload, whose URL would name `http.host`.
-        index = content.to_json({"schemaVersion": 2, "mediaType": content.INDEX, "manifests": []})
+        index = content.to_json(index_of([]))
         for name in ("other/app", "team/app"):
-            pushed = node.ask("PUT", f"/v2/{name}/manifests/1.2.0", headers={"Content-Type": content.INDEX}, body=index)
+            pushed = self.sender.upload(f"{name}:1.2.0", index, content.INDEX)
             self.assertEqual(pushed[0], 201, pushed)
         return events.get(timeout=60)
 
@@ -177,4 +172,4 @@ class Recipes(PolicyCase):
         path, _, body = self.notified("Slack")
         self.assertEqual(path, "/services/T000/B000/TOKEN")
         self.assertIn("team/app:1.2.0", json.loads(body)["text"])
-        self.stage.run(self.binary, "notifications", "test", "slack", "--address", self.admin)
+        self.sender.run("notifications", "test", "slack")

@@ -31,7 +31,7 @@ class Scanning(ScanningCase):
         self.publish(scanner, Advisory("demo"), day=2)
         image = self.scans(index, lambda scan: scan["counts"]["high"] == 1)[0]["digest"]
         self.assert_denied(image, scanners.VULNERABILITY)
-        self.assertEqual(self.command("vulnerabilities", "search", scanners.VULNERABILITY)["total"], 2)
+        self.assertEqual(self.registry.json("vulnerabilities", "search", scanners.VULNERABILITY)["total"], 2)
         self.assertEqual(len(self.referrers(image)), 2)
         self.assert_page_shows(index, scanners.VULNERABILITY)
         self.assert_page_shows(index, "pkg:deb/debian/demo@1.0-1", tab="sbom")

@@ -4,6 +4,7 @@ import json
 import time
 
 import content
+from kit.waiting import until
 from logins import log_in
 from policy_case import REPOSITORY, PolicyCase
 
@@ -174,9 +175,7 @@ class Notation(SignatureCase):
         return digest
 
     def await_denial(self, digest: str, reason: str) -> None:
-        deadline = time.monotonic() + 60
-        while self.registry.get(f"/v2/{REPOSITORY}/manifests/{digest}")[0] == 200 and time.monotonic() < deadline:
-            time.sleep(0.2)
+        until("the pull is denied", lambda: self.registry.get(f"/v2/{REPOSITORY}/manifests/{digest}")[0] != 200, 60)
         self.assert_denied(digest, reason)
 
     def test_formats(self) -> None:

@@ -22,7 +22,7 @@ class Verdicts(ScanningCase):
         return self.push(layer=content.layer(files))
 
     def found(self, text: str) -> list[str]:
-        return [image["digest"] for image in self.command("vulnerabilities", "search", text)["images"]]
+        return [image["digest"] for image in self.registry.json("vulnerabilities", "search", text)["images"]]
 
     def assert_findings(self, image: str, denied: tuple[str, ...], absent: tuple[str, ...] = ()) -> None:
         status, body = self.pull(image)
@@ -86,7 +86,7 @@ class Verdicts(ScanningCase):
         grype.wait()
         self.assert_findings(image, by_trivy.cves + by_grype.cves)
 
-        self.command("vulnerabilities", "retire", "grype")
+        self.registry.json("vulnerabilities", "retire", "grype")
         self.scans(image, lambda scan: "Grype" not in scan["scanner"])
         self.assert_findings(image, by_trivy.cves, absent=by_grype.cves)
         self.assertEqual(self.found(by_grype.cves[0]), [])

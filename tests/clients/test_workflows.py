@@ -7,6 +7,7 @@ import condatools
 import content
 import kinds
 import scanners
+from kit.images import descriptor, index_of
 from logins import log_in
 from policy_case import REPOSITORY
 from scanners import Advisory
@@ -40,7 +41,7 @@ class Workflows(ScanningCase):
                     sources[digest] = f"{self.name}:{tag}" if form == "tag" else self.reference(digest)
                 self.stage.run(*create, f"--tag={self.name}:{form}", *sources.values(), variables=variables)
                 self.assertEqual([self.pull(digest)[0] for digest in sources], [429, 429])
-                scans = self.command("vulnerabilities", "status", f"{REPOSITORY}:{form}")["scans"]
+                scans = self.registry.json("vulnerabilities", "status", f"{REPOSITORY}:{form}")["scans"]
                 self.assertCountEqual([scan["digest"] for scan in scans], sources)
 
     def test_skopeo_deletes_what_it_cannot_copy(self) -> None:
@@ -52,7 +53,7 @@ class Workflows(ScanningCase):
         for digest in (vulnerable, blocked):
             self.scans(digest)
         rule = {"repositories": ["**"], "deny": "high"}
-        self.apply(vulnerabilities=[rule], blocklist=[{"digest": blocked, "reason": "compromised release"}])
+        self.registry.apply(vulnerabilities=[rule], blocklist=[{"digest": blocked, "reason": "compromised release"}])
         cases = (
             (vulnerable, f"docker://{self.name}:v1", scanners.VULNERABILITY),
             (blocked, f"docker://{self.reference(blocked)}", "compromised release"),
@@ -64,8 +65,8 @@ class Workflows(ScanningCase):
                 target = f"docker://{self.name}:copy"
                 self.assertIn(reason, self.stage.run("skopeo", "copy", source, target, fails=True).stderr)
                 self.stage.run("skopeo", "delete", source)
-                status = (self.binary, "vulnerabilities", "status", f"{REPOSITORY}@{digest}", "--address", self.admin)
-                self.stage.run(*status, fails=True)
+                result = self.registry.run("vulnerabilities", "status", f"{REPOSITORY}@{digest}", status=None)
+                self.assertNotEqual(result.returncode, 0)
         self.assertFalse(self.registry.tags(REPOSITORY))
 
     def test_oras_copies_scanned_platforms_and_pulls_plain_files(self) -> None:
@@ -85,7 +86,7 @@ class Workflows(ScanningCase):
             target = f"{self.registry.address}/public/promoted:v1"
             copy = ("oras", "cp", "--recursive", "--from-plain-http=false", "--to-plain-http=false")
             self.stage.run(*copy, f"{self.name}:v1", target)
-            self.apply()
+            self.registry.apply()
             self.assertEqual(self.registry.check_whole("public/promoted", "v1")[0], index)
 
         with self.subTest("files"):
@@ -130,7 +131,7 @@ class Workflows(ScanningCase):
         self.stage.run("cosign", "generate-key-pair")
         signed, platform = self.push(), self.push()
         images = {
-            digest: kinds.descriptor(content.MANIFEST, self.registry.manifest(REPOSITORY, digest).body)
+            digest: descriptor(content.MANIFEST, self.registry.manifest(REPOSITORY, digest).body)
             for digest in (signed, platform)
         }
         soci = kinds.genuine()["soci"]
@@ -138,12 +139,12 @@ class Workflows(ScanningCase):
         second = replace(soci, config_type="application/vnd.amazon.soci.index.v2+json")
         child = self.upload_sample(second)
         listed = {
-            **kinds.descriptor(content.MANIFEST, second.manifest()),
+            **descriptor(content.MANIFEST, second.manifest()),
             "artifactType": second.config_type,
             "annotations": {"com.amazon.soci.image-manifest-digest": platform},
         }
         children = [{**it, "platform": {"os": "linux", "architecture": "amd64"}} for it in (images[platform], listed)]
-        index = content.to_json({"schemaVersion": 2, "mediaType": content.INDEX, "manifests": children})
+        index = content.to_json(index_of(children))
         index = self.upload(index, content.INDEX)
 
         self.require(cosign={"keys": ["cosign.pub"]})

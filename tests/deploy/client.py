@@ -2,7 +2,6 @@
 
 import base64
 import contextlib
-import hashlib
 import http.client
 import json
 import os
@@ -12,11 +11,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
-MANIFEST = "application/vnd.oci.image.manifest.v1+json"
-
-
-def digest(content):
-    return "sha256:" + hashlib.sha256(content).hexdigest()
+from kit.images import CONFIG, MANIFEST, UNCOMPRESSED_LAYER, descriptor, manifest_of, sha256
 
 
 class Client:
@@ -48,7 +43,7 @@ class Client:
         return self.request("POST", "/v2/app/blobs/uploads/", 202).headers["Location"]
 
     def finish_upload(self, location, content, body):
-        self.request("PUT", f"{location}{'&' if '?' in location else '?'}digest={digest(content)}", 201, body)
+        self.request("PUT", f"{location}{'&' if '?' in location else '?'}digest={sha256(content)}", 201, body)
 
     def push(self, tag="latest", midway=lambda: None):
         """Pushes an image, calling `midway` between two chunks. Returns the digest of its layer."""
@@ -57,23 +52,14 @@ class Client:
         midway()
         self.finish_upload(location, layer, layer[1 << 20 :])
         self.finish_upload(self.start_upload(), config, config)
-
-        def descriptor(kind, content):
-            return {"mediaType": f"application/vnd.oci.image.{kind}", "digest": digest(content), "size": len(content)}
-
-        manifest = {
-            "schemaVersion": 2,
-            "mediaType": MANIFEST,
-            "config": descriptor("config.v1+json", config),
-            "layers": [descriptor("layer.v1.tar", layer)],
-        }
+        manifest = manifest_of(descriptor(CONFIG, config), [descriptor(UNCOMPRESSED_LAYER, layer)])
         self.request("PUT", f"/v2/app/manifests/{tag}", 201, json.dumps(manifest), {"Content-Type": MANIFEST})
-        return digest(layer)
+        return sha256(layer)
 
     def pull(self, tag="latest"):
         """Returns the digest of the layer bytes received."""
         manifest = json.loads(self.request("GET", f"/v2/app/manifests/{tag}").body)
-        return digest(self.request("GET", f"/v2/app/blobs/{manifest['layers'][0]['digest']}").body)
+        return sha256(self.request("GET", f"/v2/app/blobs/{manifest['layers'][0]['digest']}").body)
 
 
 @contextlib.contextmanager

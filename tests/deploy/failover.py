@@ -8,8 +8,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
-from client import digest
-from harness import wait_for
+from kit.images import sha256
+from kit.waiting import wait_for
 
 FAILOVER_SECONDS = 10
 # A random choice among three nodes leaves a given node without a client in 0.2% of the runs.
@@ -38,7 +38,7 @@ class Upload:
     def __init__(self, client, location):
         self.content, self.connection = os.urandom(2 * HALF), connect(client)
         url = urlsplit(location)
-        self.connection.request("PUT", f"{url.path}?digest={digest(self.content)}&{url.query}", self.content[:HALF],
+        self.connection.request("PUT", f"{url.path}?digest={sha256(self.content)}&{url.query}", self.content[:HALF],
                                 {**client.headers, "Content-Length": 2 * HALF})
         self.sent = HALF
 

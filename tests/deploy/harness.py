@@ -1,4 +1,4 @@
-"""Processes, temporary directories and polling for the deployment tests."""
+"""Processes and temporary directories for the deployment tests."""
 
 import atexit
 import contextlib
@@ -6,18 +6,18 @@ import functools
 import os
 import re
 import shutil
-import subprocess
+import signal
 import tempfile
-import time
 from pathlib import Path
 
 import condatools
+from kit.processes import BINARY, Daemon, execute
+from kit.waiting import Failure, wait_for
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 DEPLOY = REPOSITORY / "deploy"
 CHART = DEPLOY / "helm/roadstead"
 HA_VALUES = CHART / "examples/ha-s3.yaml"
-BINARY = Path(os.environ.get("ROADSTEAD") or Path(os.environ["CARGO_TARGET_DIR"], "debug/roadstead"))
 
 tool = functools.cache(condatools.installed)
 # Resources that suites share. They are released in reverse order when the run ends.
@@ -34,13 +34,8 @@ def directory():
 
 def run(*command, env=None, fails=False, timeout=600, stdin="", cwd=None):
     """Returns standard output, or standard error if the command is expected to fail."""
-    result = subprocess.run(
-        [str(word) for word in command], env={**os.environ, **(env or {})}, cwd=cwd, input=stdin,
-        capture_output=True, text=True, timeout=timeout, check=False,
-    )
-    assert (result.returncode != 0) == fails, (
-        f"{' '.join(result.args)} exited with {result.returncode}:\n{result.stdout}{result.stderr}"
-    )
+    result = execute(*command, statuses=None, stdin=stdin, timeout=timeout, env={**os.environ, **(env or {})}, cwd=cwd)
+    assert (result.returncode != 0) == fails, str(result)
     return (result.stderr if fails else result.stdout).strip()
 
 
@@ -83,49 +78,27 @@ def packages():
     return dist
 
 
-def wait_for(description, condition, seconds=120):
-    """Polls until `condition` returns a true value without failing, and returns that value."""
-    deadline = time.monotonic() + seconds
-    while True:
-        try:
-            if last := condition():
-                return last
-        except (AssertionError, OSError) as error:
-            last = error
-        assert time.monotonic() < deadline, f"timed out waiting for {description}: {last}"
-        time.sleep(0.3)
-
-
-class Server:
+class Server(Daemon):
     """A background process. `cleanup` registers the function that stops it."""
 
     def __init__(self, cleanup, *command, env=None):
         self.directory = directory()
-        with open(self.directory / "log", "w") as log:
-            self.process = subprocess.Popen(
-                [str(word) for word in command], env={**os.environ, **(env or {})}, cwd=self.directory,
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-            )
+        super().__init__(command, self.directory / "log", env={**os.environ, **(env or {})}, cwd=self.directory)
         cleanup(self.stop)
-
-    def log(self):
-        return (self.directory / "log").read_text()
 
     def wait_for(self, description, condition):
         try:
-            result = wait_for(description, lambda: self.process.poll() is not None or condition())
-            assert self.process.poll() is None, f"exited before {description}"
+            result = wait_for(description, lambda: self.poll() is not None or condition())
+            assert self.poll() is None, f"exited before {description}"
             return result
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.log()[-4000:]}") from None
 
     def stop(self):
-        self.process.terminate()
         try:
-            return self.process.wait(60)
-        except subprocess.TimeoutExpired:
-            self.process.kill()
-            return self.process.wait()
+            return self.end(signal.SIGTERM, 60)
+        except Failure:
+            return self.end()
 
 
 def certificates(*hosts):

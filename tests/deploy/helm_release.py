@@ -5,7 +5,8 @@ import json
 
 from client import Client
 from engine import image
-from harness import CHART, helm, wait_for
+from harness import CHART, helm
+from kit.waiting import wait_for
 from kube import cluster
 
 # The cluster has no provisioner, so each release gets more volumes than its pods will claim.

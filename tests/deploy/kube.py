@@ -13,7 +13,8 @@ import threading
 from pathlib import Path
 
 from engine import docker
-from harness import directory, run, shared, tool, wait_for
+from harness import directory, run, shared, tool
+from kit.waiting import wait_for
 
 # The two ends of the link between the test and the node. Pods reach the test's servers at HOST.
 HOST, NODE = "10.243.0.1", "10.243.0.2"

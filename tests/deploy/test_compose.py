@@ -6,9 +6,11 @@ import signal
 import unittest
 
 import failover
-from client import Client, digest
+from client import Client
 from engine import Compose, cluster_status, docker, inspect, logs, trivy_image
-from harness import BINARY, DEPLOY, Server, directory, run, wait_for
+from harness import BINARY, DEPLOY, Server, directory, run
+from kit.images import sha256
+from kit.waiting import wait_for
 
 ADDRESS = "127.0.0.1:5000"
 
@@ -37,7 +39,7 @@ class LocalCluster(unittest.TestCase):
             (self.data / node).rename(self.data / f"{node}.lost")
         self.cluster.wait_for("the replacement", lambda: "node3 restarted" in self.cluster.log())
         for _ in failover.during_checks():
-            self.assertEqual(digest(self.client.request("GET", f"/v2/app/blobs/{layer}").body), layer)
+            self.assertEqual(sha256(self.client.request("GET", f"/v2/app/blobs/{layer}").body), layer)
 
     def test_removed_node_stays_stopped(self):
         run(BINARY, "cluster", "remove", "127.0.0.1:5032", "--yes", "--address=127.0.0.1:5013")

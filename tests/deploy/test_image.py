@@ -4,9 +4,11 @@ import os
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
-from client import Client, digest
+from client import Client
 from engine import Bucket, docker, image, inspect, logs
-from harness import BINARY, Server, certificates, directory, run, wait_for
+from harness import BINARY, Server, certificates, directory, run
+from kit.images import sha256
+from kit.waiting import wait_for
 
 V2 = "/etc/docker/registry/config.yml"
 V3 = "/etc/distribution/config.yml"
@@ -172,7 +174,7 @@ class Image(unittest.TestCase):
             stops[0].result()
         docker("start", container)
         wait_for("the restart", client.ready)
-        self.assertEqual(client.request("GET", f"/v2/app/blobs/{digest(content)}").body, content)
+        self.assertEqual(client.request("GET", f"/v2/app/blobs/{sha256(content)}").body, content)
 
     def test_commands_certificates_and_labels(self):
         version = run(BINARY, "version").split()[1]

@@ -11,10 +11,12 @@ from pathlib import Path
 
 import s3_servers
 import server
-from client import Client, digest, traffic
+from client import Client, traffic
 from engine import docker, image, trivy_image
-from harness import BINARY, CHART, HA_VALUES, Server, certificates, directory, helm, released_chart, run, tool, wait_for
+from harness import BINARY, CHART, HA_VALUES, Server, certificates, directory, helm, released_chart, run, tool
 from helm_release import Release
+from kit.images import sha256
+from kit.waiting import wait_for
 from kube import ADDRESS, HOST, pause_image
 
 FAST = "--set=drain.noticeSeconds=0"
@@ -589,7 +591,7 @@ class Faults(Case):
         release = self.cluster("survivor", "--set=autoReplace=5s")
         survivor = Client(release.address(1))
         layer, before = survivor.push(), release.processes(1)
-        manifest = digest(survivor.request("GET", "/v2/app/manifests/latest").body)
+        manifest = sha256(survivor.request("GET", "/v2/app/manifests/latest").body)
         release.fail_pod(2)
         release.lose_volume(0)
         wait_for("the empty pod", lambda: Client(release.address(0)).request("GET", "/livez"))

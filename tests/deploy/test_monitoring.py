@@ -10,7 +10,8 @@ import unittest
 from urllib.parse import urlencode
 
 from client import Client
-from harness import BINARY, DEPLOY, Server, add_hosts, certificates, code_blocks, directory, run, wait_for
+from harness import BINARY, DEPLOY, Server, add_hosts, certificates, code_blocks, directory, run
+from kit.waiting import wait_for
 
 ALERTS = DEPLOY / "monitoring/alerts.yml"
 

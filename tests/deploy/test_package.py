@@ -5,7 +5,8 @@ import unittest
 
 from client import Client
 from engine import debian_image, docker
-from harness import packages, run, wait_for
+from harness import packages, run
+from kit.waiting import wait_for
 
 
 class Packages(unittest.TestCase):

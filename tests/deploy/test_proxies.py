@@ -14,9 +14,11 @@ from collections import Counter
 from urllib.parse import urlencode
 
 import failover
-from client import Client, digest
+from client import Client
 from crane import Crane
-from harness import BINARY, Server, add_hosts, code_blocks, directory, run, tool, wait_for
+from harness import BINARY, Server, add_hosts, code_blocks, directory, run, tool
+from kit.images import sha256
+from kit.waiting import wait_for
 
 HOST = "registry.example.com"
 # Clients connect from the address that they connect to.
@@ -106,7 +108,7 @@ class Cluster(Proxied):
 
     def setUp(self):
         for name in NODES:
-            if name not in self.nodes or self.nodes[name].process.poll() is not None:
+            if name not in self.nodes or self.nodes[name].poll() is not None:
                 self.nodes[name] = self.start_node(self.addClassCleanup, name)
         for name, node in self.nodes.items():
             node.wait_for(name, self.connect(f"{name}:5000").ready)
@@ -116,12 +118,12 @@ class Cluster(Proxied):
         crane, image = Crane(ca=self.ca), f"{HOST}/team/large:1"
         self.assertIn("UNAUTHORIZED", crane("ls", f"{HOST}/team/large", fails=True))
         crane("auth", "login", HOST, "--username=admin", "--password-stdin", stdin=self.password)
-        self.assertEqual(digest(crane.push(image, 128 << 20)), digest(crane.pull(image)))
+        self.assertEqual(sha256(crane.push(image, 128 << 20)), sha256(crane.pull(image)))
 
     def test_chunked_upload_is_not_buffered(self):
         content = os.urandom(8 << 20)
         self.client.finish_upload(self.client.start_upload(), content, iter([content]))
-        self.assertEqual(digest(self.client.request("GET", f"/v2/app/blobs/{digest(content)}").body), digest(content))
+        self.assertEqual(sha256(self.client.request("GET", f"/v2/app/blobs/{sha256(content)}").body), sha256(content))
 
     def test_urls_and_audited_address_ignore_forwarding_headers_of_the_client(self):
         claimed = {"Forwarded": "host=other.example;proto=http", "X-Forwarded-Host": "other.example",
@@ -152,7 +154,7 @@ class Cluster(Proxied):
         self.assertIn(">app<", visit("GET", "/ui/"))
 
     def test_no_request_fails_while_a_node_drains(self):
-        node = self.nodes["node1.example"].process
+        node = self.nodes["node1.example"]
         node.terminate()
         deadline = time.monotonic() + 120
         while node.poll() is None:
@@ -162,11 +164,11 @@ class Cluster(Proxied):
         self.assertEqual(self.client.push(), self.client.pull())
 
     def test_draining_node_finishes_its_transfers(self):
-        failover.check_drain(self.client, self.nodes["node1.example"].process.terminate, self.connect("node1.example:5000"))
-        self.assertEqual(self.nodes["node1.example"].process.wait(60), 0)
+        failover.check_drain(self.client, self.nodes["node1.example"].terminate, self.connect("node1.example:5000"))
+        self.assertEqual(self.nodes["node1.example"].wait(60), 0)
 
     def test_pushes_avoid_a_node_without_free_space(self):
-        self.kill("node3.example")
+        self.nodes["node3.example"].end()
         reserve = str(shutil.disk_usage(self.setup).total)
         full = self.start_node(self.addCleanup, "node3.example", REGISTRY_STORAGE_RESERVE=reserve)
         full.wait_for("the node", lambda: self.connect("node3.example:5000").request("GET", "/"))
@@ -182,7 +184,7 @@ class Cluster(Proxied):
             self.assertIn("app", self.cli("audit", "list", "--repository=app", timeout=10))
 
     def test_clients_leave_a_frozen_node(self):
-        node = self.nodes["node2.example"].process
+        node = self.nodes["node2.example"]
         self.addCleanup(node.send_signal, signal.SIGCONT)
         self.check_silent_node(lambda: node.send_signal(signal.SIGSTOP))
 
@@ -199,26 +201,22 @@ class Cluster(Proxied):
         self.cli("cluster", "backup", backup)
         self.assertGreater(backup.stat().st_size, 0)
 
-    def kill(self, name):
-        self.nodes[name].process.kill()
-        self.nodes[name].process.wait()
-
     def test_upload_survives_a_killed_node_and_blobs_survive_the_quorum(self):
         self.log_in()
-        layer = self.client.push(midway=lambda: self.kill("node2.example"))
+        layer = self.client.push(midway=lambda: self.nodes["node2.example"].end())
         self.assertEqual(self.client.pull(), layer)
-        self.kill("node3.example")
+        self.nodes["node3.example"].end()
         wait_for("the loss of quorum", lambda: self.connect("node1.example:5000").request("GET", "/readyz", 503))
         # This makes nginx count the surviving node as failed.
         with self.assertRaisesRegex(AssertionError, "latest: 50[23] "):
             self.client.pull()
         for _ in NODES:
-            self.assertEqual(digest(self.client.request("GET", f"/v2/app/blobs/{layer}").body), layer)
+            self.assertEqual(sha256(self.client.request("GET", f"/v2/app/blobs/{layer}").body), layer)
 
         empty = self.start_node(self.addCleanup, "node2.example", REGISTRY_CLUSTER_DATADIR=str(directory()))
         empty.wait_for("the replacement", lambda: self.connect("node2.example:5000").request("GET", "/livez"))
         for _ in failover.during_checks():
-            self.assertEqual(digest(self.client.request("GET", f"/v2/app/blobs/{layer}").body), layer)
+            self.assertEqual(sha256(self.client.request("GET", f"/v2/app/blobs/{layer}").body), layer)
         # nginx cannot tell that the replacement has not started.
         if type(self).proxy is not nginx:
             for _ in range(4):
@@ -307,12 +305,12 @@ class HAProxy(Cluster, unittest.TestCase):
         content = os.urandom(64 << 20)
         self.client.finish_upload(self.client.start_upload(), content, content)
         with contextlib.closing(failover.connect(self.client)) as connection:
-            connection.request("GET", f"/v2/app/blobs/{digest(content)}", headers=self.client.headers)
+            connection.request("GET", f"/v2/app/blobs/{sha256(content)}", headers=self.client.headers)
             response = connection.getresponse()
             self.drop(7400)
             wait_for("the loss of quorum", lambda: self.connect("node1.example:5000").request("GET", "/readyz", 503))
             start = b"".join(response.read(64 << 10) for _ in failover.during_checks())
-            self.assertEqual(digest(start + response.read()), digest(content))
+            self.assertEqual(sha256(start + response.read()), sha256(content))
 
 
 class HAProxyRetries(ActiveChecks, unittest.TestCase):
@@ -340,7 +338,7 @@ class Traefik(Cluster, unittest.TestCase):
 
         content = b"".join(pieces)
         self.client.finish_upload(self.client.start_upload(), content, slow_link())
-        self.assertEqual(digest(self.client.request("GET", f"/v2/app/blobs/{digest(content)}").body), digest(content))
+        self.assertEqual(sha256(self.client.request("GET", f"/v2/app/blobs/{sha256(content)}").body), sha256(content))
 
 
 class TraefikRetries(ActiveChecks, unittest.TestCase):

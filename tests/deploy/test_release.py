@@ -9,9 +9,11 @@ import threading
 import unittest
 from urllib.parse import parse_qs, urlsplit
 
-from client import Client, digest
+from client import Client
 from engine import debian_image, docker, environment
-from harness import BINARY, HA_VALUES, REPOSITORY, Server, certificates, directory, helm, run, tool, wait_for
+from harness import BINARY, HA_VALUES, REPOSITORY, Server, certificates, directory, helm, run, tool
+from kit.images import sha256
+from kit.waiting import wait_for
 
 VERSION = re.search(r'^version = "(.*)"', (REPOSITORY / "Cargo.toml").read_text(), re.M)[1]
 BASES = dict(re.findall(r"^ARG (\w+_IMAGE)=([^@\n]*)", (REPOSITORY / "deploy/Dockerfile").read_text(), re.M))
@@ -106,7 +108,7 @@ class GitHub(http.server.BaseHTTPRequestHandler):
         if url.path == "/api/graphql":
             reply = {"data": {"repository": {"ref": {"id": "tag"}}}}
         elif url.path == "/assets":
-            self.server.assets[parse_qs(url.query)["name"][0]] = digest(body)
+            self.server.assets[parse_qs(url.query)["name"][0]] = sha256(body)
         elif url.path in ("/api/v3/repos/Example/Roadstead/releases", "/release"):
             self.server.release.update(json.loads(body))
         else:
@@ -235,7 +237,7 @@ class Release(unittest.TestCase):
     def test_chart_pulls_and_renders_the_published_image(self):
         pulled = directory()
         helm("pull", f"oci://{NAME}/charts/roadstead", "--version", VERSION, "--plain-http", "--destination", pulled)
-        self.assertEqual(digest((pulled / CHART).read_bytes()), digest((self.dist / CHART).read_bytes()))
+        self.assertEqual(sha256((pulled / CHART).read_bytes()), sha256((self.dist / CHART).read_bytes()))
         rendered = helm("template", pulled / CHART, "--values", HA_VALUES)
         self.assertEqual(set(re.findall(r'image: "(.*roadstead.*)"', rendered)), {IMAGE})
 
@@ -258,7 +260,7 @@ class Release(unittest.TestCase):
     def test_a_push_can_be_repeated_but_not_replaced(self):
         dist = self.copy()
         make("release-push", dist)
-        self.assertEqual(digest((dist / CHART).read_bytes()), digest((self.dist / CHART).read_bytes()))
+        self.assertEqual(sha256((dist / CHART).read_bytes()), sha256((self.dist / CHART).read_bytes()))
         stand_in(dist, "--label=rebuilt=true")
         self.assertIn("already published with other content", make("release-push", dist, fails=True))
         self.assertEqual(crane("digest", IMAGE), self.digest)
@@ -278,7 +280,7 @@ class Release(unittest.TestCase):
              GH_ENTERPRISE_TOKEN="token", GH_CONFIG_DIR=str(directory()), GH_NO_UPDATE_NOTIFIER="1",
              GH_TELEMETRY="false", SSL_CERT_FILE=str(keys / "ca.pem"))
         names = {*ASSETS, "SHA256SUMS", SIGNATURE}
-        self.assertEqual(server.assets, {name: digest((self.dist / name).read_bytes()) for name in names})
+        self.assertEqual(server.assets, {name: sha256((self.dist / name).read_bytes()) for name in names})
         self.assertEqual((server.release["tag_name"], server.release["draft"]), (f"v{VERSION}", False))
         self.assertIn(f"`{IMAGE}@{self.digest}`", server.release["body"])
         self.assertIn(f"`oci://{NAME}/charts/roadstead`", server.release["body"])

@@ -5,9 +5,11 @@ import json
 import os
 import unittest
 
-from client import Client, digest
+from client import Client
 from engine import docker
-from harness import BINARY, DEPLOY, Server, certificates, code_blocks, directory, run, tool, wait_for
+from harness import BINARY, DEPLOY, Server, certificates, code_blocks, directory, run, tool
+from kit.images import sha256
+from kit.waiting import wait_for
 from kube import HOST, cluster
 
 NAMESPACE = "roadstead-in-use"
@@ -109,7 +111,7 @@ class Reporter(unittest.TestCase):
 
     def test_retention_keeps_what_each_kind_runs(self):
         # The kubelet reports the digest that a pod runs, which its tag may no longer have.
-        running = digest(self.client.request("GET", "/v2/app/manifests/by-digest").body)
+        running = sha256(self.client.request("GET", "/v2/app/manifests/by-digest").body)
         status = {"name": "main", "image": "app:pod", "imageID": f"registry.example.com/app@{running}"}
         patch = ("patch", "pod", "pod", "--namespace=shop", "--subresource=status", "--type=merge", "--patch")
         kubectl(*patch, json.dumps({"status": {"containerStatuses": [status]}}))

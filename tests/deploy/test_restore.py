@@ -5,7 +5,8 @@ import unittest
 
 from client import Client
 from engine import SYSTEMD_COMMAND, SYSTEMD_OPTIONS, docker
-from harness import code_blocks, packages, wait_for
+from harness import code_blocks, packages
+from kit.waiting import wait_for
 
 FUNCTION, STOP, FROM_FILE, FROM_ARCHIVE, START, REPAIR = code_blocks("backup.md", "## Restore under systemd")
 

@@ -8,17 +8,13 @@ import json
 from dataclasses import dataclass, field
 from typing import Any, Sequence
 
-from content import CONFIG, INDEX, LAYER, MANIFEST, random_bytes, sha256, to_json
+from content import CONFIG, LAYER, random_bytes, sha256, to_json
+from kit.images import COSIGN_LAYER, EMPTY, SPDX, Json, descriptor, index_of, manifest_of
 
-Json = dict[str, Any]
-
-EMPTY = "application/vnd.oci.empty.v1+json"
 CHART = "application/vnd.cncf.helm.config.v1+json"
-COSIGN_LAYER = "application/vnd.dev.cosign.simplesigning.v1+json"
 COSIGN_BUNDLE = "application/vnd.dev.sigstore.bundle.v0.3+json"
 NOTATION = "application/vnd.cncf.notary.signature"
 HARBOR_SBOM = "application/vnd.goharbor.harbor.sbom.v1"
-SPDX = "application/spdx+json"
 
 
 @dataclass
@@ -36,7 +32,7 @@ class Manifest:
 
     @property
     def descriptor(self) -> Json:
-        return describe(self.media_type, self.body)
+        return descriptor(self.media_type, self.body)
 
     @property
     def config(self) -> Json:
@@ -59,15 +55,10 @@ class Manifest:
         return len(self.body) + sum(map(len, self.blobs.values())) + sum(child.size for child in self.children)
 
 
-def describe(media_type: str, data: bytes) -> Json:
-    return {"mediaType": media_type, "digest": sha256(data), "size": len(data)}
-
-
 def assemble(config_type: str, config: Json, layer_type: str, layer: bytes, /, **fields: Any) -> Manifest:
     """Builds a manifest with one layer. `fields` adds or replaces fields of the manifest."""
     encoded = to_json(config)
-    body = {"schemaVersion": 2, "mediaType": MANIFEST, "config": describe(config_type, encoded)}
-    body = {**body, "layers": [describe(layer_type, layer)], **fields}
+    body = manifest_of(descriptor(config_type, encoded), [descriptor(layer_type, layer)], **fields)
     return Manifest(to_json(body), {sha256(blob): blob for blob in (encoded, layer)})
 
 
@@ -82,7 +73,7 @@ def index(seed: str, architectures: Sequence[str] = ("amd64", "arm64")) -> Manif
     entries = [
         {**it.descriptor, "platform": {key: it.config[key] for key in ("architecture", "os")}} for it in children
     ]
-    return Manifest(to_json({"schemaVersion": 2, "mediaType": INDEX, "manifests": entries}), children=children)
+    return Manifest(to_json(index_of(entries)), children=children)
 
 
 def chart(name: str, version: str) -> Manifest:
@@ -103,7 +94,7 @@ def tagged_signature(subject: Manifest, seed: str = "") -> Manifest:
     payload = to_json({"critical": critical, "optional": {"seed": seed}})
     annotations = {"dev.cosignproject.cosign/signature": base64.b64encode(random_bytes(seed, 64)).decode()}
     config = {"architecture": "", "os": "", "rootfs": {"type": "layers", "diff_ids": [sha256(payload)]}}
-    layers = [{**describe(COSIGN_LAYER, payload), "annotations": annotations}]
+    layers = [{**descriptor(COSIGN_LAYER, payload), "annotations": annotations}]
     return assemble(CONFIG, config, COSIGN_LAYER, payload, layers=layers)
 
 

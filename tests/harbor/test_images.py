@@ -4,8 +4,9 @@ import json
 import re
 
 import artifacts
-from case import PASSWORD, USER, Node, until
+from case import PASSWORD, USER, Node
 from copying import PROBLEMS, CopyTest, names, unix_ms
+from kit.waiting import until
 from messages import json_response
 from repositories import days_ago, timestamp
 from seed import seed_site

@@ -4,11 +4,12 @@ import math
 from functools import partial
 
 from checks import DIAGNOSIS, check_commands, check_content, check_diagnosis, check_exits, check_return
-from client import digest
 from clients import TIMEOUT, Image, KeepAlive
 from cluster import PROXY
 from faults import below_reserve
-from harness import directory, wait_for
+from harness import directory
+from kit.images import sha256
+from kit.waiting import wait_for
 from load import Load
 from repeat import repeating
 
@@ -47,7 +48,7 @@ def forwarded_commands(role, cluster, report):
     with below_reserve(cluster, node, peer):
         report.log(f"fault on {node.name}")
         check_diagnosis(cluster, report, cluster.nodes, node, "disk_full:")
-        url = f"/v2/app/blobs/uploads/?digest={digest(image.layer)}"
+        url = f"/v2/app/blobs/uploads/?digest={sha256(image.layer)}"
         upload = partial(node.client.request, "POST", url, 201, image.layer)
         wait_for(f"{node.name} to forward a push", upload, DIAGNOSIS)
         wait_for(f"{node.name} to follow", lambda: cluster.by_role()[0] is not node, DIAGNOSIS)

@@ -6,7 +6,7 @@ from functools import partial
 from checks import check_exits, check_return
 from clients import Image, KeepAlive
 from elections import killed
-from harness import wait_for
+from kit.waiting import wait_for
 from repeat import repeating
 
 TRANSFERS, CHECKS_MIN = 8, 15

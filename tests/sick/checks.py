@@ -6,7 +6,7 @@ from functools import partial
 
 import alerts
 from clients import KeepAlive
-from harness import wait_for
+from kit.waiting import wait_for
 
 # Seconds after a fault from which no new command may fail.
 FAILOVER = 10

@@ -11,36 +11,32 @@ import ssl
 import tempfile
 from pathlib import Path
 
-from client import MANIFEST, digest
 from cluster import PROXY
 from harness import directory, run, tool
+from kit.images import CONFIG, LAYER, MANIFEST, descriptor, index_of, manifest_of, sha256
 
 # A command that takes longer has failed.
 TIMEOUT = 30
-
-
-def descriptor(kind, content):
-    return {"mediaType": f"application/vnd.oci.image.{kind}", "digest": digest(content), "size": len(content)}
 
 
 class Image:
     def __init__(self, annotations=None):
         self.tag, content = os.urandom(8).hex(), os.urandom(8192)
         self.layer = gzip.compress(content)
-        rootfs = {"type": "layers", "diff_ids": [digest(content)]}
+        rootfs = {"type": "layers", "diff_ids": [sha256(content)]}
         self.config = json.dumps({"architecture": "amd64", "os": "linux", "rootfs": rootfs}).encode()
-        parts = {"config": descriptor("config.v1+json", self.config), "layers": [descriptor("layer.v1.tar+gzip", self.layer)]}
+        manifest = manifest_of(descriptor(CONFIG, self.config), [descriptor(LAYER, self.layer)])
         if annotations:
-            parts["annotations"] = annotations
-        self.manifest = json.dumps({"schemaVersion": 2, "mediaType": MANIFEST, **parts}).encode()
-        self.digest = digest(self.manifest)
+            manifest["annotations"] = annotations
+        self.manifest = json.dumps(manifest).encode()
+        self.digest = sha256(self.manifest)
 
     def name(self, by="tag"):
         return f"app:{self.tag}" if by == "tag" else f"app@{self.digest}"
 
     def files(self, layout):
         """Returns the blobs by their paths in an OCI layout."""
-        return {Path(layout, "blobs", *digest(it).split(":")): it for it in (self.layer, self.config, self.manifest)}
+        return {Path(layout, "blobs", *sha256(it).split(":")): it for it in (self.layer, self.config, self.manifest)}
 
     @contextlib.contextmanager
     def source(self):
@@ -48,8 +44,7 @@ class Image:
             Path(layout, "blobs/sha256").mkdir(parents=True)
             for path, content in self.files(layout).items():
                 path.write_bytes(content)
-            index = {"schemaVersion": 2, "manifests": [descriptor("manifest.v1+json", self.manifest)]}
-            Path(layout, "index.json").write_text(json.dumps(index))
+            Path(layout, "index.json").write_text(json.dumps(index_of([descriptor(MANIFEST, self.manifest)])))
             Path(layout, "oci-layout").write_text('{"imageLayoutVersion": "1.0.0"}')
             yield layout
 
@@ -130,10 +125,10 @@ class KeepAlive:
 
     def push(self, image):
         for blob in (image.layer, image.config):
-            self._request("POST", f"blobs/uploads/?digest={digest(blob)}", blob)
+            self._request("POST", f"blobs/uploads/?digest={sha256(blob)}", blob)
         self._request("PUT", f"manifests/{image.tag}", image.manifest, MANIFEST)
 
     def pull(self, image, by):
         assert self._request("GET", f"manifests/{getattr(image, by)}") == image.manifest, "pulled a wrong manifest"
         for blob in (image.layer, image.config):
-            assert self._request("GET", f"blobs/{digest(blob)}") == blob, "pulled a wrong blob"
+            assert self._request("GET", f"blobs/{sha256(blob)}") == blob, "pulled a wrong blob"

@@ -6,17 +6,17 @@ import json
 import os
 import re
 import shutil
-import subprocess
 import urllib.request
 from pathlib import Path
 
 import s3_servers
 import server
 from client import Client
-from harness import Server, run, wait_for
+from harness import Server, run
+from kit.processes import BINARY, execute
+from kit.waiting import wait_for
 from unit import Unit
 
-BINARY = os.environ["ROADSTEAD"]
 FAKETIME, *_ = glob.glob("/usr/lib*/faketime/libfaketime.so.1") + glob.glob("/usr/lib/*/faketime/libfaketime.so.1")
 # crane would also try plain HTTP on a private address, so these are from a range for documentation.
 PROXY, STORE = "192.0.2.1", "192.0.2.2"
@@ -85,12 +85,8 @@ NO_FAKE_STAT=1
 
     def roadstead(self, *arguments, allow=()):
         """Runs the CLI on this machine. It must exit with 0 or a status in `allow`."""
-        command = [*self._inside, BINARY, *arguments]
         environment = {**os.environ, "ROADSTEAD_CONTEXTS": str(self.files / "contexts.json")}
-        result = subprocess.run(command, env=environment, input="", capture_output=True, text=True, timeout=120)
-        result.output = (result.stdout + result.stderr).strip()
-        assert result.returncode in (0, *allow), f"{self.name}: {arguments} exited with {result.returncode}: {result.output}"
-        return result
+        return execute(*self._inside, BINARY, *arguments, statuses=(0, *allow), env=environment)
 
     def admin(self, *arguments, allow=()):
         return self.roadstead(*arguments, "--address=127.0.0.1:5055", allow=allow)

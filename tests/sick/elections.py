@@ -5,10 +5,10 @@ import statistics
 import time
 
 from checks import FAILOVER, check_commands, check_content, check_exits, check_return
-from client import MANIFEST
 from clients import Image, KeepAlive
 from faults import dropped_packets, two_way_cut
-from harness import wait_for
+from kit.images import MANIFEST
+from kit.waiting import wait_for
 from links import between_all
 from load import Load
 

@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Callable, Optional
 
-from cluster import BINARY, FAKETIME, PEER_PORT, PROXY, STORE
+from cluster import FAKETIME, PEER_PORT, PROXY, STORE
 from harness import directory, run
+from kit.processes import BINARY
 
 
 @contextlib.contextmanager

@@ -8,7 +8,7 @@ from functools import partial
 
 from clients import TIMEOUT, Crane, Image, KeepAlive, Skopeo
 from cluster import PROXY
-from harness import wait_for
+from kit.waiting import wait_for
 
 # Seconds between the starts of two commands. The kinds of command take turns.
 INTERVAL = 0.3

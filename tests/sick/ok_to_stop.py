@@ -7,7 +7,7 @@ from checks import DIAGNOSIS, check_diagnosis, check_exits, check_return
 from clients import Image, KeepAlive
 from cluster import PEER_PORT
 from faults import below_reserve, firewall
-from harness import wait_for
+from kit.waiting import wait_for
 
 
 def no_new_connections(cluster, node, peer):

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from checks import FAILOVER, check_commands, check_content, check_diagnosis, check_exits, check_return, check_stepped_aside
 from clients import Image, KeepAlive
 from faults import closed_peer_port
-from harness import wait_for
+from kit.waiting import wait_for
 from load import Load
 
 

@@ -5,7 +5,7 @@ import time
 from checks import check_exits, check_return
 from clients import Image, KeepAlive
 from faults import no_space
-from harness import wait_for
+from kit.waiting import wait_for
 from repeat import repeating
 
 # Seconds within which the node must serve after its start.

@@ -18,8 +18,8 @@ from checks import (
     check_return,
     check_stepped_aside,
 )
-from client import digest
-from harness import wait_for
+from kit.images import sha256
+from kit.waiting import wait_for
 from links import Link, between_all, degraded, round_trip
 from load import Load
 from repeat import repeating
@@ -159,7 +159,7 @@ def too_slow_for_all(link, cluster, report):
 
 def push_blob(node):
     blob = os.urandom(BLOB_SIZE)
-    node.client.request("POST", f"/v2/app/blobs/uploads/?digest={digest(blob)}", 201, blob)
+    node.client.request("POST", f"/v2/app/blobs/uploads/?digest={sha256(blob)}", 201, blob)
 
 
 def saturated(role, cluster, report):

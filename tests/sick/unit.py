@@ -2,9 +2,10 @@
 
 import re
 import signal
-import subprocess
 import threading
 from pathlib import Path
+
+from kit.processes import Daemon
 
 
 def assignments(file):
@@ -26,8 +27,7 @@ class Unit:
     def _spawn(self):
         variables = map("=".join, self._environment.items())
         command = [*self._prefix, "env", "-i", *variables, *self._settings["ExecStart"].split()]
-        with open(self._log, "ab") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.process = Daemon(command, self._log)
 
     def _supervise(self):
         final = {0, *map(int, self._settings["RestartPreventExitStatus"].split())}
@@ -42,8 +42,7 @@ class Unit:
     def _end(self, number):
         with self._lock:
             self._stopped.set()
-            self.process.send_signal(number)
-        return self.process.wait(float(self._settings["TimeoutStopSec"]))
+        return self.process.end(number, float(self._settings["TimeoutStopSec"]))
 
     def stop(self):
         """Ends the process as `systemctl stop` would, and returns its exit status."""

@@ -9,7 +9,8 @@ import urllib.parse
 from dataclasses import dataclass, field
 
 from failure import DEADLINE, Failure, require
-from images import INDEX, MANIFEST, sha256, short
+from images import short
+from kit.images import INDEX, MANIFEST, sha256
 
 TIMEOUT = 30
 # A 500 reports damage, so it is retried only briefly.

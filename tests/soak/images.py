@@ -1,30 +1,16 @@
 """Tiny images, indexes and attachments."""
 
-import hashlib
 import json
 import re
 from dataclasses import dataclass, field
 
-MANIFEST = "application/vnd.oci.image.manifest.v1+json"
-INDEX = "application/vnd.oci.image.index.v1+json"
-CONFIG = "application/vnd.oci.image.config.v1+json"
-LAYER = "application/vnd.oci.image.layer.v1.tar+gzip"
-SIGNATURE = "application/vnd.dev.cosign.simplesigning.v1+json"
-SBOM = "application/spdx+json"
-EMPTY = "application/vnd.oci.empty.v1+json"
+from kit.images import CONFIG, COSIGN_LAYER, EMPTY, LAYER, MANIFEST, SPDX, descriptor, index_of, manifest_of, sha256
+
 BASE_LAYERS = [f"base layer {number}".encode() for number in range(3)]
-
-
-def sha256(data):
-    return "sha256:" + hashlib.sha256(data).hexdigest()
 
 
 def short(digest):
     return digest[7:15] if digest else "nothing"
-
-
-def descriptor(media_type, data):
-    return {"mediaType": media_type, "digest": sha256(data), "size": len(data)}
 
 
 def signature_tag(digest):
@@ -80,18 +66,18 @@ class Catalog(dict):
             child.is_platform = True
             platform = {"architecture": architecture, "os": "linux"}
             entries.append({**descriptor(MANIFEST, child.body), "platform": platform})
-        return self._add(INDEX, {"manifests": entries}, children=children)
+        return self._add(index_of(entries), children=children)
 
     def signature(self, rng, subject):
         """What cosign pushes under `signature_tag`. No key made it."""
         critical = {"type": "cosign container image signature", "image": {"docker-manifest-digest": subject.digest}}
         payload = json.dumps({"critical": critical, "optional": {"nonce": rng.random()}}).encode()
-        return self._attach(subject, self._manifest(CONFIG, b"{}", SIGNATURE, [payload]))
+        return self._attach(subject, self._manifest(CONFIG, b"{}", COSIGN_LAYER, [payload]))
 
     def referrer(self, rng, subject):
         document = json.dumps({"spdxVersion": "SPDX-2.3", "name": str(rng.random())}).encode()
         target = descriptor(subject.media_type, subject.body)
-        image = self._manifest(EMPTY, b"{}", SBOM, [document], artifactType=SBOM, subject=target)
+        image = self._manifest(EMPTY, b"{}", SPDX, [document], artifactType=SPDX, subject=target)
         image.is_referrer = True
         return self._attach(subject, image)
 
@@ -114,10 +100,9 @@ class Catalog(dict):
         return image
 
     def _manifest(self, config_type, config, layer_type, layers, **more):
-        fields = {"config": descriptor(config_type, config), "layers": [descriptor(layer_type, it) for it in layers]}
-        return self._add(MANIFEST, {**fields, **more}, blobs=[config, *layers])
+        descriptors = [descriptor(layer_type, layer) for layer in layers]
+        return self._add(manifest_of(descriptor(config_type, config), descriptors, **more), blobs=[config, *layers])
 
-    def _add(self, media_type, fields, **content):
-        body = json.dumps({"schemaVersion": 2, "mediaType": media_type, **fields}).encode()
-        image = Image(media_type, body, **content)
+    def _add(self, fields, **content):
+        image = Image(fields["mediaType"], json.dumps(fields).encode(), **content)
         return self.setdefault(image.digest, image)

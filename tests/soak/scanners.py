@@ -3,13 +3,13 @@
 import contextlib
 import json
 import signal
-import subprocess
 import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from failure import require
 from images import BASE_LAYERS, Image, sha256
+from kit.processes import Daemon
 from servers import ISOLATED, Process, Site
 from world import World
 
@@ -154,10 +154,8 @@ class Worker(Process):
         options = ["--registry", self._site.front.url, "--secret-file", directory / SECRET_FILE, "--program", program]
         options += ["--scanner", self.database.scanner]
         environment = {**ISOLATED, "TMPDIR": str(directory), "DATABASE": str(self.database.directory)}
-        with open(self.log, "ab") as log:
-            self._log_start = log.tell()
-            command = [self._world.binary, "scanner", "--offline", "--lease=4s", *options]
-            self._process = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        command = [self._world.binary, "scanner", "--offline", "--lease=4s", *options]
+        self._process = Daemon(command, self.log, env=environment)
 
     def has_logged(self, message: str) -> bool:
         self.must_run()

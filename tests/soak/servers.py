@@ -12,6 +12,7 @@ from pathlib import Path
 
 from client import Client
 from failure import DEADLINE, Failure, require, until
+from kit.processes import Daemon, execute
 from relay import Relay
 
 # Shorter waits, which only a test build accepts.
@@ -40,10 +41,7 @@ class Process:
 
     def spawn(self, program, config, environment):
         self.configure(config)
-        with open(self.log, "ab") as log:
-            self._log_start = log.tell()
-            command = [program, "serve", self.config]
-            self._process = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self._process = Daemon([program, "serve", self.config], self.log, env=environment)
 
     @property
     def is_started(self):
@@ -55,7 +53,7 @@ class Process:
 
     def output(self):
         """What the process has logged since its last start."""
-        return self.log.read_bytes()[self._log_start :].decode(errors="replace")
+        return self._process.log()
 
     @contextlib.contextmanager
     def exiting(self):
@@ -77,9 +75,8 @@ class Process:
         self._process.send_signal(signal.SIGSTOP if is_paused else signal.SIGCONT)
 
     def end(self, number=signal.SIGKILL):
-        if process := self._process:
-            process.send_signal(number)
-            until(f"{self.name} exits", lambda: process.poll() is not None)
+        if self._process:
+            self._process.end(number)
             self._process, self.is_paused = None, False
 
 
@@ -247,12 +244,10 @@ class Site(Registry):
     def run(self, *arguments, allow=(), stdin="", **variables):
         """Runs a command. An exit code other than 0 and those in `allow` fails the seed."""
         command = [self._world.binary, *map(str, arguments)]
-        options = {"input": stdin, "capture_output": True, "text": True, "timeout": DEADLINE}
         try:
-            result = subprocess.run(command, env={**self.environment, **variables}, check=False, **options)
+            result = execute(*command, statuses=None, stdin=stdin, env={**self.environment, **variables})
         except subprocess.TimeoutExpired:
             raise Failure(f"{self.name}: `{' '.join(command[1:])}` timed out after {DEADLINE} s") from None
-        result.output = (result.stdout + result.stderr).strip()
         summary = f"`{' '.join(command[1:])}` exited with {result.returncode}"
         with open(self._world.directory / "commands.log", "a") as log:
             print(f"{self._world.clock()} {self.name}: {summary}\n{result.output}", file=log)

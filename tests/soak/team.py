@@ -1,10 +1,10 @@
 """A short-lived team: a local user and the projects under one new prefix, all outside the ledger."""
 
-import base64
 import functools
 import json
 
 import credentials
+from credentials import basic
 from failure import require, until
 from servers import NOT_FOUND, UNREACHABLE, text
 from world import CREATOR
@@ -15,10 +15,6 @@ ALLOWED, FORBIDDEN, UNKNOWN = (200,), (403,), (401, 429)
 
 def has_teams(world, site):
     return world.supports("robot", "renew") and site.status()["feature_level"] >= LEVEL
-
-
-def basic(user, password):
-    return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
 
 
 def robot_header(result):

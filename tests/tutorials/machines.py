@@ -11,7 +11,8 @@ from pathlib import Path
 import s3_servers
 import server
 from engine import SYSTEMD_COMMAND, SYSTEMD_OPTIONS, docker, environment
-from harness import Server, certificates, directory, packages, run, shared, tool, wait_for
+from harness import Server, certificates, directory, packages, run, shared, tool
+from kit.waiting import wait_for
 from page import Shell, shared_files
 
 NETWORK, GATEWAY, S3 = "10.0.0.0/24", "10.0.0.1", "s3.example.com"

@@ -11,7 +11,8 @@ import sys
 import time
 from dataclasses import dataclass
 
-from harness import directory, wait_for
+from harness import directory
+from kit.waiting import wait_for
 
 BLOCK_SECONDS = 600
 

@@ -10,7 +10,8 @@ import unittest
 import kube
 from client import Client, traffic
 from engine import docker
-from harness import REPOSITORY, code_blocks, shared, wait_for
+from harness import REPOSITORY, code_blocks, shared
+from kit.waiting import wait_for
 from machines import NETWORK, NODES, Workstation, boot_servers, start_s3
 from page import Page
 

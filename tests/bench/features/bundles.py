@@ -11,6 +11,7 @@ from pathlib import Path
 
 from clients import content
 from gotools import Problem
+from kit.images import descriptor, manifest_of
 from layers import MIB, REPOSITORY, Layer
 from managed import managed
 from peak import peak_bytes
@@ -64,13 +65,8 @@ def push(site, tag, old, sizes):
     for layer in new:
         layer.push(site.nodes[0])
     config = content.to_json({"architecture": "amd64", "os": "linux", "config": {"Labels": {"tag": tag}}})
-    manifest = {
-        "schemaVersion": 2,
-        "mediaType": content.MANIFEST,
-        "config": {"mediaType": content.CONFIG, "digest": content.sha256(config), "size": len(config)},
-        "layers": [{"mediaType": content.LAYER, "digest": it.digest, "size": it.size} for it in [*old, *new]],
-    }
-    body = json.dumps(manifest).encode()
+    layers = [{"mediaType": content.LAYER, "digest": layer.digest, "size": layer.size} for layer in [*old, *new]]
+    body = json.dumps(manifest_of(descriptor(content.CONFIG, config), layers)).encode()
     with Connection(site.ports[0][0]) as connection:
         upload = f"{REPOSITORY}/blobs/uploads/?digest={content.sha256(config)}"
         connection.ask(request("POST", upload, config, "application/octet-stream"), config, 201)

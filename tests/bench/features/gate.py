@@ -5,9 +5,10 @@ import secrets
 import statistics
 import time
 
-from features.policies import ADMIN_PORTS, REPOSITORY, ROUNDS, apply, get_rate, settings, signature_of
+from admin import Admin
+from features.policies import REPOSITORY, ROUNDS, apply, get_rate, signature_of
 from features.scanning import report_of, work
-from servers import free_port, running
+from servers import running
 from wire import Connection, Image, digest_of, request
 
 BLOCKED_DIGESTS = 1000
@@ -29,9 +30,9 @@ def gate(report, directory):
     """Five alternating rounds of wrk on one node, without a policy and with a signature rule, a vulnerability rule, a
     minimum age and 1,000 blocked digests. The image is signed, and has 150 findings that the rule allows.
     """
-    admin, image, secret = free_port(ADMIN_PORTS), Image("signed"), secrets.token_hex(32)
+    admin, image, secret = Admin(), Image("signed"), secrets.token_hex(32)
     (directory / "scanner.secret").write_text(secret)
-    lines = settings(admin) + f"scanning:\n  secretfile: {directory / 'scanner.secret'}\n"
+    lines = admin.settings + f"scanning:\n  secretfile: {directory / 'scanner.secret'}\n"
     scanned = json.loads(report_of(digest_of(image.manifest)))["Results"][0]["Vulnerabilities"]
     findings = [it["VulnerabilityID"] for it in scanned]
     paths = {"manifest": "manifests/signed", "blob": f"blobs/{image.layer_digest}"}

@@ -5,12 +5,11 @@ import os
 import tempfile
 import time
 
+from admin import Admin
 from gotools import Problem
 from scale import scaled
-from servers import free_port, program, ran, roadstead, running
+from servers import program, ran, running
 from wire import Image
-
-ADMIN_PORTS = range(7500, 7600)
 
 
 def tree_directory():
@@ -54,11 +53,11 @@ def write_tree(directory, count, distinct, per_repository):
 
 def timed_import(directory, tree, count):
     """Seconds for `roadstead import`, and the node's peak resident MB."""
-    admin = f"127.0.0.1:{free_port(ADMIN_PORTS)}"
-    settings = f"cluster:\n  datadir: {directory}/metadata\n  admin:\n    addr: {admin}\n"
+    admin = Admin()
+    settings = admin.settings + f"  datadir: {directory}/metadata\n"
     with running("roadstead", directory, settings=settings, driver=driver(tree)) as server:
         started = time.monotonic()
-        result = json.loads(ran([roadstead(), "import", "--address", admin, "--output", "json"]))["report"]
+        result = json.loads(admin.run("import", "--output", "json"))["report"]
         seconds = time.monotonic() - started
         if (result["manifests"], result["tags"], result["links"]) != (count, count, 2 * count):
             raise Problem(f"the import is incomplete: {result}")

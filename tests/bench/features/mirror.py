@@ -12,12 +12,12 @@ import statistics
 import threading
 import time
 
+from admin import Admin
 from gotools import Problem
 from scale import scaled
-from servers import free_port, ran, roadstead, running
+from servers import running
 from wire import MANIFEST, Connection, Image, digest_of, manifest, request
 
-ADMIN_PORTS = range(7500, 7600)
 REPOSITORY = "bench/app"
 MIB = 1 << 20
 LINK_BYTES_PER_SECOND = 125_000_000
@@ -25,9 +25,8 @@ LINK_BYTES_PER_SECOND = 125_000_000
 
 @contextlib.contextmanager
 def node(directory, **sections):
-    admin = f"127.0.0.1:{free_port(ADMIN_PORTS)}"
-    sections["cluster"] = {"admin": {"addr": admin}}
-    settings = "".join(f"{name}: {json.dumps(value)}\n" for name, value in sections.items())
+    admin = Admin()
+    settings = admin.settings + "".join(f"{name}: {json.dumps(value)}\n" for name, value in sections.items())
     with running("roadstead", directory, settings=settings) as server:
         server.admin, server.url = admin, f"http://127.0.0.1:{server.port}"
         yield server
@@ -134,7 +133,7 @@ def replication(report, directory):
                 connection.push_image(REPOSITORY, f"v{number}", Image(str(number)))
             times.append(time.perf_counter())
             for changes in (count, 0):
-                if f"made {changes} changes" not in ran([roadstead(), "replication", "run", "--address", source.admin]):
+                if f"made {changes} changes" not in source.admin.run("replication", "run"):
                     raise Problem(f"replication did not make {changes} changes")
                 times.append(time.perf_counter())
     for what, start, end in zip(("pushed by one client", "replicated", "reconciled without changes"), times, times[1:]):

@@ -8,10 +8,10 @@ import time
 from pathlib import Path
 
 import condatools
-from features.policies import ADMIN_PORTS, command, settings
+from admin import Admin
 from gotools import Problem
 from scale import scaled
-from servers import free_port, ran, running
+from servers import ran, running
 from wire import Batches, digest_of, request
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "stores"))
@@ -58,15 +58,15 @@ def fill(port, count, size):
 def move(directory, count, size, with_rclone):
     """Returns the seconds of the move and of rclone, and the node's peak memory during the move."""
     directory.mkdir()
-    admin, old = free_port(ADMIN_PORTS), directory / "old"
+    admin, old = Admin(), directory / "old"
     with minio(directory / "minio") as (bucket, remote):
         driver = f"  filesystem: {json.dumps({'rootdirectory': str(old)})}\n  next: {json.dumps(bucket)}"
-        with running("roadstead", directory / "node", settings=settings(admin), driver=driver) as server:
+        with running("roadstead", directory / "node", settings=admin.settings, driver=driver) as server:
             fill(server.port, count, size)
         # A new process, so that the peak does not include the pushes.
-        with running("roadstead", directory / "node", settings=settings(admin), driver=driver) as server:
+        with running("roadstead", directory / "node", settings=admin.settings, driver=driver) as server:
             started = time.monotonic()
-            status = json.loads(command(admin, "store", "move", "start", "--wait", "--output=json"))
+            status = json.loads(admin.run("store", "move", "start", "--wait", "--output=json"))
             seconds, memory = time.monotonic() - started, server.memory("VmHWM")
         if status["copied_objects"] != count:
             raise Problem(f"unexpected move: {status}")

@@ -17,11 +17,13 @@ from typing import Optional
 from urllib.parse import urlencode
 
 import bystander
+from credentials import basic
 from features.moving import minio
 from features.scanning import COMMON, report_of
 from features.web import INDEX
 from gotools import Problem
-from managed import Client, Managed, Settings, authorized, basic, managed, users
+from kit.waiting import until
+from managed import Client, Managed, Settings, authorized, managed, users
 from report import Report
 from scale import SCALE, scaled
 from servers import say
@@ -251,13 +253,10 @@ class Activities:
     def collect(self) -> None:
         series = 'roadstead_gc_collected_total{kind="objects"}'
         self.nodes.command("gc", "run")
-        wanted, deadline = self.nodes.metric(series) + BLOBS, time.monotonic() + TIMEOUT_SECONDS
+        wanted = self.nodes.metric(series) + BLOBS
         with self.measuring(f"collection of {BLOBS:,} blobs"):
             self.nodes.command("repository", "delete", BLOB_REPOSITORY, "--purge", "--yes")
-            while self.nodes.metric(series) < wanted:
-                if time.monotonic() > deadline:
-                    raise Problem(f"the blobs were not collected within {TIMEOUT_SECONDS} s")
-                time.sleep(0.25)
+            until("the blobs are collected", lambda: self.nodes.metric(series) >= wanted, TIMEOUT_SECONDS, max_delay=0.25)
 
     def delete_and_expire(self) -> None:
         with self.measuring("deletion of the repository"):

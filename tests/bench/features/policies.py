@@ -6,13 +6,13 @@ import re
 import statistics
 import time
 
+from admin import Admin
 from gotools import Problem
 from parts import image_round
 from scale import scaled
-from servers import free_port, ran, roadstead, running
+from servers import ran, running
 from wire import MANIFEST, Batches, Connection, Image, digest_of, manifest, request
 
-ADMIN_PORTS = range(7500, 7600)
 CLIENTS = 8
 ROUNDS = 5
 REPOSITORY = "bench/app"
@@ -24,18 +24,10 @@ signatures: [{repositories: [bench/**], cosign: {keys: [cosign.pub]}}]
 """
 
 
-def settings(admin):
-    return f"cluster:\n  admin:\n    addr: 127.0.0.1:{admin}\n"
-
-
-def command(admin, *arguments):
-    return ran([roadstead(), *arguments, "--address", f"127.0.0.1:{admin}"])
-
-
 def apply(admin, directory, document):
     path = directory / "policy.yml"
     path.write_text(document)
-    command(admin, "policy", "apply", path)
+    admin.run("policy", "apply", path)
 
 
 def signature_of(image, directory):
@@ -69,8 +61,8 @@ def get_rate(port, path):
 
 def rates(directory, has_policies):
     """Per second on a new node: image pushes, image pulls and manifest pulls."""
-    admin, image = free_port(ADMIN_PORTS), Image("signed")
-    with running("roadstead", directory, settings=settings(admin)) as server:
+    admin, image = Admin(), Image("signed")
+    with running("roadstead", directory, settings=admin.settings) as server:
         with Connection(server.port) as connection:
             connection.push_image(REPOSITORY, "signed", image)
             connection.push_image(REPOSITORY, *signature_of(image, directory))
@@ -99,13 +91,13 @@ def preview(report, directory):
     """`roadstead retention preview` of one repository with 100,000 tags, of which all but 20 have expired.
     Each tag has its own manifest, and the blobs are shared.
     """
-    admin, image, count = free_port(ADMIN_PORTS), Image("base"), scaled(100_000)
+    admin, image, count = Admin(), Image("base"), scaled(100_000)
 
     def put(number):
         body = manifest(image.config_digest, len(image.config), [(image.layer_digest, len(image.layer))], str(number))
         return 1, request("PUT", f"/v2/{REPOSITORY}/manifests/build-{number}", body, MANIFEST) + body
 
-    with running("roadstead", directory / "retention", settings=settings(admin)) as server:
+    with running("roadstead", directory / "retention", settings=admin.settings) as server:
         with Connection(server.port) as connection:
             connection.push_image(REPOSITORY, "build-0", image)
         batches = Batches(server.port, 32)
@@ -116,7 +108,7 @@ def preview(report, directory):
                 connection.push_image(REPOSITORY, f"kept-{number}", Image(str(number)))
         apply(admin, directory, "retention: [{repositories: [bench/**], keep: {last: 20}}]")
         before, started = server.memory("VmHWM"), time.monotonic()
-        output = command(admin, "retention", "preview")
+        output = admin.run("retention", "preview")
         seconds, after = time.monotonic() - started, server.memory("VmHWM")
     if output.count("build-") != count - 20:
         raise Problem(f"unexpected preview: {output[-200:]}")

@@ -6,11 +6,12 @@ import statistics
 import time
 
 import credentials
+from admin import Admin
 from authenticated import GuardedServer, token
-from features.policies import ADMIN_PORTS, REPOSITORY, ROUNDS, command, settings
+from features.policies import REPOSITORY, ROUNDS
 from parts import wrk
 from scale import scaled
-from servers import free_port, running
+from servers import running
 from wire import Connection, Image
 
 
@@ -24,9 +25,9 @@ def start(stack, directory, count):
     """Returns a registry with one image and `count` projects, and the seconds that applying them took."""
     with running("roadstead", directory) as server, Connection(server.port) as connection:
         connection.push_image(REPOSITORY, "v1", Image("manifest"))
-    admin = free_port(ADMIN_PORTS)
+    admin = Admin()
     access = credentials.auth_settings(directory, "htpasswd") + "access:\n  rules: []\n"
-    server = GuardedServer("roadstead", directory, settings=access + settings(admin))
+    server = GuardedServer("roadstead", directory, settings=access + admin.settings)
     stack.callback(server.stop)
     documents = directory / "projects"
     documents.mkdir()
@@ -35,7 +36,7 @@ def start(stack, directory, count):
         (documents / f"{first}.json").write_text(json.dumps([project(it) for it in names[first : first + 1000]]))
     started = time.monotonic()
     for file in sorted(documents.iterdir()):
-        command(admin, "apply", "-f", file)
+        admin.run("apply", "-f", file)
     return server, time.monotonic() - started
 
 

@@ -11,11 +11,11 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlencode
 
-from features.policies import ADMIN_PORTS, command, settings
+from admin import Admin
 from features.trash import timed
 from gotools import Problem
 from scale import scaled
-from servers import free_port, running, say
+from servers import running, say
 from wire import MANIFEST, Batches, Connection, Image, digest_of, manifest, request
 
 WORKERS = 8
@@ -115,8 +115,8 @@ def fill(port: int, count: int, copy: int = 0) -> list[str]:
     return [f"registry.example.com/{repository}@{digest_of(body)}" for repository, _, body in images]
 
 
-def time_search(admin: int, text: str, count: int) -> float:
-    runs = [timed(command, admin, "vulnerabilities", "search", text, "--limit=50", "--output=json") for _ in range(RUNS)]
+def time_search(admin: Admin, text: str, count: int) -> float:
+    runs = [timed(admin.run, "vulnerabilities", "search", text, "--limit=50", "--output=json") for _ in range(RUNS)]
     if json.loads(runs[0][0])["total"] != count:
         raise Problem(f"unexpected search result: {runs[0][0][:300]}")
     return statistics.median(seconds for _, seconds in runs)
@@ -135,24 +135,24 @@ def time_overview(port: int, count: int, in_use: int) -> float:
 
 def scan_all(report, directory, count, stores_reports):
     """Pushes and scans images, and returns the bytes by which a backup grew for each. Without reports, it times queries."""
-    admin, secret, folder = free_port(ADMIN_PORTS), secrets.token_hex(32), directory / f"scanning-{stores_reports}"
+    admin, secret, folder = Admin(), secrets.token_hex(32), directory / f"scanning-{stores_reports}"
     (directory / "scanner.secret").write_text(secret)
-    lines = settings(admin) + f"scanning:\n  secretfile: {directory / 'scanner.secret'}\n"
+    lines = admin.settings + f"scanning:\n  secretfile: {directory / 'scanner.secret'}\n"
     driver = f"  filesystem:\n    rootdirectory: {folder / 'data'}\n"
     driver += f"  maintenance:\n    readonly:\n      enabled: {json.dumps(not stores_reports)}"
 
     def backup_bytes():
         path = directory / "scanning.backup"
         path.unlink(missing_ok=True)
-        command(admin, "cluster", "backup", path)
+        admin.run("cluster", "backup", path)
         return path.stat().st_size
 
     with running("roadstead", folder, settings=lines) as server:
         references, pushing = timed(fill, server.port, count)
         in_use = references[::IN_USE_STEP]
         (directory / "in-use.txt").write_text("\n".join(in_use))
-        command(admin, "in-use", "bind", "bench", "--repository=**")
-        command(admin, "in-use", "report", "--source=bench", directory / "in-use.txt")
+        admin.run("in-use", "bind", "bench", "--repository=**")
+        admin.run("in-use", "report", "--source=bench", directory / "in-use.txt")
     with running("roadstead", folder, settings=lines, driver=driver) as server:
         before, remaining = backup_bytes(), iter(range(count))
         with ThreadPoolExecutor(WORKERS) as pool:

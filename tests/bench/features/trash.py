@@ -3,10 +3,11 @@
 import json
 import time
 
-from features.policies import ADMIN_PORTS, REPOSITORY, command, settings
+from admin import Admin
+from features.policies import REPOSITORY
 from gotools import Problem
 from scale import scaled
-from servers import free_port, running
+from servers import running
 from wire import MANIFEST, Batches, Connection, Image, digest_of, manifest, request
 
 
@@ -37,18 +38,18 @@ def delete_and_restore(report, directory):
     """`repository delete`, `trash list` and `trash restore` of one repository with 100,000 tags. Each tag has its
     own manifest, and the blobs are shared. Memory is the node's peak since it started.
     """
-    admin, count = free_port(ADMIN_PORTS), scaled(100_000)
-    with running("roadstead", directory / "trash", settings=settings(admin)) as server:
+    admin, count = Admin(), scaled(100_000)
+    with running("roadstead", directory / "trash", settings=admin.settings) as server:
 
         def note_memory(step):
             report.row(f"peak resident MB after {step}", {"roadstead": server.memory("VmHWM")}, "{:.0f}")
 
         fill(server, count)
         note_memory(f"pushing {count:,} tags")
-        _, deleting = timed(command, admin, "repository", "delete", REPOSITORY, "--yes")
+        _, deleting = timed(admin.run, "repository", "delete", REPOSITORY, "--yes")
         note_memory("deleting them")
-        _, listing = timed(command, admin, "trash", "list", REPOSITORY, "--limit=50")
-        output, restoring = timed(command, admin, "trash", "restore", REPOSITORY, "--output=json")
+        _, listing = timed(admin.run, "trash", "list", REPOSITORY, "--limit=50")
+        output, restoring = timed(admin.run, "trash", "restore", REPOSITORY, "--output=json")
         note_memory("restoring them")
     totals = json.loads(output)
     if (totals["tags"], totals["manifests"]) != (count, count):
@@ -73,10 +74,10 @@ def in_use(report, directory):
     """A list of 50,000 pods of 2 KB is reported over HTTP. Each names another image, half of them by tag.
     The second report is the same, and the third has only the first pod.
     """
-    admin, count = free_port(ADMIN_PORTS), scaled(50_000)
-    with running("roadstead", directory / "in-use", settings=settings(admin)) as server:
+    admin, count = Admin(), scaled(50_000)
+    with running("roadstead", directory / "in-use", settings=admin.settings) as server:
         pods = [pod(*it) for it in enumerate(fill(server, count))]
-        command(admin, "in-use", "bind", "bench", "--repository=**")
+        admin.run("in-use", "bind", "bench", "--repository=**")
         report.row("peak resident MB before the reports", {"roadstead": server.memory("VmHWM")}, "{:.0f}")
         for what, items, changes in [
             (f"a first report of {count:,} references", pods, (count, 0)),

@@ -4,7 +4,7 @@ It requests each chunk of a layer with `Range: bytes=N-`, and closes the connect
 """
 
 import content
-from registry import Registry
+from kit.nodes import Node
 
 from . import containerd
 from .containerd import PLAIN
@@ -69,10 +69,8 @@ def play(stage):
     containerd.expect_kept(stage, ctr, image, digest)
 
     stage.heading("Pull through an empty cache, then through a filled one")
-    (stage.folder / "cache").mkdir()
-    cache = Registry(stage.registry.binary, stage.folder / "cache")
-    cache.settings = f"proxy:\n  remoteurl: http://{stage.address}\n"
-    with cache:
+    settings = f"proxy:\n  remoteurl: http://{stage.address}\n"
+    with Node(stage.folder / "cache", settings, stage.registry.binary) as cache:
         cached = f"{cache.address}/team/app:1"
         # An empty cache ignores `bytes=0-`, so containerd uses one request.
         for upstream_gets, expected in ((1, [200]), (0, [206] * CHUNKS)):

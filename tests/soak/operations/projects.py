@@ -1,6 +1,5 @@
 """Projects with members, robots and policies. A change must be in effect on every node at once."""
 
-import base64
 import json
 
 import credentials
@@ -11,7 +10,7 @@ from operations.policies import random_policy, run_retention
 from servers import NOT_FOUND
 
 MEMBER = "pat"
-BASIC = "Basic " + base64.b64encode(f"{MEMBER}:{credentials.PASSWORD}".encode()).decode()
+BASIC = credentials.basic(MEMBER)
 ROBOT = "local+ci"
 
 

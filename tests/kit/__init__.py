@@ -1,0 +1,1 @@
+"""Nodes, processes, waiting and images for the Python suites."""

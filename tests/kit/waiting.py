@@ -1,0 +1,44 @@
+"""Polling with a deadline."""
+
+from __future__ import annotations
+
+import time
+from typing import Callable, TypeVar
+
+from gotools import Problem
+
+Value = TypeVar("Value")
+# Seconds. Far above what is normal, even on an overloaded machine: reaching it means that something hangs.
+DEADLINE = 120
+
+
+class Failure(AssertionError, Problem):
+    """Fails one test, soak seed or benchmark part."""
+
+
+def until(
+    what: str,
+    probe: Callable[[], Value | None],
+    seconds: float = DEADLINE,
+    ignoring: tuple[type[Exception], ...] = (),
+    max_delay: float = 1,
+) -> Value:
+    """Returns the first true result of `probe`. An exception ends the wait unless it is in `ignoring`."""
+    deadline = time.monotonic() + seconds
+    delay = 0.05
+    while True:
+        try:
+            if result := probe():
+                return result
+            last = repr(result)
+        except ignoring as error:
+            last = str(error)
+        if time.monotonic() >= deadline:
+            raise Failure(f"timed out after {seconds} s: {what}; last result: {last}")
+        time.sleep(delay)
+        delay = min(delay * 1.5, max_delay)
+
+
+def wait_for(what: str, probe: Callable[[], Value | None], seconds: float = DEADLINE) -> Value:
+    """Like `until`, but also retries after a failed assertion or connection."""
+    return until(what, probe, seconds, ignoring=(AssertionError, OSError), max_delay=0.3)
