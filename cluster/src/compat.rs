@@ -1,5 +1,7 @@
 //! Public names of earlier releases. New code uses the current names.
 
+pub(crate) mod conditions;
+
 use std::time::Duration;
 
 use tonic::Status;

@@ -1,116 +1,142 @@
-//! Facts about this process that peers see or depend on.
+//! What a node knows about itself, and shows to its peers.
 //!
-//! They are process-wide because files are loaded before the metadata is opened, and peers may
-//! request them as soon as it is.
+//! The server creates the [`Board`] before anything else, because files are loaded before the
+//! metadata is opened, and peers may request the status as soon as it is.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use roadstead_proto::rpc::peer::{
-    Authentication, CertificateExpiry, NodeHealth, NodeReport, NodeSettings, ReloadStatus,
+    Authentication, CertificateExpiry, Condition, NodeHealth, NodeReport, NodeSettings, NodeStatus,
+    ReloadStatus,
 };
 use rustls::pki_types::CertificateDer;
+use tokio::time::Instant;
 use x509_parser::parse_x509_certificate;
 
+pub use crate::compat::conditions::*;
 use crate::limits::{RELOAD_ERROR_BYTES_MAX, SETTINGS_REPORTED_MAX};
 use crate::mutex::lock;
 
-static AUTHENTICATION: Mutex<Authentication> = Mutex::new(Authentication::Unspecified);
-static HEALTH: Mutex<Option<NodeHealth>> = Mutex::new(None);
-static REPORT: Mutex<Option<NodeReport>> = Mutex::new(None);
-static RELOADS: Mutex<Vec<Weak<Mutex<ReloadStatus>>>> = Mutex::new(Vec::new());
-static SETTINGS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
-static PENDING_RESTART: Mutex<Vec<String>> = Mutex::new(Vec::new());
-static AUTOREPLACE: Mutex<Option<Duration>> = Mutex::new(None);
+/// The status of one node. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct Board(Arc<Mutex<Facts>>);
 
-/// Reports a setting that should be the same on every member. `None` stands for its default.
-/// `value` must not contain secrets.
-pub fn set_setting(key: &str, value: Option<&str>) {
-    match value {
-        Some(value) => lock(&SETTINGS).insert(key.to_owned(), value.to_owned()),
-        None => lock(&SETTINGS).remove(key),
-    };
+/// The contents of a [`Board`]. No text may contain a secret.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Facts {
+    /// How the node authenticates registry clients.
+    pub authentication: Authentication,
+    /// The state of its store, disks and listeners.
+    pub health: NodeHealth,
+    /// What it can serve.
+    pub report: NodeReport,
+    /// The keys whose changes take effect only after a restart.
+    pub pending_restart: Vec<String>,
+    /// How long a member must be silent before an empty node at its address replaces it, while this
+    /// node is the leader. `None` disables automatic replacement.
+    pub autoreplace: Option<Duration>,
+    /// The conditions that the node has raised, by their source.
+    pub raised: BTreeMap<&'static str, Vec<Condition>>,
+    /// When the conditions of a source end, unless it raises them again.
+    pub raised_until: BTreeMap<&'static str, Instant>,
+    /// The conditions of the whole cluster, as the node last evaluated them.
+    pub current: Vec<Condition>,
+    /// The background jobs that are running or failing, by name.
+    pub jobs: BTreeMap<&'static str, JobState>,
+    settings: BTreeMap<String, String>,
+    reloads: Vec<Weak<Mutex<ReloadStatus>>>,
 }
 
-pub(crate) fn settings() -> NodeSettings {
-    let values = lock(&SETTINGS).clone().into_iter();
-    NodeSettings {
-        values: values.take(SETTINGS_REPORTED_MAX).collect(),
+/// The attempts of a background job since its last success.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct JobState {
+    /// Whether its failures end with the leadership.
+    pub is_leader_only: bool,
+    /// The time of the first failure, and the latest error.
+    pub failure: Option<(Instant, String)>,
+    /// The start of the current attempt.
+    pub running_since: Option<Instant>,
+}
+
+impl Board {
+    /// Locks the facts. Call nothing that may use the board while you hold them.
+    pub fn facts(&self) -> MutexGuard<'_, Facts> {
+        lock(&self.0)
     }
-}
 
-/// Reports the keys whose changes take effect only after a restart.
-pub fn set_pending_restart(mut keys: Vec<String>) {
-    keys.truncate(SETTINGS_REPORTED_MAX);
-    *lock(&PENDING_RESTART) = keys;
-}
-
-pub(crate) fn pending_restart() -> Vec<String> {
-    lock(&PENDING_RESTART).clone()
-}
-
-/// Sets how long a member must be silent before an empty node at its address replaces it, while
-/// this node is the leader. `None` disables automatic replacement.
-pub fn set_autoreplace(silence: Option<Duration>) {
-    *lock(&AUTOREPLACE) = silence;
-}
-
-pub(crate) fn autoreplace() -> Option<Duration> {
-    *lock(&AUTOREPLACE)
-}
-
-/// Reports how this node authenticates registry clients.
-pub fn set_authentication(authentication: Authentication) {
-    *lock(&AUTHENTICATION) = authentication;
-}
-
-/// Returns the value last passed to [`set_authentication`].
-pub fn authentication() -> Authentication {
-    *lock(&AUTHENTICATION)
-}
-
-/// Changes what this node reports to `roadstead doctor`. The texts must not contain secrets.
-pub fn update_health(update: impl FnOnce(&mut NodeHealth)) {
-    let mut health = lock(&HEALTH);
-    let health = health.get_or_insert_default();
-    update(health);
-    for error in [&mut health.store_error, &mut health.space_error] {
-        error.truncate(error.floor_char_boundary(RELOAD_ERROR_BYTES_MAX));
+    /// Reports a setting that should be the same on every member. `None` stands for its default.
+    pub fn set_setting(&self, key: &str, value: Option<&str>) {
+        let settings = &mut self.facts().settings;
+        match value {
+            Some(value) => settings.insert(key.to_owned(), value.to_owned()),
+            None => settings.remove(key),
+        };
     }
-}
 
-pub(crate) fn health() -> NodeHealth {
-    lock(&HEALTH).clone().unwrap_or_default()
-}
+    /// Reports the next expiry among certificates that the node presents or trusts. Bundles often
+    /// keep expired certificates, so those count only if no other is left.
+    pub fn set_certificates(
+        &self,
+        name: &str,
+        is_presented: bool,
+        certificates: &[CertificateDer<'_>],
+    ) {
+        let parsed = certificates
+            .iter()
+            .flat_map(|der| parse_x509_certificate(der));
+        let ends =
+            Vec::from_iter(parsed.map(|(_, parsed)| parsed.validity().not_after.timestamp()));
+        let now = (crate::unix_ms() / 1_000).cast_signed();
+        let next = ends.iter().filter(|end| **end > now).min();
+        let expiry = next.or(ends.iter().max()).map(|expires| CertificateExpiry {
+            name: name.to_owned(),
+            expires: *expires,
+            is_presented,
+        });
+        let reported = &mut self.facts().report.certificates;
+        reported.retain(|known| known.name != name);
+        reported.extend(expiry);
+    }
 
-/// Changes what this node reports to its peers. The texts must not contain secrets.
-pub fn update_report(update: impl FnOnce(&mut NodeReport)) {
-    update(lock(&REPORT).get_or_insert_default());
-}
+    /// Registers a setting whose files are in effect.
+    pub fn reload(&self, setting: &str) -> Reload {
+        let status = Arc::new(Mutex::new(ReloadStatus {
+            setting: setting.to_owned(),
+            error: String::new(),
+        }));
+        let reloads = &mut self.facts().reloads;
+        reloads.retain(|status| status.strong_count() > 0);
+        reloads.push(Arc::downgrade(&status));
+        Reload(status)
+    }
 
-pub(crate) fn report() -> NodeReport {
-    lock(&REPORT).clone().unwrap_or_default()
-}
-
-/// Reports the next expiry among certificates that this node presents or trusts. Bundles often keep
-/// expired certificates, so those count only if no other is left.
-pub fn set_certificates(name: &str, is_presented: bool, certificates: &[CertificateDer<'_>]) {
-    let parsed = certificates
-        .iter()
-        .flat_map(|it| parse_x509_certificate(it));
-    let ends = Vec::from_iter(parsed.map(|(_, it)| it.validity().not_after.timestamp()));
-    let now = (crate::unix_ms() / 1_000).cast_signed();
-    let next = ends.iter().filter(|end| **end > now).min();
-    let expiry = next.or(ends.iter().max()).map(|expires| CertificateExpiry {
-        name: name.to_owned(),
-        expires: *expires,
-        is_presented,
-    });
-    update_report(|report| {
-        report.certificates.retain(|it| it.name != name);
-        report.certificates.extend(expiry);
-    });
+    /// Returns the part of the node's status that does not come from Raft, within its bounds.
+    pub(crate) fn status(&self) -> NodeStatus {
+        let facts = self.facts();
+        let mut health = facts.health.clone();
+        for error in [&mut health.store_error, &mut health.space_error] {
+            error.truncate(error.floor_char_boundary(RELOAD_ERROR_BYTES_MAX));
+        }
+        let mut report = facts.report.clone();
+        let raised = facts.raised.values().flatten();
+        report.conditions.extend(raised.cloned());
+        let settings = facts.settings.clone().into_iter();
+        let values = settings.take(SETTINGS_REPORTED_MAX).collect();
+        let pending_restart = facts.pending_restart.iter().take(SETTINGS_REPORTED_MAX);
+        NodeStatus {
+            health: Some(health),
+            report: Some(Box::new(report)),
+            authentication: facts.authentication.into(),
+            reloads: first_failures(&facts.reloads),
+            settings: Some(NodeSettings { values }),
+            pending_restart: pending_restart.cloned().collect(),
+            ..NodeStatus::default()
+        }
+    }
 }
 
 /// Reports the result of reloading a setting's files, until it is dropped.
@@ -118,18 +144,6 @@ pub fn set_certificates(name: &str, is_presented: bool, certificates: &[Certific
 pub struct Reload(Arc<Mutex<ReloadStatus>>);
 
 impl Reload {
-    /// Registers a setting whose files are in effect.
-    pub fn new(setting: &str) -> Self {
-        let status = Arc::new(Mutex::new(ReloadStatus {
-            setting: setting.to_owned(),
-            error: String::new(),
-        }));
-        let mut all = lock(&RELOADS);
-        all.retain(|status| status.strong_count() > 0);
-        all.push(Arc::downgrade(&status));
-        Self(status)
-    }
-
     /// Records that the files' current contents are in effect.
     pub fn succeeded(&self) {
         lock(&self.0).error.clear();
@@ -144,9 +158,9 @@ impl Reload {
 }
 
 /// Returns one status for each setting. A setting that has several files reports the first failure.
-pub(crate) fn reloads() -> Vec<ReloadStatus> {
+fn first_failures(reloads: &[Weak<Mutex<ReloadStatus>>]) -> Vec<ReloadStatus> {
     let mut by_setting = BTreeMap::<String, String>::new();
-    for status in lock(&RELOADS).iter().filter_map(Weak::upgrade) {
+    for status in reloads.iter().filter_map(Weak::upgrade) {
         let status = lock(&status);
         let error = by_setting.entry(status.setting.clone()).or_default();
         if error.is_empty() {

@@ -60,6 +60,7 @@ use self::rounds::Rounds;
 use self::stores::{Stores, open_error};
 use crate::batcher::Batcher;
 use crate::clock::LeaderClock;
+use crate::conditions::Board;
 use crate::consensus::TypeConfig;
 use crate::error::{Error, OpenError};
 use crate::formation;
@@ -177,6 +178,7 @@ pub struct Metadata {
 }
 
 struct Shared {
+    board: Board,
     identity: Arc<Identity>,
     datadir: PathBuf,
     began: Instant,
@@ -232,15 +234,15 @@ impl Metadata {
     ///
     /// # Errors
     /// [`OpenError`]. A data directory that cannot be trusted is left unchanged.
-    pub async fn open(options: &Options) -> Result<Self, OpenError> {
+    pub async fn open_on(board: &Board, options: &Options) -> Result<Self, OpenError> {
         // An `async fn` is compiled in each crate that awaits it, and this one contains all of Raft.
-        fn boxed(options: &Options) -> BoxFuture<'_, Result<Metadata, OpenError>> {
-            Box::pin(Metadata::open_and_start(options))
+        fn boxed(board: Board, options: &Options) -> BoxFuture<'_, Result<Metadata, OpenError>> {
+            Box::pin(Metadata::open_and_start(board, options))
         }
-        boxed(options).await
+        boxed(board.clone(), options).await
     }
 
-    async fn open_and_start(options: &Options) -> Result<Self, OpenError> {
+    async fn open_and_start(board: Board, options: &Options) -> Result<Self, OpenError> {
         let mut identity = Identity::open(&options.datadir)?;
         let cluster = options.cluster.as_ref();
         let datadir = options.datadir.clone();
@@ -319,6 +321,7 @@ impl Metadata {
                 reason: error.to_string(),
             })?;
         let shared = Shared {
+            board,
             identity,
             datadir,
             began: Instant::now(),
@@ -391,6 +394,11 @@ impl Metadata {
     /// Whether `datadir` belongs to a member of a cluster.
     pub fn has_joined(datadir: &Path) -> bool {
         Identity::has_joined(datadir)
+    }
+
+    /// Returns the status that this node shows to its peers.
+    pub fn board(&self) -> &Board {
+        &self.shared.board
     }
 
     /// Returns the identity of this node's data directory.

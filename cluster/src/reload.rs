@@ -14,7 +14,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use roadstead_crash::bound;
 
-use crate::conditions::Reload;
+use crate::conditions::Board;
 
 /// Interval between polls in milliseconds. A change takes effect after two polls.
 const POLL_MS: u64 = 1_000;
@@ -37,19 +37,21 @@ impl<T: Send + Sync + 'static> Reloading<T> {
     ///
     /// # Errors
     /// Fails if the first load fails. After a later failure, the previous value stays in use.
-    pub fn watch(
+    pub fn watch_on(
+        board: &Board,
         setting: &'static str,
         paths: Vec<PathBuf>,
         parse: impl Fn(&[Vec<u8>]) -> Result<T, String> + Send + 'static,
     ) -> Result<Self, String> {
         let contents = read_all(&paths)?;
         let value = parse(&contents)?;
-        Self::follow(setting, paths, Ok(contents), value, false, parse)
+        Self::follow(board, setting, paths, Ok(contents), value, false, parse)
     }
 
-    /// Like [`Self::watch`], for a `value` that was loaded after `contents` were read. With
+    /// Like [`Self::watch_on`], for a `value` that was loaded after `contents` were read. With
     /// `retries`, refused contents are parsed again at each poll.
     pub(crate) fn follow(
+        board: &Board,
         setting: &'static str,
         paths: Vec<PathBuf>,
         contents: Contents,
@@ -62,7 +64,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
             return Ok(Self(value));
         }
         let mut changes = Changes::new(contents);
-        let status = Reload::new(setting);
+        let status = board.reload(setting);
         let weak = Arc::downgrade(&value);
         let interval = poll_interval();
         let poll = move || {

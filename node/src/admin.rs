@@ -33,6 +33,7 @@ mod policies;
 mod recovery;
 mod reflection;
 mod relay;
+mod remotes;
 mod removal;
 mod replication;
 mod repositories;
@@ -71,6 +72,7 @@ use roadstead_proto::rpc::events::events_server::EventsServer;
 use roadstead_proto::rpc::peer::departures_server::DeparturesServer;
 use roadstead_proto::rpc::peer::relay_server::RelayServer;
 use roadstead_proto::rpc::policy::policies_server::PoliciesServer;
+use roadstead_proto::rpc::replication::remotes_server::RemotesServer;
 use roadstead_proto::rpc::replication::replication_server::ReplicationServer;
 use roadstead_proto::rpc::resources::resources_server::ResourcesServer;
 use roadstead_proto::rpc::scans::vulnerabilities_server::VulnerabilitiesServer;
@@ -100,6 +102,7 @@ use crate::content::registry::upload::Uploads;
 use crate::content::registry::{Registry, WriteAccess};
 use crate::exchange::import::Importer;
 use crate::exchange::notifications::Notifier;
+use crate::exchange::pull_through::Cache;
 use crate::exchange::replication::Replicator;
 use crate::maintenance::gc::Collector;
 use crate::maintenance::repository_policy::Policies;
@@ -153,6 +156,7 @@ pub(crate) struct Features {
     pub(crate) policies: Policies,
     pub(crate) resources: Resources,
     pub(crate) replicator: Replicator,
+    pub(crate) cache: Option<Cache>,
     pub(crate) importer: Option<(Importer, Registry)>,
     pub(crate) browser: Option<Arc<Browser>>,
     pub(crate) promoter: Option<Arc<Promoter>>,
@@ -216,6 +220,7 @@ impl Administration {
             resources: Resources::new(tools.metadata.clone(), None, policies.clone()),
             policies,
             replicator: Replicator::idle(tools.metadata.clone()),
+            cache: None,
             importer: None,
             browser: None,
             promoter: None,
@@ -247,6 +252,7 @@ impl Administration {
             policies,
             resources,
             replicator,
+            cache,
             importer,
             browser,
             promoter,
@@ -307,6 +313,12 @@ impl Administration {
             tools,
             stopped: stopped.clone(),
         });
+        let remotes = RemotesServer::new(remotes::Service {
+            metadata: metadata.clone(),
+            cache,
+            replicator: replicator.clone(),
+            stopped: stopped.clone(),
+        });
         let replication = ReplicationServer::new(replication::Service {
             metadata: metadata.clone(),
             replicator,
@@ -330,6 +342,7 @@ impl Administration {
             .add_service(Audited::new(in_use, &metadata))
             .add_service(Audited::new(trash, &metadata))
             .add_service(Audited::new(replication, &metadata))
+            .add_service(Audited::new(remotes, &metadata))
             .add_service(Audited::new(robots, &metadata))
             .add_service(Audited::new(credentials, &metadata))
             .add_service(Audited::new(resources, &metadata))

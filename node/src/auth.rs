@@ -12,6 +12,7 @@ mod clients;
 mod credentials;
 pub(crate) mod enforcement;
 mod error;
+pub(crate) mod explanation;
 mod external;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;

@@ -1,11 +1,13 @@
 //! Building blocks that every feature uses: errors, listeners, actors, telemetry, the object store
 //! and the guards that protect it.
 
+pub(crate) mod agent;
 pub(crate) mod conditions;
 pub(crate) mod download_spool;
 pub mod error;
 pub(crate) mod format;
 pub mod health;
+pub(crate) mod image;
 pub mod integrity;
 pub(crate) mod live_settings;
 pub(crate) mod mutex;

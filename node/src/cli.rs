@@ -61,6 +61,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
+use roadstead_cluster::conditions::Board;
 
 use self::limits::{FREED_BYTES_KEPT, LARGE_BUFFER_BYTES};
 use crate::auth::Backend;
@@ -289,7 +290,7 @@ fn serve(path: Option<PathBuf>) -> ExitCode {
         Ok(loaded) => loaded,
         Err(error) => return config_error(&error),
     };
-    match server::run_node(loaded) {
+    match server::run_node(Board::default(), loaded) {
         Ok(()) => ExitCode::SUCCESS,
         Err(Stopped::Config(message)) => {
             print_error(&message);
@@ -319,7 +320,8 @@ fn check(path: Option<PathBuf>) -> ExitCode {
     for warning in &loaded.warnings {
         write_line(io::stderr(), &format!("warning: {warning}"));
     }
-    if let Err(message) = Policy::of(&loaded.config).and_then(|_| Backend::load(&loaded)) {
+    let board = Board::default();
+    if let Err(message) = Policy::of(&loaded.config).and_then(|_| Backend::load(&board, &loaded)) {
         print_error(&message);
         return ExitCode::from(3);
     }
@@ -332,7 +334,7 @@ fn check(path: Option<PathBuf>) -> ExitCode {
     {
         return config_error(&error);
     }
-    let keyring = crate::base::secrets::Keyring::load(&loaded.config);
+    let keyring = crate::base::secrets::Keyring::load(&board, &loaded.config);
     if let Err(message) = keyring.and_then(|_| server::Remotes::new(&loaded.config)) {
         print_error(&message);
         return ExitCode::from(3);

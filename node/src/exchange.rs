@@ -8,4 +8,5 @@ pub(crate) mod harbor;
 pub(crate) mod import;
 pub(crate) mod notifications;
 pub(crate) mod pull_through;
+pub(crate) mod remote_test;
 pub(crate) mod replication;

@@ -2,6 +2,7 @@
 //!
 //! `routes` defines the endpoints, and `error` maps every error to its status.
 
+mod agent;
 mod api;
 mod body;
 mod debug;

@@ -4,5 +4,6 @@
 pub(crate) mod archive;
 pub mod gc;
 pub(crate) mod repository_policy;
+pub(crate) mod space;
 pub(crate) mod store_move;
 pub mod verify;

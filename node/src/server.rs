@@ -33,6 +33,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use actix_rt::System;
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::{Cluster, Metadata, Options, Tls, TlsFiles};
 use roadstead_crash::bound;
 use roadstead_storage::BlobStore;
@@ -50,6 +51,7 @@ pub(crate) use self::remotes::Remotes;
 use self::serving::Serving;
 use self::stores::Stores;
 use crate::auth::{Authenticator, Backend, enforcement};
+use crate::base::conditions::STARTING;
 use crate::base::error::{Source, with_causes};
 use crate::base::net::{Bound, ListenSocket, Listener};
 use crate::base::runtime::limits::{Capacity, FILE_DESCRIPTORS_MIN};
@@ -81,7 +83,7 @@ pub enum Stopped {
 }
 
 /// Runs a node until it is told to stop or fails.
-pub(crate) fn run_node(loaded: LoadedConfig) -> Result<(), Stopped> {
+pub(crate) fn run_node(board: Board, loaded: LoadedConfig) -> Result<(), Stopped> {
     let policy = Policy::of(&loaded.config).map_err(Stopped::Config)?;
     // This must run before anything else opens files.
     let capacity = file_capacity()?;
@@ -90,9 +92,10 @@ pub(crate) fn run_node(loaded: LoadedConfig) -> Result<(), Stopped> {
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
-    let backend = Backend::load(&loaded).map_err(Stopped::Config)?;
-    roadstead_cluster::conditions::set_authentication(enforcement::configured(&loaded.config));
-    diagnostics::report_starting();
+    let backend = Backend::load(&board, &loaded).map_err(Stopped::Config)?;
+    board.facts().authentication = enforcement::configured(&loaded.config);
+    // Peers can request the status before the monitor has run.
+    board.facts().health.not_ready_reason = STARTING.to_owned();
     // Outlives the runtime, whose tasks could otherwise write to a removed temporary directory.
     let directories = Directories::of(&loaded.config)?;
     let runtime = Builder::new_multi_thread()
@@ -102,15 +105,16 @@ pub(crate) fn run_node(loaded: LoadedConfig) -> Result<(), Stopped> {
         .map_err(system_error("start the runtime"))?;
     let exporter = traces::install(runtime.handle());
     let closing = Closing::default();
-    let result = System::new().block_on(serve(
-        (loaded, &directories, closing.clone()),
+    let prepared = Prepared {
+        loaded,
+        board,
         policy,
         backend,
         inherited,
         capacity,
-        &runtime,
-        &logs,
-    ));
+    };
+    let serving = serve(prepared, &directories, closing.clone(), &runtime, &logs);
+    let result = System::new().block_on(serving);
     drop(exporter);
     closing.close(runtime);
     drop(logs);
@@ -146,8 +150,19 @@ fn system_error(what: &'static str) -> impl Fn(io::Error) -> Stopped {
     }
 }
 
+/// What a node loads before it has a runtime.
+struct Prepared {
+    loaded: LoadedConfig,
+    board: Board,
+    policy: Policy,
+    backend: Option<Backend>,
+    inherited: Option<ListenSocket>,
+    capacity: Capacity,
+}
+
 /// The dependencies shared by all components at startup.
 struct Environment<'a> {
+    board: Board,
     config: NodeConfig,
     capacity: Capacity,
     runtime: &'a Runtime,
@@ -162,15 +177,21 @@ struct Environment<'a> {
 
 /// Starts a node, waits for a reason to stop, and shuts it down.
 async fn serve(
-    (loaded, directories, closing): (LoadedConfig, &Directories, Closing),
-    policy: Policy,
-    backend: Option<Backend>,
-    inherited: Option<ListenSocket>,
-    capacity: Capacity,
+    prepared: Prepared,
+    directories: &Directories,
+    closing: Closing,
     runtime: &Runtime,
     logs: &Logs,
 ) -> Result<(), Stopped> {
-    let reloader = Reloader::listen(&loaded, logs.filter());
+    let Prepared {
+        loaded,
+        board,
+        policy,
+        backend,
+        inherited,
+        capacity,
+    } = prepared;
+    let reloader = Reloader::listen(&board, &loaded, logs.filter());
     let reloader = reloader.map_err(system_error("listen for signals"))?;
     let resolved = runtime.spawn(stores::resolve(Box::new(loaded.config)));
     let (mut config, former) = resolved.await.map_err(|error| start_error(&error))?;
@@ -179,16 +200,17 @@ async fn serve(
         config.http.drain_timeout = timeout;
     }
     let mut signals = Signals::listen().map_err(system_error("listen for signals"))?;
-    let mut listeners = Listeners::bind(&config, inherited)?;
+    let mut listeners = Listeners::bind(&board, &config, inherited)?;
     let (url, address) = (listeners.http.to_string(), listeners.http.address());
     let environment = Environment {
-        keyring: Keyring::load(&config).map_err(Stopped::Config)?,
+        keyring: Keyring::load(&board, &config).map_err(Stopped::Config)?,
         remotes: Remotes::new(&config).map_err(Stopped::Config)?,
         webhooks: Endpoints::new(&config.notifications)
             .map_err(|error| Stopped::Config(with_causes(&error)))?,
         directories,
         metrics: closing.new_metrics(),
         closing,
+        board,
         config: *config,
         capacity,
         runtime,
@@ -211,7 +233,7 @@ async fn serve(
         stores,
         metadata.clone(),
     )?;
-    enforcement::warn_if_open(&environment.config, address);
+    enforcement::warn_if_open(&environment.board, &environment.config, address);
     log_startup(&url, address, &environment);
 
     let result = tokio::select! {
@@ -297,6 +319,7 @@ async fn find_cluster(
         None
     };
     let mut opening = environment.runtime.spawn(open_or_restore(
+        environment.board.clone(),
         config.clone(),
         environment.directories.metadata.clone(),
         group,
@@ -337,6 +360,7 @@ async fn find_cluster(
 
 /// Like [`open`], but a node without a data directory first restores its metadata from the archive.
 async fn open_or_restore(
+    board: Board,
     config: NodeConfig,
     datadir: PathBuf,
     group: Option<(Group, Bound)>,
@@ -347,7 +371,15 @@ async fn open_or_restore(
         Box::pin(stateless::restore(&config, &datadir)).await?;
     }
     let existed = datadir.exists();
-    let opened = Box::pin(open(&config, datadir.clone(), group, metrics, &closing)).await;
+    let opened = Box::pin(open(
+        &board,
+        &config,
+        datadir.clone(),
+        group,
+        metrics,
+        &closing,
+    ))
+    .await;
     if let Err(bootstrap::BootstrapError::Open(roadstead_cluster::OpenError::Refused(_))) = &opened
         && Metadata::discard_unused(&datadir).is_ok()
         && !existed
@@ -364,6 +396,7 @@ async fn open_or_restore(
 
 /// Opens the object store and the metadata, and checks that they belong to the same cluster.
 async fn open(
+    board: &Board,
     config: &NodeConfig,
     datadir: PathBuf,
     group: Option<(Group, Bound)>,
@@ -378,7 +411,7 @@ async fn open(
     let allowed = group.as_ref().and_then(|(group, _)| group.feature_level);
     let feature_level = bootstrap::feature_level(allowed);
     let cluster = match group {
-        Some((group, bound)) => Some(cluster_of(group, bound, main, is_member).await?),
+        Some((group, bound)) => Some(cluster_of(board, group, bound, main, is_member).await?),
         None if Metadata::is_fresh(&datadir) => {
             bootstrap::check_fresh(main).await?;
             None
@@ -394,7 +427,7 @@ async fn open(
         cluster,
     };
     spare::release_if_needed(&options.datadir);
-    let metadata = Metadata::open(&options).await?;
+    let metadata = Metadata::open_on(board, &options).await?;
     closing.own_metadata(metadata.clone());
     if let Some(error) = failure {
         with_quorum(|| stores.check(&metadata)).await?;
@@ -433,6 +466,7 @@ async fn open(
 
 /// Builds the peer options for opening the metadata.
 async fn cluster_of(
+    board: &Board,
     group: Group,
     bound: Bound,
     store: &dyn BlobStore,
@@ -450,11 +484,14 @@ async fn cluster_of(
     };
     tracing::info!("advertising peer address {}", group.advertise);
     let tls = group.tls.map(|files| {
-        Tls::open(TlsFiles {
-            ca: files.ca,
-            certificate: files.certificate,
-            key: files.key,
-        })
+        Tls::open_on(
+            board,
+            TlsFiles {
+                ca: files.ca,
+                certificate: files.certificate,
+                key: files.key,
+            },
+        )
     });
     let tls = tls.transpose()?.map(Arc::new);
     if let (Some(tls), Some(host)) = (&tls, group.advertise.host()) {

@@ -7,6 +7,7 @@
 //! Raft or an object store.
 
 pub mod digest;
+pub mod digest_tag;
 pub mod glob;
 pub mod limits;
 pub mod media_type;

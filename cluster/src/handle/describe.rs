@@ -13,7 +13,6 @@ use tokio::time::timeout;
 
 use super::Metadata;
 use super::group::Leader;
-use crate::conditions;
 use crate::consensus::Peer;
 use crate::limits::DESCRIBE_TIME;
 use crate::metadata::{Fault, read};
@@ -163,6 +162,7 @@ impl Metadata {
         let (others, peers) = (self.others(), &self.shared.peers);
         let wanted = others.iter().filter(|(node, _)| unreachable.contains(node));
         let statistics = self.statistics();
+        let mut posted = self.board().status();
         let report = NodeReport {
             has_leader: statistics.has_leader,
             apply_lag: statistics.apply_lag,
@@ -178,7 +178,7 @@ impl Metadata {
                 .tls
                 .as_ref()
                 .and_then(|tls| tls.renewals.offered()),
-            ..conditions::report()
+            ..*posted.report.take().unwrap_or_default()
         };
         let status = self.status();
         let role = self.raft.server_metrics().borrow_watched().state;
@@ -192,7 +192,7 @@ impl Metadata {
         let health = roadstead_proto::rpc::peer::NodeHealth {
             unix_ms: crate::unix_ms(),
             peer_certificate_expires: self.certificate_expires(),
-            ..conditions::health()
+            ..posted.health.take().unwrap_or_default()
         };
         NodeStatus {
             health: Some(health),
@@ -217,11 +217,8 @@ impl Metadata {
             uptime_ms: u64::try_from(uptime).unwrap_or(u64::MAX),
             is_draining: self.shared.is_draining.load(Ordering::Acquire),
             archive: self.archive_status(),
-            authentication: conditions::authentication().into(),
-            reloads: conditions::reloads(),
-            settings: Some(conditions::settings()),
-            pending_restart: conditions::pending_restart(),
             refused_term: self.shared.leadership.refused_term(),
+            ..posted
         }
     }
 }

@@ -12,7 +12,6 @@ use tonic::Status;
 
 use super::Metadata;
 use super::group::Leader;
-use crate::conditions;
 use crate::metadata::read;
 use crate::network::calls;
 
@@ -26,8 +25,8 @@ impl Metadata {
         &self,
         request: JoinRequest,
     ) -> Result<JoinResponse, Status> {
-        let Some((old, required)) = self.predecessor(&request)?.zip(conditions::autoreplace())
-        else {
+        let autoreplace = self.board().facts().autoreplace;
+        let Some((old, required)) = self.predecessor(&request)?.zip(autoreplace) else {
             return self.admit_here(request).await;
         };
         self.check_silence(old, required)?;

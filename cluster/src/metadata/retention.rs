@@ -1,5 +1,6 @@
 //! Applies the removals that [`crate::retention`] planned, checking each against the current state.
 
+use roadstead_proto::digest_tag::DigestTag;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{ApplyRetention, Removal, Response};
 use roadstead_proto::rpc::policy::RetentionTotals;
@@ -16,11 +17,7 @@ use crate::image;
 /// Returns the digest that a tag such as `sha256-<hex>.sig` is attached to. Cosign and the OCI
 /// referrers tag schema use such tags.
 pub(crate) fn attached_to(tag: &str) -> Option<String> {
-    let (algorithm, hex) = tag.split('.').next()?.split_once('-')?;
-    let is_digest = matches!(algorithm, "sha256" | "sha512")
-        && hex.len() == 64
-        && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_digest.then(|| format!("{algorithm}:{hex}"))
+    DigestTag::parse(tag).map(|parsed| parsed.subject)
 }
 
 /// Returns whether a tag is `sha256-<hex>` of its own manifest. `cosign copy` gives every manifest

@@ -9,8 +9,8 @@ pub(super) mod backfill;
 pub(super) mod invariant;
 mod quota;
 
+pub use self::quota::{Usage, headroom, image_excess, upload_excess};
 pub(super) use self::quota::{check_manifest, check_quotas, check_upload, is_detailed};
-pub use self::quota::{headroom, image_excess, upload_excess};
 
 use std::collections::BTreeSet;
 

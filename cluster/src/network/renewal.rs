@@ -14,7 +14,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::{CertificateError, Error};
 use x509_parser::parse_x509_certificate;
 
-use crate::conditions::set_certificates;
+use crate::conditions::Board;
 use crate::mutex::lock;
 
 /// The certificates in one version of the files.
@@ -43,10 +43,10 @@ impl Certificates {
         })
     }
 
-    fn report_expiry(&self) {
-        set_certificates("a certificate in `cluster.tls.ca`", false, &self.trusted);
+    fn report_expiry(&self, board: &Board) {
+        board.set_certificates("a certificate in `cluster.tls.ca`", false, &self.trusted);
         let intermediates = self.chain.get(1..).unwrap_or_default();
-        set_certificates(
+        board.set_certificates(
             "an intermediate in `cluster.tls.certificate`",
             true,
             intermediates,
@@ -85,8 +85,11 @@ fn explain(error: &Error, host: &str) -> String {
 }
 
 /// Decides which versions of the files take effect.
-#[derive(Debug, Default)]
-pub(crate) struct Renewals(Mutex<State>);
+#[derive(Debug)]
+pub(crate) struct Renewals {
+    state: Mutex<State>,
+    board: Board,
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -99,14 +102,19 @@ struct State {
 }
 
 impl Renewals {
+    pub(super) fn new(board: Board) -> Self {
+        let state = Mutex::default();
+        Self { state, board }
+    }
+
     /// Starts to check later versions against `host` and the `current` version.
     pub(super) fn begin(&self, host: &str, current: &Certificates) {
         let verified = current.verify(host);
         if let Err(error) = &verified {
             tracing::error!(error, "peers may refuse `cluster.tls.certificate`");
         }
-        current.report_expiry();
-        let mut state = lock(&self.0);
+        current.report_expiry(&self.board);
+        let mut state = lock(&self.state);
         state.host = Some(host.to_owned());
         state.offered = verified.ok();
         state.in_effect = state.offered.clone().unwrap_or_default();
@@ -114,7 +122,7 @@ impl Renewals {
 
     /// Records that `next` takes effect, or returns why it must not.
     pub(super) fn admit(&self, next: &Certificates) -> Result<(), String> {
-        let mut state = lock(&self.0);
+        let mut state = lock(&self.state);
         let Some(host) = &state.host else {
             return Ok(());
         };
@@ -135,15 +143,15 @@ impl Renewals {
             }
         }
         state.in_effect = new;
-        next.report_expiry();
+        next.report_expiry(&self.board);
         Ok(())
     }
 
     pub(crate) fn offered(&self) -> Option<PeerTrust> {
-        lock(&self.0).offered.clone()
+        lock(&self.state).offered.clone()
     }
 
     pub(crate) fn set_peers(&self, peers: Vec<(u64, Option<PeerTrust>)>) {
-        lock(&self.0).peers = peers;
+        lock(&self.state).peers = peers;
     }
 }

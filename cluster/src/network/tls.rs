@@ -35,6 +35,7 @@ use x509_parser::prelude::FromDer;
 
 use super::names;
 use super::renewal::{Certificates, Renewals};
+use crate::conditions::Board;
 use crate::limits::{ACCEPT_PAUSE, HANDSHAKE_TIME, HANDSHAKES_MAX, KEEPALIVE_INTERVAL};
 use crate::milliseconds;
 use crate::reload::{self, Reloading};
@@ -97,11 +98,11 @@ impl fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Loads the files.
+    /// Loads the files, and reports their reloads and expiry on `board`.
     ///
     /// # Errors
     /// [`TlsError`], which names the file and the problem.
-    pub fn open(files: TlsFiles) -> Result<Self, TlsError> {
+    pub fn open_on(board: &Board, files: TlsFiles) -> Result<Self, TlsError> {
         // The files are parsed by path, so that a command can take them from pipes.
         let paths = vec![
             files.ca.clone(),
@@ -110,15 +111,23 @@ impl Tls {
         ];
         let contents = reload::read_all(&paths);
         let (first, watched) = (load(&files)?, files.clone());
-        let renewals = Arc::<Renewals>::default();
+        let renewals = Arc::new(Renewals::new(board.clone()));
         let judge = Arc::clone(&renewals);
         // Refused files become acceptable when peers get theirs, or when their validity begins.
-        let loaded = Reloading::follow("cluster.tls", paths, contents, first, true, move |_| {
-            let next = load(&watched).map_err(|error| error.to_string())?;
-            let admitted = judge.admit(&next.certificates);
-            admitted.map_err(|reason| error(&watched.certificate, reason).to_string())?;
-            Ok(next)
-        });
+        let loaded = Reloading::follow(
+            board,
+            "cluster.tls",
+            paths,
+            contents,
+            first,
+            true,
+            move |_| {
+                let next = load(&watched).map_err(|error| error.to_string())?;
+                let admitted = judge.admit(&next.certificates);
+                admitted.map_err(|reason| error(&watched.certificate, reason).to_string())?;
+                Ok(next)
+            },
+        );
         let loaded = loaded.map_err(|reason| error(&files.certificate, reason))?;
         Ok(Self {
             files,

@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status};
 use super::{RpcResult, status};
 use crate::admin::members;
 use crate::base::error::RegistryError;
+use crate::base::format::word;
 use crate::content::image_deletion::{Target, Version};
 use crate::manage::browse::{Browser, Error, Images, Listing, Parameters, Sort, Summary, present};
 
@@ -121,7 +122,7 @@ impl Browse for Service {
         let listing = parameters.listing(Sort::SEARCH).map_err(failed)?;
         let page = self.0.search(reader, listing).await.map_err(failed)?;
         let results = page.items.into_iter().map(|hit| SearchResult {
-            kind: hit.kind.to_owned(),
+            kind: word(hit.kind),
             repository: hit.repository,
             tag: hit.tag,
             digest: hit.digest,
@@ -160,9 +161,10 @@ fn summary(item: Summary) -> TagSummary {
         size: item.size,
         pushed_at_unix_ms: item.pushed_at_unix_ms,
         pulled_at_unix_ms: item.pulled_at_unix_ms,
-        signature: item.signature.to_owned(),
+        signature: word(item.signature),
         is_immutable: item.is_immutable,
-        pull: item.pull.result.to_owned(),
+        pull: word(item.pull.result),
+        pull_platforms: item.pull.platforms(),
         arrived_at_unix_ms: item.arrived_at_unix_ms,
     }
 }

@@ -5,6 +5,7 @@ mod differences;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use roadstead_cluster::Members;
+use roadstead_cluster::Metadata;
 use roadstead_proto::rpc::admin::{
     AddNodeResponse, BackupPiece, ClusterStatus, Member, StateHash, TakeSnapshotResponse,
     TransferLeadershipResponse,
@@ -23,11 +24,11 @@ use crate::base::error::{RegistryError, outcome, with_causes};
 pub(super) async fn show(tools: &Tools) -> Result<ClusterStatus, Status> {
     let members = tools.metadata.members().await;
     let members = members.map_err(|fault| status::of_metadata(fault.into()))?;
-    Ok(cluster_status(members, tools.metadata.identity().node))
+    Ok(cluster_status(members, &tools.metadata))
 }
 
-/// Evaluates what the members told `answered_by`, and removes what only peers may see.
-pub(crate) fn cluster_status(members: Members, answered_by: u64) -> ClusterStatus {
+/// Evaluates what the members told this node, and removes what only peers may see.
+pub(crate) fn cluster_status(members: Members, metadata: &Metadata) -> ClusterStatus {
     let levels = members
         .members
         .iter()
@@ -40,13 +41,14 @@ pub(crate) fn cluster_status(members: Members, answered_by: u64) -> ClusterStatu
         feature_level_max: levels.min().unwrap_or_default(),
         has_quorum: members.has_quorum,
         leader: members.leader.unwrap_or_default(),
-        answered_by,
+        answered_by: metadata.identity().node,
         members: members.members.into_iter().map(member).collect(),
         ..ClusterStatus::default()
     };
     fill_in_relayed(&mut status.members);
     status.differences = differences::extract(&mut status.members);
-    status.conditions = conditions::evaluate(&status);
+    let found = conditions::Found(conditions::evaluate(&status));
+    status.conditions = found.finish(&metadata.board().facts().current);
     for report in reports(&mut status.members) {
         report.conditions.clear();
         report.secrets_keys.clear();

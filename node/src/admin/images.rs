@@ -11,9 +11,10 @@ use serde_json::json;
 use tonic::{Request, Response, Status};
 use url::{Position, Url};
 
-use super::{RpcResult, Tools, audit, members};
+use super::{RpcResult, Tools, audit, members, status};
 use crate::config::Action;
 use crate::content::image_deletion::{Plan, Target};
+use crate::maintenance::space;
 use crate::manage::promotion::Promoter;
 
 #[derive(Debug)]
@@ -93,6 +94,8 @@ impl Images for Service {
             size: image.deletion.size,
             used_by: image.sources(),
         }));
+        let settings = self.tools.metadata.settings().await;
+        let settings = settings.map_err(status::of_metadata)?;
         let run = if dry_run {
             0
         } else {
@@ -107,6 +110,7 @@ impl Images for Service {
             repository,
             images,
             run,
+            freed_in_ms: Some(space::freed_in_ms(&settings)),
         }))
     }
 }

@@ -201,6 +201,9 @@ const SERVICES: &[(&str, Methods)] = &[
         ("ListExpiredTags", or_member(VIEWER), Any),
         ("RunRetention", OPERATOR, Any),
     ]),
+    ("roadstead.replication.v1.Remotes", &[
+        ("TestRemote", ADMIN, This),
+    ]),
     ("roadstead.replication.v1.Replication", &[
         ("ListReplicationRules", VIEWER, Any),
         ("RunReplication", OPERATOR, Leader),

@@ -16,9 +16,8 @@ use crate::base::error::RegistryError;
 use crate::config::policy_document;
 use crate::maintenance::repository_policy::retention::Pass;
 use crate::maintenance::repository_policy::{Policies, changes, usage};
-use crate::manage::resources::{Operation, Resources};
+use crate::manage::resources::{Operation, Resources, policy_warnings};
 use crate::supply_chain::gate::Preview;
-use crate::supply_chain::scan_queue::health;
 
 #[derive(Debug)]
 pub(super) struct Service {
@@ -66,14 +65,15 @@ impl policies_server::Policies for Service {
         let exceeded = self
             .tools
             .metadata
-            .read_local(|view| usage::exceeded(view, &document));
+            .read_local(|view| usage::exceeded(view, &document.quotas));
         let current = stored.policy.unwrap_or_default();
         let changes = changes::describe(&current, &document);
+        let warnings = policy_warnings(&self.tools.metadata, &document);
         let mut response = ApplyPolicyResponse {
             revision: stored.revision,
             is_changed: current != document,
             exceeded: exceeded.map_err(status::of_metadata)?,
-            warnings: Vec::from_iter(health::warning(&self.tools.metadata, &document)),
+            warnings: warnings.map_err(status::of_metadata)?,
         };
         if response.is_changed && !dry_run {
             let replaced = self.policies.replace(document).await;

@@ -65,6 +65,7 @@ impl Robots for Service {
         self.propose(name, Action::CreateRobot(create)).await?;
         tracing::info!(robot = name, "robot account created");
         Ok(Response::new(credential(
+            self.0.board(),
             name,
             secret.text,
             expires_at_unix_ms,
@@ -108,6 +109,7 @@ impl Robots for Service {
         self.propose(name, Action::RotateRobot(rotate)).await?;
         tracing::info!(robot = name, "robot secret rotated");
         Ok(Response::new(credential(
+            self.0.board(),
             name,
             secret.text,
             expires_at_unix_ms,

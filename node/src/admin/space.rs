@@ -10,7 +10,7 @@ use tonic::{Request, Response};
 
 use super::events::{Events, events};
 use super::{RpcResult, Tools, audit, collection, status};
-use crate::maintenance::gc;
+use crate::maintenance::space;
 
 #[derive(Debug)]
 pub(super) struct Service {
@@ -24,9 +24,11 @@ impl Space for Service {
 
     async fn get_pending_garbage(
         &self,
-        _request: Request<GetPendingGarbageRequest>,
+        request: Request<GetPendingGarbageRequest>,
     ) -> RpcResult<PendingGarbage> {
-        let pending = gc::pending(&self.tools.metadata).await;
+        let store = self.tools.verifier.tools.store.as_ref();
+        let store = request.get_ref().with_rest.then_some(store);
+        let pending = space::measure(&self.tools.metadata, store).await;
         pending.map(Response::new).map_err(status::of_metadata)
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use roadstead_cluster::conditions;
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::reload::Reloading;
 
 use super::external::External;
@@ -31,24 +31,24 @@ pub(crate) enum Backend {
 
 impl Backend {
     /// Returns `None` only if neither `auth` nor `access` is configured.
-    pub(crate) fn load(loaded: &LoadedConfig) -> Result<Option<Self>, String> {
+    pub(crate) fn load(board: &Board, loaded: &LoadedConfig) -> Result<Option<Self>, String> {
         let rules = loaded
             .config
             .access
             .as_ref()
-            .map(|access| CurrentRules::load(access, &loaded.source));
+            .map(|access| CurrentRules::load(board, access, &loaded.source));
         Ok(Some(
             match (loaded.config.auth.clone(), rules.transpose()?) {
                 (Auth::None, None) => return Ok(None),
                 (Auth::Silly { realm, service }, None) => Self::Silly { realm, service },
-                (Auth::Token(server), None) => Self::External(External::load(&server)?),
+                (Auth::Token(server), None) => Self::External(External::load(board, &server)?),
                 (Auth::Htpasswd { realm, .. }, None) => Self::Basic {
                     realm,
-                    users: Users::load(&loaded.config)?,
+                    users: Users::load(board, &loaded.config)?,
                 },
                 (Auth::Htpasswd { .. } | Auth::None, Some(rules)) => Self::Rules {
                     rules,
-                    users: Users::load(&loaded.config)?,
+                    users: Users::load(board, &loaded.config)?,
                 },
                 (Auth::Silly { .. } | Auth::Token(_), Some(_)) => {
                     return Err(
@@ -75,16 +75,17 @@ pub(crate) enum CurrentRules {
 }
 
 impl CurrentRules {
-    fn load(access: &Access, source: &Source) -> Result<Self, String> {
+    fn load(board: &Board, access: &Access, source: &Source) -> Result<Self, String> {
         let Some(path) = source.file.clone().filter(|path| path.is_file()) else {
             return Ok(Self::Fixed(Arc::new(access.rules.clone())));
         };
         let variables = access.variables.clone();
-        let watched = Reloading::watch("access", vec![path.clone()], move |contents| {
+        let reported = board.clone();
+        let watched = Reloading::watch_on(board, "access", vec![path.clone()], move |contents| {
             let rules = Rules::reload(&path, &contents[0], &variables)?;
             let settings = FlatKeys::of_file(&contents[0], &variables);
             for key in ACCESS_KEYS {
-                conditions::set_setting(key, settings.reported(key));
+                reported.set_setting(key, settings.reported(key));
             }
             Ok(rules)
         });

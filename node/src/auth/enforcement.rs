@@ -8,7 +8,8 @@ use std::io;
 use std::path::Path;
 use std::time::Instant;
 
-use roadstead_cluster::{Metadata, conditions};
+use roadstead_cluster::Metadata;
+use roadstead_cluster::conditions::Board;
 use roadstead_proto::rpc::peer::Authentication;
 
 use super::limits::{MEMBER_SURVEY_RETRY, MEMBER_SURVEY_TIMEOUT};
@@ -60,7 +61,7 @@ pub(crate) async fn may_serve(
         _ => {}
     }
     if is_missing {
-        conditions::set_authentication(Authentication::Missing);
+        metadata.board().facts().authentication = Authentication::Missing;
         tracing::error!(
             "the cluster requires authentication, but this node has none and serves nothing; \
              give it the `auth` and `access` settings of the other members, or set `auth: none`, \
@@ -92,10 +93,14 @@ async fn is_enforced_by_a_member(metadata: &Metadata) -> Result<bool, String> {
 }
 
 /// Warns if other machines can reach a registry that admits everyone.
-pub(crate) fn warn_if_open(config: &NodeConfig, address: Option<std::net::SocketAddr>) {
+pub(crate) fn warn_if_open(
+    board: &Board,
+    config: &NodeConfig,
+    address: Option<std::net::SocketAddr>,
+) {
     let client_auth = config.http.tls.as_ref().map(|tls| tls.client_auth);
     if let Some(address) = address.filter(|it| !it.ip().to_canonical().is_loopback())
-        && conditions::authentication() == Authentication::Unset
+        && board.facts().authentication == Authentication::Unset
         && !client_auth.is_some_and(|it| it.is_required && it.is_verified)
     {
         tracing::warn!(

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::reload::Reloading;
 
 use super::AuthError;
@@ -17,7 +18,7 @@ pub(crate) struct External {
 }
 
 impl External {
-    pub(super) fn load(config: &TokenServer) -> Result<Self, String> {
+    pub(super) fn load(board: &Board, config: &TokenServer) -> Result<Self, String> {
         let paths: Vec<_> = config
             .root_bundle
             .iter()
@@ -25,7 +26,8 @@ impl External {
             .cloned()
             .collect();
         let server = config.clone();
-        let current = Reloading::watch("auth.token", paths.clone(), move |contents| {
+        let reported = board.clone();
+        let current = Reloading::watch_on(board, "auth.token", paths.clone(), move |contents| {
             let mut keys = TrustedKeys::default();
             for (path, bytes) in paths.iter().zip(contents) {
                 let added = if server.root_bundle.as_ref() == Some(path) {
@@ -35,7 +37,7 @@ impl External {
                 };
                 added.map_err(|error| format!("{}: {error}", path.display()))?;
             }
-            keys.report_expiry();
+            keys.report_expiry(&reported);
             Ok((keys, Verifier::new(&server.issuer, &server.service)))
         });
         Ok(Self {

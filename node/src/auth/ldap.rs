@@ -7,6 +7,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use roadstead_cluster::conditions::Board;
+
 use self::server::Server;
 use super::cache::{Cache, Fingerprint, fingerprint};
 use super::limits::{FAILURES_PER_ADDRESS, FAILURES_PER_USER};
@@ -30,9 +32,9 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    pub(super) fn load(config: &Ldap) -> Result<Self, String> {
+    pub(super) fn load(board: &Board, config: &Ldap) -> Result<Self, String> {
         Ok(Self {
-            server: Server::load(config).map_err(|error| format!("auth.ldap: {error}"))?,
+            server: Server::load(board, config).map_err(|error| format!("auth.ldap: {error}"))?,
             ttl: config.cache_ttl,
             users: Cache::default(),
             accepted: Cache::default(),

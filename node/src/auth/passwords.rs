@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use roadstead_cluster::Metadata;
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::reload::Reloading;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -85,16 +86,22 @@ impl Source {
 }
 
 impl Passwords {
-    pub(super) fn load(path: &Path) -> Result<Self, String> {
+    pub(super) fn load(board: &Board, path: &Path) -> Result<Self, String> {
         let name = path.display().to_string();
         let latest = RefCell::new((None, 0));
-        let source = Reloading::watch("auth.htpasswd", vec![path.to_owned()], move |contents| {
-            let file = Htpasswd::parse(&contents[0]).map_err(|error| format!("{name}:{error}"))?;
-            let file = Arc::new(file);
-            let (previous, generation) =
-                latest.replace_with(|(_, count)| (Some(Arc::clone(&file)), *count + 1));
-            Ok(Source::new(file, previous, generation))
-        });
+        let source = Reloading::watch_on(
+            board,
+            "auth.htpasswd",
+            vec![path.to_owned()],
+            move |contents| {
+                let file =
+                    Htpasswd::parse(&contents[0]).map_err(|error| format!("{name}:{error}"))?;
+                let file = Arc::new(file);
+                let (previous, generation) =
+                    latest.replace_with(|(_, count)| (Some(Arc::clone(&file)), *count + 1));
+                Ok(Source::new(file, previous, generation))
+            },
+        );
         let source = source.map_err(|error| format!("auth.htpasswd: {error}"))?;
         Ok(Self::new(Origin::File(source)))
     }
@@ -254,7 +261,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let hash = bcrypt::hash("secret", 4).unwrap();
         std::fs::write(&file, format!("alice:{hash}")).unwrap();
-        let passwords = Passwords::load(file.path()).unwrap();
+        let passwords = Passwords::load(&Board::default(), file.path()).unwrap();
         let client = ClientAddress(IpAddr::from([192, 0, 2, 1]));
         passwords.verify("alice", b"secret", client).await.unwrap();
         // Dated in the future, so that the delays outlast the test.

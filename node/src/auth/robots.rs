@@ -107,6 +107,21 @@ pub(super) struct Robot {
     version: u64,
 }
 
+impl Robot {
+    pub(super) fn new(username: String, row: &roadstead_proto::rpc::state::Robot) -> Arc<Self> {
+        // A grant that only a newer version understands allows nothing.
+        let grants = row.grants.iter();
+        let grants = grants.filter_map(|grant| parse_grant(&grant.repository, &grant.actions).ok());
+        Arc::new(Self {
+            username,
+            credential_id: row.credential_id.clone(),
+            grants: grants.collect(),
+            created_at_unix_ms: row.created_at_unix_ms,
+            version: row.version,
+        })
+    }
+}
+
 pub(super) struct Robots {
     metadata: Metadata,
     local_after: Duration,
@@ -213,18 +228,7 @@ impl Robots {
         {
             return Arc::clone(robot);
         }
-        // A grant that only a newer version understands allows nothing.
-        let grants = row
-            .grants
-            .iter()
-            .filter_map(|grant| parse_grant(&grant.repository, &grant.actions).ok());
-        let robot = Arc::new(Robot {
-            username: format!("{ROBOT_PREFIX}{name}"),
-            credential_id: row.credential_id.clone(),
-            grants: grants.collect(),
-            created_at_unix_ms: row.created_at_unix_ms,
-            version: row.version,
-        });
+        let robot = Robot::new(format!("{ROBOT_PREFIX}{name}"), &row);
         self.compiled
             .lock()
             .put(row.credential_id, Arc::clone(&robot));

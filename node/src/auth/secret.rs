@@ -1,6 +1,7 @@
 //! Random secrets, and the configured secrets with which the node authenticates itself.
 
 use data_encoding::HEXLOWER;
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::reload::Reloading;
 use sha2::{Digest, Sha256};
 
@@ -29,6 +30,7 @@ pub(super) fn version(value: &[u8]) -> String {
 
 /// Loads a configured secret without its final line break.
 pub(super) fn load(
+    board: &Board,
     setting: &'static str,
     source: &SecretSource,
 ) -> Result<Reloading<String>, String> {
@@ -36,7 +38,7 @@ pub(super) fn load(
         SecretSource::Text(text) => (Vec::new(), text.clone()),
         SecretSource::File(path) => (vec![path.clone()], String::new()),
     };
-    Reloading::watch(setting, paths, move |files| {
+    Reloading::watch_on(board, setting, paths, move |files| {
         let text = files
             .first()
             .map_or_else(|| inline.clone(), |file| decode(file));

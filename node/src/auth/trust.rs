@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use data_encoding::BASE32_NOPAD;
 use jsonwebtoken::jwk::{Jwk, JwkSet, PublicKeyUse, ThumbprintHash};
 use jsonwebtoken::{DecodingKey, Header};
+use roadstead_cluster::conditions::Board;
 use roadstead_tls::{VERSION_1_ADVICE, is_version_1, verify_version_1};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -53,9 +54,9 @@ impl TrustedKeys {
         Ok(())
     }
 
-    pub(super) fn report_expiry(&self) {
+    pub(super) fn report_expiry(&self, board: &Board) {
         let name = "a certificate in `auth.token.rootcertbundle`";
-        roadstead_cluster::conditions::set_certificates(name, false, &self.roots);
+        board.set_certificates(name, false, &self.roots);
     }
 
     pub(super) fn add_jwks(&mut self, json: &str) -> Result<(), String> {

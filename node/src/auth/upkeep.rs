@@ -33,7 +33,7 @@ pub(super) async fn run(accounts: Accounts) {
         );
         if scanned != Some(state) {
             let result = context.clone().scope(scan(&accounts, level)).await;
-            Job::Node("account upkeep").record(&result);
+            Job::of_node(accounts.metadata.board(), "account upkeep").record(&result);
             match result {
                 Ok(()) => scanned = Some(state),
                 Err(error) => tracing::debug!(%error, "account scan failed; retrying"),

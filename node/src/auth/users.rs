@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use roadstead_cluster::conditions::Board;
 use roadstead_proto::rpc::state::{Account, Admission};
 
 use super::cache::{Cache, fingerprint};
@@ -39,19 +40,27 @@ pub(crate) struct Users {
 }
 
 impl Users {
-    pub(super) fn load(config: &NodeConfig) -> Result<Arc<Self>, String> {
+    pub(super) fn load(board: &Board, config: &NodeConfig) -> Result<Arc<Self>, String> {
         let sign_in = &config.sign_in;
         Ok(Arc::new(Self {
             file: match &config.auth {
-                Auth::Htpasswd { path, .. } => Some(Passwords::load(path)?),
+                Auth::Htpasswd { path, .. } => Some(Passwords::load(board, path)?),
                 _ => None,
             },
             replicated: OnceLock::new(),
             imported: Passwords::detached(),
-            directory: sign_in.ldap.as_ref().map(Directory::load).transpose()?,
-            oidc: sign_in.oidc.as_ref().map(Oidc::load).transpose()?,
+            directory: sign_in
+                .ldap
+                .as_ref()
+                .map(|source| Directory::load(board, source))
+                .transpose()?,
+            oidc: sign_in
+                .oidc
+                .as_ref()
+                .map(|source| Oidc::load(board, source))
+                .transpose()?,
             admission: sign_in.oidc.as_ref().map(|it| admission::of(&it.provider)),
-            workloads: Workloads::load(&sign_in.workloads)?,
+            workloads: Workloads::load(board, &sign_in.workloads)?,
             workload_stamps: sign_in
                 .workloads
                 .iter()

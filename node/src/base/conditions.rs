@@ -20,17 +20,17 @@ pub(crate) mod tests;
 pub(crate) mod tolerance;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::time::Duration;
 
-use roadstead_cluster::conditions::update_report;
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::unix_ms;
 use roadstead_proto::rpc::admin::ClusterStatus;
 use roadstead_proto::rpc::peer::Condition;
+use tokio::time::Instant;
 
 use self::catalog::{Kind, NOT_CHECKED, Severity};
 pub(crate) use self::jobs::{Job, raise_stuck_jobs};
 use self::limits::{CAUSE_BYTES_MAX, LISTED_MAX};
-use crate::base::mutex::lock;
 
 /// Stands for this node in a raised condition, which may precede the node's ID.
 pub(crate) const THIS_NODE: u64 = u64::MAX;
@@ -40,12 +40,6 @@ pub(crate) const CLUSTER: u64 = 0;
 
 /// Why a node is not ready until its monitor has run.
 pub(crate) const STARTING: &str = "it is starting";
-
-/// The conditions that this process has raised, by their source.
-static RAISED: Mutex<BTreeMap<&str, Vec<Condition>>> = Mutex::new(BTreeMap::new());
-
-/// The whole list, as this node last evaluated it.
-static CURRENT: Mutex<Vec<Condition>> = Mutex::new(Vec::new());
 
 /// A list of conditions that is being built.
 #[derive(Debug, Default)]
@@ -126,9 +120,9 @@ pub(crate) fn severity(condition: &Condition) -> &'static str {
 }
 
 /// Replaces the conditions that `source` has raised. An empty list clears them.
-pub(crate) fn raise(source: &'static str, found: Found) {
-    let mut raised = lock(&RAISED);
-    let own = raised.entry(source).or_default();
+pub(crate) fn raise(board: &Board, source: &'static str, found: Found) {
+    let mut facts = board.facts();
+    let own = facts.raised.entry(source).or_default();
     let mut list = found.finish(own);
     let omitted = list.len().saturating_sub(LISTED_MAX);
     if omitted > 0 {
@@ -136,9 +130,22 @@ pub(crate) fn raise(source: &'static str, found: Found) {
         list.truncate(LISTED_MAX + 1);
         list[LISTED_MAX].cause += &format!(" (and {} more that are not listed)", omitted - 1);
     }
-    if *own != list {
-        *own = list;
-        update_report(|report| report.conditions = raised.values().flatten().cloned().collect());
+    *own = list;
+}
+
+/// Like [`raise`], for conditions that end after `time` unless they are raised again.
+pub(crate) fn raise_for(board: &Board, source: &'static str, found: Found, time: Duration) {
+    let until = Instant::now() + time;
+    board.facts().raised_until.insert(source, until);
+    raise(board, source, found);
+}
+
+/// Clears the conditions whose time has ended.
+pub(crate) fn expire(board: &Board) {
+    let facts = &mut *board.facts();
+    let has_ended = |_: &&str, until: &mut Instant| *until <= Instant::now();
+    for (source, _) in facts.raised_until.extract_if(.., has_ended) {
+        facts.raised.remove(source);
     }
 }
 
@@ -167,22 +174,5 @@ pub(crate) fn evaluate(cluster: &ClusterStatus) -> Vec<Condition> {
             condition.cause += &format!(" (node {node} is {address})");
         }
     }
-    found.finish(&lock(&CURRENT))
-}
-
-/// Records the result of this node's periodic [`evaluate`], which gives conditions their age.
-pub(crate) fn set_current(conditions: Vec<Condition>) {
-    *lock(&CURRENT) = conditions;
-}
-
-pub(crate) fn current() -> Vec<Condition> {
-    lock(&CURRENT).clone()
-}
-
-pub(crate) fn of_project(project: &str) -> Vec<Condition> {
-    lock(&CURRENT)
-        .iter()
-        .filter(|it| it.project == project)
-        .cloned()
-        .collect()
+    found.finish(&[])
 }

@@ -32,3 +32,9 @@ pub(crate) fn count(number: u64, singular: &str) -> String {
     let ending = if number == 1 { "" } else { "s" };
     format!("{number} {singular}{ending}")
 }
+
+/// Returns the word that stands for a variant of an enum in JSON.
+pub(crate) fn word(variant: impl serde::Serialize) -> String {
+    let value = serde_json::to_value(variant).unwrap_or_default();
+    value.as_str().unwrap_or_default().to_owned()
+}

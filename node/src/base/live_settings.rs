@@ -255,7 +255,7 @@ impl<T> Shared<T> {
             built,
             problems,
         }));
-        conditions::raise(kind, found);
+        conditions::raise(source.metadata.board(), kind, found);
     }
 
     /// Returns the item, unless the resource is disabled, and why it is locked.

@@ -28,21 +28,20 @@ use tokio::time::Instant;
 use url::Url;
 
 use self::auth::Authorizer;
-pub(crate) use self::diagnosis::{Step, Subject, Verdict};
+pub(crate) use self::diagnosis::Subject;
 use self::limits::{INTERRUPTED_UPLOADS_MAX, RESOLVED_TAGS_MAX};
-pub(crate) use self::manifests::{Document, Head, declared_sizes};
-pub(crate) use self::referrers::{cosign_subject, cosign_tags};
+pub(crate) use self::manifests::{Blob, Document, Head, declared_sizes};
 use crate::base::error::with_causes;
 use crate::base::net::outbound;
 use crate::config::{Login, Remote};
-
-const TIMED_OUT: &str = "timed out";
 
 /// Why a request to another registry failed. The text never contains credentials or signed URLs.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Error {
     #[error("connection to the remote registry failed: {0}")]
     Network(String),
+    #[error("connection to the remote registry failed: timed out")]
+    Timeout,
     #[error("the remote registry accepts no requests for {} seconds", .0.as_secs() + 1)]
     Throttled(Duration),
     #[error("cannot authenticate to the remote registry: {0}")]
@@ -86,7 +85,7 @@ impl Error {
 
     /// Whether the connection or a gateway failed. One large blob can cause that too.
     pub(crate) fn is_interruption(&self) -> bool {
-        matches!(self, Self::Network(_)) || self.has_status(&[502, 503, 504])
+        matches!(self, Self::Network(_) | Self::Timeout) || self.has_status(&[502, 503, 504])
     }
 
     /// Whether the same request may succeed later.
@@ -98,14 +97,6 @@ impl Error {
     fn is_expiry(&self) -> bool {
         matches!(self, Self::Status { status, detail }
             if *status == StatusCode::FORBIDDEN && detail.contains("token has expired"))
-    }
-
-    fn timeout() -> Self {
-        Self::Network(TIMED_OUT.to_owned())
-    }
-
-    fn is_timeout(&self) -> bool {
-        matches!(self, Self::Network(reason) if reason == TIMED_OUT)
     }
 
     fn invalid(reason: impl ToString) -> Self {

@@ -10,10 +10,9 @@ use tonic::Code;
 
 use super::remote::{CliError, Node, Options, print_either};
 use crate::auth::User;
-use crate::auth::robots::parse_grant;
-use crate::auth::rules::Subject;
+use crate::auth::explanation::{Question, Reason};
 use crate::config::sign_in::Namespace;
-use crate::config::{Action, Grant, ROBOT_PREFIX, Rules};
+use crate::config::{Action, ROBOT_PREFIX, Rules};
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -27,7 +26,7 @@ pub(super) struct Arguments {
 enum Command {
     /// Explain whether access rules or projects allow an action. Exits with 0 if so and 8 if not.
     ///
-    /// Reads the rules from the configuration, and asks a node about projects and robot accounts.
+    /// Asks a node. With a configuration file, it tests the rules of that file in place of the node's.
     Test(Test),
 }
 
@@ -47,65 +46,28 @@ struct Test {
     config: Option<PathBuf>,
 }
 
-struct Decision {
-    is_allowed: bool,
-    reasons: Vec<String>,
-}
-
-pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
-    let Command::Test(test) = arguments.command;
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
+    let Command::Test(test) = command;
     let loaded =
         super::load(test.config.clone()).map_err(|error| CliError::config(error.to_string()))?;
-    let Some(access) = loaded.config.access else {
-        return Err(CliError::config(
-            "the configuration has no access section; pass the node's file with --config",
-        ));
-    };
-    let mut user = User {
-        name: Namespace::canonical(&test.user),
-        groups: test
-            .groups
-            .iter()
-            .map(|it| Namespace::canonical(it))
-            .collect(),
-        ..User::default()
-    };
-    let projects = test.in_projects(&user, &arguments.options).await;
-    user.groups
-        .extend(projects.iter().flat_map(|it| it.groups.clone()));
-    let Decision {
-        mut is_allowed,
-        mut reasons,
-    } = match test.user.strip_prefix(ROBOT_PREFIX) {
-        Some(name) => {
-            test.for_robot(&access.rules, name, &arguments.options)
-                .await?
+    let answer = match loaded.config.access {
+        Some(access) => test.with_file(&access.rules, &options).await?,
+        None if test.config.is_some() => {
+            return Err(CliError::config(
+                "the configuration has no access section; omit --config to ask a node",
+            ));
         }
-        None => test.for_user(
-            &access.rules,
-            Some(&user).filter(|user| user.name != "anonymous"),
-        ),
+        None => test.ask_node(&options, true).await?,
     };
-    if reasons.is_empty() {
-        reasons.push(format!("no rule matches {}", test.repository));
-    }
-    match projects {
-        Ok(access) => {
-            is_allowed |= access.is_allowed;
-            reasons.extend(access.reasons);
-        }
-        // The rules can be tested before any node runs.
-        Err(error) => {
-            super::print_warning(&format!("projects were not checked: {}", error.message()))
-        }
-    }
+    let ProjectAccess {
+        is_allowed,
+        reasons,
+        ..
+    } = answer;
     let verdict = if is_allowed { "allowed" } else { "denied" };
     let document = json!({ "is_allowed": is_allowed, "reasons": reasons });
-    print_either(
-        arguments.options.output,
-        &document,
-        &format!("{verdict}\n  {}", reasons.join("\n  ")),
-    )?;
+    let text = format!("{verdict}\n  {}", reasons.join("\n  "));
+    print_either(options.output, &document, &text)?;
     if is_allowed {
         Ok(())
     } else {
@@ -114,109 +76,92 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
 }
 
 impl Test {
-    async fn in_projects(&self, user: &User, options: &Options) -> Result<ProjectAccess, CliError> {
+    /// Returns `None` for an anonymous client.
+    fn name(&self) -> Option<String> {
+        Some(Namespace::canonical(&self.user)).filter(|name| name != "anonymous")
+    }
+
+    async fn ask_node(
+        &self,
+        options: &Options,
+        with_rules: bool,
+    ) -> Result<ProjectAccess, CliError> {
         let request = ExplainProjectAccessRequest {
-            user: if user.name != "anonymous" {
-                user.name.clone()
-            } else {
-                String::new()
-            },
-            groups: user.groups.clone(),
+            user: self.name().unwrap_or_default(),
+            groups: self.groups.clone(),
             action: self.action.as_str().to_owned(),
             repository: self.repository.to_string(),
+            with_rules,
         };
         let node = Node::connect(options).await?;
-        match super::resources::client(&node)
-            .explain_project_access(request)
-            .await
-        {
-            Ok(access) => Ok(access.into_inner()),
-            // The cluster is too old to have projects.
-            Err(status)
-                if matches!(
-                    status.code(),
-                    Code::Unimplemented | Code::FailedPrecondition
-                ) =>
-            {
-                Ok(ProjectAccess::default())
-            }
+        let mut client = super::resources::client(&node);
+        // Such a cluster has no projects.
+        let is_old = |code| matches!(code, Code::Unimplemented | Code::FailedPrecondition);
+        match client.explain_project_access(request).await {
+            Ok(answer) if with_rules && !answer.get_ref().has_rules => Err(CliError::config(
+                "the node is too old to explain its access rules; pass its file with --config",
+            )),
+            Ok(answer) => Ok(answer.into_inner()),
+            Err(status) if !with_rules && is_old(status.code()) => Ok(ProjectAccess::default()),
             Err(status) => Err(node.failed(&status)),
         }
     }
 
-    fn for_user(&self, rules: &Rules, user: Option<&User>) -> Decision {
-        let repository = self.repository.as_str();
-        let matching = rules
-            .list
-            .iter()
-            .enumerate()
-            .filter(|(_, rule)| rule.grant.matches(repository));
-        let reasons = matching.map(|(index, rule)| {
-            let subject = match rules.subject(rule, user, None) {
-                None => return format!("access.rules[{index}] does not apply to {}", self.user),
-                Some(Subject::Everyone) => "everyone".to_owned(),
-                Some(Subject::User("*")) => "every user".to_owned(),
-                Some(Subject::User(name)) => format!("user {name}"),
-                Some(Subject::Group(name)) => format!("group {name}"),
-            };
-            format!(
-                "access.rules[{index}] {} to {subject}",
-                self.effect(&rule.grant)
-            )
+    /// Applies the rules of a file in place of the node's.
+    async fn with_file(&self, rules: &Rules, options: &Options) -> Result<ProjectAccess, CliError> {
+        let mut answer = self.ask_node(options, false).await.unwrap_or_else(|error| {
+            // The rules can be tested before any node runs.
+            super::print_warning(&format!("projects were not checked: {}", error.message()));
+            ProjectAccess::default()
         });
-        Decision {
-            is_allowed: rules.allow(user, None, self.action, repository),
-            reasons: reasons.collect(),
-        }
-    }
-
-    async fn for_robot(
-        &self,
-        rules: &Rules,
-        name: &str,
-        options: &Options,
-    ) -> Result<Decision, CliError> {
-        let robots = super::robots::list(&Node::connect(options).await?).await?;
-        if robots.iter().any(|it| it.name == name && it.is_disabled) {
-            return Ok(Decision {
-                is_allowed: false,
-                reasons: vec![format!("robot account {name} is disabled")],
-            });
-        }
-        let Some(robot) = robots
-            .iter()
-            .find(|robot| robot.name == name && !robot.is_expired)
-        else {
-            return Ok(Decision {
-                is_allowed: false,
-                reasons: vec![format!(
-                    "robot account {name} does not exist or has expired"
-                )],
-            });
+        let question = Question {
+            name: &self.user,
+            action: self.action,
+            repository: self.repository.as_str(),
         };
-        let mut decision = self.for_user(rules, None);
-        for stored in &robot.grants {
-            let grant =
-                parse_grant(&stored.repository, &stored.actions).map_err(CliError::general)?;
-            if grant.matches(self.repository.as_str()) {
-                decision.is_allowed |= grant.includes(self.action);
-                decision.reasons.push(format!(
-                    "the robot account {} in {}",
-                    self.effect(&grant),
-                    stored.repository
-                ));
+        let reasons = match self.user.strip_prefix(ROBOT_PREFIX) {
+            Some(name) => for_robot(&question, rules, name, options).await?,
+            None => {
+                let groups = self.groups.iter().chain(&answer.groups);
+                let user = self.name().map(|name| User {
+                    name,
+                    groups: groups.map(|group| Namespace::canonical(group)).collect(),
+                    ..User::default()
+                });
+                question.by_rules(rules, user.as_ref(), None)
             }
-        }
-        Ok(decision)
-    }
-
-    fn effect(&self, grant: &Grant) -> String {
-        let actions: Vec<_> = grant.actions.iter().map(|action| action.as_str()).collect();
-        let only = if grant.includes(self.action) {
-            ""
-        } else {
-            "only "
         };
-        format!("grants {only}{}", actions.join(", "))
+        if reasons.is_empty() {
+            let text = format!("no rule matches {}", self.repository);
+            answer.reasons.insert(0, text);
+        }
+        answer.is_allowed |= reasons.iter().any(|reason| reason.is_allowed);
+        let texts = reasons.into_iter().map(|reason| reason.text);
+        answer.reasons.splice(..0, texts);
+        Ok(answer)
     }
+}
+
+async fn for_robot(
+    question: &Question<'_>,
+    rules: &Rules,
+    name: &str,
+    options: &Options,
+) -> Result<Vec<Reason>, CliError> {
+    let robots = super::robots::list(&Node::connect(options).await?).await?;
+    let text = match robots.iter().find(|robot| robot.name == name) {
+        Some(robot) if robot.is_disabled => format!("robot account {name} is disabled"),
+        Some(robot) if !robot.is_expired => {
+            let mut reasons = question.by_rules(rules, None, None);
+            for grant in &robot.grants {
+                reasons.extend(question.by_grant(&grant.repository, &grant.actions));
+            }
+            return Ok(reasons);
+        }
+        _ => format!("robot account {name} does not exist or has expired"),
+    };
+    Ok(vec![Reason {
+        is_allowed: false,
+        text,
+    }])
 }

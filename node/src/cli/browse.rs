@@ -178,23 +178,23 @@ pub(super) async fn list_tags(node: Node, output: Output, list: TagList) -> Resu
             "signature": tag.signature,
             "is_immutable": tag.is_immutable,
             "pull": present(tag.pull.as_str()),
+            "pull_platforms": tag.pull_platforms,
         }));
     }
     print(output, "tags", &items, total, &table)
 }
 
-/// Returns the words of the column `STATUS`. What stops a pull comes first.
-pub(super) fn status(summary: &TagSummary) -> Vec<&str> {
+/// Returns the words of the column `STATUS`. What stops a pull comes first, with its platforms.
+pub(super) fn status(summary: &TagSummary) -> Vec<String> {
     let pull = match summary.pull.as_str() {
         "" | "allowed" => None,
-        "unknown" => Some("unchecked"),
-        result => Some(result),
+        "unknown" => Some("unchecked".to_owned()),
+        result if summary.pull_platforms.is_empty() => Some(result.to_owned()),
+        result => Some(format!("{result}({})", summary.pull_platforms.join(","))),
     };
-    let immutable = summary.is_immutable.then_some("immutable");
-    [pull, Some(summary.signature.as_str()), immutable]
-        .into_iter()
-        .flatten()
-        .collect()
+    let immutable = summary.is_immutable.then(|| "immutable".to_owned());
+    let words = [pull, Some(summary.signature.clone()), immutable];
+    words.into_iter().flatten().collect()
 }
 
 pub(super) fn print(

@@ -15,8 +15,8 @@ use super::limits::IN_USE_RESPONSE_BYTES_MAX;
 use super::registry::{self, Location};
 use super::remote::{CliError, Node, Options, print_either};
 use super::{format, print_warning, progress};
+use crate::base::agent::{BUNDLE_AGENT, REPLICATION_AGENT};
 use crate::base::remote_registry::Client;
-use crate::base::remote_registry::sites::{AGENT, BUNDLE_AGENT};
 use crate::config::parse_size;
 use crate::exchange::bundle::limits::PART_BYTES_MIN;
 use crate::exchange::bundle::{
@@ -128,7 +128,7 @@ impl From<Error> for CliError {
         let message = printable(&error.to_string());
         match error {
             Error::Usage(_) => Self::usage(message),
-            Error::Bundle(_) | Error::Image(_) => Self::general(message),
+            Error::Bundle(_) | Error::TooDeep(_) | Error::Image(_) => Self::general(message),
             Error::Untrusted(_) => Self::refused(message),
             Error::Registry(error) => registry::failed(&error),
         }
@@ -183,7 +183,7 @@ impl Arguments {
         bar: &ProgressBar,
     ) -> Result<report::Report, CliError> {
         // Like replication, an account that may push also sees images that wait for their scan.
-        let client = self.connect(AGENT).await?;
+        let client = self.connect(REPLICATION_AGENT).await?;
         let (inventory, unread) = Inventory::take(&client, selectors, bar).await?;
         let warn = |row: &bundle::Row| {
             let reason = row.reason.as_deref().unwrap_or_default();

@@ -61,7 +61,8 @@ async fn show_status(mut node: Node, output: Output) -> Result<(), CliError> {
         .client
         .get_collection_status(GetCollectionStatusRequest {});
     let status = response.await.map_err(|error| node.failed(&error))?;
-    let status = status.into_inner();
+    let mut status = status.into_inner();
+    leave_out_attachments(&node, &mut status).await;
     let (mut document, mut shown) = (status_json(&status), &status);
     if let Some(leader) = &status.leader {
         document["leader"] = status_json(leader);
@@ -71,6 +72,21 @@ async fn show_status(mut node: Node, output: Output) -> Result<(), CliError> {
         }
     }
     print_either(output, &document, &status_table(shown))
+}
+
+/// Counts untagged manifests as `gc run` does. The collector's queue also has attachments.
+async fn leave_out_attachments(node: &Node, status: &mut CollectionStatus) {
+    if status.backlog.is_some_and(|backlog| backlog.manifests > 0)
+        && let Ok(pending) = run::pending(node).await
+    {
+        let leader = status
+            .leader
+            .iter_mut()
+            .flat_map(|leader| &mut leader.backlog);
+        for backlog in leader.chain(&mut status.backlog) {
+            backlog.manifests = pending.untagged_manifests;
+        }
+    }
 }
 
 fn status_json(status: &CollectionStatus) -> Value {

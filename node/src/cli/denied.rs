@@ -68,8 +68,15 @@ pub(super) fn lines(images: &[DeniedImage]) -> Vec<String> {
 
 pub(super) fn to_json(image: &DeniedImage) -> Value {
     let violations = image.violations.iter();
-    let violations = violations.map(|it| {
-        json!({ "check": it.check, "result": it.result, "reason": it.reason, "remedy": it.remedy })
+    let violations = violations.map(|violation| {
+        json!({
+            "check": violation.check,
+            "result": violation.result,
+            "reason": violation.reason,
+            "remedy": violation.remedy,
+            "platform": violation.platform,
+            "manifest": violation.manifest,
+        })
     });
     json!({
         "repository": image.repository,

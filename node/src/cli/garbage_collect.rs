@@ -13,6 +13,7 @@ use std::{env, thread};
 
 use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, Args};
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::migration_client::MigrationClient;
 use roadstead_proto::rpc::admin::{
@@ -240,7 +241,7 @@ async fn with_private_node(
     let _prepared = prepared.map_err(|error| cannot_start(&with_causes(&*error)))?;
 
     let server = thread::Builder::new()
-        .spawn(|| server::run_node(loaded))
+        .spawn(|| server::run_node(Board::default(), loaded))
         .map_err(failure)?;
     let mut result = Err(CliError::general("interrupted"));
     while !server.is_finished() {

@@ -19,6 +19,7 @@ use super::format::{count, size, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left, right};
 use super::{prompt, write_line};
+use crate::maintenance::space;
 use crate::manage::browse::{present, short_digest};
 
 #[derive(Debug, Args)]
@@ -140,7 +141,7 @@ async fn list(
     for image in images {
         let summary = image.summary.unwrap_or_default();
         let mut status = browse::status(&summary);
-        status.extend(image.is_in_use.then_some("in-use"));
+        status.extend(image.is_in_use.then(|| "in-use".to_owned()));
         table.row([
             short_digest(&summary.digest).to_owned(),
             tag_list(&image.tags, image.tag_count),
@@ -161,6 +162,7 @@ async fn list(
             "pulled_at_unix_ms": summary.pulled_at_unix_ms,
             "signature": summary.signature,
             "pull": present(summary.pull.as_str()),
+            "pull_platforms": summary.pull_platforms,
             "is_in_use": image.is_in_use,
         }));
     }
@@ -309,6 +311,7 @@ async fn delete(
         "repository": response.repository,
         "images": Vec::from_iter(images),
         "is_dry_run": is_dry,
+        "freed_in_ms": response.freed_in_ms,
         "run": (response.run > 0).then_some(response.run),
     });
     print_either(output, &document, &describe(&response, is_dry))
@@ -319,7 +322,7 @@ fn describe(response: &DeleteImagesResponse, is_dry: bool) -> String {
         left("DIGEST"),
         left("TAGS"),
         right("MANIFESTS"),
-        right("FREES"),
+        right("SIZE"),
         left("IN USE BY"),
     ]);
     for image in &response.images {
@@ -336,11 +339,17 @@ fn describe(response: &DeleteImagesResponse, is_dry: bool) -> String {
         &response.repository,
         size(response.images.iter().map(|it| it.size).sum()),
     );
-    match response.run {
-        _ if is_dry => format!("{table}deleting {images} would free {bytes} in {name}"),
-        0 => format!("{table}deleted {images} and freed {bytes} in {name}"),
-        run => format!(
-            "{table}moved {images} ({bytes}) from {name} to the trash\nto undo, run `roadstead trash restore --run {run}`"
-        ),
+    let mut lines = vec![match response.run {
+        _ if is_dry => format!("{table}deleting {images} would remove {bytes} from {name}"),
+        0 => format!("{table}deleted {images} ({bytes}) from {name}"),
+        _ => format!("{table}moved {images} ({bytes}) from {name} to the trash"),
+    }];
+    lines.extend(response.freed_in_ms.map(space::describe_return));
+    if response.run > 0 {
+        let run = response.run;
+        lines.push(format!(
+            "to undo, run `roadstead trash restore --run {run}`"
+        ));
     }
+    lines.join("\n")
 }

@@ -9,15 +9,15 @@ use roadstead_proto::rpc::admin::ListSourcesRequest;
 use roadstead_proto::rpc::admin::in_use_client::InUseClient;
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
 use roadstead_proto::rpc::policy::{
-    ApplyPolicyRequest, GetPolicyRequest, ListExpiredTagsRequest, Policy,
+    ApplyPolicyRequest, ApplyPolicyResponse, GetPolicyRequest, ListExpiredTagsRequest, Policy,
 };
 use roadstead_proto::rpc::scans::GetOverviewRequest;
 use roadstead_proto::rpc::scans::vulnerabilities_client::VulnerabilitiesClient;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::format::{size, time};
+use super::format::time;
 use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
-use super::{denied, retention, usage};
+use super::{denied, resources, retention, usage};
 use crate::config::policy_document;
 
 #[derive(Debug, Args)]
@@ -92,41 +92,35 @@ pub(super) async fn check_support(node: &Node, policy: &Policy) -> Result<(), Cl
     Ok(())
 }
 
-async fn apply(options: &Options, policy: Policy, dry_run: bool) -> Result<(), CliError> {
-    let node = Node::connect(options).await?;
-    check_support(&node, &policy).await?;
+/// What a policy changes. `policy apply` and `apply` both report it.
+pub(super) struct Change {
+    pub(super) response: ApplyPolicyResponse,
+    /// In a dry run, what the gate would refuse and retention would remove.
+    pub(super) effects: Vec<String>,
+    pub(super) document: Value,
+}
+
+pub(super) async fn change(node: &Node, policy: Policy, dry_run: bool) -> Result<Change, CliError> {
+    check_support(node, &policy).await?;
     let request = ApplyPolicyRequest {
         policy: Some(policy.clone()),
         dry_run,
     };
-    let response = PoliciesClient::new(node.channel.clone())
-        .apply_policy(request)
-        .await;
+    let mut client = PoliciesClient::new(node.channel.clone());
+    let response = client.apply_policy(request).await;
     let response = response
-        .map_err(|status| node.failed(&status))?
+        .map_err(|status| resources::failed(node, &status))?
         .into_inner();
-    let revision = response.revision;
-    let mut lines = vec![match (response.is_changed, dry_run) {
-        (false, _) => format!("policy unchanged (revision {revision})"),
-        (true, false) => format!("policy applied (revision {revision})"),
-        (true, true) => "policy is valid; not applied (dry run)".to_owned(),
-    }];
-    for quota in &response.exceeded {
-        let (prefix, used, limit) = (&quota.prefix, size(quota.size), size(quota.limit()));
-        lines.push(format!(
-            "{prefix} already exceeds its quota: {used} of {limit}"
-        ));
-    }
-    lines.extend(response.warnings.iter().map(|it| format!("warning: {it}")));
+    let mut effects = Vec::new();
     let mut document = json!({
         "warnings": response.warnings,
-        "revision": revision,
+        "revision": response.revision,
         "is_changed": response.is_changed,
         "is_dry_run": dry_run,
         "exceeded_quotas": Vec::from_iter(response.exceeded.iter().map(usage::prefix_json)),
     });
-    if dry_run && let Some(images) = denied::list(&node, &policy).await? {
-        lines.extend(denied::lines(&images));
+    if dry_run && let Some(images) = denied::list(node, &policy).await? {
+        effects.extend(denied::lines(&images));
         document["denied_images"] = images.iter().map(denied::to_json).collect();
     }
     if dry_run && !policy.retention.is_empty() {
@@ -134,13 +128,31 @@ async fn apply(options: &Options, policy: Policy, dry_run: bool) -> Result<(), C
             repository: String::new(),
             policy: Some(policy),
         };
-        let totals = retention::visit_expired(&node, request, |_| Ok(())).await?;
-        lines.push(format!(
+        let totals = retention::visit_expired(node, request, |_| Ok(())).await?;
+        effects.push(format!(
             "{totals}; see `roadstead retention preview --policy FILE`"
         ));
         document["retention"] = json!(totals);
     }
-    print_either(options.output, &document, &lines.join("\n"))
+    Ok(Change {
+        response,
+        effects,
+        document,
+    })
+}
+
+async fn apply(options: &Options, policy: Policy, dry_run: bool) -> Result<(), CliError> {
+    let change = change(&Node::connect(options).await?, policy, dry_run).await?;
+    let revision = change.response.revision;
+    let mut lines = vec![match (change.response.is_changed, dry_run) {
+        (false, _) => format!("policy unchanged (revision {revision})"),
+        (true, false) => format!("policy applied (revision {revision})"),
+        (true, true) => "policy is valid; not applied (dry run)".to_owned(),
+    }];
+    let warnings = change.response.warnings.iter();
+    lines.extend(warnings.map(|warning| format!("warning: {warning}")));
+    lines.extend(change.effects);
+    print_either(options.output, &change.document, &lines.join("\n"))
 }
 
 async fn show(options: &Options) -> Result<(), CliError> {

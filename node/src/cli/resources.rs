@@ -9,7 +9,7 @@ use clap::Args;
 use prost::Message;
 use roadstead_cluster::resources::kind_name;
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
-use roadstead_proto::rpc::policy::{ApplyPolicyRequest, GetPolicyRequest, Policy};
+use roadstead_proto::rpc::policy::{GetPolicyRequest, Policy};
 use roadstead_proto::rpc::resources::resource_result::Effect;
 use roadstead_proto::rpc::resources::resources_client::ResourcesClient;
 use roadstead_proto::rpc::resources::{
@@ -19,10 +19,12 @@ use serde_json::json;
 use tonic::{Code, Status};
 
 pub(super) use self::listing::{Get, get, list};
+use super::policy::{self, Change};
 use super::print_warning;
 use super::remote::{Channel, CliError, EXIT_CODES, Node, Options, Output, print, print_json};
 use crate::cli::prompt;
-use crate::config::resources::{kind_names, parse_kind, quota_warning};
+use crate::config::resources::{kind_names, parse_kind};
+use crate::maintenance::repository_policy::changes;
 use crate::manage::resources::limits::REQUEST_BYTES_MAX;
 
 #[derive(Debug, Args)]
@@ -81,7 +83,7 @@ pub(super) fn client(node: &Node) -> ResourcesClient<Channel> {
     ResourcesClient::new(node.channel.clone()).max_decoding_message_size(2 * REQUEST_BYTES_MAX)
 }
 
-fn failed(node: &Node, status: &Status) -> CliError {
+pub(super) fn failed(node: &Node, status: &Status) -> CliError {
     match status.code() {
         Code::Aborted | Code::AlreadyExists => CliError::refused(status.message()),
         Code::InvalidArgument => CliError::config(status.message()),
@@ -129,60 +131,42 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
             confirm(&plan)?;
         }
     }
-    let mut results = match policy {
-        Some(policy) => apply_policy(&node, policy, arguments.dry_run).await?,
-        None => ResourceResults::default(),
+    let policy = match policy {
+        Some(policy) => Some(apply_policy(&node, policy, arguments.dry_run).await?),
+        None => None,
     };
-    let applied = send(arguments.dry_run).await.inspect_err(|_| {
-        if !results.results.is_empty() && !arguments.dry_run {
+    let mut results = send(arguments.dry_run).await.inspect_err(|_| {
+        if policy.is_some() && !arguments.dry_run {
             print_warning("the policy was applied, but the other resources were not");
         }
     })?;
-    results.results.extend(applied.results);
-    results.warnings.extend(applied.warnings);
-    report(arguments.options.output, &results, arguments.dry_run)
+    let change = policy.map(|(result, change)| {
+        results.results.insert(0, result);
+        results.warnings.extend(change.response.warnings.clone());
+        change
+    });
+    report(
+        arguments.options.output,
+        &results,
+        change,
+        arguments.dry_run,
+    )
 }
 
-/// Replaces the global policy, and reports that as the change of a resource without a kind.
+/// Replaces the global policy, and describes that as the change of a resource without a kind.
 async fn apply_policy(
     node: &Node,
     policy: Policy,
     dry_run: bool,
-) -> Result<ResourceResults, CliError> {
-    let (mut client, failed) = (PoliciesClient::new(node.channel.clone()), |status| {
-        failed(node, &status)
-    });
-    let current = client
-        .get_policy(GetPolicyRequest {})
-        .await
-        .map_err(failed)?
-        .into_inner()
-        .policy;
-    let summary = crate::maintenance::repository_policy::changes::describe(
-        &current.unwrap_or_default(),
-        &policy,
-    );
-    let mut warnings = Vec::from_iter(
-        policy
-            .quotas
-            .iter()
-            .filter_map(|it| quota_warning(&it.prefix, it.size)),
-    );
-    let applied = client
-        .apply_policy(ApplyPolicyRequest {
-            policy: Some(policy),
-            dry_run,
-        })
-        .await
-        .map_err(failed)?
+) -> Result<(ResourceResult, Change), CliError> {
+    let mut client = PoliciesClient::new(node.channel.clone());
+    let current = client.get_policy(GetPolicyRequest {}).await;
+    let current = current
+        .map_err(|status| failed(node, &status))?
         .into_inner();
-    warnings.extend(
-        applied
-            .exceeded
-            .iter()
-            .map(|it| format!("{} already exceeds its quota", it.prefix)),
-    );
-    let effect = if applied.is_changed {
+    let summary = changes::describe(&current.policy.unwrap_or_default(), &policy);
+    let change = policy::change(node, policy, dry_run).await?;
+    let effect = if change.response.is_changed {
         Effect::Updated
     } else {
         Effect::Unchanged
@@ -192,12 +176,9 @@ async fn apply_policy(
         name: "global".to_owned(),
         effect: effect.into(),
         summary: summary.trim().to_owned(),
-        version: applied.revision,
+        version: change.response.revision,
     };
-    Ok(ResourceResults {
-        results: vec![result],
-        warnings,
-    })
+    Ok((result, change))
 }
 
 fn kind_of(result: &ResourceResult) -> &'static str {
@@ -247,11 +228,17 @@ pub(super) async fn delete(arguments: Delete) -> Result<(), CliError> {
     report(
         arguments.options.output,
         results.get_ref(),
+        None,
         arguments.dry_run,
     )
 }
 
-fn report(output: Output, results: &ResourceResults, is_dry_run: bool) -> Result<(), CliError> {
+fn report(
+    output: Output,
+    results: &ResourceResults,
+    policy: Option<Change>,
+    is_dry_run: bool,
+) -> Result<(), CliError> {
     let ResourceResults { results, warnings } = results;
     let effect = |result: &ResourceResult| result.effect().as_str_name().to_lowercase();
     if output == Output::Json {
@@ -265,9 +252,12 @@ fn report(output: Output, results: &ResourceResults, is_dry_run: bool) -> Result
             })
         });
         let results = Vec::from_iter(results);
-        return print_json(
-            &json!({ "results": results, "warnings": warnings, "is_dry_run": is_dry_run }),
-        );
+        let mut document =
+            json!({ "results": results, "warnings": warnings, "is_dry_run": is_dry_run });
+        if let Some(change) = policy {
+            document["policy"] = change.document;
+        }
+        return print_json(&document);
     }
     let mut text = String::new();
     for result in results.iter().filter(|it| it.effect() != Effect::Unchanged) {
@@ -275,6 +265,9 @@ fn report(output: Output, results: &ResourceResults, is_dry_run: bool) -> Result
         if result.effect() == Effect::Updated {
             text += &format!("  {}\n", result.summary);
         }
+    }
+    for effect in policy.into_iter().flat_map(|change| change.effects) {
+        text += &format!("{effect}\n");
     }
     let counts = [
         Effect::Created,

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::{Connector, Metadata, Tls, TlsFiles};
 use rustls::CertificateError::{BadSignature, UnknownIssuer};
 use tokio::runtime::Builder;
@@ -20,11 +21,14 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), String> {
         && let Some(tls) = &group.tls
         && all_exist("cluster.tls", [&tls.ca, &tls.certificate, &tls.key])
     {
-        let opened = Tls::open(TlsFiles {
-            ca: tls.ca.clone(),
-            certificate: tls.certificate.clone(),
-            key: tls.key.clone(),
-        });
+        let opened = Tls::open_on(
+            &Board::default(),
+            TlsFiles {
+                ca: tls.ca.clone(),
+                certificate: tls.certificate.clone(),
+                key: tls.key.clone(),
+            },
+        );
         let host = group.advertise.host();
         let tls = opened
             .and_then(|tls| host.map_or(Ok(()), |it| tls.verify(it)).map(|()| tls))
@@ -48,7 +52,8 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), String> {
             && let CertificateSource::Files { certificate, key } = &tls.certificate
             && all_exist(setting, tls.client_cas.iter().chain([certificate, key]))
         {
-            Acceptor::open(tls).map_err(|error| format!("`{setting}`: {error}"))?;
+            Acceptor::open(&Board::default(), tls)
+                .map_err(|error| format!("`{setting}`: {error}"))?;
         }
     }
     Ok(())

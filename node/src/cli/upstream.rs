@@ -1,24 +1,27 @@
-//! `roadstead upstream`: test the connection to a registry that the configuration names.
+//! `roadstead upstream`: test the connection to a registry that a node pulls from or replicates to.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use futures::TryStreamExt;
+use roadstead_proto::rpc::replication::remotes_client::RemotesClient;
+use roadstead_proto::rpc::replication::test_step::Verdict;
+use roadstead_proto::rpc::replication::{TestRemoteRequest, TestStep};
 use roadstead_proto::rpc::resources::Resource;
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::{Reference, RepositoryName};
 use serde_json::json;
 
-use super::remote::{CliError, Output, print_either};
+use super::remote::{CliError, Node, Options, Output, print_either};
 use super::table::{Table, left};
-use crate::base::remote_registry::{Client, Step, Subject, Verdict};
 use crate::config::resources::settings::secrets::STORED;
 use crate::config::resources::settings::{self};
-use crate::config::{Direction, Login, NodeConfig, ReplicationRule, Upstream};
-
-const AGENT: &str = "roadstead-test";
+use crate::config::{Login, NodeConfig};
+use crate::exchange::remote_test::Remotes;
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
     #[command(subcommand)]
     command: Command,
 }
@@ -26,57 +29,22 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Test each step of a pull from an upstream or a rule's remote registry, and show what to
-    /// change. Needs no running node, and writes nothing.
+    /// change. Writes nothing. With a file, it needs no running node.
     #[command(
-        after_help = "Exit codes: 0 success; 1 a step failed; 2 invalid usage; 3 invalid configuration."
+        after_help = "Exit codes: 0 success; 1 a step failed; 2 invalid usage; 3 invalid configuration; 6 node unreachable; 7 refused."
     )]
     Test {
         /// Rule name, upstream prefix, or `proxy` for `proxy.remoteurl`.
         name: String,
-        /// Configuration file of the node.
+        /// Configuration file to test, instead of the settings of a running node.
         config: Option<PathBuf>,
         /// Test an `Upstream` or `ReplicationRule` in this file of resources instead.
         #[arg(short, long, value_name = "PATH", conflicts_with = "config")]
         file: Option<PathBuf>,
         /// Image to pull, by its name at the remote registry. By default, the first that is listed.
-        #[arg(long, value_name = "REPOSITORY[:TAG|@DIGEST]", value_parser = image)]
-        image: Option<Image>,
-        /// Output format.
-        #[arg(long, value_enum, default_value_t = Output::Table)]
-        output: Output,
+        #[arg(long, value_name = "REPOSITORY[:TAG|@DIGEST]")]
+        image: Option<String>,
     },
-}
-
-#[derive(Debug, Clone)]
-struct Image(RepositoryName, Option<Reference>);
-
-fn image(text: &str) -> Result<Image, String> {
-    let (name, reference) = match text.split_once(['@', ':']) {
-        Some((name, reference)) => (name, Some(reference.parse::<Reference>())),
-        None => (text, None),
-    };
-    let name = name.parse::<RepositoryName>();
-    Ok(Image(
-        name.map_err(|error| error.to_string())?,
-        reference.transpose().map_err(|error| error.to_string())?,
-    ))
-}
-
-#[derive(Clone, Copy)]
-enum Target<'a> {
-    Upstream(&'a Upstream),
-    Rule(&'a ReplicationRule),
-}
-
-fn targets(config: &NodeConfig) -> Vec<(&str, Target<'_>)> {
-    let upstreams = config.proxy.upstreams.iter().map(|upstream| {
-        let name = upstream.prefix.strip_suffix('/').unwrap_or("proxy");
-        (name, Target::Upstream(upstream))
-    });
-    let rules = config.replication.rules.iter();
-    upstreams
-        .chain(rules.map(|rule| (rule.name.as_str(), Target::Rule(rule))))
-        .collect()
 }
 
 /// Replaces the upstreams and rules of a configuration with those in a file of resources.
@@ -108,79 +76,66 @@ fn use_resources(config: &mut NodeConfig, file: PathBuf, tested: &str) -> Result
     Ok(())
 }
 
-pub(super) async fn run(Arguments { command }: Arguments) -> Result<(), CliError> {
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let Command::Test {
         name,
         config,
         file,
         image,
-        output,
     } = command;
+    let parsed = image.as_deref().map(str::parse).transpose();
+    let parsed = parsed.map_err(CliError::usage)?;
+    let has_file = config.is_some() || file.is_some();
     let mut loaded = super::load(config).map_err(|error| CliError::config(error.to_string()))?;
     if let Some(file) = file {
         use_resources(&mut loaded.config, file, &name)?;
     }
-    let targets = targets(&loaded.config);
-    let mut steps = Vec::new();
-    // An upstream and a rule may have the same name.
-    for (_, target) in targets.iter().filter(|(known, _)| *known == name) {
-        steps.extend(Box::pin(test(*target, image.clone())).await?);
-    }
-    if steps.is_empty() {
-        let known: Vec<_> = targets.iter().map(|(name, _)| *name).collect();
-        return Err(CliError::usage(if known.is_empty() {
-            "no upstream or rule is configured; pass the node's configuration file, or resources with --file".to_owned()
-        } else {
-            format!(
-                "no upstream or rule is named `{name}`; use one of: {}",
-                known.join(", ")
-            )
-        }));
-    }
-    print(&name, &steps, output)?;
-    match steps.iter().find(|step| step.verdict == Verdict::Failed) {
+    let remotes = Remotes {
+        upstreams: loaded.config.proxy.upstreams,
+        rules: loaded.config.replication.rules,
+    };
+    let steps = match remotes.named(&name) {
+        Ok(remotes) => remotes.test(parsed).await.map_err(CliError::config)?,
+        Err(message) if has_file => {
+            return Err(CliError::usage(format!(
+                "{message}; omit the file to test what a running node uses"
+            )));
+        }
+        Err(_) => {
+            let name = name.clone();
+            ask_node(&options, TestRemoteRequest { name, image }).await?
+        }
+    };
+    print(&name, &steps, options.output)?;
+    match steps.iter().find(|step| step.verdict() == Verdict::Failed) {
         Some(step) => Err(CliError::general(format!("the {} step failed", step.name))),
         None => Ok(()),
     }
 }
 
-async fn test(target: Target<'_>, image: Option<Image>) -> Result<Vec<Step>, CliError> {
-    let (remote, rule) = match target {
-        Target::Upstream(upstream) => (&upstream.remote, None),
-        Target::Rule(rule) => (&rule.remote, Some(rule)),
+async fn ask_node(
+    options: &Options,
+    request: TestRemoteRequest,
+) -> Result<Vec<TestStep>, CliError> {
+    let node = Node::connect(options).await?;
+    let mut client = RemotesClient::new(node.channel.clone());
+    let steps = async {
+        client
+            .test_remote(request)
+            .await?
+            .into_inner()
+            .try_collect()
+            .await
     };
-    let pull_rule = rule.filter(|rule| rule.direction == Direction::Pull);
-    let globs = rule.into_iter().flat_map(|rule| &rule.repositories);
-    let (patterns, names): (Vec<_>, Vec<_>) = globs
-        .map(|glob| glob.as_str())
-        .partition(|glob| glob.contains(['*', '?']));
-    let named = names.first().and_then(|name| match rule?.direction {
-        Direction::Pull => name.parse::<RepositoryName>().ok(),
-        Direction::Push => rule?.target_of(name)?.parse().ok(),
-    });
-    let (repository, reference) = image.map_or((named, None), |it| (Some(it.0), it.1));
-    let subject = Subject {
-        repository,
-        reference,
-        selects: &|name| pull_rule.is_none_or(|rule| rule.target_of(name).is_some()),
-        needs_catalog: pull_rule.is_some() && !patterns.is_empty(),
-        is_target: rule.is_some() && pull_rule.is_none(),
-    };
-    let client = Client::new(remote, AGENT).map_err(CliError::config)?;
-    Ok(client.diagnose(subject).await)
+    steps.await.map_err(|status| node.failed(&status))
 }
 
-fn print(name: &str, steps: &[Step], output: Output) -> Result<(), CliError> {
+fn print(name: &str, steps: &[TestStep], output: Output) -> Result<(), CliError> {
     let mut table = Table::new(&[left("STEP"), left("RESULT"), left("DETAIL")]);
     let mut documents = Vec::new();
     for step in steps {
-        let result = match step.verdict {
-            Verdict::Ok => "ok",
-            Verdict::Skipped => "skipped",
-            Verdict::Warning => "warning",
-            Verdict::Failed => "failed",
-        };
-        table.row([step.name, result, step.detail.as_str()].map(str::to_owned));
+        let result = step.verdict().as_str_name().to_lowercase();
+        table.row([step.name.clone(), result.clone(), step.detail.clone()]);
         if !step.advice.is_empty() {
             table.row([
                 String::new(),

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::format::{size, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print, print_json};
 use super::table::{Table, left, right};
+use crate::maintenance::repository_policy::usage::used;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -36,6 +37,7 @@ pub(super) async fn run(Arguments { options, prefix }: Arguments) -> Result<(), 
         all.repositories.extend(page.repositories);
         all.is_complete &= page.is_complete;
         all.size = page.size;
+        all.pending = page.pending;
         all.next = page.next;
         if all.next.is_empty() {
             break;
@@ -53,6 +55,7 @@ pub(super) fn prefix_json(row: &PrefixSize) -> Value {
     json!({
         "prefix": row.prefix,
         "bytes": row.size,
+        "used_bytes": used(row),
         "limit_bytes": row.limit,
         "pending_bytes": row.pending,
         "manifest_bytes": row.manifest_bytes,
@@ -70,6 +73,7 @@ fn document(usage: &UsagePage) -> Value {
     });
     json!({
         "bytes": usage.size,
+        "pending_bytes": usage.pending,
         "is_complete": usage.is_complete,
         "prefixes": Vec::from_iter(usage.prefixes.iter().map(prefix_json)),
         "repositories": Vec::from_iter(repositories),
@@ -100,29 +104,24 @@ fn tables(usage: &UsagePage) -> String {
         right("MANIFESTS"),
     ]);
     let dash = || "-".to_owned();
-    for row in &usage.prefixes {
-        let percent = row
-            .size
-            .saturating_sub(row.pending)
-            .saturating_mul(100)
-            .checked_div(row.limit());
+    let total = PrefixSize {
+        prefix: "(total)".to_owned(),
+        size: usage.size,
+        pending: usage.pending,
+        ..PrefixSize::default()
+    };
+    for row in usage.prefixes.iter().chain([&total]) {
+        let percent = used(row).saturating_mul(100).checked_div(row.limit());
         prefixes.row([
             row.prefix.clone(),
-            size(row.size),
+            size(used(row)),
             row.limit.map_or_else(dash, size),
             percent.map_or_else(dash, |it| format!("{it}%")),
             size(row.pending),
             row.limit.map_or_else(dash, |_| size(row.manifest_bytes)),
         ]);
     }
-    prefixes.row([
-        "(total)".to_owned(),
-        size(usage.size),
-        dash(),
-        dash(),
-        dash(),
-        dash(),
-    ]);
+
     let note = if usage.is_complete {
         ""
     } else {

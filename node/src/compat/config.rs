@@ -286,11 +286,14 @@ impl Policy {
 /// # Errors
 /// Returns [`Stopped`] with a message for the operator.
 pub fn run(loaded: Loaded) -> Result<(), Stopped> {
-    server::run_node(LoadedConfig {
-        config: loaded.config.into_whole(),
-        warnings: loaded.warnings,
-        source: loaded.source,
-    })
+    server::run_node(
+        roadstead_cluster::conditions::PROCESS.clone(),
+        LoadedConfig {
+            config: loaded.config.into_whole(),
+            warnings: loaded.warnings,
+            source: loaded.source,
+        },
+    )
 }
 
 /// Applies the configured values to the cluster settings, and the defaults to settings that were

@@ -83,6 +83,7 @@ struct Cache {
     counters: Counters,
     // Set from a disk error until the next successful fill, so that a broken disk is logged once.
     is_failing: AtomicBool,
+    job: Job,
     runtime: Handle,
 }
 
@@ -105,6 +106,7 @@ impl BlobCache {
             index: Mutex::default(),
             counters: Counters::default(),
             is_failing: AtomicBool::new(false),
+            job: Job::of_node(metadata.board(), "blob cache"),
             runtime: runtime.clone(),
         });
         if let Err(error) = cache.adopt_files() {
@@ -311,8 +313,6 @@ impl Cache {
         None
     }
 
-    const JOB: Job = Job::Node("blob cache");
-
     /// Reports an error of a cached file and removes the file, unless the disk is merely slow.
     async fn discard(self: &Arc<Self>, name: &str, error: &io::Error) {
         self.report(error);
@@ -326,7 +326,7 @@ impl Cache {
 
     fn report(&self, error: &io::Error) {
         self.counters.errors.inc();
-        Self::JOB.failed(error);
+        self.job.failed(error);
         if !self.is_failing.swap(true, Ordering::Relaxed) {
             let directory = self.disk.directory().display();
             tracing::warn!(%directory, %error, "blob cache failed; reading from the store");

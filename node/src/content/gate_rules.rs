@@ -130,6 +130,10 @@ impl PullRules {
 
 /// Adds to a refusal that it is about an attachment. `label` is its type or tag.
 pub(crate) fn describe_attachment(label: &str, refusal: &str) -> String {
+    let label = match label {
+        "" => "without a type",
+        label => label,
+    };
     format!(
         "the pull gate refuses an attachment ({label}), not the image: {refusal}; delete the \
          attachment, or sign it if it lacks a signature"

@@ -19,7 +19,7 @@ pub(crate) mod replicas;
 pub(crate) mod repositories;
 mod repository_actor;
 pub(crate) mod room;
-pub(crate) mod signature_tags;
+mod signature_tags;
 mod transfer;
 pub mod upload;
 mod visibility;

@@ -41,6 +41,7 @@ use self::limits::{MESSAGE_CHARS_MAX, THROTTLED_MAX};
 pub(crate) use self::output::Destination;
 pub(crate) use self::selection::Selector;
 pub(crate) use self::signing::{Signer, TrustedKeys};
+use crate::base::image::TooDeep;
 use crate::base::remote_registry::{self, Client};
 
 /// Messages may quote a bundle, so they must pass through [`printable`].
@@ -55,6 +56,8 @@ pub(crate) enum Error {
     /// The bundle is not signed with a trusted key.
     #[error("{0}")]
     Untrusted(String),
+    #[error(transparent)]
+    TooDeep(#[from] TooDeep),
     /// One image cannot be copied.
     #[error("{0}")]
     Image(String),
@@ -70,7 +73,7 @@ impl Error {
     /// Returns why one image failed, or the error itself if every other image would fail too.
     async fn into_reason(self, client: &Client) -> Result<String, Self> {
         let is_fatal = match &self {
-            Self::Image(_) => false,
+            Self::Image(_) | Self::TooDeep(_) => false,
             Self::Registry(error) if error.is_interruption() => !client.is_reachable().await,
             Self::Registry(error) => error.is_outage(),
             _ => true,

@@ -26,7 +26,6 @@ use self::limits::{
     POLL_INTERVAL, READ_EVENTS, SAVE_DELAY_MIN, SAVE_DELAY_PER_COMMAND, SAVE_DELAY_PER_ROW,
     WAITER_LAG_MAX,
 };
-use crate::base::conditions::Job;
 use crate::base::error::Source;
 use crate::base::live_settings::Version;
 use crate::base::runtime::leader::{self, LeaderWorker};
@@ -184,7 +183,7 @@ impl Dispatcher {
 
 impl LeaderWorker for Dispatcher {
     const NAME: &'static str = "event feed";
-    const JOB: Option<Job> = None;
+    const HAS_OWN_CONDITION: bool = true;
 
     fn elected(&mut self) {
         self.wake(|_| true);

@@ -39,6 +39,7 @@ use self::metrics::Counters;
 use self::referrers::EmptyLists;
 use self::spool::Spools;
 use self::tags::{PendingTags, TagList};
+use crate::base::agent::CACHE_AGENT;
 use crate::base::error::{RegistryError, with_causes};
 use crate::base::live_settings::{Live, Source, Version};
 use crate::base::remote_registry::{self, Client};
@@ -46,9 +47,6 @@ use crate::base::runtime::leader;
 use crate::config::resources::settings;
 use crate::config::{Proxy, Upstream};
 use crate::content::registry::{Registry, Transfers};
-
-/// The user agent in upstream requests and in events.
-pub(crate) const AGENT: &str = "roadstead-cache";
 
 /// What [`RegistryError::Unavailable`] names when an upstream fails.
 pub(crate) const UPSTREAM: &str = "the upstream registry";
@@ -111,7 +109,7 @@ pub(crate) fn clients(config: &Proxy) -> Result<Vec<Arc<Client>>, String> {
     config
         .upstreams
         .iter()
-        .map(|it| Client::new(&it.remote, AGENT).map(Arc::new))
+        .map(|it| Client::new(&it.remote, CACHE_AGENT).map(Arc::new))
         .collect()
 }
 
@@ -196,7 +194,7 @@ impl Cache {
         directory: PathBuf,
         runtime: &Handle,
     ) -> Self {
-        let context = transfers.context(AGENT);
+        let context = transfers.context(CACHE_AGENT);
         // Read-only mode stops garbage collection, so eviction would free nothing.
         let evicts = transfers.registry.policy().check_write().is_ok();
         transfers.registry = transfers.registry.writable();
@@ -223,7 +221,7 @@ impl Cache {
         let links = Live::new(source, Kind::Upstream, files, move |opened| {
             let mut upstream = settings::upstream(opened.name, &opened.json, &defaults, &[])?;
             opened.lock(&mut upstream.remote);
-            let client = Arc::new(Client::new(&upstream.remote, AGENT)?);
+            let client = Arc::new(Client::new(&upstream.remote, CACHE_AGENT)?);
             Ok(Some(Link {
                 version: Some(opened.version),
                 ..Link::new(upstream, client, &registry, &tasks)
@@ -265,6 +263,12 @@ impl Cache {
             return Err(RegistryError::NameUnknown(name.clone()));
         }
         Ok(local)
+    }
+
+    /// The upstreams in effect.
+    pub(crate) fn upstreams(&self) -> Vec<Upstream> {
+        let links = self.0.links.get();
+        links.iter().map(|link| link.upstream.clone()).collect()
     }
 
     /// Whether a repository caches one of an upstream.

@@ -34,9 +34,10 @@ use tokio::runtime::Handle;
 
 pub(crate) use self::rule::Rule;
 pub(crate) use self::usage::Windows;
+use crate::base::agent::{REPLICATION_AGENT, is_rule};
 use crate::base::error::{RegistryError, with_causes};
+use crate::base::image::TooDeep;
 use crate::base::live_settings::{Live, Source};
-use crate::base::remote_registry::sites::{AGENT, is_rule};
 use crate::base::remote_registry::{self, Client};
 use crate::config::resources::settings;
 use crate::config::{Direction, Replication};
@@ -55,11 +56,8 @@ pub(crate) enum Error {
     Remote(#[from] remote_registry::Error),
     #[error("{}", with_causes(.0))]
     Local(#[from] RegistryError),
-    #[error(
-        "indexes and referrers are nested more than {} levels deep",
-        limits::DEPTH_MAX
-    )]
-    TooDeep,
+    #[error(transparent)]
+    TooDeep(#[from] TooDeep),
     #[error(
         "the name already repeats `targetprefix`, so sites are copying each other's copies; add \
          the other site's prefix to `exclude.repositories`"
@@ -103,7 +101,7 @@ impl Error {
                     | E::Draining
             ),
             Self::Retired => true,
-            Self::TooDeep | Self::Loop | Self::Other(_) => false,
+            Self::TooDeep(_) | Self::Loop | Self::Other(_) => false,
         }
     }
 }
@@ -113,7 +111,7 @@ pub(crate) fn clients(config: &Replication) -> Result<Vec<Arc<Client>>, String> 
     config
         .rules
         .iter()
-        .map(|it| Client::new(&it.remote, AGENT).map(Arc::new))
+        .map(|it| Client::new(&it.remote, REPLICATION_AGENT).map(Arc::new))
         .collect()
 }
 
@@ -171,7 +169,7 @@ impl Replicator {
         let rules = Live::new(source, Kind::ReplicationRule, files, move |opened| {
             let mut config = settings::rule(opened.name, &opened.json)?;
             opened.lock(&mut config.remote);
-            let client = Arc::new(Client::new(&config.remote, AGENT)?);
+            let client = Arc::new(Client::new(&config.remote, REPLICATION_AGENT)?);
             let mut rule = Rule::new(&config, &cache, client, &transfers);
             rule.version = Some(opened.version);
             Ok(Some(rule))

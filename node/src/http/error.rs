@@ -4,14 +4,16 @@
 
 use actix_web::body::BoxBody;
 use actix_web::http::StatusCode;
-use actix_web::http::header::{ALLOW, CONTENT_RANGE, RANGE, RETRY_AFTER, USER_AGENT};
+use actix_web::http::header::{ALLOW, CONTENT_RANGE, RANGE, RETRY_AFTER};
 use actix_web::{HttpRequest, HttpResponse, ResponseError};
 use roadstead_proto::ErrorCode;
 use serde_json::{Value, json};
 
 use super::limits::{RETRY_AFTER_SECONDS, SCAN_RETRY_AFTER_SECONDS};
 use super::response::range_of;
+use crate::base::agent::Product;
 use crate::base::error::RegistryError;
+use crate::http::agent;
 
 /// Returns the error code from the OCI distribution specification.
 fn code(error: &RegistryError) -> ErrorCode {
@@ -194,13 +196,9 @@ fn document(code: ErrorCode, message: &str, detail: &Value) -> Value {
 /// The response for an image that waits for its scan. Clients retry a 429 and show its message.
 /// Another Roadstead would pause all its requests instead, so it gets an error for this image alone.
 pub(super) fn waiting(request: &HttpRequest, message: &str) -> HttpResponse {
-    let agent = request.headers().get(USER_AGENT);
-    let (mut response, code) = if super::v2::sites::is_copier(request) {
+    let (mut response, code) = if agent::of(request).is_copier() {
         (HttpResponse::Forbidden(), ErrorCode::Denied)
-    } else if agent.is_some_and(|it| {
-        it.as_bytes()
-            .starts_with(crate::exchange::pull_through::AGENT.as_bytes())
-    }) {
+    } else if agent::of(request).product == Product::Cache {
         (HttpResponse::ServiceUnavailable(), ErrorCode::Unavailable)
     } else {
         let mut response = HttpResponse::TooManyRequests();

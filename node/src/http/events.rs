@@ -18,6 +18,7 @@ use super::routes::Endpoint;
 use crate::auth::Principal;
 use crate::content::audit::field;
 use crate::exchange::notifications::Notifier;
+use crate::http::agent;
 
 /// This node as the source of events.
 #[derive(Debug)]
@@ -90,7 +91,7 @@ pub(super) fn pulled(
     };
     let (kind, repository, tag) = match endpoint {
         _ if !request.method().is_safe() || response.status() == StatusCode::NOT_MODIFIED => return,
-        _ if super::v2::sites::is_copier(request) || shared.is_watcher(request) => return,
+        _ if agent::of(request).is_copier() || shared.is_watcher(request) => return,
         Endpoint::Blob(name, _) => (Kind::BlobPull, name, ""),
         Endpoint::Manifest(name, Reference::Tag(tag)) => (Kind::ManifestPull, name, tag.as_str()),
         Endpoint::Manifest(name, Reference::Digest(_)) => (Kind::ManifestPull, name, ""),

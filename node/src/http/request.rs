@@ -243,6 +243,7 @@ async fn route(
     id: &str,
     trace: Option<&opentelemetry::Context>,
 ) -> Result<HttpResponse, RegistryError> {
+    super::agent::remember(request);
     let is_probe = matches!(endpoint, Endpoint::Alive | Endpoint::Live | Endpoint::Ready);
     // The UI stays available, so that an administrator can investigate.
     if !is_probe && !matches!(endpoint, Endpoint::Ui(_)) && !shared.health.is_healthy() {

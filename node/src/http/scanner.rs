@@ -127,7 +127,11 @@ impl Call<'_> {
                 jobs.fail(self.lease()?, self.query.text("reason"), is_postponed)
                     .await?;
             }
-            ("PUT", "fault") => health::report_fault(&self.scanner()?, self.query.text("reason")),
+            ("PUT", "fault") => health::report_fault(
+                self.shared.registry.metadata(),
+                &self.scanner()?,
+                self.query.text("reason"),
+            ),
             ("PUT", "not-image") => jobs.skip(self.lease()?).await?,
             _ => return Err(WebError::NotFound),
         }

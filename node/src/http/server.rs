@@ -37,7 +37,8 @@ impl Server {
     /// # Errors
     /// Fails if the certificates cannot be loaded or threads cannot be started.
     pub fn start(bound: Bound, http: &Http, shared: &Arc<Shared>) -> io::Result<Self> {
-        let tls = http.tls.as_ref().map(Acceptor::open).transpose();
+        let open = |tls| Acceptor::open(shared.registry.metadata().board(), tls);
+        let tls = http.tls.as_ref().map(open).transpose();
         let listener = Listener {
             socket: ListenSocket::Tcp(bound),
             tls: tls.map_err(io::Error::other)?,

@@ -25,7 +25,7 @@ mod segment;
 mod writer;
 
 pub(crate) use archiver::Archiver;
-pub(crate) use catalog::Catalog;
+pub(crate) use catalog::{Catalog, list};
 pub(crate) use comparison::compare;
 pub(crate) use error::{Error, timestamp};
 pub(crate) use layout::{Head, Timeline, is_head};

@@ -45,7 +45,7 @@ pub use crate::compat::renamed::verify::Wanted;
 /// Compares the object store with the metadata.
 #[derive(Debug, Clone)]
 pub struct Verifier {
-    tools: Tools,
+    pub(crate) tools: Tools,
     // Whether the store belongs to this cluster. If so, its marker is checked, and a completed
     // verification lets a restored cluster delete again.
     is_owned: bool,

@@ -6,7 +6,6 @@
 
 mod limits;
 mod names;
-mod signatures;
 mod source;
 mod target;
 
@@ -25,7 +24,6 @@ use tokio::time::timeout;
 use utoipa::ToSchema;
 
 use self::limits::COPIES_MAX;
-use self::source::Image;
 use crate::auth::Principal;
 use crate::base::error::{OperationError, RegistryError, with_causes};
 use crate::config::Action;
@@ -171,13 +169,17 @@ impl Promoter {
         let written = Box::pin(writer.write(&image, tag)).await?;
         let digest = image.root().digest.to_string();
         self.record_pull(from, &reference, &digest);
-        let decided = Box::pin(self.decide(name, tag, &image)).await;
-        let (pull, stopped_platform) = decided.unwrap_or_else(|error| {
+        let decided = async {
+            registry.check_metadata().await?;
+            let tag = Reference::Tag(tag.clone());
+            self.gate.decision(name, &tag, &digest).await
+        };
+        let pull = Box::pin(decided).await.unwrap_or_else(|error| {
             tracing::warn!(
                 error = with_causes(&error),
                 "cannot apply the pull gate to a copied image"
             );
-            (Decision::UNKNOWN, None)
+            Decision::UNKNOWN
         });
         Ok(ImageCopy {
             source: from.to_string(),
@@ -189,8 +191,8 @@ impl Promoter {
             manifests: image.parts.len(),
             added_manifests: written.manifests,
             missing_manifests: image.missing,
+            stopped_platform: pull.stopped_platform(),
             pull,
-            stopped_platform,
         })
     }
 
@@ -233,32 +235,5 @@ impl Promoter {
                 ..Event::default()
             });
         }
-    }
-
-    /// Returns the gate's decision on the new tag. The gate serves an index while some platform
-    /// still waits for its scan, so the first platform that it stops is reported instead.
-    async fn decide(
-        &self,
-        name: &RepositoryName,
-        tag: &Tag,
-        image: &Image,
-    ) -> Result<(Decision, Option<String>), RegistryError> {
-        self.registry().check_metadata().await?;
-        let (reference, root) = (Reference::Tag(tag.clone()), &image.root().digest);
-        let overall = self.gate.decision(name, &reference, root.as_str()).await?;
-        if !overall.stops() {
-            for part in image.platforms() {
-                let digest = &part.document.digest;
-                let reference = Reference::Digest(digest.clone());
-                let own = self
-                    .gate
-                    .decision(name, &reference, digest.as_str())
-                    .await?;
-                if own.stops() {
-                    return Ok((own, Some(digest.to_string())));
-                }
-            }
-        }
-        Ok((overall, None))
     }
 }

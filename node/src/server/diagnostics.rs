@@ -1,11 +1,11 @@
 //! Starts the scrub and repairs, and reports what is known about this node from its start.
 
-use roadstead_cluster::conditions;
+use roadstead_cluster::conditions::Board;
 use roadstead_proto::rpc::peer::Authentication;
 
 use super::Environment;
 use crate::auth::enforcement;
-use crate::base::conditions::STARTING;
+use crate::base::integrity::marker::StoreGuard;
 use crate::base::runtime::leader;
 use crate::config::NodeConfig;
 use crate::content::registry::Transfers;
@@ -18,6 +18,7 @@ use crate::maintenance::verify::scrub::Scrub;
 pub(super) fn start_scrub(
     environment: &Environment<'_>,
     verifier: Verifier,
+    guard: StoreGuard,
     transfers: Transfers,
     upstreams: Option<Cache>,
     replicator: Replicator,
@@ -29,6 +30,7 @@ pub(super) fn start_scrub(
         environment.runtime.spawn(leader::run(metadata, worker));
     }
     let repairer = Repairer {
+        guard,
         scrub: scrub.clone(),
         transfers,
         upstreams,
@@ -38,12 +40,7 @@ pub(super) fn start_scrub(
     scrub
 }
 
-/// Reports that this node is not ready. Peers can ask before its monitor has run.
-pub(super) fn report_starting() {
-    conditions::update_health(|health| health.not_ready_reason = STARTING.into());
-}
-
-pub(super) fn report_exposure(config: &NodeConfig) {
+pub(super) fn report_exposure(board: &Board, config: &NodeConfig) {
     let http = &config.http;
     let is_exposed = http.unix_socket.is_none() && !http.addr.is_loopback();
     let admits_everyone = matches!(
@@ -55,10 +52,8 @@ pub(super) fn report_exposure(config: &NodeConfig) {
     let has_proxy = !http.clients.trusted_proxies.is_empty()
         || http.host.as_ref().is_some_and(|it| it.scheme() == "https");
     let group = config.cluster.group.as_ref();
-    conditions::update_health(|health| {
-        health.is_open = is_exposed && admits_everyone && !requires_certificates;
-        health.is_plaintext = is_exposed && !admits_everyone && http.tls.is_none() && !has_proxy;
-        health.is_peer_port_open =
-            group.is_some_and(|it| it.tls.is_none() && !it.listen.is_loopback());
-    });
+    let health = &mut board.facts().health;
+    health.is_open = is_exposed && admits_everyone && !requires_certificates;
+    health.is_plaintext = is_exposed && !admits_everyone && http.tls.is_none() && !has_proxy;
+    health.is_peer_port_open = group.is_some_and(|it| it.tls.is_none() && !it.listen.is_loopback());
 }

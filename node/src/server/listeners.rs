@@ -1,6 +1,8 @@
 //! The node's listening sockets. They are bound before anything else starts, so that a port
 //! conflict is the first error reported.
 
+use roadstead_cluster::conditions::Board;
+
 use super::Stopped;
 use crate::admin::RemoteListener;
 use crate::base::net::tls::Acceptor;
@@ -20,14 +22,15 @@ pub(super) struct Listeners {
 
 impl Listeners {
     pub(super) fn bind(
+        board: &Board,
         config: &NodeConfig,
         inherited: Option<ListenSocket>,
     ) -> Result<Self, Stopped> {
         let debug = config.http.debug.as_ref();
         let group = config.cluster.group.as_ref();
-        let http = bind_api(&config.http, inherited)?;
+        let http = bind_api(board, &config.http, inherited)?;
         Ok(Self {
-            remote_administration: bind_remote(&config.cluster.admin_access, &http)?,
+            remote_administration: bind_remote(board, &config.cluster.admin_access, &http)?,
             http,
             debug: debug
                 .map(|debug| bind("http.debug.addr", &debug.addr))
@@ -57,8 +60,16 @@ pub(super) fn registry_url(http: &Http, listener: &Listener) -> String {
 
 /// Binds the registry API. A socket from the service manager takes precedence over the configured
 /// address.
-fn bind_api(http: &Http, inherited: Option<ListenSocket>) -> Result<Listener, Stopped> {
-    let tls = http.tls.as_ref().map(Acceptor::open).transpose();
+fn bind_api(
+    board: &Board,
+    http: &Http,
+    inherited: Option<ListenSocket>,
+) -> Result<Listener, Stopped> {
+    let tls = http
+        .tls
+        .as_ref()
+        .map(|tls| Acceptor::open(board, tls))
+        .transpose();
     let tls = tls.map_err(|error| Stopped::Start(format!("http.tls: {error}")))?;
     let socket = match (inherited, &http.unix_socket) {
         (Some(socket), _) => {
@@ -92,13 +103,17 @@ fn bind(key: &str, address: &Address) -> Result<Bound, Stopped> {
 }
 
 /// Binds `cluster.admin.listen`, if it is set.
-fn bind_remote(config: &AdminAccess, http: &Listener) -> Result<Option<RemoteListener>, Stopped> {
+fn bind_remote(
+    board: &Board,
+    config: &AdminAccess,
+    http: &Listener,
+) -> Result<Option<RemoteListener>, Stopped> {
     let Some(address) = &config.listen else {
         return Ok(None);
     };
     let names = ["cluster.admin.tls", "cluster.admin.tls (client CAs)"];
     let tls = match &config.tls {
-        Some(settings) => Acceptor::open_as(names, settings),
+        Some(settings) => Acceptor::open_as(board, names, settings),
         None => http
             .tls
             .clone()

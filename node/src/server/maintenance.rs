@@ -44,7 +44,7 @@ pub(super) async fn shorten_log(metadata: Metadata, space: Space, directory: Pat
         let previous = std::mem::replace(&mut applied, metadata.status().last_applied_index);
         let is_short = previous == applied && space.is_low_with(&directory, SNAPSHOT_BYTES);
         let result = metadata.shorten_log(SNAPSHOT_TIME, is_short).await;
-        Job::Node("log compaction").record(&result);
+        Job::of_node(metadata.board(), "log compaction").record(&result);
         match result {
             Ok(()) => {}
             Err(roadstead_cluster::Error::Stopped(_)) => return,

@@ -9,13 +9,12 @@ pub(super) mod writes;
 use std::sync::Arc;
 
 use roadstead_cluster::Metadata;
-use roadstead_cluster::conditions::{update_health, update_report};
 use roadstead_proto::rpc::admin::ClusterStatus;
 use roadstead_proto::rpc::peer::{Condition, Service};
 use tokio::time::sleep;
 
 pub(super) use self::backlogs::watch_backlogs;
-use self::probes::Probe;
+use self::probes::{Failure, Probe};
 use self::progress::Progress;
 use self::sickness::{Sickness, forwarding_targets, has_better_peer, service_with, successor};
 use self::writes::Writes;
@@ -54,7 +53,7 @@ impl Monitor {
     /// Reports this node's health now, and returns a task that updates it.
     pub(super) fn start(self, shared: &Arc<Shared>) -> impl Future<Output = ()> + Send + use<> {
         // The first evaluation already depends on it.
-        update_report(|report| report.is_read_only = self.is_read_only);
+        self.guard.metadata().board().facts().report.is_read_only = self.is_read_only;
         let (mut sickness, mut progress) = (Sickness::default(), Progress::default());
         self.update(shared, &mut sickness, &mut progress);
         let shared = Arc::downgrade(shared);
@@ -79,11 +78,13 @@ impl Monitor {
         progress: &mut Progress,
     ) -> Option<u64> {
         let metadata = self.guard.metadata();
-        let (node, is_leader) = (metadata.identity().node, metadata.status().is_leader);
+        let node = metadata.identity().node;
+        let is_leader = metadata.status().is_leader;
         self.observe(shared, progress);
-        conditions::raise_stuck_jobs(is_leader);
+        conditions::expire(metadata.board());
+        conditions::raise_stuck_jobs(metadata.board(), is_leader);
         // An unreadable state stops the node.
-        let cluster = cluster_status(metadata.polled_members().ok()?, node);
+        let cluster = cluster_status(metadata.polled_members().ok()?, metadata);
         let own = service::worst_sickness(&cluster, node);
         let sick_of = sickness.observe(own);
         let is_leaving = shared.is_draining() || shared.traffic.is_withdrawn();
@@ -100,17 +101,17 @@ impl Monitor {
         } else {
             Service::Nothing
         };
-        update_report(|report| {
-            report.set_service(service);
-            report.is_fit = service == Service::Everything;
-            report.is_deferring = shared.traffic.is_deferring();
-            report.accepts_forwarded = shared.traffic.has_tunnels();
-            report.secrets_keys = self.keyring.get().fingerprints();
-        });
+        let mut facts = metadata.board().facts();
+        let report = &mut facts.report;
+        report.set_service(service);
+        report.is_fit = service == Service::Everything;
+        report.is_deferring = shared.traffic.is_deferring();
+        report.accepts_forwarded = shared.traffic.has_tunnels();
+        report.secrets_keys = self.keyring.get().fingerprints();
         let to = successor(&cluster).filter(|_| {
             is_leader && cluster.has_quorum && own.is_some() && sickness.start_handover()
         });
-        conditions::set_current(cluster.conditions);
+        facts.current = cluster.conditions;
         to
     }
 
@@ -131,20 +132,25 @@ impl Monitor {
         let expires = self.tls.as_ref().map(Acceptor::expires);
         let space = shared.registry.space();
         let space_error = space.check().err().map(|error| with_causes(&error));
-        let store_error = self.guard.alarm().or_else(|| self.store.failure());
+        let store_error = self
+            .guard
+            .alarm()
+            .or_else(|| Some(self.store.failure()?.to_string()));
         let store_error = store_error.or_else(|| self.pair.as_ref()?.upload_error());
         let allows_anonymous_writes = shared.guard.allows_anonymous_writes();
         let not_ready = shared.check_in_service().err().map(|it| it.to_string());
-        update_health(|health| {
+        let board = self.guard.metadata().board();
+        {
+            let health = &mut board.facts().health;
             health.not_ready_reason = not_ready.unwrap_or_default();
             health.http_certificate_expires = expires;
             health.space_error = space_error.unwrap_or_default();
             health.store_error = store_error.unwrap_or_default();
             health.allows_anonymous_writes = allows_anonymous_writes;
-        });
+        }
         let mut found = Found::default();
         match self.disk.failure() {
-            Some(failure) if Probe::is_slow(&failure) => {
+            Some(Failure::Slow(_)) => {
                 let cause =
                     format!("fsync on the metadata disk takes more than {FSYNC_TIME_MAX:?}");
                 found.add(&DISK_SLOW, THIS_NODE, cause);
@@ -175,7 +181,7 @@ impl Monitor {
         if let Some(tls) = &self.tls {
             tls.check(&mut found);
         }
-        conditions::raise("monitor", found);
+        conditions::raise(board, "monitor", found);
     }
 
     fn check_log(&self, progress: &mut Progress, found: &mut Found) {
@@ -210,7 +216,7 @@ pub(super) async fn report_failure(metadata: &Metadata, cause: &str) {
     if metadata.statistics().voters > 1 {
         let mut found = Found::default();
         found.add(&NODE_FAILED, THIS_NODE, cause);
-        conditions::raise("failure", found);
+        conditions::raise(metadata.board(), "failure", found);
         sleep(LAST_REPORT_TIME).await;
     }
 }

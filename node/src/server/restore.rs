@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::{Metadata, OpenError, Options, Restore, create_directory};
 use roadstead_proto::rpc::admin::{BackupHead, BackupPiece};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -345,7 +346,7 @@ async fn open_offline(config: &NodeConfig, datadir: &Path) -> Result<Metadata, O
         feature_level_max: bootstrap::feature_level(allowed),
         cluster: None,
     };
-    Box::pin(Metadata::open(&options)).await
+    Box::pin(Metadata::open_on(&Board::default(), &options)).await
 }
 
 /// Returns the absolute path of the data directory, and the sibling staging directory that is

@@ -85,7 +85,7 @@ impl Serving {
         } = environment;
         show_raft(metrics, metadata.clone());
         telemetry::cluster::register(metrics, metadata.clone(), runtime.handle());
-        telemetry::conditions::register(metrics);
+        telemetry::conditions::register(metrics, metadata.board().clone());
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
         let arbiters = Arbiters::new(
             (0..workers)
@@ -187,7 +187,7 @@ impl Serving {
             Repositories::new(metadata.clone(), arbiters.clone()),
             policy,
             space,
-            guard,
+            guard.clone(),
         )
         .with_blob_cache(super::blob_cache::start(environment, &metadata));
         let warmer = crate::content::cache_warming::Warmer(registry.clone());
@@ -201,6 +201,7 @@ impl Serving {
         let scrub = super::diagnostics::start_scrub(
             environment,
             tools.verifier.clone(),
+            guard,
             transfers.clone(),
             cache.clone(),
             replicator.clone(),
@@ -259,6 +260,7 @@ impl Serving {
                 policies,
                 resources: resources.clone(),
                 replicator: replicator.clone(),
+                cache: cache.clone(),
                 importer: Some((importer.clone(), registry)),
                 browser: Some(Arc::clone(&browser)),
                 promoter: Some(Arc::clone(&promoter)),
@@ -286,7 +288,7 @@ impl Serving {
                 .with_remotes(cache, replicator)
                 .with_importer(importer),
         );
-        super::diagnostics::report_exposure(config);
+        super::diagnostics::report_exposure(metadata.board(), config);
         runtime.spawn(monitor.start(&shared));
         let admin = administration.services.for_role(Role::Viewer);
         let is_scanning = config.scanning.secret_file.is_some();

@@ -18,7 +18,7 @@ use roadstead_cluster::unix_ms;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 use tokio::sync::Semaphore;
 
-pub(crate) use self::decision::{Breach, Decision};
+pub(crate) use self::decision::{Admission, Breach, Decision};
 pub(crate) use self::exemptions::Pull;
 use self::limits::SIGHTINGS_IN_FLIGHT_MAX;
 pub(crate) use self::preview::Preview;

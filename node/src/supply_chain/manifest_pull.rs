@@ -7,6 +7,7 @@ use bytes::Bytes;
 use roadstead_proto::{Reference, RepositoryName};
 
 use crate::auth::Principal;
+use crate::base::agent::Agent;
 use crate::base::error::RegistryError;
 use crate::content::registry::{Registry, StoredManifest};
 use crate::supply_chain::gate::{Gate, Pull, PullError};
@@ -16,7 +17,7 @@ pub(crate) struct PullRequest<'a> {
     pub(crate) repository: &'a RepositoryName,
     pub(crate) reference: &'a Reference,
     pub(crate) principal: &'a Principal,
-    pub(crate) user_agent: &'a str,
+    pub(crate) agent: Agent,
     /// Whether `Accept` names several manifest types.
     pub(crate) accepts_several: bool,
     /// The size up to which the body is read, or `None` for a `HEAD` request.
@@ -60,7 +61,7 @@ impl Puller {
             reference,
             digest: &manifest.digest,
             principal: request.principal,
-            user_agent: request.user_agent,
+            agent: request.agent,
             is_head: request.body_max.is_none(),
             accepts_several: request.accepts_several,
         };

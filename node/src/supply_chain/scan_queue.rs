@@ -17,11 +17,13 @@ use roadstead_cluster::{Metadata, scans};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::scans::{ImageScan, Priority, RequestScans, ScanStatus, Summary};
+use serde::Serialize;
 
 pub(crate) use self::jobs::Jobs;
 use self::limits::FAILURES_LISTED;
 pub(crate) use self::secret::read as read_secrets;
 use crate::base::error::{OperationError, with_causes};
+use crate::base::format::word;
 
 /// Moves an image that has no verdict to the front of the queue, because a client waits for it.
 pub(crate) async fn prioritize(metadata: &Metadata, repository: &str, digest: &str) {
@@ -49,7 +51,9 @@ pub(crate) async fn request(
     digest: &str,
 ) -> Result<(), OperationError> {
     let found = describe(metadata, repository, digest).await?;
-    let images = found.into_iter().filter(|it| it.status != NOT_SCANNABLE);
+    let images = found
+        .into_iter()
+        .filter(|it| it.status != word(Stage::NotScannable));
     let request = RequestScans {
         repository: repository.to_string(),
         digests: images.map(|it| it.digest).collect(),
@@ -115,19 +119,36 @@ pub(crate) async fn describe(
     Ok(metadata.read(query).await?)
 }
 
-const NOT_SCANNABLE: &str = "not_scannable";
+/// How far the scan of an image is. An index has the highest stage of its platforms.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Stage {
+    #[default]
+    NotScannable,
+    Scanned,
+    Waiting,
+    Failed,
+}
+
+impl Stage {
+    pub(crate) fn of(state: &State) -> Self {
+        match state {
+            State::NotScannable => Self::NotScannable,
+            State::Scanned(_) => Self::Scanned,
+            State::Waiting => Self::Waiting,
+            State::Failed(_) => Self::Failed,
+        }
+    }
+}
 
 fn describe_one(view: &dyn View, repository: &str, digest: &str) -> Result<ImageScan, Fault> {
     let row = scans::scan(view, repository, digest)?.unwrap_or_default();
-    let mut error = row.error.clone();
-    let (status, summary) = match scans::state(view, repository, digest)? {
-        State::NotScannable => (NOT_SCANNABLE, None),
-        State::Waiting => ("waiting", None),
-        State::Failed(reason) => {
-            error = reason;
-            ("failed", None)
-        }
-        State::Scanned(summary) => ("scanned", Some(summary)),
+    let state = scans::state(view, repository, digest)?;
+    let status = Stage::of(&state);
+    let (summary, error) = match state {
+        State::NotScannable | State::Waiting => (None, row.error.clone()),
+        State::Failed(reason) => (None, reason),
+        State::Scanned(summary) => (Some(summary), row.error.clone()),
     };
     let queue = scans::status(view)?.unwrap_or_default();
     // Nobody should wait for a second scanner that has no worker.
@@ -138,8 +159,8 @@ fn describe_one(view: &dyn View, repository: &str, digest: &str) -> Result<Image
     Ok(ImageScan {
         repository: repository.to_owned(),
         digest: digest.to_owned(),
-        status: status.to_owned(),
-        is_pending: is_queued || status == "waiting" && row.error.is_empty(),
+        status: word(status),
+        is_pending: is_queued || status == Stage::Waiting && row.error.is_empty(),
         is_outdated: scans::is_outdated(&queue, &row),
         error,
         summary: summary.map(|summary| Summary {

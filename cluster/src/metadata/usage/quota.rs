@@ -13,6 +13,55 @@ use crate::metadata::refusal::refuse_quota;
 use crate::metadata::view::{Fault, View, ViewExt};
 use crate::metadata::{keys, read};
 
+/// The bytes under a prefix, as its quota counts them.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Usage {
+    /// What counts toward the quota.
+    pub used: u64,
+    /// Blobs that no manifest references yet.
+    pub pending: u64,
+    /// The manifests themselves.
+    pub manifests: u64,
+    /// The quota. Without one, the limits that derive from it have no meaning.
+    pub limit: Option<u64>,
+}
+
+impl From<PrefixUsage> for Usage {
+    fn from(row: PrefixUsage) -> Self {
+        Self {
+            used: row.size.saturating_sub(row.pending),
+            pending: row.pending,
+            manifests: row.manifest_bytes,
+            limit: row.limit,
+        }
+    }
+}
+
+impl Usage {
+    /// Returns what is left of the quota.
+    pub fn free(&self) -> u64 {
+        self.limit.unwrap_or(0).saturating_sub(self.used)
+    }
+
+    /// Returns the allowance for pending blobs.
+    pub fn pending_limit(&self) -> u64 {
+        self.limit.unwrap_or(0).saturating_mul(PENDING_QUOTA_FACTOR)
+    }
+
+    /// Returns what is left of that allowance.
+    pub fn free_for_pending(&self) -> u64 {
+        self.pending_limit().saturating_sub(self.pending)
+    }
+
+    /// Returns the allowance for manifests.
+    pub fn manifest_limit(&self) -> u64 {
+        let quota = self.limit.unwrap_or(0);
+        let (least, most) = QUOTA_MANIFEST_BYTES;
+        quota.clamp(least, most).max(quota / QUOTA_MANIFEST_DIVISOR)
+    }
+}
+
 /// Returns the prefixes of a repository that have a quota.
 fn limited<'r, V: View + ?Sized>(
     view: &V,
@@ -72,7 +121,7 @@ pub fn image_excess<V: View + ?Sized>(
         .iter()
         .fold(0_u64, |sum, blob| sum.saturating_add(blob.1));
     for (name, row) in limited(view, repository)? {
-        let used = row.size.saturating_sub(row.pending);
+        let used = Usage::from(row).used;
         if total <= row.limit().saturating_sub(used) {
             continue;
         }
@@ -109,12 +158,8 @@ pub fn upload_excess<V: View + ?Sized>(
         return Ok(Some(excess));
     }
     for (name, row) in limited(view, repository)? {
-        if let Some(excess) = excess(
-            name,
-            row.pending,
-            row.limit().saturating_mul(PENDING_QUOTA_FACTOR),
-            size,
-        ) && share_under(view, digest, name)? == Share::None
+        if let Some(excess) = excess(name, row.pending, Usage::from(row).pending_limit(), size)
+            && share_under(view, digest, name)? == Share::None
             && !view.any(&keys::references(repository, digest))?
         {
             let pending_for_ms = Some(row.pending_until_ms.saturating_sub(read::now_ms(view)?));
@@ -139,14 +184,8 @@ pub(in crate::metadata) fn check_upload<V: View + ?Sized>(
 /// Returns the size of the largest new blob that fits, if the repository has a quota.
 pub fn headroom(view: &dyn View, repository: &str) -> Result<Option<u64>, Fault> {
     let free = |(_, row): (_, PrefixUsage)| {
-        let for_images = row
-            .limit()
-            .saturating_sub(row.size.saturating_sub(row.pending));
-        for_images.min(
-            row.limit()
-                .saturating_mul(PENDING_QUOTA_FACTOR)
-                .saturating_sub(row.pending),
-        )
+        let usage = Usage::from(row);
+        usage.free().min(usage.free_for_pending())
     };
     Ok(limited(view, repository)?.into_iter().map(free).min())
 }
@@ -158,10 +197,7 @@ pub(in crate::metadata) fn check_manifest<V: View + ?Sized>(
     size: u64,
 ) -> Result<Option<Response>, Fault> {
     for (name, row) in limited(view, repository)? {
-        let limit = row
-            .limit()
-            .clamp(QUOTA_MANIFEST_BYTES.0, QUOTA_MANIFEST_BYTES.1)
-            .max(row.limit() / QUOTA_MANIFEST_DIVISOR);
+        let limit = Usage::from(row).manifest_limit();
         if let Some(excess) = excess(name, row.manifest_bytes, limit, size)
             && read::feature_level(view)? >= level::QUOTA_ALLOWANCES
         {

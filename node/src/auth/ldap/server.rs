@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ldap3::{
     Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchEntry, SearchOptions,
 };
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::reload::Reloading;
 use roadstead_tls::{ServerVerifier, read_certificates};
 use rustls::ClientConfig;
@@ -35,7 +36,7 @@ pub(super) struct Found {
 }
 
 impl Server {
-    pub(super) fn load(config: &sign_in::Ldap) -> Result<Self, Source> {
+    pub(super) fn load(board: &Board, config: &sign_in::Ldap) -> Result<Self, Source> {
         let verifier = match &config.ca {
             Some(path) => ServerVerifier::only(
                 &read_certificates(path).map_err(|error| format!("{}: {error}", path.display()))?,
@@ -46,7 +47,7 @@ impl Server {
         let bind = match &config.bind {
             Some((dn, password)) => Some((
                 dn.clone(),
-                secret::load("auth.ldap.bindpassword", password)?,
+                secret::load(board, "auth.ldap.bindpassword", password)?,
             )),
             None => None,
         };

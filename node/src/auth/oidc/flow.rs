@@ -8,6 +8,7 @@ use std::sync::Arc;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::reload::Reloading;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -33,12 +34,12 @@ pub(crate) struct Oidc {
 }
 
 impl Oidc {
-    pub(crate) fn load(config: &sign_in::Oidc) -> Result<Self, String> {
+    pub(crate) fn load(board: &Board, config: &sign_in::Oidc) -> Result<Self, String> {
         let named = |error: String| format!("auth.oidc: {error}");
         let client_secret = config
             .client_secret
             .as_ref()
-            .map(|source| secret::load("auth.oidc.clientsecret", source));
+            .map(|source| secret::load(board, "auth.oidc.clientsecret", source));
         Ok(Self {
             display_name: config.display_name.clone(),
             scope: config.scope.clone(),

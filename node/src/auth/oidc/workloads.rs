@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use jsonwebtoken::dangerous::insecure_decode_claims;
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::reload::Reloading;
 use serde_json::Value;
 
@@ -23,11 +24,11 @@ enum KeySource {
 }
 
 impl Workloads {
-    pub(crate) fn load(providers: &[Provider]) -> Result<Self, String> {
+    pub(crate) fn load(board: &Board, providers: &[Provider]) -> Result<Self, String> {
         let mut issuers = Vec::new();
         for provider in providers {
-            let keys =
-                KeySource::load(provider).map_err(|error| format!("auth.workloads: {error}"))?;
+            let keys = KeySource::load(board, provider)
+                .map_err(|error| format!("auth.workloads: {error}"))?;
             issuers.push((provider.clone(), keys));
         }
         Ok(Self(issuers))
@@ -67,11 +68,11 @@ impl Workloads {
 }
 
 impl KeySource {
-    fn load(provider: &Provider) -> Result<Self, String> {
+    fn load(board: &Board, provider: &Provider) -> Result<Self, String> {
         let Some(path) = provider.jwks.clone() else {
             return Ok(Self::Discovery(Box::new(Discovery::new(provider)?)));
         };
-        let keys = Reloading::watch("auth.workloads", vec![path.clone()], move |files| {
+        let keys = Reloading::watch_on(board, "auth.workloads", vec![path.clone()], move |files| {
             let set: Value = serde_json::from_str(&decode(&files[0]))
                 .map_err(|error| format!("{}: invalid JSON: {error}", path.display()))?;
             Keys::parse(&set).map_err(|error| format!("{}: {error}", path.display()))

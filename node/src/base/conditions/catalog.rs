@@ -92,6 +92,9 @@ kinds! {
         "A changed file was refused, and its previous contents stay in effect. An error for \
          `cluster.tls`, with which the node would not rejoin.",
         "correct the file before you restart the node; `roadstead config check` tests it";
+    RELOAD_REQUIRED: "reload_required", "drift", Warning,
+        "A changed setting takes effect only after SIGHUP or a restart.",
+        "send SIGHUP to the node, such as with `systemctl reload roadstead`";
     RESTART_REQUIRED: "restart_required", "drift", Warning,
         "A changed setting takes effect only after a restart.",
         "restart the node when `roadstead cluster ok-to-stop` allows it";
@@ -207,6 +210,10 @@ kinds! {
         "A restore has widened access again, or could not check whether it did.",
         "run `roadstead cluster review-restore`, withdraw what is unwanted, and run it again \
          with `--accept`";
+    ALLOWANCE_FULL: "allowance_full", "blobs", Warning,
+        "Pending blobs or manifests have filled their allowance, so pushes can fail below a quota. \
+         Outside projects, the quota's prefix stands for the project.",
+        "wait until the pending blobs expire, delete images, or raise the quota";
     CREDENTIAL_EXPIRING: "credential_expiring", "access", Warning,
         "A robot or a personal token that is in use expires within 14 days, or has expired in the \
          last 7. The project of a token is `user:NAME`.",

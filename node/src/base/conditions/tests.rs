@@ -143,9 +143,9 @@ fn a_long_list_keeps_its_errors_and_counts_the_rest() {
             .project = number.to_string();
     }
     found.add(&catalog::BLOB_DAMAGED, CLUSTER, "line\nbreak");
-    raise("test", found);
-    let raised = lock(&RAISED)["test"].clone();
-    raise("test", Found::default());
+    let board = Board::default();
+    raise(&board, "test", found);
+    let raised = board.facts().raised["test"].clone();
     assert_eq!(raised[0].cause, "line break");
     assert_eq!(
         raised.last().unwrap().cause,

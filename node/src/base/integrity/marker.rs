@@ -7,10 +7,13 @@
 //! A marker with a higher incarnation is different: it proves that the cluster was restored
 //! elsewhere, so this node serves nothing until it sees its own marker again.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use roadstead_cluster::{Metadata, read};
+use roadstead_proto::Digest;
 use roadstead_proto::rpc::state::Settings;
+use roadstead_storage::ObjectKey;
 use roadstead_storage::{BlobStore, Marker};
 use uuid::Uuid;
 
@@ -24,6 +27,8 @@ pub struct StoreGuard {
     store: Arc<dyn BlobStore>,
     alarm: Arc<Mutex<Alarm>>,
     restored_unix_ms: Arc<OnceLock<u64>>,
+    /// The orphans that are the only intact copy of a blob. Each sweep or verification finds them again.
+    pub(crate) spares: Arc<Mutex<BTreeMap<Digest, ObjectKey>>>,
 }
 
 #[derive(Debug, Default)]
@@ -86,6 +91,7 @@ impl StoreGuard {
             metadata,
             store,
             alarm: Arc::default(),
+            spares: Arc::default(),
             restored_unix_ms: Arc::default(),
         }
     }

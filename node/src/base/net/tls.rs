@@ -8,7 +8,7 @@ mod clients;
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use roadstead_cluster::conditions::set_certificates;
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::reload::Reloading;
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -48,28 +48,39 @@ enum Source {
 
 impl Acceptor {
     /// Loads the certificates. An error names the file and the cause.
-    pub(crate) fn open(settings: &HttpTls) -> Result<Self, String> {
-        Self::open_as([REGISTRY_CERTIFICATE, "http.tls.clientcas"], settings)
+    pub(crate) fn open(board: &Board, settings: &HttpTls) -> Result<Self, String> {
+        Self::open_as(
+            board,
+            [REGISTRY_CERTIFICATE, "http.tls.clientcas"],
+            settings,
+        )
     }
 
     /// Like [`Self::open`], with the names under which reloads of the certificate and of the client
     /// CAs are reported.
-    pub(crate) fn open_as(names: [&'static str; 2], settings: &HttpTls) -> Result<Self, String> {
+    pub(crate) fn open_as(
+        board: &Board,
+        names: [&'static str; 2],
+        settings: &HttpTls,
+    ) -> Result<Self, String> {
         let source = match settings.certificate.clone() {
             CertificateSource::Files { certificate, key } => {
                 let paths = vec![certificate.clone(), key.clone()];
+                let reported = board.clone();
                 let parse = move |files: &[Vec<u8>]| {
                     let parsed = Certificate::parse((&certificate, &files[0]), (&key, &files[1]))?;
-                    report_expiry(names[0], &parsed);
+                    report_expiry(&reported, names[0], &parsed);
                     Ok(parsed)
                 };
-                Source::Files(Reloading::watch(names[0], paths, parse)?)
+                Source::Files(Reloading::watch_on(board, names[0], paths, parse)?)
             }
-            CertificateSource::Acme(acme) => Source::Acme(Arc::new(Issuer::open(acme)?)),
+            CertificateSource::Acme(acme) => Source::Acme(Arc::new(Issuer::open(board, acme)?)),
         };
-        let config = Reloading::watch(names[1], settings.client_cas.clone(), {
-            let (settings, source) = (settings.clone(), source.clone());
-            move |client_cas| server_config(&settings, source.clone(), client_cas)
+        let config = Reloading::watch_on(board, names[1], settings.client_cas.clone(), {
+            let board = board.clone();
+            let settings = settings.clone();
+            let source = source.clone();
+            move |client_cas| server_config(&board, &settings, source.clone(), client_cas)
         })?;
         Ok(Self {
             config,
@@ -136,16 +147,17 @@ impl ResolvesServerCert for Source {
     }
 }
 
-fn report_expiry(setting: &str, certificate: &Certificate) {
+fn report_expiry(board: &Board, setting: &str, certificate: &Certificate) {
     let (leaf, rest) = certificate.key.cert.split_at(1);
-    set_certificates(&format!("an intermediate in `{setting}`"), true, rest);
+    board.set_certificates(&format!("an intermediate in `{setting}`"), true, rest);
     // A node's health has a field for the registry's certificate, which also covers ACME.
     if setting != REGISTRY_CERTIFICATE {
-        set_certificates(&format!("the certificate in `{setting}`"), true, leaf);
+        board.set_certificates(&format!("the certificate in `{setting}`"), true, leaf);
     }
 }
 
 fn server_config(
+    board: &Board,
     settings: &HttpTls,
     source: Source,
     client_cas: &[Vec<u8>],
@@ -157,7 +169,7 @@ fn server_config(
     let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
-        .with_client_cert_verifier(clients::verifier(settings, client_cas)?)
+        .with_client_cert_verifier(clients::verifier(board, settings, client_cas)?)
         .with_cert_resolver(Arc::new(source));
     if !client_cas.is_empty() {
         // A resumed session is not verified again and could outlive the client's certificate.
@@ -216,7 +228,7 @@ mod tests {
             let config = NodeConfig::load(None, variables.into_iter())
                 .unwrap()
                 .config;
-            let acceptor = Acceptor::open(&config.http.tls.unwrap()).unwrap();
+            let acceptor = Acceptor::open(&Board::default(), &config.http.tls.unwrap()).unwrap();
             let (near, far) = tokio::io::duplex(64 * 1024);
             let (accepted, _client) = tokio::join!(
                 acceptor.accept(near, &[]),

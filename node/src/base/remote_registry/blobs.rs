@@ -172,7 +172,7 @@ impl Transfer {
         loop {
             let chunk = match timeout(RESPONSE_TIMEOUT, self.response.chunk()).await {
                 Ok(chunk) => chunk.map_err(Error::from),
-                Err(_) => Err(Error::timeout()),
+                Err(_) => Err(Error::Timeout),
             };
             let mut data = match chunk {
                 Ok(Some(data)) => data,

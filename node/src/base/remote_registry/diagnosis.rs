@@ -1,29 +1,14 @@
 //! Tests each step of a pull from a registry, for `roadstead upstream test`. Writes nothing.
 
 use reqwest::StatusCode;
+use roadstead_proto::digest_tag::is_attachment_tag;
+use roadstead_proto::rpc::replication::TestStep as Step;
+use roadstead_proto::rpc::replication::test_step::Verdict;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use super::auth::Scheme;
 use super::response::{is_denial, printable, successful};
 use super::{Client, Document, Error};
-
-/// The result of one step.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    Ok,
-    Skipped,
-    /// Roadstead works without it.
-    Warning,
-    Failed,
-}
-
-pub(crate) struct Step {
-    pub(crate) name: &'static str,
-    pub(crate) verdict: Verdict,
-    pub(crate) detail: String,
-    /// What to change. Empty if the step succeeded.
-    pub(crate) advice: &'static str,
-}
 
 /// What to test at a registry.
 pub(crate) struct Subject<'a> {
@@ -31,29 +16,27 @@ pub(crate) struct Subject<'a> {
     pub(crate) repository: Option<RepositoryName>,
     /// If absent, the first tag.
     pub(crate) reference: Option<Reference>,
-    pub(crate) selects: &'a dyn Fn(&str) -> bool,
+    pub(crate) selects: &'a (dyn Fn(&str) -> bool + Sync),
     pub(crate) needs_catalog: bool,
     /// The target of a push rule, where the image may not exist yet.
     pub(crate) is_target: bool,
 }
 
-impl Step {
-    fn new(name: &'static str, verdict: Verdict, detail: &str, advice: &'static str) -> Self {
-        Self {
-            name,
-            verdict,
-            detail: printable(detail),
-            advice,
-        }
+fn outcome(name: &str, verdict: Verdict, detail: &str, advice: &str) -> Step {
+    Step {
+        name: name.to_owned(),
+        verdict: verdict.into(),
+        detail: printable(detail),
+        advice: advice.to_owned(),
     }
+}
 
-    fn ok(name: &'static str, detail: &str) -> Self {
-        Self::new(name, Verdict::Ok, detail, "")
-    }
+fn success(name: &str, detail: &str) -> Step {
+    outcome(name, Verdict::Ok, detail, "")
+}
 
-    fn failed(name: &'static str, error: &Error) -> Self {
-        Self::new(name, Verdict::Failed, &error.to_string(), advice(error))
-    }
+fn failure(name: &str, error: &Error) -> Step {
+    outcome(name, Verdict::Failed, &error.to_string(), advice(error))
 }
 
 fn advice(error: &Error) -> &'static str {
@@ -62,7 +45,9 @@ fn advice(error: &Error) -> &'static str {
             "set `ca` to the certificate's issuer (for a resource, add it to the system's trust \
              store on every node and restart), and use a host name that the certificate lists"
         }
-        Error::Network(_) => "check the URL's scheme, host and port, the firewall and HTTPS_PROXY",
+        Error::Network(_) | Error::Timeout => {
+            "check the URL's scheme, host and port, the firewall and HTTPS_PROXY"
+        }
         Error::Throttled(_) => "wait, or use an account with a higher rate limit",
         Error::Login(reason) if reason.contains("trustedrealms") => {
             "add the token server to `trustedrealms` if it may receive the credentials"
@@ -87,41 +72,41 @@ impl Client {
     async fn run_steps(&self, subject: Subject<'_>, steps: &mut Vec<Step>) -> Result<(), Step> {
         self.check_connection(steps).await?;
         let login = self.check_token().await;
-        steps.push(login.map_err(|error| Step::failed("token", &error))?);
+        steps.push(login.map_err(|error| failure("token", &error))?);
         let (step, listed) = self.check_catalog(&subject).await;
         steps.push(step);
         let Some(name) = subject.repository.or(listed) else {
             let (detail, advice) = ("no repository is known", "name an image with --image");
-            return Err(Step::new("manifest", Verdict::Skipped, detail, advice));
+            return Err(outcome("manifest", Verdict::Skipped, detail, advice));
         };
         let document = match self.check_manifest(&name, subject.reference).await {
             Ok(document) => document,
             Err(error) if subject.is_target && (error.is_not_found() || error.is_denied()) => {
                 let (detail, advice) = (format!("{name}: {error}"), advice(&error));
-                return Err(Step::new("manifest", Verdict::Warning, &detail, advice));
+                return Err(outcome("manifest", Verdict::Warning, &detail, advice));
             }
-            Err(error) => return Err(Step::failed("manifest", &error)),
+            Err(error) => return Err(failure("manifest", &error)),
         };
-        steps.push(Step::ok("manifest", &format!("{name}@{}", document.digest)));
+        steps.push(success("manifest", &format!("{name}@{}", document.digest)));
         let step = self.check_referrers(&name, &document.digest).await;
-        steps.push(step.unwrap_or_else(|error| Step::failed("referrers", &error)));
+        steps.push(step.unwrap_or_else(|error| failure("referrers", &error)));
         Ok(())
     }
 
     async fn check_connection(&self, steps: &mut Vec<Step>) -> Result<(), Step> {
         let response = self.ping(None).await;
-        let response = response.map_err(|error| Step::failed("tls", &error))?;
+        let response = response.map_err(|error| failure("tls", &error))?;
         steps.push(if self.base.scheme() == "https" {
-            Step::ok("tls", "the certificate is trusted")
+            success("tls", "the certificate is trusted")
         } else {
             let (detail, advice) = ("connected without TLS", "use an https URL if there is one");
-            Step::new("tls", Verdict::Warning, detail, advice)
+            outcome("tls", Verdict::Warning, detail, advice)
         });
-        let failed = |error| Step::failed("challenge", &error);
+        let failed = |error| failure("challenge", &error);
         if response.url().origin() != self.base.origin() {
             let origin = response.url().origin().ascii_serialization();
             let detail = format!("redirected to {origin}, which receives no credentials");
-            steps.push(Step::ok("challenge", &detail));
+            steps.push(success("challenge", &detail));
             return Ok(());
         } else if response.status() == StatusCode::UNAUTHORIZED {
             let discovered = self.authorizer.discovered(response.headers());
@@ -137,12 +122,12 @@ impl Client {
                 format!("Bearer, from {}", realm.origin().ascii_serialization())
             }
         };
-        steps.push(Step::ok("challenge", &detail));
+        steps.push(success("challenge", &detail));
         Ok(())
     }
 
     async fn check_token(&self) -> Result<Step, Error> {
-        let skipped = |detail| Ok(Step::new("token", Verdict::Skipped, detail, ""));
+        let skipped = |detail| Ok(outcome("token", Verdict::Skipped, detail, ""));
         match self.authorizer.scheme() {
             Scheme::Unknown | Scheme::Open => return skipped("/v2/ needs no credentials"),
             Scheme::Bearer(_) if !self.authorizer.has_login() => {
@@ -157,7 +142,7 @@ impl Client {
                 }
             }
         }
-        Ok(Step::ok("token", "the credentials are accepted"))
+        Ok(success("token", "the credentials are accepted"))
     }
 
     /// Also returns the first selected repository.
@@ -173,8 +158,8 @@ impl Client {
             Err(error) => (error.to_string(), None),
         };
         let step = match first {
-            Some(_) => Step::ok("catalog", &detail),
-            None if subject.needs_catalog => Step::new(
+            Some(_) => success("catalog", &detail),
+            None if subject.needs_catalog => outcome(
                 "catalog",
                 Verdict::Failed,
                 &detail,
@@ -182,7 +167,7 @@ impl Client {
             ),
             None => {
                 let detail = format!("not needed; {detail}");
-                Step::new("catalog", Verdict::Skipped, &detail, "")
+                outcome("catalog", Verdict::Skipped, &detail, "")
             }
         };
         (step, first)
@@ -199,7 +184,7 @@ impl Client {
                 let tags = self.tags(name).await?;
                 let tag = tags
                     .into_iter()
-                    .find(|it| !it.as_str().starts_with("sha256-"));
+                    .find(|tag| !is_attachment_tag(tag.as_str()));
                 Reference::Tag(tag.ok_or_else(|| Error::Status {
                     status: StatusCode::NOT_FOUND,
                     detail: ": the repository has no tags".to_owned(),
@@ -218,6 +203,6 @@ impl Client {
                 format!("{found} from the fallback tag; the referrers API is not available")
             }
         };
-        Ok(Step::ok("referrers", &detail))
+        Ok(success("referrers", &detail))
     }
 }

@@ -44,6 +44,14 @@ impl Head {
     }
 }
 
+/// What a manifest declares about a blob.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Blob {
+    /// 0 may also mean unknown.
+    pub(crate) size: u64,
+    pub(crate) is_optional: bool,
+}
+
 /// A valid manifest and its exact bytes.
 #[derive(Debug)]
 pub(crate) struct Document {
@@ -66,22 +74,20 @@ impl Document {
         })
     }
 
-    /// The same image manifest with other layers.
-    pub(crate) fn with_layers(&self, layers: Vec<Value>) -> Result<Self, Error> {
-        let mut fields: Value = serde_json::from_slice(&self.body).map_err(Error::invalid)?;
-        fields["layers"] = layers.into();
-        let media_type = Some(&self.manifest.media_type);
-        Self::parse(fields.to_string().into(), Algorithm::Sha256, media_type)
+    /// Returns the manifests that an index lists.
+    pub(crate) fn children(&self) -> impl Iterator<Item = &Digest> {
+        let contents = self.manifest.requirements().into_iter();
+        contents.filter_map(|content| content.is_manifest.then_some(content.digest))
     }
 
-    /// The same image manifest with other content in its config.
-    pub(crate) fn with_config(&self, digest: &Digest, size: usize) -> Result<Self, Error> {
-        let mut fields: Value = serde_json::from_slice(&self.body).map_err(Error::invalid)?;
-        let config_type = fields["config"]["mediaType"].take();
-        fields["config"] =
-            json!({ "mediaType": config_type, "digest": digest.as_str(), "size": size });
-        let media_type = Some(&self.manifest.media_type);
-        Self::parse(fields.to_string().into(), Algorithm::Sha256, media_type)
+    /// Returns the config and the layers.
+    pub(crate) fn blobs(&self) -> impl Iterator<Item = (&Digest, Blob)> {
+        let contents = self.manifest.requirements().into_iter();
+        let sized = contents.zip(declared_sizes(&self.manifest));
+        sized.filter_map(|(content, (digest, size))| {
+            let is_optional = content.is_optional;
+            (!content.is_manifest).then_some((digest, Blob { size, is_optional }))
+        })
     }
 
     /// An OCI index with the given fields.

@@ -2,36 +2,14 @@
 
 use reqwest::Method;
 use roadstead_cluster::scans;
+use roadstead_proto::digest_tag::{referrers_subject, referrers_tag};
 use roadstead_proto::{Descriptor, Digest, Reference, RepositoryName, Tag};
 use serde_json::{Value, json};
 
 use super::{Client, Document, Error, Head, optional};
 
-const COSIGN_SUFFIXES: [&str; 3] = ["sig", "att", "sbom"];
-
-/// The tags under which cosign stores signatures, attestations and SBOMs.
-pub(crate) fn cosign_tags(subject: &Digest) -> Vec<Tag> {
-    let tag = |suffix| {
-        format!("{}-{}.{suffix}", subject.algorithm(), subject.hex())
-            .parse()
-            .ok()
-    };
-    COSIGN_SUFFIXES.into_iter().filter_map(tag).collect()
-}
-
-/// The manifest that one of cosign's tags belongs to.
-pub(crate) fn cosign_subject(tag: &str) -> Option<Digest> {
-    let (stem, suffix) = tag.split_once('.')?;
-    fallback_subject(stem).filter(|_| COSIGN_SUFFIXES.contains(&suffix))
-}
-
-/// The manifest whose referrers a fallback tag lists.
-fn fallback_subject(tag: &str) -> Option<Digest> {
-    tag.replacen('-', ":", 1).parse().ok()
-}
-
 fn fallback_tag(subject: &Digest) -> Result<Reference, Error> {
-    format!("{}-{:.64}", subject.algorithm(), subject.hex())
+    referrers_tag(subject.as_str())
         .parse()
         .map_err(Error::invalid)
 }
@@ -40,7 +18,7 @@ impl Head {
     /// Whether `tag` lists referrers. Some tools use the same form to tag an image by its digest.
     pub(crate) fn is_fallback_index(&self, tag: &Tag) -> bool {
         !self.is_image
-            && fallback_subject(tag.as_str()).is_some_and(|subject| subject != self.digest)
+            && referrers_subject(tag.as_str()).is_some_and(|subject| subject != self.digest)
     }
 }
 

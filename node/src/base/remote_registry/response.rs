@@ -40,7 +40,7 @@ pub(super) async fn body(mut response: Response, bytes_max: usize) -> Result<Byt
     };
     timeout(RESPONSE_TIMEOUT, read)
         .await
-        .map_err(|_| Error::timeout())?
+        .map_err(|_| Error::Timeout)?
 }
 
 /// Converts an unsuccessful response to an error.

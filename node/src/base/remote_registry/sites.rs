@@ -2,25 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How the user agent of replication begins. Its reads are not pulls.
-pub(crate) const AGENT: &str = "roadstead-replication";
-
-/// The user agent of an import from Harbor. It is treated like replication, except that rules forward
-/// its deletions.
-pub(crate) const IMPORT_AGENT: &str = "roadstead-replication-import";
-
-/// Returns whether a user agent is that of a replication rule.
-pub(crate) fn is_rule(agent: &str) -> bool {
-    agent.starts_with(AGENT) && !agent.starts_with(IMPORT_AGENT)
-}
-
-/// How the user agent of `roadstead bundle` begins. It reads like replication, but the pull gate
-/// decides each of its `GET` requests as for any client.
-pub(crate) const BUNDLE_AGENT: &str = "roadstead-bundle";
-
-/// The user agent with which `image copy` reads its source.
-pub(crate) const COPY_AGENT: &str = "roadstead-copy";
-
 /// The time that resolves conflicts over a tag, in Unix milliseconds. Roadstead returns this header
 /// from a `HEAD` that has it, and ignores a `PUT` whose value is older than that of the tag.
 pub(crate) const TAG_TIME: &str = "roadstead-tag-time";

@@ -81,7 +81,8 @@ impl Client {
                 // Repeating a wrong password can lock the account.
                 Error::Login(_) => true,
                 Error::Throttled(pause) => *pause > PAUSE_AWAITED,
-                error => !error.is_transient() || error.is_timeout(),
+                Error::Timeout => true,
+                error => !error.is_transient(),
             };
             if is_final || retries == RETRIES {
                 return Err(error);
@@ -101,7 +102,7 @@ impl Client {
         }
         let attempt = timeout(limit, Box::pin(self.authenticated(call))).await;
         attempt
-            .map_err(|_| Error::timeout())?
+            .map_err(|_| Error::Timeout)?
             .inspect_err(|error| self.note_pause(call, error))
     }
 
@@ -113,7 +114,7 @@ impl Client {
         let call = self.call_with_scope(Method::GET, "", String::new());
         let response = Box::pin(self.redirected(&call, authorization));
         let response = timeout(RESPONSE_TIMEOUT, response).await;
-        response.map_err(|_| Error::timeout())?
+        response.map_err(|_| Error::Timeout)?
     }
 
     /// Whether the registry responds to `/v2/`. Sends no credentials.

@@ -127,7 +127,7 @@ impl Client {
         let stalled = async { while timeout(UPLOAD_TIMEOUT, progress.notified()).await.is_ok() {} };
         let result = tokio::select! {
             result = sent => result.inspect_err(|error| self.note_pause(&call, error)),
-            () = stalled => Err(Error::timeout()),
+            () = stalled => Err(Error::Timeout),
         };
         match result {
             Err(error) if error.is_expiry() => Err(Error::Network(error.to_string())),

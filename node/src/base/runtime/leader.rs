@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use roadstead_cluster::Metadata;
+use roadstead_cluster::conditions::Board;
 use roadstead_storage::Backoff;
 use tokio::time::sleep;
 
@@ -24,8 +25,8 @@ pub(crate) trait LeaderWorker: Send + 'static {
     /// Longest delay before a failed step is retried.
     const RETRY_MAX: Duration = Duration::from_secs(5);
 
-    /// Where failures are reported. `None` for a worker whose status has its own condition.
-    const JOB: Option<Job> = Some(Job::Leader(Self::NAME));
+    /// Whether the status of the worker has its own condition, so that it is not reported as a job.
+    const HAS_OWN_CONDITION: bool = false;
 
     /// Whether a step can take hours, so that its duration does not show that it hangs.
     const HAS_LONG_STEPS: bool = false;
@@ -45,15 +46,16 @@ pub(crate) async fn run(metadata: Metadata, worker: impl LeaderWorker) {
         metadata.leading().await.ok()?;
         Some(metadata.status().term)
     };
-    drive(leading, worker).await;
+    drive(metadata.board(), leading, worker).await;
 }
 
 /// Runs the steps of `worker`, with back-off after failures. `leading` waits for leadership and
 /// returns the term, or `None` when Raft has stopped.
-async fn drive<W: LeaderWorker, F>(mut leading: impl FnMut() -> F, mut worker: W)
+async fn drive<W: LeaderWorker, F>(board: &Board, mut leading: impl FnMut() -> F, mut worker: W)
 where
     F: Future<Output = Option<u64>>,
 {
+    let job = (!W::HAS_OWN_CONDITION).then(|| Job::of_leader(board, W::NAME));
     let mut last_term = None;
     let backoff = Backoff::new(RETRY_MIN, W::RETRY_MAX);
     let mut failures = 0_u32;
@@ -61,11 +63,11 @@ where
         if last_term.replace(term) != Some(term) {
             worker.elected();
         }
-        if let Some(job) = W::JOB.filter(|_| !W::HAS_LONG_STEPS) {
+        if let Some(job) = job.as_ref().filter(|_| !W::HAS_LONG_STEPS) {
             job.started();
         }
         let result = worker.step().await.map_err(|error| with_causes(&*error));
-        if let Some(job) = W::JOB {
+        if let Some(job) = &job {
             job.record(&result);
         }
         let pause = match result {
@@ -135,7 +137,7 @@ mod tests {
             calls: Arc::clone(&calls),
         };
         let mut terms = [1, 1, 1, 1, 3, 3].into_iter();
-        drive(|| ready(terms.next()), worker).await;
+        drive(&Board::default(), || ready(terms.next()), worker).await;
         let calls = calls.lock().unwrap();
         assert_eq!([&calls[0], &calls[5]], ["elected"; 2]);
         let times = Vec::from_iter(calls.iter().filter_map(|call| call.parse::<u64>().ok()));

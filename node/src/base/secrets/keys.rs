@@ -8,6 +8,7 @@ use std::sync::Arc;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::{hmac, rand};
 use data_encoding::HEXLOWER;
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::reload::Reloading;
 
 use crate::config::{NodeConfig, text};
@@ -111,14 +112,14 @@ impl Keys {
 pub(crate) struct Keyring(Reloading<Keys>);
 
 impl Keyring {
-    pub(crate) fn load(config: &NodeConfig) -> Result<Self, String> {
+    pub(crate) fn load(board: &Board, config: &NodeConfig) -> Result<Self, String> {
         let paths = Vec::from_iter(config.secrets.key_file.clone());
         let name = paths.first().map(|it| it.display().to_string());
         let parse = move |contents: &[Vec<u8>]| match name.as_ref().zip(contents.first()) {
             Some((name, contents)) => Keys::parse(contents).map_err(|it| format!("{name}: {it}")),
             None => Ok(Keys::default()),
         };
-        let keys = Reloading::watch("secrets.keyfile", paths, parse);
+        let keys = Reloading::watch_on(board, "secrets.keyfile", paths, parse);
         keys.map(Self)
             .map_err(|error| format!("secrets.keyfile: {error}"))
     }

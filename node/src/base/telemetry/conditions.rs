@@ -4,14 +4,15 @@ use std::fmt;
 
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
+use roadstead_cluster::conditions::Board;
 use roadstead_proto::rpc::peer::Condition;
 
 use super::metrics::{Metrics, Scrape};
-use crate::base::conditions::{self, CLUSTER, severity};
+use crate::base::conditions::{CLUSTER, severity};
 
-pub(crate) fn register(metrics: &Metrics) {
-    metrics.set_source("conditions", |scrape| {
-        encode(scrape, &conditions::current())
+pub(crate) fn register(metrics: &Metrics, board: Board) {
+    metrics.set_source("conditions", move |scrape| {
+        encode(scrape, &board.facts().current)
     });
 }
 

@@ -17,6 +17,7 @@ use super::{collected_text, progress_json, run_table};
 use crate::cli::format::{age, count, size, time};
 use crate::cli::remote::{CliError, Node, Output, print, print_event};
 use crate::cli::{progress, write_line};
+use crate::maintenance::space::Space;
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -137,6 +138,12 @@ async fn follow(
     }
 }
 
+pub(super) async fn pending(node: &Node) -> Result<PendingGarbage, Status> {
+    let mut client = SpaceClient::new(node.channel.clone());
+    let response = client.get_pending_garbage(GetPendingGarbageRequest::default());
+    response.await.map(Response::into_inner)
+}
+
 async fn report(
     node: &Node,
     last: &CollectionProgress,
@@ -144,10 +151,7 @@ async fn report(
     is_dry: bool,
 ) -> Result<(), CliError> {
     // The run has succeeded even if this fails, as it does on a node of an older release.
-    let pending = SpaceClient::new(node.channel.clone())
-        .get_pending_garbage(GetPendingGarbageRequest {})
-        .await;
-    let pending = pending.map(Response::into_inner);
+    let pending = pending(node).await;
     if output == Output::Json {
         let mut event = progress_json(last);
         event["waiting"] = pending.as_ref().map_or(Value::Null, pending_json);
@@ -175,50 +179,13 @@ fn pending_json(pending: &PendingGarbage) -> Value {
 }
 
 fn pending_text(pending: &PendingGarbage) -> String {
-    let [held, delayed, uploads, trash] = [
-        pending.held,
-        pending.delayed,
-        pending.uploads,
-        pending.trash,
-    ]
-    .map(Option::unwrap_or_default);
-    let mut lines = vec![format!(
-        "Waiting to be freed: {}",
-        size(held.bytes + delayed.bytes + uploads.bytes + trash.bytes)
-    )];
-    for (group, noun, reason) in [
-        (
-            held,
-            "unreferenced blob",
-            "held for pushes that may reuse them (gc.grace)",
-        ),
-        (trash, "blob", "kept for the trash (gc.trash)"),
-        (
-            delayed,
-            "deleted object",
-            "kept for pulls and restores (gc.readingdelay, gc.backupretention)",
-        ),
-        (
-            uploads,
-            "unfinished upload",
-            "kept for resuming (see `roadstead upload list`)",
-        ),
-    ] {
-        let until = match group.due_in_ms {
-            _ if group.objects == 0 => continue,
-            Some(0) => "due now".to_owned(),
-            Some(left_ms) => format!(
-                "until {} ({})",
-                time(unix_ms().saturating_add(left_ms)),
-                age(left_ms)
-            ),
-            None => "with no expiry".to_owned(),
-        };
-        lines.push(format!(
-            "  {} in {}, {reason}, {until}",
-            size(group.bytes),
-            count(group.objects, noun)
-        ));
+    let space = Space::of(pending);
+    let total = size(space.waiting_bytes());
+    let mut lines = vec![format!("Waiting to be freed: {total}")];
+    for category in &space.waiting {
+        let bytes = size(category.sum.bytes);
+        let contents = category.contents();
+        lines.push(format!("  {bytes} in {contents}, {}", category.end()));
     }
     if pending.untagged_manifests > 0 {
         let manifests = count(pending.untagged_manifests, "untagged manifest");
@@ -226,7 +193,8 @@ fn pending_text(pending: &PendingGarbage) -> String {
             "  not counted: the blobs of {manifests} (gc.untagged, `--delete-untagged`)"
         ));
     }
-    if held.objects + delayed.objects + trash.objects > 0 {
+    let forced = [pending.held, pending.delayed, pending.trash];
+    if forced.iter().flatten().any(|sum| sum.objects > 0) {
         lines.push(
             "To free space in the store now, run `roadstead gc run --older-than 0s`. It destroys \
              the trash and the blobs that older backups need."

@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep};
 use super::findings::{Findings, Kind};
 use super::here;
 use super::target::Target;
+use crate::base::agent::IMPORT_AGENT;
 use crate::base::format::{age, count};
-use crate::base::remote_registry::sites::IMPORT_AGENT;
 use crate::base::remote_registry::{self, Client, optional};
 use crate::cli::registry::Location;
 use crate::cli::remote::{CliError, Node, Options, Output, print_either};
@@ -33,7 +33,7 @@ use crate::exchange::harbor::limits::{
     PROGRESS_INTERVAL, RETRIES,
 };
 use crate::exchange::harbor::source::{self, Source};
-use crate::exchange::replication::copier::{self, Conflict, Copier, Error, Outcome, Pair};
+use crate::exchange::replication::copier::{Conflict, Copier, Error, Outcome, Pair};
 use crate::manage::descriptions::normalize;
 
 /// What the command line asks for.
@@ -98,16 +98,10 @@ pub(super) async fn run(
                 .await?,
         )
     };
-    let writer = client.as_ref().map(|client| {
-        let options = copier::Options {
-            conflict: Conflict::KeepPushed,
-            ..copier::Options::default()
-        };
-        Writer {
-            client,
-            anonymous: client.anonymous(),
-            copier: Copier::new(&source, client, options),
-        }
+    let writer = client.as_ref().map(|client| Writer {
+        client,
+        anonymous: client.anonymous(),
+        copier: Copier::new(&source, client, Conflict::KeepPushed),
     });
     let projects = harbor.projects().await?;
     let deleted_projects = here::deleted_projects(&here, harbor, &projects).await?;

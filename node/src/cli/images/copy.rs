@@ -41,9 +41,7 @@ pub(super) async fn run(
     {
         table.field("not in source", digest.as_str().unwrap_or_default());
     }
-    if let Some(platform) = document["stopped_platform"].as_str() {
-        table.field("platform", platform);
-    }
+
     for (name, value) in super::pull_fields(&document["pull"]) {
         table.field(name, value);
     }

@@ -157,7 +157,7 @@ impl Cache {
     }
 
     pub(super) fn report_success(&self) {
-        Self::JOB.succeeded();
+        self.job.succeeded();
         self.is_failing.store(false, Ordering::Relaxed);
     }
 

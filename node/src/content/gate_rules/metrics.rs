@@ -2,12 +2,14 @@
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
+use serde::Serialize;
 
 use super::Check;
 use crate::base::telemetry::Metrics;
 
 /// The result of one check for a request. Of several rules, the greatest counts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum Outcome {
     Passed,
     Attachment,
@@ -26,12 +28,6 @@ const RESULTS: [&str; 6] = [
     "waiting",
     "denied",
 ];
-
-impl Outcome {
-    pub(crate) fn as_str(self) -> &'static str {
-        RESULTS[self as usize]
-    }
-}
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Counters {

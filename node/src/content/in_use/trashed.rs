@@ -163,6 +163,7 @@ pub(crate) async fn watch(metadata: Metadata, access: Option<WriteAccess>) {
             if searched != state {
                 let (_, kept) = rescue(&metadata, access).await?;
                 conditions::raise(
+                    metadata.board(),
                     NAME,
                     describe(&kept, metadata.feature_level()?, &*metadata.resources()?),
                 );
@@ -171,7 +172,7 @@ pub(crate) async fn watch(metadata: Metadata, access: Option<WriteAccess>) {
             Ok::<_, Source>(())
         };
         let result = Box::pin(searching).await;
-        conditions::Job::Leader(NAME).record(&result);
+        conditions::Job::of_leader(metadata.board(), NAME).record(&result);
         // A slow attempt may have waited for a quorum, rather than worked.
         let took = started.elapsed().min(if result.is_ok() {
             SEARCH_INTERVAL
@@ -180,7 +181,7 @@ pub(crate) async fn watch(metadata: Metadata, access: Option<WriteAccess>) {
         });
         next_poll(SEARCH_INTERVAL.max(took * SEARCH_PAUSE_FACTOR)).await;
         if !metadata.status().is_leader {
-            conditions::raise(NAME, Found::default());
+            conditions::raise(metadata.board(), NAME, Found::default());
             searched = None;
         }
     }

@@ -11,6 +11,7 @@ use roadstead_proto::{Algorithm, Digest, Manifest, MediaType, Reference, Reposit
 
 use super::{Policy, Push, Registry, found_or, outage};
 use crate::base::error::RegistryError;
+use crate::base::remote_registry::Document;
 use crate::base::remote_registry::sites::TagTimes;
 
 /// A manifest as it was pushed.
@@ -30,6 +31,17 @@ pub struct StoredManifest {
     read_at_ms: Option<u64>,
     /// Whether it was read from local state without quorum, in which case a tag may be stale.
     pub is_local: bool,
+}
+
+impl StoredManifest {
+    pub(crate) fn parse(self) -> Result<Document, RegistryError> {
+        let manifest = Manifest::parse(&self.body, self.media_type.parse().ok().as_ref())?;
+        Ok(Document {
+            digest: self.digest.parse()?,
+            body: self.body,
+            manifest: Box::new(manifest),
+        })
+    }
 }
 
 /// The result of a manifest push.

@@ -72,7 +72,7 @@ impl Pulls {
         loop {
             next_poll(PULLS_FLUSH_INTERVAL).await;
             let result = self.flush(&metadata).await;
-            Job::Node("pull times").record(&result);
+            Job::of_node(metadata.board(), "pull times").record(&result);
             match result {
                 Ok(()) => {}
                 Err(Error::Stopped(_) | Error::Removed(_)) => return,

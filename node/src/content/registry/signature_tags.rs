@@ -6,26 +6,10 @@
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{expect_outcome, policy, read};
 use roadstead_proto::rpc::metadata::PutManifest;
-use serde_json::Value;
 
 use super::Registry;
 use crate::base::error::RegistryError;
-
-pub(crate) fn layers(body: &[u8]) -> Vec<Value> {
-    match serde_json::from_slice::<Value>(body)
-        .unwrap_or_default()
-        .get_mut("layers")
-        .map(Value::take)
-    {
-        Some(Value::Array(layers)) => layers,
-        _ => Vec::new(),
-    }
-}
-
-/// Returns what identifies a signature. Tools differ in the other fields that they write back.
-pub(crate) fn signature(layer: &Value) -> String {
-    format!("{} {}", layer["digest"], layer["annotations"])
-}
+use crate::base::image::Signatures;
 
 impl Registry {
     pub(super) async fn check_signatures_kept(
@@ -45,15 +29,10 @@ impl Registry {
                 )))
             };
             let protected = self.metadata.read(protected).await;
-            if let Some((refusal, former)) = protected.map_err(RegistryError::metadata)? {
-                let kept: std::collections::HashSet<_> =
-                    layers(&put.body).iter().map(signature).collect();
-                if !layers(&former)
-                    .iter()
-                    .all(|layer| kept.contains(&signature(layer)))
-                {
-                    return Ok(expect_outcome(refusal)?);
-                }
+            if let Some((refusal, former)) = protected.map_err(RegistryError::metadata)?
+                && !Signatures::of(&put.body).includes(&Signatures::of(&former))
+            {
+                return Ok(expect_outcome(refusal)?);
             }
         }
         Ok(())

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::contents::{self, CONTENTS, Contents, Entry, Holders, SIGNATURE, add_holder};
 use super::files::blob_path;
-use super::images::{self, Blob, Manifests};
+use super::images::{self, Manifests};
 use super::index::{self, INDEX};
 use super::limits::{
     CHUNKS_QUEUED, CONTENTS_BYTES_MAX, ENTRIES_MAX, FILES_MAX, INDEX_BYTES_MAX, LOOKUPS_MAX,
@@ -21,6 +21,7 @@ use super::limits::{
 use super::output::{Output, too_many_parts};
 use super::selection::{NO_MATCH, select};
 use super::{Destination, Error, Inventory, Row, Selector, Signer, Status, source, unthrottled};
+use crate::base::remote_registry::Blob;
 use crate::base::remote_registry::{Client, declared_sizes};
 
 const NOT_STORED: &str = "the registry has no intact copy";
@@ -68,7 +69,7 @@ struct Image {
 impl Image {
     fn blobs<'a>(&'a self, all: &'a Manifests) -> impl Iterator<Item = (&'a Digest, Blob)> {
         let documents = self.manifests.iter().filter_map(|it| all.get(it));
-        documents.flat_map(|it| images::blobs(it))
+        documents.flat_map(|it| it.blobs())
     }
 }
 

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use futures::{StreamExt, TryStreamExt, stream};
+use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::{Digest, RepositoryName};
 use tokio::sync::OnceCell;
 
-use super::images::{Image, Manifests, children};
+use super::images::{Image, Manifests};
 use super::limits::LOOKUPS_MAX;
 use super::{Error, printable, unthrottled};
 use crate::base::remote_registry::sites::Question;
-use crate::base::remote_registry::{Client, cosign_subject, declared_sizes};
+use crate::base::remote_registry::{Client, declared_sizes};
 
 /// The gate of one repository.
 pub(super) struct Gate<'a> {
@@ -69,17 +70,8 @@ impl<'a> Gate<'a> {
         if is_dry_run && (is_attached || image.attachments > 0) {
             return None;
         }
-        // The gate serves an index while a platform still waits for its scan.
-        let platforms = children(document).filter(|it| !is_dry_run && !image.absent.contains(it));
-        for digest in std::iter::once(&root.digest).chain(platforms) {
-            let answer = match self.ask(Question::Stopped, digest).await {
-                Ok(None) => continue,
-                Ok(Some(answer)) if *digest == root.digest => answer,
-                Ok(Some(answer)) => format!("{answer} (platform {digest})"),
-                Err(error) => format!("unknown: {error}"),
-            };
-            return Some(printable(&answer));
-        }
-        None
+        let answer = self.ask(Question::Stopped, &root.digest).await;
+        let answer = answer.unwrap_or_else(|error| Some(format!("unknown: {error}")));
+        answer.as_deref().map(printable)
     }
 }

@@ -4,44 +4,20 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::rc::Rc;
 
 use roadstead_cluster::scans;
-use roadstead_proto::{Digest, RepositoryName, Tag};
+use roadstead_proto::digest_tag::cosign_subject;
+use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use super::Error;
 use super::contents::Entry;
-use super::limits::{DEPTH_MAX, MANIFESTS_BYTES_MAX, REFERENCES_MAX};
+use super::limits::{MANIFESTS_BYTES_MAX, REFERENCES_MAX};
 use crate::base::format;
-use crate::base::remote_registry::{Document, cosign_subject, declared_sizes};
-
-/// What a manifest declares about a blob.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Blob {
-    /// 0 may also mean unknown.
-    pub(super) size: u64,
-    pub(super) is_optional: bool,
-}
-
-pub(super) fn blobs(document: &Document) -> impl Iterator<Item = (&Digest, Blob)> {
-    let required = document.manifest.requirements().into_iter();
-    let sized = required.zip(declared_sizes(&document.manifest));
-    sized.filter_map(|(it, (digest, size))| {
-        let is_optional = it.is_optional;
-        (!it.is_manifest).then_some((digest, Blob { size, is_optional }))
-    })
-}
-
-pub(super) fn children(document: &Document) -> impl Iterator<Item = &Digest> {
-    let required = document.manifest.requirements().into_iter();
-    required.filter(|it| it.is_manifest).map(|it| it.digest)
-}
+use crate::base::image::{Step, Walk};
+use crate::base::remote_registry::{Document, declared_sizes};
 
 /// Whether a manifest claims to be the result of a registry's own scan.
 pub(super) fn is_scan_report(document: &Document) -> bool {
     let manifest = &document.manifest;
     manifest.subject.is_some() && manifest.annotations.contains_key(scans::ANNOTATION)
-}
-
-pub(super) fn too_deep() -> String {
-    format!("an image has more than {DEPTH_MAX} levels of indexes and attachments")
 }
 
 /// The manifests of a bundle.
@@ -56,10 +32,11 @@ impl Manifests {
         self.all.get(digest)
     }
 
-    pub(super) fn insert(&mut self, document: Document) -> Result<(), Error> {
+    pub(super) fn insert(&mut self, document: impl Into<Rc<Document>>) -> Result<(), Error> {
+        let document = document.into();
         if !self.all.contains_key(&document.digest) {
             self.bytes += document.body.len();
-            self.all.insert(document.digest.clone(), Rc::new(document));
+            self.all.insert(document.digest.clone(), document);
         }
         if self.bytes > MANIFESTS_BYTES_MAX {
             let limit = format::size(MANIFESTS_BYTES_MAX as u64);
@@ -110,8 +87,6 @@ pub(super) struct Image {
     pub(super) attachments: usize,
 }
 
-type Key = (Option<Tag>, Digest);
-
 struct Grouping<'a> {
     manifests: &'a Manifests,
     /// By repository and subject.
@@ -122,50 +97,61 @@ struct Grouping<'a> {
 }
 
 impl Grouping<'_> {
-    fn add(
-        &mut self,
-        (image, seen): (&mut Image, &mut HashSet<Key>),
-        entry: &Entry,
-        depth: usize,
-    ) -> Result<(), Error> {
-        let (repository, digest) = (&entry.repository, &entry.digest);
-        if !seen.insert((entry.tag.clone(), digest.clone())) {
-            return Ok(());
-        }
-        let Some(document) = self.manifests.get(digest) else {
-            image.absent.push(digest.clone());
-            return Ok(());
+    fn image(&mut self, root: Entry) -> Result<Image, Error> {
+        let repository = &root.repository;
+        let mut image = Image {
+            root: root.clone(),
+            steps: Vec::new(),
+            absent: Vec::new(),
+            attachments: 0,
         };
-        let named = self.attached.get(&(repository.clone(), digest.clone()));
-        let unnamed = self.unnamed_referrers.get(digest).into_iter().flatten();
-        let mut attachments = named.cloned().unwrap_or_default();
-        attachments.extend(unnamed.map(|it| Entry::new(repository, None, it)));
-        self.references += 1 + attachments.len() + declared_sizes(&document.manifest).count();
-        if depth > DEPTH_MAX {
-            return Err(Error::Bundle(too_deep()));
-        } else if self.references > REFERENCES_MAX {
-            return Err(Error::Bundle(format!(
-                "the images have more than {REFERENCES_MAX} references to manifests and blobs"
-            )));
+        let mut tagged = HashMap::<_, _>::from_iter(root.tag.as_ref().map(|tag| (tag, &root)));
+        let start = root.tag.clone().map(Reference::Tag);
+        let mut walk = Walk::new(start.unwrap_or(Reference::Digest(root.digest.clone())), 0);
+        while let Some(step) = walk.next() {
+            match step {
+                Step::Read(link) => {
+                    let digest = match &link.reference {
+                        Reference::Tag(tag) => &tagged[tag].digest,
+                        Reference::Digest(digest) => digest,
+                    };
+                    match self.manifests.get(digest) {
+                        Some(document) => walk.enter(link, Rc::clone(document))?,
+                        None => image.absent.push(digest.clone()),
+                    }
+                }
+                Step::Store(link, document) => {
+                    let digest = &document.digest;
+                    let named = self.attached.get(&(repository.clone(), digest.clone()));
+                    let unnamed = self.unnamed_referrers.get(digest);
+                    let mut referrers = unnamed.cloned().unwrap_or_default();
+                    let attachments = named.map_or(0, Vec::len) + referrers.len();
+                    for entry in named.into_iter().flatten() {
+                        match &entry.tag {
+                            Some(tag) => drop(tagged.insert(tag, entry)),
+                            None => referrers.push(entry.digest.clone()),
+                        }
+                    }
+                    self.references += 1 + attachments + declared_sizes(&document.manifest).count();
+                    if self.references > REFERENCES_MAX {
+                        return Err(Error::Bundle(format!(
+                            "the images have more than {REFERENCES_MAX} references to manifests and blobs"
+                        )));
+                    }
+                    if link.tag().is_none() || attachments > 0 {
+                        image.steps.push(Entry::new(repository, None, digest));
+                    }
+                    image.attachments += attachments;
+                    walk.attach(digest, link.depth, referrers, |tag| {
+                        tagged.contains_key(tag)
+                    });
+                }
+                Step::Finish(link) => image
+                    .steps
+                    .extend(link.tag().map(|tag| tagged[tag].clone())),
+            }
         }
-        for child in children(document) {
-            self.add(
-                (image, seen),
-                &Entry::new(repository, None, child),
-                depth + 1,
-            )?;
-        }
-        if entry.tag.is_none() || !attachments.is_empty() {
-            image.steps.push(Entry::new(repository, None, digest));
-        }
-        image.attachments += attachments.len();
-        for attachment in &attachments {
-            self.add((image, seen), attachment, depth + 1)?;
-        }
-        image
-            .steps
-            .extend(entry.tag.is_some().then(|| entry.clone()));
-        Ok(())
+        Ok(image)
     }
 }
 
@@ -219,13 +205,7 @@ pub(super) fn group(
         if is_placed || covered.contains(&root.name()) {
             continue;
         }
-        let mut image = Image {
-            root: root.clone(),
-            steps: Vec::new(),
-            absent: Vec::new(),
-            attachments: 0,
-        };
-        grouping.add((&mut image, &mut HashSet::new()), &root, 0)?;
+        let image = grouping.image(root)?;
         for step in &image.steps {
             covered.insert(step.name());
             covered.insert(Entry::new(&step.repository, None, &step.digest).name());

@@ -6,20 +6,22 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
-use roadstead_proto::{Reference, RepositoryName, Tag};
+use roadstead_proto::digest_tag::{cosign_subject, lists_signatures};
+use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Serialize;
-use serde_json::Value;
 
 use super::contents::Entry;
 use super::gate::Gate;
-use super::images::{self, Image};
+use super::images::Image;
 use super::limits::TRANSFERS_MAX;
 use super::uploads::{Totals, Uploads};
 use super::{Bundle, Error, Row, Signature, Status, printable, unthrottled};
+use crate::base::image::{Signatures, Update};
 use crate::base::remote_registry::sites::TagTimes;
-use crate::base::remote_registry::{Client, Document, Head, cosign_subject, optional};
+use crate::base::remote_registry::{Client, Document, Error as RemoteError, Head, optional};
 
 /// How to import.
 #[derive(Debug)]
@@ -94,6 +96,8 @@ pub(crate) async fn import(
 #[derive(Default)]
 struct Plan {
     put: Option<(Reference, Rc<Document>, Option<TagTimes>)>,
+    /// The config of a manifest with merged signatures.
+    config: Option<(Digest, Bytes)>,
     /// Whether the registry has the manifest, but has lost a blob.
     is_damaged: bool,
     /// Why the tag is not set.
@@ -108,13 +112,6 @@ struct Importer<'a> {
     uploads: &'a Uploads<'a>,
     gate: Gate<'a>,
     name: RepositoryName,
-}
-
-/// cosign's signatures by their JSON text.
-fn layers(document: &Document) -> BTreeMap<String, Value> {
-    let manifest: Value = serde_json::from_slice(&document.body).unwrap_or_default();
-    let layers = manifest["layers"].as_array().into_iter().flatten();
-    layers.map(|it| (it.to_string(), it.clone())).collect()
 }
 
 impl Importer<'_> {
@@ -171,7 +168,7 @@ impl Importer<'_> {
         for step in &image.steps {
             let plan = self.plan(step).await?;
             if plan.put.is_some() || plan.is_damaged {
-                for (digest, blob) in images::blobs(self.document(step)?) {
+                for (digest, blob) in self.document(step)?.blobs() {
                     let is_optional = blobs.entry(digest).or_insert(true);
                     *is_optional &= blob.is_optional;
                 }
@@ -201,6 +198,9 @@ impl Importer<'_> {
         for step in steps {
             // The registry may have changed during the uploads.
             let plan = self.plan(step).await?;
+            if let Some((digest, config)) = &plan.config {
+                unthrottled(|| self.upload(digest, config.clone())).await?;
+            }
             if let Some((reference, document, times)) = &plan.put {
                 unthrottled(|| {
                     self.client
@@ -213,6 +213,17 @@ impl Importer<'_> {
             }
         }
         Ok((withheld.unwrap_or(Status::Imported), None))
+    }
+
+    async fn upload(&self, digest: &Digest, content: Bytes) -> Result<(), RemoteError> {
+        let Some(url) = self.client.begin_upload(&self.name, digest, None).await? else {
+            return Ok(());
+        };
+        let size = content.len() as u64;
+        let chunks = stream::iter([Ok::<_, RemoteError>(content)]).boxed();
+        self.client
+            .upload(&self.name, url, digest, size, chunks)
+            .await
     }
 
     fn document(&self, step: &Entry) -> Result<&Rc<Document>, Error> {
@@ -230,7 +241,7 @@ impl Importer<'_> {
                 .is_none()
                 .then(|| (reference, Rc::clone(document), times)),
             is_damaged: head.as_ref().is_some_and(Head::is_damaged),
-            withheld: None,
+            ..Plan::default()
         })
     }
 
@@ -248,6 +259,7 @@ impl Importer<'_> {
             withheld: Some(status),
             ..Plan::default()
         };
+        let mut config = None;
         let is_cosign = cosign_subject(tag.as_str()).is_some();
         match self.resolve(&reference).await? {
             None if times.is_some() && !is_forced && !is_cosign => {
@@ -266,7 +278,7 @@ impl Importer<'_> {
                 return Ok(Plan {
                     put: is_repushed.then_some((reference, document, times)),
                     is_damaged: head.is_damaged(),
-                    withheld: None,
+                    ..Plan::default()
                 });
             }
             Some(head) if self.bundle.originals.get(&step.digest) == Some(&head.digest) => {
@@ -274,11 +286,18 @@ impl Importer<'_> {
             }
             Some(head) => {
                 let theirs = (head.tag_time, &head.digest);
-                if is_cosign && !tag.as_str().ends_with(".sbom") {
-                    let Some(merged) = self.merge(tag, document).await? else {
-                        return Ok(Plan::default());
-                    };
-                    (document, times) = (merged, None);
+                if lists_signatures(tag.as_str()) {
+                    let existing =
+                        unthrottled(|| self.client.manifest(&self.name, &reference)).await?;
+                    match Update::of(&existing, &document, &Signatures::default())? {
+                        Update::Either | Update::Keep => return Ok(Plan::default()),
+                        Update::Replace => {}
+                        Update::Merge(merged) => {
+                            document = Rc::new(merged.document);
+                            config = Some((merged.config_digest, merged.config));
+                        }
+                    }
+                    times = None;
                 } else if times.is_some_and(|it| theirs > (Some(it.tag), &step.digest)) {
                     // Deployments may pin the digest, and later increments may omit its blobs.
                     return Ok(Plan {
@@ -294,23 +313,8 @@ impl Importer<'_> {
         }
         Ok(Plan {
             put: Some((reference, document, times)),
+            config,
             ..Plan::default()
-        })
-    }
-
-    /// Returns a manifest with the signatures of both sides, or `None` if the registry has them all.
-    async fn merge(&self, tag: &Tag, ours: Rc<Document>) -> Result<Option<Rc<Document>>, Error> {
-        let reference = Reference::Tag(tag.clone());
-        let theirs = unthrottled(|| self.client.manifest(&self.name, &reference)).await?;
-        let (existing, added) = (layers(&theirs), layers(&ours));
-        let mut merged = existing.clone();
-        merged.extend(added.clone());
-        Ok(if merged == existing {
-            None
-        } else if merged == added {
-            Some(ours)
-        } else {
-            Some(Rc::new(ours.with_layers(merged.into_values().collect())?))
         })
     }
 }

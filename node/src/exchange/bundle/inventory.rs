@@ -11,7 +11,7 @@ use super::contents::{CONTENTS, Contents, Holders, add_holder};
 use super::files::Files;
 use super::limits::{CONTENTS_BYTES_MAX, LIST_BYTES_MAX, LOOKUPS_MAX};
 use super::selection::{NO_MATCH, Wanted, select};
-use super::{Error, Row, Selector, images, read_text, source, unthrottled};
+use super::{Error, Row, Selector, read_text, source, unthrottled};
 use crate::base::remote_registry::{Client, optional};
 
 const HEADER: &str = "# roadstead inventory 1";
@@ -21,7 +21,7 @@ pub(crate) struct Inventory(pub(super) Holders);
 
 async fn intact_blobs(client: &Client, wanted: &Wanted) -> Result<Vec<Digest>, Error> {
     let (found, mut digests) = (source::read(client, wanted).await?, Vec::new());
-    for (digest, blob) in found.documents.iter().flat_map(images::blobs) {
+    for (digest, blob) in found.documents.iter().flat_map(|document| document.blobs()) {
         let head = || client.head_size(&wanted.repository, digest);
         let is_certain = !found.may_lack_blobs && !blob.is_optional;
         if is_certain || optional(unthrottled(head).await)?.is_some() {

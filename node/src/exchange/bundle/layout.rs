@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use indicatif::ProgressBar;
+use roadstead_proto::Reference;
 use roadstead_proto::manifest::Content;
 use roadstead_proto::{Algorithm, Descriptor, Digest, RepositoryName};
 use serde::Serialize;
@@ -13,12 +15,13 @@ use serde_json::Value;
 use super::archive::LEGACY;
 use super::contents::{CONTENTS, Contents, SIGNATURE, part_name};
 use super::files::{Files, blob_path};
-use super::images::{self, Image, Manifests, children, is_scan_report};
+use super::images::{self, Image, Manifests, is_scan_report};
 use super::index::{self, INDEX, Names};
-use super::limits::{CONTENTS_BYTES_MAX, DEPTH_MAX, INDEX_BYTES_MAX, KEY_BYTES_MAX};
+use super::limits::{CONTENTS_BYTES_MAX, INDEX_BYTES_MAX, KEY_BYTES_MAX};
 use super::{Error, Row, Status, TrustedKeys};
 use crate::base::error::limits::MANIFEST_BYTES_MAX;
 use crate::base::format::count;
+use crate::base::image::{Role, Step, Walk};
 use crate::base::remote_registry::{Document, declared_sizes};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -158,7 +161,7 @@ impl Bundle {
             .map(|it| &it.digest)
             .chain(&names.unnamed)
         {
-            bundle.load(digest, 0)?;
+            bundle.load(digest)?;
         }
         bundle.check_manifest_sizes(&names)?;
         bundle.find_blobs()?;
@@ -183,37 +186,36 @@ impl Bundle {
         Ok(bundle)
     }
 
-    /// Reads a manifest and its children. Their digests are checked, so they cannot form a cycle.
-    fn load(&mut self, digest: &Digest, depth: usize) -> Result<(), Error> {
-        let name = blob_path(digest);
-        if self.manifests.get(digest).is_some() {
-            return Ok(());
-        } else if depth > DEPTH_MAX {
-            return Err(self.files.invalid(images::too_deep()));
-        }
-        let Some(body) = self.files.read(&name, MANIFEST_BYTES_MAX as u64)? else {
-            if depth > 0
-                && self
-                    .contents
-                    .as_ref()
-                    .is_none_or(|it| it.absent.contains(digest))
+    /// Reads a manifest and its children.
+    fn load(&mut self, root: &Digest) -> Result<(), Error> {
+        let mut walk = Walk::new(Reference::Digest(root.clone()), 0);
+        while let Some(step) = walk.next() {
+            if let Step::Read(link) = step
+                && let Reference::Digest(digest) = &link.reference
+                && self.manifests.get(digest).is_none()
+                && let Some(document) = self.read_manifest(digest, &link.role)?
             {
-                return Ok(());
+                let document = Rc::new(document);
+                self.manifests.insert(Rc::clone(&document))?;
+                walk.enter(link, document)?;
             }
-            return Err(self
-                .files
-                .invalid(format!("the manifest {name} is missing")));
+        }
+        Ok(())
+    }
+
+    fn read_manifest(&self, digest: &Digest, role: &Role) -> Result<Option<Document>, Error> {
+        let name = blob_path(digest);
+        let contents = self.contents.as_ref();
+        let may_be_absent = || contents.is_none_or(|contents| contents.absent.contains(digest));
+        let problem = match self.files.read(&name, MANIFEST_BYTES_MAX as u64)? {
+            None if *role == Role::Child && may_be_absent() => return Ok(None),
+            None => format!("the manifest {name} is missing"),
+            Some(body) => match Document::parse(body.into(), digest.algorithm(), None) {
+                Ok(document) if document.digest == *digest => return Ok(Some(document)),
+                _ => format!("{name} is altered, or is not a supported manifest"),
+            },
         };
-        let document = match Document::parse(body.into(), digest.algorithm(), None) {
-            Ok(document) if document.digest == *digest => document,
-            _ => {
-                let problem = format!("{name} is altered, or is not a supported manifest");
-                return Err(self.files.invalid(problem));
-            }
-        };
-        let children = Vec::from_iter(children(&document).cloned());
-        self.manifests.insert(document)?;
-        children.iter().try_for_each(|it| self.load(it, depth + 1))
+        Err(self.files.invalid(problem))
     }
 
     fn check_manifest_sizes(&self, names: &Names) -> Result<(), Error> {
@@ -233,7 +235,7 @@ impl Bundle {
 
     fn find_blobs(&mut self) -> Result<(), Error> {
         for document in self.manifests.all.values() {
-            for (digest, declared) in images::blobs(document) {
+            for (digest, declared) in document.blobs() {
                 let name = blob_path(digest);
                 let is_listed = |it: &Contents| it.blobs.contains_key(digest);
                 let problem = match self.files.size(&name) {
@@ -348,7 +350,7 @@ impl Bundle {
                 .steps
                 .iter()
                 .filter_map(|it| self.manifests.get(&it.digest));
-            let blobs = documents.flat_map(|it| images::blobs(it));
+            let blobs = documents.flat_map(|it| it.blobs());
             let blobs = blobs.filter(|(digest, it)| !it.is_optional && !is_accounted(digest));
             let mut lacking = blobs.map(|it| it.0).chain(self.lost_manifests(image));
             let result = match lacking.next() {

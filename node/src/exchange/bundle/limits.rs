@@ -27,9 +27,6 @@ pub(super) const MANIFESTS_BYTES_MAX: usize = 256 << 20;
 /// References to manifests and blobs, counted again for each image that has them.
 pub(super) const REFERENCES_MAX: usize = 4_000_000;
 
-/// Levels of indexes and attachments below an image.
-pub(super) const DEPTH_MAX: usize = 16;
-
 /// Parts of a bundle. With three digits, their names sort in order.
 pub(super) const PARTS_MAX: usize = 999;
 

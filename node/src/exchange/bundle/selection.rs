@@ -6,11 +6,12 @@ use std::rc::Rc;
 use std::str::FromStr;
 
 use futures::{StreamExt, stream};
+use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::{Digest, Reference, RepositoryGlob, RepositoryName, Tag, wildcard};
 
 use super::limits::{LIST_BYTES_MAX, LOOKUPS_MAX};
 use super::{Error, Row, read_text, unthrottled};
-use crate::base::remote_registry::{Client, cosign_subject, optional};
+use crate::base::remote_registry::{Client, optional};
 
 /// `REPOSITORY`, `REPOSITORY:TAG` or `REPOSITORY@DIGEST`. Names may have wildcards.
 #[derive(Debug, Clone)]

@@ -1,15 +1,13 @@
 //! Reads the manifests of one image from a registry, with its platforms and attachments.
 
-use std::collections::{HashSet, VecDeque};
-
 use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use super::contents::Entry;
-use super::images::{children, is_scan_report, too_deep};
-use super::limits::DEPTH_MAX;
+use super::images::is_scan_report;
 use super::selection::{NO_MATCH, Wanted};
 use super::{Error, unthrottled};
-use crate::base::remote_registry::{self, Client, Document, cosign_tags, optional};
+use crate::base::image::{Link, Role, Step, Walk};
+use crate::base::remote_registry::{self, Client, Document, optional};
 use crate::content::gate_rules::describe_attachment;
 
 #[derive(Default)]
@@ -23,82 +21,96 @@ pub(super) struct Found {
     pub(super) may_lack_blobs: bool,
 }
 
-/// Says which part of an image the gate refuses. `parent` is its index or subject.
-async fn explain(
+/// Requests a manifest with `GET`, so that the pull gate decides. A refusal names the part of the image.
+async fn pull(
     client: &Client,
-    (name, reference): (&RepositoryName, &Reference),
-    (parent, is_child): (&Digest, bool),
-    reason: &str,
-) -> Error {
-    let refusal = format!("{reference}: {reason}");
-    let label = match reference {
-        _ if is_child => {
-            return Error::Image(format!("the pull gate refuses its manifest {refusal}"));
-        }
-        Reference::Tag(_) => Some("cosign".to_owned()),
-        Reference::Digest(digest) => client.referrer_type(name, parent, digest).await,
+    name: &RepositoryName,
+    link: &Link,
+) -> Result<Option<Document>, Error> {
+    let reference = &link.reference;
+    let result = unthrottled(|| client.manifest(name, reference)).await;
+    let Err(remote_registry::Error::Refused { reason, .. }) = &result else {
+        return Ok(optional(result)?);
     };
-    let label = label.as_deref().unwrap_or("without a type");
-    Error::Image(describe_attachment(label, &refusal))
+    let refusal = format!("{reference}: {reason}");
+    let label = match (&link.role, reference) {
+        (Role::Root, _) => return Ok(optional(result)?),
+        (Role::Child, _) => {
+            let message = format!("the pull gate refuses its manifest {refusal}");
+            return Err(Error::Image(message));
+        }
+        (_, Reference::Tag(_)) => Some("cosign".to_owned()),
+        (Role::AttachedTo(subject), Reference::Digest(digest)) => {
+            client.referrer_type(name, subject, digest).await
+        }
+    };
+    let label = label.as_deref().unwrap_or_default();
+    Err(Error::Image(describe_attachment(label, &refusal)))
 }
 
-/// Every manifest is requested with `GET`, so that the pull gate decides about each.
 pub(super) async fn read(client: &Client, wanted: &Wanted) -> Result<Found, Error> {
-    let (name, mut found, mut seen) = (&wanted.repository, Found::default(), HashSet::new());
-    // The flag is set for the entries of an index.
-    let mut pending = VecDeque::from([(wanted.reference.clone(), 0, None::<Digest>, false)]);
-    while let Some((reference, depth, parent, is_child)) = pending.pop_front() {
-        let result = unthrottled(|| client.manifest(name, &reference)).await;
-        if let (Err(remote_registry::Error::Refused { reason, .. }), Some(parent)) =
-            (&result, &parent)
-        {
-            let explained = explain(client, (name, &reference), (parent, is_child), reason);
-            return Err(Box::pin(explained).await);
-        }
-        let Some(document) = optional(result)? else {
-            match reference {
-                _ if depth == 0 => return Err(Error::Image(NO_MATCH.to_owned())),
-                Reference::Digest(digest) if is_child => found.absent.push(digest),
+    let name = &wanted.repository;
+    let mut found = Found::default();
+    let mut walk = Walk::new(wanted.reference.clone(), 0);
+    while let Some(step) = walk.next() {
+        match step {
+            Step::Read(link) => match (Box::pin(pull(client, name, &link)).await?, &link.reference)
+            {
+                (Some(document), _) => {
+                    Box::pin(found.add(client, wanted, &link, &document)).await?;
+                    walk.enter(link, document)?;
+                }
+                _ if link.role == Role::Root => return Err(Error::Image(NO_MATCH.to_owned())),
+                (_, Reference::Digest(digest)) if link.role == Role::Child => {
+                    found.absent.push(digest.clone())
+                }
                 // The attachment has just been deleted.
                 _ => {}
+            },
+            Step::Store(link, document) => {
+                let referrers = unthrottled(|| client.referrers(name, &document.digest)).await?;
+                let exists = |tag: &_| wanted.tags.contains(tag);
+                walk.attach(&document.digest, link.depth, referrers, exists);
+                found.documents.push(document);
             }
-            continue;
-        };
-        let digest = &document.digest;
-        if depth > DEPTH_MAX {
-            return Err(Error::Image(too_deep()));
-        } else if is_scan_report(&document) {
-            return Err(Error::Image("scan reports are not copied".to_owned()));
-        } else if depth == 0 && wanted.pinned.as_ref().is_some_and(|it| it != digest) {
-            return Err(Error::Image(format!("the tag now points to {digest}")));
+            Step::Finish(_) => {}
         }
-        let mut entry = Entry::new(name, None, digest);
-        if depth == 0 || matches!(reference, Reference::Tag(_)) {
-            let head = unthrottled(|| client.resolve(name, &reference)).await?;
-            if head.digest != *digest {
-                let reason = format!("the tag {reference} has just moved; try again");
-                return Err(Error::Image(reason));
-            }
-            found.may_lack_blobs |=
-                head.is_damaged() || head.state.as_ref().is_some_and(|it| it.is_cached);
-            if let Reference::Tag(tag) = &reference {
-                (entry.tag, entry.tag_time) = (Some(tag.clone()), head.tag_time);
-                entry.push_time = head.state.and_then(|it| it.push_time);
-            }
-        }
-        found.entries.extend((!is_child).then_some(entry));
-        if !seen.insert(digest.clone()) {
-            continue;
-        }
-        let below = |reference, is_child| (reference, depth + 1, Some(digest.clone()), is_child);
-        let by_digest = |digest, is_child| below(Reference::Digest(digest), is_child);
-        pending.extend(children(&document).map(|it| by_digest(it.clone(), true)));
-        let referrers = unthrottled(|| client.referrers(name, digest)).await?;
-        pending.extend(referrers.into_iter().map(|it| by_digest(it, false)));
-        let tags = cosign_tags(digest).into_iter();
-        let tags = tags.filter(|it| wanted.tags.contains(it));
-        pending.extend(tags.map(|it| below(Reference::Tag(it), false)));
-        found.documents.push(document);
     }
     Ok(found)
+}
+
+impl Found {
+    async fn add(
+        &mut self,
+        client: &Client,
+        wanted: &Wanted,
+        link: &Link,
+        document: &Document,
+    ) -> Result<(), Error> {
+        let digest = &document.digest;
+        let is_root = link.role == Role::Root;
+        if is_scan_report(document) {
+            return Err(Error::Image("scan reports are not copied".to_owned()));
+        } else if is_root && wanted.pinned.as_ref().is_some_and(|pin| pin != digest) {
+            return Err(Error::Image(format!("the tag now points to {digest}")));
+        }
+        let mut entry = Entry::new(&wanted.repository, link.tag().cloned(), digest);
+        if is_root || entry.tag.is_some() {
+            let head = unthrottled(|| client.resolve(&wanted.repository, &link.reference)).await?;
+            if head.digest != *digest {
+                let reason = format!("the tag {} has just moved; try again", link.reference);
+                return Err(Error::Image(reason));
+            }
+            let is_cached = head.state.as_ref().is_some_and(|state| state.is_cached);
+            self.may_lack_blobs |= head.is_damaged() || is_cached;
+            if entry.tag.is_some() {
+                entry.tag_time = head.tag_time;
+                entry.push_time = head.state.and_then(|state| state.push_time);
+            }
+        }
+        if link.role != Role::Child {
+            self.entries.push(entry);
+        }
+        Ok(())
+    }
 }

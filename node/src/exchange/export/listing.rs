@@ -10,6 +10,7 @@ use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::retention::push_time;
 use roadstead_cluster::{Error, Metadata, read};
 use roadstead_proto::Algorithm;
+use roadstead_proto::digest_tag::{referrers_subject, referrers_tag};
 use roadstead_proto::media_type::OCI_IMAGE_INDEX;
 use roadstead_proto::rpc::admin::export_item::Item;
 use roadstead_proto::rpc::admin::{ExportItem, ExportedTag};
@@ -78,9 +79,9 @@ fn item(repository: &str, digest: &str, item: Item) -> ExportItem {
 }
 
 fn tag(view: &dyn View, repository: &str, tag: &str) -> Found {
-    let subject = tag.replacen('-', ":", 1);
-    if read::manifest(view, repository, &subject)?.is_some()
-        && referrers_index(view, repository, &subject)?.is_some()
+    if let Some(subject) = referrers_subject(tag)
+        && read::manifest(view, repository, subject.as_str())?.is_some()
+        && referrers_index(view, repository, subject.as_str())?.is_some()
     {
         // It is outdated, and is written with its subject.
         return Ok(Vec::new());
@@ -152,12 +153,6 @@ fn manifest(view: &dyn View, repository: &str, digest: &str) -> Found {
         });
     }
     Ok(found)
-}
-
-/// Where clients look for referrers on a registry without the referrers API.
-fn referrers_tag(subject: &str) -> String {
-    let (algorithm, hex) = subject.split_once(':').unwrap_or_default();
-    format!("{algorithm}-{hex:.64}")
 }
 
 /// The index for a manifest's referrers tag, with as many referrers as fit, and the time of its

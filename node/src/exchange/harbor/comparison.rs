@@ -3,13 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::rpc::admin::set_origin_times_request::Times;
 use roadstead_proto::rpc::admin::{ContentsPage, contents_page};
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
-use serde_json::Value;
 
 use super::inventory::Inventory;
-use crate::base::remote_registry::{Document, cosign_subject};
 
 /// What a repository of this registry contains.
 #[derive(Default)]
@@ -92,16 +91,6 @@ pub(crate) enum State {
     Incomplete(Vec<Digest>, String),
     /// Harbor has a later push time for the same digest.
     Outdated,
-}
-
-/// Returns whether one of cosign's manifests has every signature of another.
-pub(crate) fn has_layers_of(ours: &Document, theirs: &Document) -> bool {
-    let layers = |document: &Document| {
-        let manifest: Value = serde_json::from_slice(&document.body).unwrap_or_default();
-        manifest["layers"].as_array().cloned().unwrap_or_default()
-    };
-    let (ours, theirs) = (layers(ours), layers(theirs));
-    !theirs.is_empty() && theirs.iter().all(|it| ours.contains(it))
 }
 
 impl Difference {

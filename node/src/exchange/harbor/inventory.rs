@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use chrono::{DateTime, Utc};
 use futures::{StreamExt, stream};
+use roadstead_proto::digest_tag::{Suffix, subject_of};
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -11,7 +12,6 @@ use serde::de::IgnoredAny;
 use super::api::{Error, Harbor, Item, Repository, printable};
 use super::comparison::Contents;
 use super::limits::LOOKUPS_MAX;
-use crate::base::remote_registry::cosign_subject;
 
 const DETAILS: [(&str, &str); 2] = [("with_tag", "true"), ("with_accessory", "true")];
 
@@ -209,7 +209,7 @@ impl Inventory {
                 continue;
             }
             // The tag cannot have moved if it has the image's only signature here.
-            let subject = cosign_subject(tag.as_str()).filter(|_| tag.as_str().ends_with(".sig"));
+            let subject = subject_of(tag.as_str(), &[Suffix::Signatures]);
             let signed = subject.and_then(|it| self.manifests.get(&it));
             match (signed.map(|it| &it.signatures[..]), here.tag(tag)) {
                 (Some([only]), Some(ours)) if ours.digest == only.as_str() => {

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use roadstead_proto::Digest;
+use roadstead_proto::digest_tag::{DigestTag, Suffix};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -46,9 +47,5 @@ pub(crate) fn encode_record(digest: &Digest, pushed_unix_ms: u64) -> Bytes {
 
 /// Whether a tag is named like one that lists referrers, `<algorithm>-<64 hex digits>`.
 pub(super) fn is_referrers_tag(tag: &str) -> bool {
-    tag.split_once('-').is_some_and(|(algorithm, hex)| {
-        matches!(algorithm, "sha256" | "sha512")
-            && hex.len() == 64
-            && hex.bytes().all(|byte| byte.is_ascii_hexdigit())
-    })
+    DigestTag::parse(tag).is_some_and(|parsed| parsed.suffix == Suffix::None)
 }

@@ -18,7 +18,6 @@ use super::encoder::Encoder;
 use super::endpoint::Endpoint;
 use super::limits::CHAT_QUOTA_QUIET_MS;
 use super::{Error, answer, cursor_name};
-use crate::base::conditions::Job;
 use crate::base::error::{Source, outcome};
 use crate::base::integrity::ownership;
 use crate::base::live_settings::Version;
@@ -159,7 +158,7 @@ impl LogDelivery {
 
 impl LeaderWorker for LogDelivery {
     const NAME: &'static str = "notifications";
-    const JOB: Option<Job> = None;
+    const HAS_OWN_CONDITION: bool = true;
 
     async fn step(&mut self) -> Result<Duration, Source> {
         if !self.subscription.has_work().await? {

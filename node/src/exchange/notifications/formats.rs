@@ -4,13 +4,13 @@ pub(super) mod chat;
 pub(super) mod cloudevents;
 pub(super) mod harbor;
 
-use roadstead_proto::Digest;
+use roadstead_proto::digest_tag::DigestTag;
 use roadstead_proto::rpc::state::Event;
 use roadstead_proto::rpc::state::event::Kind;
 use url::{Position, Url};
 
+use crate::base::agent::CACHE_AGENT;
 use crate::config::NodeConfig;
-use crate::exchange::pull_through::AGENT;
 
 /// Stands for the registry if its name is unknown. Without one, receivers would assume Docker Hub.
 const UNKNOWN_REGISTRY: &str = "registry.invalid";
@@ -24,7 +24,7 @@ const TEST_DIGEST: &str = "sha256:0000000000000000000000000000000000000000000000
 pub(super) fn reports(event: &Event) -> bool {
     // A client can send any user agent, but it always has an address.
     let caller = event.caller.as_ref();
-    let is_cache = caller.is_some_and(|it| it.user_agent == AGENT && it.address.is_empty());
+    let is_cache = caller.is_some_and(|it| it.user_agent == CACHE_AGENT && it.address.is_empty());
     match event.kind() {
         Kind::ManifestPush | Kind::TagDelete if is_cache => false,
         Kind::ManifestPush => is_chosen(&event.tag) && event.digest != event.previous_digest,
@@ -36,8 +36,7 @@ pub(super) fn reports(event: &Event) -> bool {
 
 /// Whether a person chose a tag. Tools name the tags of signatures and referrers after a digest.
 fn is_chosen(tag: &str) -> bool {
-    let stem = tag.split('.').next().unwrap_or_default();
-    !tag.is_empty() && stem.replacen('-', ":", 1).parse::<Digest>().is_err()
+    !tag.is_empty() && DigestTag::parse(tag).is_none()
 }
 
 /// How others reach the registry.
@@ -147,7 +146,7 @@ mod tests {
                 tag: "v1".into(),
                 digest: TEST_DIGEST.into(),
                 caller: Some(Caller {
-                    user_agent: AGENT.into(),
+                    user_agent: CACHE_AGENT.into(),
                     address: address.into(),
                     ..Caller::default()
                 }),

@@ -5,6 +5,7 @@
 
 use roadstead_cluster::metadata::sightings;
 use roadstead_cluster::unix_ms;
+use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::RecordSighting;
 use roadstead_proto::{Digest, Reference, Tag};
@@ -17,7 +18,7 @@ impl CachedRepository {
     /// Returns how old an image must be for this tag to name it, if an enforced rule applies.
     pub(super) fn minimum_age_ms(&self, tag: &Tag) -> Result<Option<u64>, RegistryError> {
         // The gate reads cosign's tags from the registry, so those must be current.
-        if tag.as_str().starts_with("sha256-") {
+        if is_attachment_tag(tag.as_str()) {
             return Ok(None);
         }
         let rules = self.registry().pull_rules().matching(self.name.as_str())?;

@@ -14,6 +14,7 @@ use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys, sightings};
 use roadstead_cluster::{image, milliseconds, read, unix_ms};
 use roadstead_proto::Reference;
+use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::rpc::state::trash_record::Cause;
 use tokio::task::yield_now;
 use tokio::time::Instant;
@@ -22,7 +23,6 @@ use super::limits::{EVICTIONS_MAX, SCAN_INTERVAL_MAX, SCAN_INTERVAL_MIN, SCAN_RO
 use super::{Link, State, unreferenced};
 use crate::base::error::{RegistryError, Source};
 use crate::base::integrity::ownership;
-use crate::base::remote_registry::cosign_subject;
 use crate::base::runtime::leader::LeaderWorker;
 use crate::config::Upstream;
 

@@ -26,7 +26,7 @@ impl CachedRepository {
             let mut quotas = Vec::new();
             for prefix in usage::prefixes_of(self.name.as_str()) {
                 let row = usage::prefix(view, prefix)?;
-                let used = row.size.saturating_sub(row.pending);
+                let used = usage::Usage::from(row).used;
                 quotas.extend(
                     row.limit
                         .map(|it| (it.saturating_sub(used), it, prefix, used)),

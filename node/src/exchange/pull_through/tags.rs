@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use futures::future::BoxFuture;
 use lru::LruCache;
 use roadstead_cluster::{policy, read};
+use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::{Digest, Manifest, Reference, RepositoryName, Tag};
 use tokio::time::{Instant, timeout_at};
 
@@ -184,7 +185,7 @@ impl CachedRepository {
         let old = self.variants(&Reference::Tag(tag.clone())).await?;
         let new = self.variants(&Reference::Digest(digest.clone())).await?;
         // The signature gate reads cosign's tags from the registry, so those must be current.
-        let is_attachment = tag.as_str().starts_with("sha256-");
+        let is_attachment = is_attachment_tag(tag.as_str());
         if let (Some(old), Some(new), false) = (old, new, is_attachment) {
             let complete = |variants: &[Variant]| -> BTreeSet<Option<Platform>> {
                 let variants = variants.iter().filter(|it| it.is_complete);

@@ -48,24 +48,13 @@ pub(crate) enum Outcome {
 }
 
 /// What happens to a tag that has another digest at the target.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Conflict {
     /// The later push wins. So does a source that reports no time.
-    #[default]
     Newest,
     Replace,
     /// Like [`Self::Newest`], but a tag that a client pushed to the target always stays.
     KeepPushed,
-}
-
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Options {
-    pub(crate) conflict: Conflict,
-    pub(crate) is_dry_run: bool,
-    /// Whether the writes count as a client's pushes, which have no earlier push time.
-    pub(crate) is_push: bool,
-    /// Whether both sites are one registry, so that blobs can be mounted from the source.
-    pub(crate) is_same_site: bool,
 }
 
 /// What earlier copies revealed about the target.
@@ -90,7 +79,8 @@ impl Default for Memory {
 pub(crate) struct Copier<'a> {
     pub(super) source: &'a dyn Site,
     pub(super) target: &'a dyn Site,
-    pub(super) options: Options,
+    pub(super) conflict: Conflict,
+    pub(super) is_dry_run: bool,
     /// Whether to check the blobs of manifests that the target already has.
     pub(super) checks_blobs: bool,
     pub(super) memory: Arc<Memory>,
@@ -99,11 +89,12 @@ pub(crate) struct Copier<'a> {
 }
 
 impl<'a> Copier<'a> {
-    pub(crate) fn new(source: &'a dyn Site, target: &'a dyn Site, options: Options) -> Self {
+    pub(crate) fn new(source: &'a dyn Site, target: &'a dyn Site, conflict: Conflict) -> Self {
         Self {
             source,
             target,
-            options,
+            conflict,
+            is_dry_run: false,
             checks_blobs: false,
             memory: Arc::default(),
             rule: None,
@@ -117,16 +108,10 @@ impl<'a> Copier<'a> {
             Conflict::Newest
         };
         Self {
-            source: rule.source(),
-            target: rule.target(),
-            options: Options {
-                conflict,
-                is_dry_run,
-                ..Options::default()
-            },
-            checks_blobs: false,
+            is_dry_run,
             memory: Arc::clone(&rule.memory),
             rule: Some(rule),
+            ..Self::new(rule.source(), rule.target(), conflict)
         }
     }
 

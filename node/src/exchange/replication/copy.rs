@@ -3,11 +3,12 @@
 //! The tag is written last, so it never names an image that is incomplete or not yet signed.
 
 mod content;
-pub(super) mod merge;
+mod merge;
 
 use std::collections::HashSet;
 
 use futures::FutureExt;
+use roadstead_proto::digest_tag::{cosign_subject, is_attachment_tag, referrers_subject};
 use roadstead_proto::{Digest, Reference, Tag};
 
 use super::Error;
@@ -16,9 +17,10 @@ use super::delete::Item;
 use super::rule::Pass;
 use super::site::absent_if_denied;
 use crate::base::error::RegistryError;
+use crate::base::image::Walk;
 use crate::base::mutex::lock;
 use crate::base::remote_registry::sites::TagTimes;
-use crate::base::remote_registry::{Document, Head, cosign_subject};
+use crate::base::remote_registry::{Document, Head};
 use crate::config::Direction;
 
 /// What to copy.
@@ -70,18 +72,8 @@ impl Pass<'_> {
     }
 }
 
-/// The manifest that a tag of the form `sha256-<hex>` is named after.
-fn named_digest(tag: &Tag) -> Option<Digest> {
-    tag.as_str().replacen('-', ":", 1).parse().ok()
-}
-
 fn is_replica(head: &Head) -> Option<bool> {
     head.state.as_ref()?.is_replica
-}
-
-/// Whether a tag belongs to a manifest that another tag usually names.
-pub(super) fn is_attached(tag: &Tag) -> bool {
-    named_digest(tag).is_some() || cosign_subject(tag.as_str()).is_some()
 }
 
 pub(super) struct ImageCopy<'a> {
@@ -106,7 +98,7 @@ impl<'a> ImageCopy<'a> {
         Self {
             copier,
             pair,
-            is_dry_run: copier.options.is_dry_run,
+            is_dry_run: copier.is_dry_run,
             is_thorough,
             visited: HashSet::new(),
             completed: HashSet::new(),
@@ -122,7 +114,7 @@ impl<'a> ImageCopy<'a> {
         let is_selected = self.is_selected(request.reference).await?;
         match request.reference {
             Reference::Digest(digest) if is_selected => drop(self.manifest(digest, 0).await?),
-            Reference::Tag(tag) if is_attached(tag) => {
+            Reference::Tag(tag) if is_attachment_tag(tag.as_str()) => {
                 let is_index = self.fallback_index(tag).await?;
                 if is_selected && !is_index {
                     self.tag(tag, 0).await?;
@@ -187,7 +179,7 @@ impl<'a> ImageCopy<'a> {
         let Some(source) = source.filter(|it| !it.is_fallback_index(tag)) else {
             return Ok(());
         };
-        let conflict = self.copier.options.conflict;
+        let conflict = self.copier.conflict;
         let time = source.tag_time.filter(|_| conflict != Conflict::Replace);
         let times = TagTimes {
             tag: time.unwrap_or(TagTimes::FORCED.tag),
@@ -223,7 +215,7 @@ impl<'a> ImageCopy<'a> {
             None => {}
         }
         let document = self.required(&source.digest, depth).await?;
-        self.put(&reference, &document, Some(times)).await
+        self.put(&reference, &document, times).await
     }
 
     /// Copies a manifest that a tag of the source points to.
@@ -244,14 +236,12 @@ impl<'a> ImageCopy<'a> {
         // `cosign copy` names each manifest after its digest, and tags the image as well.
         // Reconciliation has already handled that other tag.
         if pair.tags.is_some()
-            && named_digest(tag).as_ref() == Some(&source.digest)
+            && referrers_subject(tag.as_str()).as_ref() == Some(&source.digest)
             && source.state.as_ref().is_some_and(|it| it.is_needed)
         {
             return Ok(!self.target_has(&source.digest).await?);
         }
-        if copier.options.is_push {
-            return Ok(false);
-        }
+
         copier
             .target
             .has_expired(&pair.target, tag, &source.digest, times.push)
@@ -289,14 +279,13 @@ impl<'a> ImageCopy<'a> {
         {
             rule.remote.report_pull(&self.pair.source, tag).await?;
         }
-        let has_times = theirs.stores_push_time && !self.copier.options.is_push;
-        Ok(has_times && ours.push_time > theirs.push_time)
+        Ok(theirs.stores_push_time && ours.push_time > theirs.push_time)
     }
 
     /// Returns whether `tag` lists referrers. Each site maintains its own such tags, so only the
     /// referrers are copied.
     async fn fallback_index(&mut self, tag: &Tag) -> Result<bool, Error> {
-        let Some(subject) = named_digest(tag) else {
+        let Some(subject) = referrers_subject(tag.as_str()) else {
             return Ok(false);
         };
         let source = self.at_source(&Reference::Tag(tag.clone())).await?;
@@ -308,7 +297,9 @@ impl<'a> ImageCopy<'a> {
             .get(&key)
             .is_some();
         if !is_known && self.target_has(&subject).await? {
-            self.attachments(&subject, 1).boxed().await?;
+            let mut walk = Walk::empty();
+            self.attach(&mut walk, &subject, 0).await?;
+            self.follow(walk).boxed().await?;
             if !self.is_dry_run {
                 lock(&self.copier.memory.fallback_indexes).put(key, ());
             }
@@ -316,21 +307,20 @@ impl<'a> ImageCopy<'a> {
         Ok(true)
     }
 
-    /// Without `times`, the manifest counts as pushed at the target.
     async fn put(
         &mut self,
         reference: &Reference,
         document: &Document,
-        times: Option<TagTimes>,
+        times: TagTimes,
     ) -> Result<(), Error> {
         self.has_changes = true;
         if self.is_dry_run {
             return Ok(());
         }
-        let times = times.filter(|_| !self.copier.options.is_push);
+
         self.copier
             .target
-            .put_manifest(&self.pair.target, reference, document, times)
+            .put_manifest(&self.pair.target, reference, document, Some(times))
             .await
     }
 }

@@ -6,14 +6,16 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use futures::FutureExt;
 use roadstead_cluster::metadata::untagged_age_ms;
 use roadstead_cluster::{read, unix_ms};
+use roadstead_proto::digest_tag::{cosign_subject, cosign_tags};
 use roadstead_proto::{Digest, Reference, Tag};
 
 use super::Error;
 use super::copier::{Outcome, Pair};
-use super::copy::merge::{layers, with_layers};
 use super::rule::{Pass, Rule};
+use super::site::Site;
 use crate::base::error::RegistryError;
-use crate::base::remote_registry::{Head, cosign_subject, cosign_tags};
+use crate::base::image::Signatures;
+use crate::base::remote_registry::Head;
 use crate::config::Direction;
 
 /// Why something may have to be deleted.
@@ -215,24 +217,16 @@ impl Deletions<'_> {
         let Some(document) = rule.target().manifest(&pair.target, &head.digest).await? else {
             return Ok(Outcome::Unchanged);
         };
-        let mut remaining = layers(&document);
-        let count = remaining.len();
-        for digest in former {
-            if let Some(removed) = rule.source().manifest(&pair.source, digest).await? {
-                let removed = layers(&removed);
-                remaining.retain(|layer, _| !removed.contains_key(layer));
-            }
-        }
-        if remaining.len() == count {
+        let present = Signatures::of(&document.body);
+        let former = <dyn Site>::signatures(rule.source(), &pair.source, former).await?;
+        let remaining = present.without(&former);
+        if remaining.includes(&present) {
             return Ok(Outcome::Kept);
         } else if remaining.is_empty() {
             rule.target().delete_tag(&pair.target, tag).await?;
         } else {
-            let document = with_layers(rule.target(), &pair.target, &document, remaining).await?;
-            let reference = Reference::Tag(tag.clone());
-            rule.target()
-                .put_manifest(&pair.target, &reference, &document, None)
-                .await?;
+            let rewritten = remaining.rewrite(&document)?;
+            <dyn Site>::put_signatures(rule.target(), &pair.target, tag, rewritten).await?;
         }
         Ok(Outcome::Deleted)
     }
@@ -260,10 +254,8 @@ impl Deletions<'_> {
         }
         let referrers = target.referrers(name, digest).await?;
         target.delete_manifest(name, digest).await?;
-        let parts = document.manifest.requirements();
-        let children = parts.iter().filter(|it| it.is_manifest);
-        self.pending
-            .extend(children.map(|it| Item::because(Cause::Part, it.digest.clone())));
+        let part = |child: &Digest| Item::because(Cause::Part, child.clone());
+        self.pending.extend(document.children().map(part));
         self.pending.extend(
             referrers
                 .into_iter()
@@ -271,7 +263,7 @@ impl Deletions<'_> {
         );
         // A pull rule has already compared all tags.
         if self.rule.config.direction == Direction::Push {
-            for tag in cosign_tags(digest) {
+            for tag in cosign_tags(digest.as_str()) {
                 let history = self.rule.history(&self.pair.source, &tag)?;
                 if history.changed_at_unix_ms.is_some() {
                     self.pending.push_back(Item::tag(tag));
@@ -313,11 +305,8 @@ impl Deletions<'_> {
             let Some(document) = target.manifest(name, &digest).await? else {
                 continue;
             };
-            for child in document.manifest.requirements() {
-                if child.is_manifest && tagged.children.insert(child.digest.clone()) {
-                    unread.push(child.digest.clone());
-                }
-            }
+            let is_new = |child: &Digest| tagged.children.insert(child.clone());
+            unread.extend(document.children().cloned().filter(is_new));
         }
         Ok(tagged)
     }

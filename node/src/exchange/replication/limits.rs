@@ -3,9 +3,6 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-/// Levels of indexes and referrers below a tag.
-pub(super) const DEPTH_MAX: usize = 16;
-
 /// Concurrent blob transfers.
 pub(super) const TRANSFERS_MAX: usize = 4;
 

@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt};
 use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_proto::rpc::state::trash_record::Cause;
-use roadstead_proto::{Digest, Manifest, Reference, RepositoryName, Tag};
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 use tokio::task::yield_now;
 
 use super::Error;
@@ -134,17 +134,8 @@ impl Site for Transfers {
         digest: &Digest,
     ) -> Result<Option<Document>, Error> {
         let reference = Reference::Digest(digest.clone());
-        let Some(stored) = optional(self.registry.manifest(name, &reference, u64::MAX).await)?
-        else {
-            return Ok(None);
-        };
-        let manifest = Manifest::parse(&stored.body, stored.media_type.parse().ok().as_ref());
-        let manifest = Box::new(manifest.map_err(RegistryError::from)?);
-        Ok(Some(Document {
-            digest: digest.clone(),
-            body: stored.body,
-            manifest,
-        }))
+        let stored = optional(self.registry.manifest(name, &reference, u64::MAX).await)?;
+        Ok(stored.map(|stored| stored.parse()).transpose()?)
     }
 
     async fn referrers(

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use roadstead_cluster::{read, retention, unix_ms};
+use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::{Reference, Tag};
 
 use super::Error;
 use super::copier::{Outcome, Pair};
-use super::copy::{Request, is_attached};
+use super::copy::Request;
 use super::delete::Item;
 use super::limits::{THOROUGH_MIN, THOROUGH_SHARE};
 use super::rule::Pass;
@@ -160,7 +161,11 @@ impl Pass<'_> {
             .collect();
         let mut ordered = BTreeSet::new();
         for tag in &tags {
-            ordered.insert((is_attached(tag), self.order(&pair, tag)?, tag));
+            ordered.insert((
+                is_attachment_tag(tag.as_str()),
+                self.order(&pair, tag)?,
+                tag,
+            ));
         }
         for (is_attached, time, tag) in ordered {
             let position = (name.to_owned(), Some((is_attached, time, tag.clone())));

@@ -24,7 +24,7 @@ use crate::content::registry::Transfers;
 use crate::exchange::pull_through::Cache;
 
 pub(crate) struct Rule {
-    pub(super) config: ReplicationRule,
+    pub(crate) config: ReplicationRule,
     /// `None` for a rule of the file.
     pub(super) version: Option<Version>,
     cache: Cache,

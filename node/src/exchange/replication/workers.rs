@@ -22,8 +22,7 @@ use tokio::time::{Instant, sleep};
 use super::follow::keep_deletions_whole;
 use super::limits::{BATCH_EVENTS, EVENT_ATTEMPTS, POLL_INTERVAL, RETRY_MIN, SKIP_INTERVAL};
 use super::rule::{Pass, Rule};
-use super::{AGENT, Error, cursor_name};
-use crate::base::conditions::Job;
+use super::{Error, REPLICATION_AGENT, cursor_name};
 use crate::base::error::{Source, outcome};
 use crate::base::mutex::lock;
 use crate::base::runtime::leader::{self, LeaderWorker};
@@ -94,7 +93,7 @@ impl Rule {
             }
         };
         tokio::select! {
-            result = self.local.context(AGENT).scope(work) => {
+            result = self.local.context(REPLICATION_AGENT).scope(work) => {
                 self.check_current()?;
                 Ok(result)
             }
@@ -245,7 +244,7 @@ impl Follower {
 
 impl LeaderWorker for Follower {
     const NAME: &'static str = "replication events";
-    const JOB: Option<Job> = None;
+    const HAS_OWN_CONDITION: bool = true;
     const RETRY_MAX: Duration = Duration::from_secs(30);
 
     async fn step(&mut self) -> Result<Duration, Source> {
@@ -329,7 +328,7 @@ impl Reconciler {
 
 impl LeaderWorker for Reconciler {
     const NAME: &'static str = "replication";
-    const JOB: Option<Job> = None;
+    const HAS_OWN_CONDITION: bool = true;
 
     fn elected(&mut self) {
         self.finished = None;

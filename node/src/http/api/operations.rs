@@ -283,7 +283,8 @@ async fn cluster(call: &Call<'_>) -> Result<Cluster, WebError> {
 /// Returns the state of garbage collection.
 #[utoipa::path(get, path = "/admin/gc", responses((status = OK, body = Collection)))]
 async fn gc(call: &Call<'_>) -> Result<Collection, WebError> {
-    call.console()?.collection().await
+    let console = call.console()?;
+    console.collection(&console.space(false).await?).await
 }
 
 /// Returns storage usage and quotas.

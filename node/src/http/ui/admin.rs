@@ -10,6 +10,7 @@ use askama::Template;
 use super::format::{DigestText, Number};
 use super::{Layout, Visit, WebError, render};
 use crate::http::web::console::{AuditEntry, Cluster, Collection, Console, Quota};
+use crate::maintenance::space::Space;
 use crate::manage::browse::Batch;
 
 #[derive(Template)]
@@ -24,6 +25,7 @@ struct ClusterPage {
 struct StoragePage {
     layout: Layout,
     gc: Collection,
+    space: Space,
     quotas: Vec<Quota>,
 }
 
@@ -42,11 +44,15 @@ pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse,
             layout: visit.layout("Cluster"),
             cluster: console.cluster().await?,
         }),
-        (["storage"], false) => render(&StoragePage {
-            layout: visit.layout("Storage"),
-            gc: console.collection().await?,
-            quotas: console.quotas().await?,
-        }),
+        (["storage"], false) => {
+            let space = console.space(true).await?;
+            render(&StoragePage {
+                layout: visit.layout("Storage"),
+                gc: console.collection(&space).await?,
+                quotas: console.quotas().await?,
+                space,
+            })
+        }
         (["storage"], true) => {
             let action = visit.field("action");
             console.control_collection(action).await?;

@@ -6,13 +6,14 @@ use roadstead_proto::rpc::state::InUseImage;
 use roadstead_proto::{Reference, RepositoryName};
 
 use super::confirm::Question;
-use super::format::{DigestText, Number};
+use super::format::{DigestText, Number, sentence};
 use super::{Visit, WebError};
 use crate::base::error::with_causes;
 use crate::config::Action;
 use crate::content::image_deletion::Version;
 use crate::content::in_use::visible;
 use crate::content::registry::repositories::Deletion;
+use crate::maintenance::space;
 use crate::manage::browse::present;
 
 pub(super) fn authorize(
@@ -84,7 +85,7 @@ pub(super) async fn images<'d>(
             deletion.digest.short(),
             present(tags.join(", ")).as_deref().unwrap_or("untagged")
         );
-        details.push(format!("{label} frees {}", deletion.size.size()));
+        details.push(format!("{label}: {}", deletion.size.size()));
         let users = visible(visit.principal()?, name.as_str(), image.users.clone());
         warnings.extend(users.iter().map(|user| in_use(&label, user)));
     }
@@ -97,9 +98,10 @@ pub(super) async fn images<'d>(
         },
         subject: name.as_str(),
         consequence: &format!(
-            "Tags, platforms and signatures are deleted with their image. This frees {} in the repository. {}",
+            "Tags, platforms and signatures are deleted with their image. This removes {} from the repository. {} {}",
             plan.size().size(),
-            undo(visit).await?
+            undo(visit).await?,
+            space_returns(visit).await?
         ),
         is_typed: !warnings.is_empty(),
         details,
@@ -119,6 +121,11 @@ fn in_use(what: &str, (source, image): &(String, InUseImage)) -> String {
         "" => format!("{what} is in use by {source}."),
         workloads => format!("{what} is in use by {source}: {workloads}."),
     }
+}
+
+async fn space_returns(visit: &Visit<'_>) -> Result<String, WebError> {
+    let left_ms = space::freed_in_ms(&visit.web.metadata.settings().await?);
+    Ok(sentence(&space::describe_return(left_ms)))
 }
 
 /// Returns a sentence on whether a deletion can be undone.
@@ -150,13 +157,14 @@ pub(super) async fn repository(
         action: "Delete repository",
         subject: name.as_str(),
         consequence: &format!(
-            "All of its tags, images and signatures are deleted. {}",
-            undo(visit).await?
+            "All of its tags, images and signatures are deleted. {} {}",
+            undo(visit).await?,
+            space_returns(visit).await?
         ),
         details: Vec::from_iter(
             repository
                 .and_then(|it| present(it.size))
-                .map(|size| format!("This frees {}.", size.size())),
+                .map(|size| format!("It holds {}.", size.size())),
         ),
         warnings: sources
             .iter()

@@ -13,10 +13,12 @@ use roadstead_proto::{Digest, Reference};
 use tokio::time::timeout_at;
 
 use super::{blobs, lists, manifests, ollama, ranges};
+use crate::base::agent::Product;
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::sites::STORED;
 use crate::exchange::pull_through::metrics::{BLOB, MANIFEST};
 use crate::exchange::pull_through::{CachedRepository, Lookup, Resolution, UPSTREAM};
+use crate::http::agent;
 use crate::http::request::Query;
 use crate::http::response::{LengthOnly, NO_CACHE, etag_of};
 use crate::http::routes::Endpoint;
@@ -80,7 +82,7 @@ pub(in crate::http) async fn serve(
     match dispatch(shared, request, endpoint, cached).await {
         // A 503 would make the command wait with all its other images.
         Err(error @ RegistryError::Unavailable { what: UPSTREAM, .. })
-            if super::sites::is_bundle(request) =>
+            if agent::of(request).product == Product::Bundle =>
         {
             Ok(crate::http::error::bad_gateway(&error))
         }

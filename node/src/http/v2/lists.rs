@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use actix_web::http::header::{CONTENT_TYPE, LINK, USER_AGENT};
+use actix_web::http::header::{CONTENT_TYPE, LINK};
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
 use futures::stream;
@@ -16,8 +16,10 @@ use roadstead_proto::{Digest, RepositoryName, Tag};
 use serde_json::{Value, json};
 use url::form_urlencoded;
 
+use crate::base::agent::Product;
 use crate::base::error::RegistryError;
 use crate::content::registry::Registry;
+use crate::http::agent;
 use crate::http::limits::{
     CATALOG_PAGE, QUOTED_MAX, REFERRERS_BYTES_MAX, REFERRERS_ENVELOPE_BYTES, REFERRERS_PER_PAGE,
     REFERRERS_PER_READ, REFERRERS_SCANNED_MAX, TAGS_PER_READ,
@@ -251,9 +253,7 @@ fn would_break_oras(
     name: &RepositoryName,
     subject: &Digest,
 ) -> Result<bool, RegistryError> {
-    let agent = request.headers().get(USER_AGENT);
-    let is_from = |prefix: &[u8]| agent.is_some_and(|it| it.as_bytes().starts_with(prefix));
-    if !is_from(b"oras/1.1.") && !is_from(b"oras/1.2.") {
+    if agent::of(request).product != Product::OldOras {
         return Ok(false);
     }
     shared.registry.read_local(|view| {

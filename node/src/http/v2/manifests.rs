@@ -2,9 +2,7 @@
 
 use actix_web::dev::Payload;
 use actix_web::http::Method;
-use actix_web::http::header::{
-    ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH, LOCATION, USER_AGENT,
-};
+use actix_web::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH, LOCATION};
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{MediaType, Reference, RepositoryName, Tag};
@@ -15,6 +13,7 @@ use crate::base::error::limits::TAGS_PER_PUT_MAX;
 use crate::config::Action;
 use crate::content::registry::replicas;
 use crate::http::Shared;
+use crate::http::agent;
 use crate::http::body::read_manifest;
 use crate::http::guard;
 use crate::http::limits::RESPONSE_PIECE_BYTES;
@@ -31,9 +30,6 @@ use crate::supply_chain::manifest_pull::{PullRequest, Pulled};
 /// The size up to which a manifest is read without reserving memory first.
 const SMALL_BYTES: u64 = RESPONSE_PIECE_BYTES as u64;
 
-/// Parts of the user agents of clients that push no blob if the registry has the manifest.
-const SKIPPING_CLIENTS: [&str; 3] = ["go-containerregistry", "oras", "regclient"];
-
 /// Pulls a manifest for the request's client. See [`Puller::pull`](crate::supply_chain::manifest_pull::Puller::pull).
 async fn pull(
     shared: &Shared,
@@ -41,16 +37,13 @@ async fn pull(
     repository: &RepositoryName,
     reference: &Reference,
 ) -> Result<Pulled, PullError> {
-    let user_agent = request.headers().get(USER_AGENT);
     let accepted = request.headers().get_all(ACCEPT);
     let accepted = accepted.flat_map(|it| it.as_bytes().split(|byte| *byte == b','));
     let pull = PullRequest {
         repository,
         reference,
         principal: &guard::principal(request)?,
-        user_agent: user_agent
-            .and_then(|value| value.to_str().ok())
-            .unwrap_or_default(),
+        agent: agent::of(request),
         accepts_several: accepted.filter(|it| !it.contains(&b'*')).count() > 1,
         body_max: (request.method() != Method::HEAD).then_some(SMALL_BYTES),
         is_recorded: sites::is_pull(request) && !shared.is_watcher(request),
@@ -102,10 +95,8 @@ fn with_headers(
 /// Returns whether the request may be the check with which a client decides to skip a whole push.
 /// Container runtimes also send `HEAD`, but they can start a damaged image from their own cache.
 fn may_skip_push(shared: &Shared, request: &HttpRequest, name: &RepositoryName) -> bool {
-    let agent = request.headers().get(USER_AGENT);
-    let agent = agent.and_then(|it| it.to_str().ok()).unwrap_or_default();
     let cache = shared.cache.as_ref();
-    SKIPPING_CLIENTS.iter().any(|it| agent.contains(it))
+    agent::of(request).skips_known_images
         && guard::principal(request).is_ok_and(|it| it.may(Action::Push, name.as_str()))
         && cache.is_none_or(|it| it.repository(name).is_none())
         && shared.registry.policy().check_write().is_ok()
@@ -255,7 +246,7 @@ pub(crate) async fn delete(
     reference: &Reference,
 ) -> Result<HttpResponse, RegistryError> {
     shared.registry.policy().check_delete()?;
-    let cause = if super::sites::is_replication(request) {
+    let cause = if agent::of(request).is_replication() {
         Cause::Replication
     } else {
         Cause::Request

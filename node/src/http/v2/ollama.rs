@@ -3,13 +3,15 @@
 //! Ollama sends a `GET` for a blob only to read `Location`, even from a 200. It then requests ranges
 //! from that URL, without credentials and with another user agent.
 
-use actix_web::http::header::{AUTHORIZATION, CACHE_CONTROL, HeaderValue, LOCATION, USER_AGENT};
+use actix_web::http::header::{AUTHORIZATION, CACHE_CONTROL, HeaderValue, LOCATION};
 use actix_web::http::{Method, StatusCode};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse};
 use url::Url;
 
 use crate::auth::limits::CREDENTIAL_BYTES_MAX;
 use crate::auth::{Credentials, Principal};
+use crate::base::agent::Product;
+use crate::http::agent;
 use crate::http::routes::Endpoint;
 use crate::http::{Shared, guard};
 
@@ -20,8 +22,7 @@ const TOKEN_QUERY: &str = "access_token=";
 const KEY_PREFIX: &[u8] = b"AAAAC3NzaC1lZDI1NTE5";
 
 pub(super) fn is_client(request: &HttpRequest) -> bool {
-    let agent = request.headers().get(USER_AGENT);
-    agent.is_some_and(|it| it.as_bytes().starts_with(b"ollama/"))
+    agent::of(request).product == Product::Ollama
 }
 
 /// Returns whether a token request presents Ollama's own key, which identifies no account here.

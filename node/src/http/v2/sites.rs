@@ -1,41 +1,27 @@
 //! The server's side of the headers in [`crate::base::remote_registry::sites`].
 
-use actix_web::http::header::{CACHE_CONTROL, USER_AGENT};
+use actix_web::http::header::CACHE_CONTROL;
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::sites::{
-    AGENT, BUNDLE_AGENT, EXPIRED, GATE, PULLED, PUSH_TIME, Question, STATE, TAG_TIME, TagTimes,
+    EXPIRED, GATE, PULLED, PUSH_TIME, Question, STATE, TAG_TIME, TagTimes,
 };
 use crate::content::registry::{Provenance, replicas};
+use crate::http::agent;
 use crate::http::limits::REASON_PHRASE_BYTES_MAX;
 use crate::http::response::NO_CACHE;
 use crate::http::{Shared, guard};
 
-pub(in crate::http) fn is_replication(request: &HttpRequest) -> bool {
-    let agent = request.headers().get(USER_AGENT);
-    agent.is_some_and(|it| it.as_bytes().starts_with(AGENT.as_bytes()))
-}
-
-pub(super) fn is_bundle(request: &HttpRequest) -> bool {
-    let agent = request.headers().get(USER_AGENT);
-    agent.is_some_and(|it| it.as_bytes().starts_with(BUNDLE_AGENT.as_bytes()))
-}
-
-/// Returns whether the client copies images between sites, by replication or with a bundle.
-pub(in crate::http) fn is_copier(request: &HttpRequest) -> bool {
-    is_replication(request) || is_bundle(request)
-}
-
 /// Returns whether a read indicates that a client uses the image.
 pub(super) fn is_pull(request: &HttpRequest) -> bool {
-    !is_copier(request) || request.headers().contains_key(PULLED)
+    !agent::of(request).is_copier() || request.headers().contains_key(PULLED)
 }
 
 /// Returns whether a pull rule is checking that content is gone before it deletes its copy.
 pub(super) fn checks_absence(request: &HttpRequest) -> bool {
-    is_replication(request) && !request.headers().contains_key(TAG_TIME)
+    agent::of(request).is_replication() && !request.headers().contains_key(TAG_TIME)
 }
 
 /// Returns a 404 without an error document. No release of replication deletes a copy in response to
@@ -61,7 +47,8 @@ pub(super) fn provenance(request: &HttpRequest) -> Result<Provenance, RegistryEr
         return Ok(Provenance::Client);
     };
     // Release 0.2.0 sends no push time, and its tag time may be that of an earlier copy.
-    let claimed = (!is_replication(request) && tag != TagTimes::FORCED.tag).then_some(tag);
+    let claimed =
+        (!agent::of(request).is_replication() && tag != TagTimes::FORCED.tag).then_some(tag);
     let push = time(request, PUSH_TIME)?.or(claimed);
     Ok(Provenance::Replica(TagTimes { tag, push }))
 }
@@ -138,7 +125,7 @@ pub(super) fn describe(
     {
         response.insert_header((TAG_TIME, time));
     }
-    if is_copier(request) {
+    if agent::of(request).is_copier() {
         let head = registry.read_local(|view| replicas::head(view, name.as_str(), reference))?;
         let state = head
             .filter(|head| head.digest.as_str() == digest)

@@ -1,6 +1,7 @@
 //! Projects and other resources in the form that pages and JSON responses show. `Resources` decides
 //! all access.
 
+use roadstead_cluster::usage::Usage;
 use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::resources::{Entry, Kind, ListResourcesRequest};
 use serde::Serialize;
@@ -25,6 +26,10 @@ pub(crate) struct ProjectSummary {
     pub(crate) role: Option<&'static str>,
     /// Bytes in use. Null unless the caller may read the whole project.
     pub(crate) size: Option<u64>,
+    /// The part of `size` that counts toward the quota.
+    pub(crate) used: Option<u64>,
+    /// The rest: blobs that no manifest references yet.
+    pub(crate) pending: Option<u64>,
     pub(crate) quota: Option<u64>,
     /// The project's conditions, such as robots that expire soon, each with its remedy.
     pub(crate) problems: Vec<String>,
@@ -39,6 +44,8 @@ impl From<Summary> for ProjectSummary {
             visibility: visibility_name(summary.visibility),
             role: summary.role.map(role_name),
             size: summary.usage.as_ref().map(|it| it.size),
+            used: summary.usage.map(|row| Usage::from(row).used),
+            pending: summary.usage.map(|row| row.pending),
             quota: summary.usage.and_then(|it| it.limit),
         }
     }

@@ -185,7 +185,7 @@ impl Worker {
         if let Some(task) = self.maintenance.take_if(|task| task.is_finished()) {
             let result = task.await;
             if let Ok(result) = &result {
-                Job::Leader("archive maintenance").record(result);
+                Job::of_leader(self.context.metadata.board(), "archive maintenance").record(result);
             }
             match result {
                 Ok(Ok(Checked::Superseded)) => self.writer = None,

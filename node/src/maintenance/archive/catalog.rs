@@ -160,7 +160,7 @@ async fn read_head(store: &dyn BlobStore, timeline: Timeline) -> Result<Option<H
 }
 
 /// Lists a prefix, ignoring files whose names are not valid keys.
-pub(super) async fn list(store: &dyn BlobStore, prefix: &str) -> Result<Vec<ObjectInfo>, Error> {
+pub(crate) async fn list(store: &dyn BlobStore, prefix: &str) -> Result<Vec<ObjectInfo>, Error> {
     let (mut listing, mut objects) = (store.list(prefix), Vec::new());
     while let Some(entry) = listing.next().await {
         match entry {

@@ -172,7 +172,7 @@ impl GarbageCollector {
     ) -> Option<T> {
         match result {
             Ok(Ok(output)) => {
-                Job::Leader(job).succeeded();
+                Job::of_leader(self.node.tools.metadata.board(), job).succeeded();
                 if output.is_some() {
                     self.schedule.reschedule(run, None);
                 }
@@ -180,7 +180,7 @@ impl GarbageCollector {
             }
             Ok(Err(error)) => {
                 self.schedule.reschedule(run, Some(&error));
-                Job::Leader(job).failed(with_causes(&error));
+                Job::of_leader(self.node.tools.metadata.board(), job).failed(with_causes(&error));
                 self.warn(&error);
             }
             // The runtime cancels its tasks when the node shuts down.

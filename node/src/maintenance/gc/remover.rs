@@ -88,7 +88,7 @@ impl Remover {
         }
         if !valid.is_empty() {
             let result = refused.as_ref().map_or(Ok(()), |it| Err(with_causes(it)));
-            Job::Leader("object deletion").record(&result);
+            Job::of_leader(tools.metadata.board(), "object deletion").record(&result);
         }
         if let Some(error) = refused
             && self.should_warn()

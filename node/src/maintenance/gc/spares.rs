@@ -3,32 +3,16 @@
 //! A repair writes a new key. After a rollback to earlier metadata, that object is an orphan, and
 //! the blob names the damaged one again.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::Mutex;
+use std::collections::{HashMap, HashSet};
 
 use roadstead_cluster::{Metadata, garbage};
 use roadstead_proto::{Algorithm, Digest};
-use roadstead_storage::{ObjectInfo, ObjectKey};
+use roadstead_storage::ObjectInfo;
 
 use super::limits::{COLLECTED_PER_STEP, SPARES_MAX};
 use super::{CollectionError, Tools};
 use crate::base::mutex::lock;
 use crate::content::registry::recheck;
-
-/// The keys of the copies that this process has found, by digest.
-static FOUND: Mutex<BTreeMap<Digest, ObjectKey>> = Mutex::new(BTreeMap::new());
-
-/// Returns the key of an intact copy once. The next sweep or verification finds it again.
-pub(crate) fn take(digest: &Digest) -> Option<ObjectKey> {
-    lock(&FOUND).remove(digest)
-}
-
-/// Returns whether [`take`] has a copy.
-pub(crate) fn has(digest: &str) -> bool {
-    digest
-        .parse()
-        .is_ok_and(|it: Digest| lock(&FOUND).contains_key(&it))
-}
 
 /// The sizes of all blobs, so that most orphans need not be read.
 #[derive(Debug, Default)]
@@ -71,7 +55,7 @@ impl Sizes {
                     .read_local(|view| garbage::blob(view, digest.as_str()))?
                 && !recheck::is_intact(store, &blob.object_key, &digest).await?
             {
-                let mut found = lock(&FOUND);
+                let mut found = lock(&tools.guard.spares);
                 if found.len() >= SPARES_MAX {
                     found.pop_first();
                 }

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use roadstead_cluster::conditions::Reload;
 use roadstead_cluster::reload::{Changes, poll_interval};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::Policy;
@@ -45,7 +44,7 @@ impl Policies {
 /// Polls the file, and with it the key files that it names, until the node stops. Every node
 /// reports an invalid file, because any of them can become the leader.
 pub(crate) async fn watch(policies: Policies, path: PathBuf) {
-    let status = Reload::new("policy.file");
+    let status = policies.metadata.board().reload("policy.file");
     let mut changes = Changes::new(None);
     loop {
         let file = path.clone();

@@ -6,6 +6,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use roadstead_cluster::usage;
+use roadstead_cluster::usage::Usage;
 use roadstead_proto::rpc::state::PrefixUsage;
 
 use super::Policies;
@@ -53,7 +54,8 @@ fn encode(
     let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     for (prefix, row) in quotas {
         let labels = vec![("prefix", prefix)];
-        used.get_or_create(&labels).set(signed(row.size));
+        used.get_or_create(&labels)
+            .set(signed(Usage::from(row).used));
         limits.get_or_create(&labels).set(signed(row.limit()));
     }
     scrape.metric(

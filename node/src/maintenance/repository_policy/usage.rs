@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::usage::Usage;
 use roadstead_cluster::{Metadata, garbage, read, usage};
 use roadstead_proto::rpc::metadata::BackfillUsage;
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_proto::rpc::policy::{Policy, PrefixSize, RepositorySize, UsagePage};
+use roadstead_proto::rpc::policy::{PrefixSize, Quota, RepositorySize, UsagePage};
 use roadstead_proto::rpc::state::PrefixUsage;
 
 use super::limits::{COMMAND_PAUSE, POLL_INTERVAL, REPOSITORIES_PER_PAGE};
@@ -25,8 +26,10 @@ pub(crate) fn page(view: &dyn View, prefix: &str, last: &str) -> Result<UsagePag
     let from = garbage::after(last.max(below.as_str()));
     let mut rows = garbage::repositories(view, &from, REPOSITORIES_PER_PAGE)?.items;
     rows.retain(|(name, _)| name.starts_with(&below));
+    let total = usage::prefix(view, prefix)?;
     let mut page = UsagePage {
-        size: usage::prefix(view, prefix)?.size,
+        size: total.size,
+        pending: total.pending,
         next: rows
             .get(REPOSITORIES_PER_PAGE - 1)
             .map(|(name, _)| name.clone())
@@ -52,13 +55,7 @@ pub(crate) fn page(view: &dyn View, prefix: &str, last: &str) -> Result<UsagePag
     }
     for prefix in prefixes {
         let row = usage::prefix(view, &prefix)?;
-        page.prefixes.push(PrefixSize {
-            prefix,
-            size: row.size,
-            limit: row.limit,
-            pending: row.pending,
-            manifest_bytes: row.manifest_bytes,
-        });
+        page.prefixes.push(prefix_size(prefix, row));
     }
     for (name, row) in rows.into_iter().filter(|(_, row)| !row.deleting) {
         page.repositories.push(RepositorySize {
@@ -71,24 +68,34 @@ pub(crate) fn page(view: &dyn View, prefix: &str, last: &str) -> Result<UsagePag
     Ok(page)
 }
 
-/// The quotas of a document that current usage exceeds.
-pub(crate) fn exceeded(view: &dyn View, document: &Policy) -> Result<Vec<PrefixSize>, Fault> {
+fn prefix_size(prefix: String, row: PrefixUsage) -> PrefixSize {
+    PrefixSize {
+        prefix,
+        size: row.size,
+        limit: row.limit,
+        pending: row.pending,
+        manifest_bytes: row.manifest_bytes,
+    }
+}
+
+/// Returns the bytes of a reported prefix that count toward its quota.
+pub(crate) fn used(reported: &PrefixSize) -> u64 {
+    Usage::from(PrefixUsage {
+        size: reported.size,
+        pending: reported.pending,
+        ..PrefixUsage::default()
+    })
+    .used
+}
+
+/// The quotas that current usage exceeds.
+pub(crate) fn exceeded(view: &dyn View, quotas: &[Quota]) -> Result<Vec<PrefixSize>, Fault> {
     let mut exceeded = Vec::new();
-    for quota in &document.quotas {
-        let PrefixUsage {
-            size,
-            pending,
-            manifest_bytes,
-            ..
-        } = usage::prefix(view, &quota.prefix)?;
-        if size.saturating_sub(pending) > quota.size {
-            exceeded.push(PrefixSize {
-                prefix: quota.prefix.clone(),
-                size,
-                limit: Some(quota.size),
-                pending,
-                manifest_bytes,
-            });
+    for quota in quotas {
+        let mut row = usage::prefix(view, &quota.prefix)?;
+        row.limit = Some(quota.size);
+        if Usage::from(row).used > quota.size {
+            exceeded.push(prefix_size(quota.prefix.clone(), row));
         }
     }
     Ok(exceeded)

@@ -65,7 +65,10 @@ impl Worker {
     async fn follow_archive(&mut self, current: Option<&StoreMove>) {
         let (mover, job) = (
             &self.mover,
-            Job::Leader("copy of the archive to the new store"),
+            Job::of_leader(
+                self.mover.metadata().board(),
+                "copy of the archive to the new store",
+            ),
         );
         let Some(current) =
             current.filter(|it| it.phase() == Phase::Copying && it.is_copied && !it.is_returning)
@@ -149,7 +152,7 @@ impl LeaderWorker for Worker {
         let is_copying = current
             .as_ref()
             .is_some_and(|it| it.phase() == Phase::Copying);
-        let ending = Job::Leader("end of the store move");
+        let ending = Job::of_leader(self.mover.metadata().board(), "end of the store move");
         if is_copying && self.last.as_ref().is_some_and(|it| it.retry_at.is_some()) {
             ending
                 .failed("open uploads or damaged blobs remain; see `roadstead store move status`");

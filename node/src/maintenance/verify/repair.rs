@@ -19,16 +19,18 @@ use super::limits::{
 use super::scrub::Scrub;
 use crate::base::conditions::{self, Found, Job, content};
 use crate::base::error::{RegistryError, with_causes};
+use crate::base::integrity::marker::StoreGuard;
 use crate::base::integrity::ownership;
+use crate::base::mutex::lock;
 use crate::content::registry::Transfers;
 use crate::exchange::pull_through::Cache;
 use crate::exchange::replication::Replicator;
-use crate::maintenance::gc::spares;
 
 /// The source that stores its copy as any other cache fill, which links it.
 const UPSTREAM: &str = "upstream";
 
 pub(crate) struct Repairer {
+    pub(crate) guard: StoreGuard,
     pub(crate) scrub: Scrub,
     pub(crate) transfers: Transfers,
     pub(crate) upstreams: Option<Cache>,
@@ -64,7 +66,7 @@ impl Repairer {
             }
             let step = Box::pin(self.step(&mut schedule));
             let result = self.transfers.repair_context().scope(step).await;
-            Job::Node("blob repair").record(&result);
+            Job::of_node(self.metadata().board(), "blob repair").record(&result);
             match result {
                 Ok(survey) => {
                     blobs = survey.blobs;
@@ -82,7 +84,7 @@ impl Repairer {
         self.scrub.counters.in_trash.set(survey.in_trash);
         let (mut found, total) = (Found::default(), survey.in_images + survey.in_trash);
         content::damage(&survey.summaries(), total, &mut found);
-        conditions::raise("damaged blobs", found);
+        conditions::raise(self.metadata().board(), "damaged blobs", found);
         Ok(survey)
     }
 
@@ -94,7 +96,11 @@ impl Repairer {
             (schedule.left, schedule.failures) = (state(&survey), 0);
             schedule.retry_at = Instant::now();
         }
-        let has_spare = survey.listed.iter().any(|it| spares::has(&it.digest));
+        let mut digests = survey
+            .listed
+            .iter()
+            .flat_map(|blob| blob.digest.parse::<Digest>());
+        let has_spare = digests.any(|digest| lock(&self.guard.spares).contains_key(&digest));
         if survey.listed.is_empty() || !has_spare && Instant::now() < schedule.retry_at {
             return Ok(survey);
         }
@@ -183,7 +189,8 @@ impl Repairer {
                 Err(error) => failures.push(format!("blob cache: {}", with_causes(&error))),
             }
         }
-        if let Some(key) = spares::take(digest) {
+        let spare = lock(&self.guard.spares).remove(digest);
+        if let Some(key) = spare {
             match self.transfers.write_from_store(name, digest, &key).await {
                 Ok(()) => return Some("orphan"),
                 Err(error) => failures.push(format!("orphan: {}", with_causes(&error))),

@@ -157,7 +157,7 @@ impl Worker {
 
     /// Reports the blobs that the pass has skipped until they can be read or are gone.
     async fn retry_unreadable(&mut self) -> Result<(), VerifyError> {
-        let job = Job::Leader("scrub of skipped blobs");
+        let job = Job::of_leader(self.scrub.metadata.board(), "scrub of skipped blobs");
         let Some((digest, error)) = self.unreadable.front().cloned() else {
             job.succeeded();
             return Ok(());

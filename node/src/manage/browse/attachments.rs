@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::read;
+use roadstead_proto::digest_tag::cosign_tags;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -13,8 +14,6 @@ use super::Kind;
 use super::document::Document;
 use super::limits::{DEPTH_MAX, ENTRIES_MAX, REFERRER_BYTES_MAX, REFERRERS_MAX};
 use super::text::Notices;
-
-const COSIGN_SUFFIXES: [&str; 3] = [".sig", ".att", ".sbom"];
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Attachment {
@@ -24,12 +23,6 @@ pub(crate) struct Attachment {
     pub(crate) kind: Kind,
     pub(crate) artifact_type: String,
     pub(crate) pushed_at_unix_ms: u64,
-}
-
-/// Whether a tag is one of cosign's, such as `sha256-<hex>.sig`.
-pub(super) fn is_attachment_tag(tag: &str) -> bool {
-    let suffix = tag.strip_prefix("sha256-").and_then(|rest| rest.get(64..));
-    suffix.is_some_and(|suffix| COSIGN_SUFFIXES.contains(&suffix))
 }
 
 /// Reads attachments within one budget.
@@ -97,9 +90,8 @@ impl<'a> Attachments<'a> {
         let referrers = keys::referrers(repository, subject);
         let referrers = view.keys(&referrers, &[], REFERRERS_MAX + 1 - self.count)?;
         digests.extend(referrers.iter().map(|key| keys::last_part(key)));
-        for suffix in COSIGN_SUFFIXES {
-            let tag = subject.replace(':', "-") + suffix;
-            digests.extend(read::tag(view, repository, &tag)?.map(|row| row.digest));
+        for tag in cosign_tags(subject) {
+            digests.extend(read::tag(view, repository, tag.as_str())?.map(|row| row.digest));
         }
         let mut found = Vec::new();
         for digest in digests {

@@ -8,7 +8,7 @@ use roadstead_proto::Digest;
 use serde::Deserialize;
 
 use super::limits::{DEPTH_MAX, SUMMARY_BYTES_MAX};
-use super::text::short_name;
+use crate::base::image::Platform;
 
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct Document {
@@ -27,26 +27,6 @@ pub(super) struct Entry {
     pub(super) size: u64,
     annotations: Option<BTreeMap<String, String>>,
     platform: Option<Platform>,
-}
-
-/// These fields have the same names in an index entry and in an image config.
-#[derive(Debug, Deserialize)]
-pub(super) struct Platform {
-    os: Option<String>,
-    architecture: Option<String>,
-    variant: Option<String>,
-}
-
-impl Platform {
-    /// Such as `linux/arm/v7`.
-    pub(super) fn name(&self) -> Option<String> {
-        let parts = [&self.os, &self.architecture, &self.variant];
-        let parts = parts.into_iter().filter_map(|part| part.as_deref());
-        let known: Vec<_> = parts
-            .filter(|part| !matches!(*part, "" | "unknown"))
-            .collect();
-        super::present(short_name(&known.join("/")))
-    }
 }
 
 impl Entry {

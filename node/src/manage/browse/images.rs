@@ -6,9 +6,9 @@ use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, Table, View, keys};
 use roadstead_cluster::{activity, image, in_use, policy, read};
 use roadstead_proto::RepositoryName;
+use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::rpc::state::{InUseImage, Manifest, Tag};
 
-use super::attachments::is_attachment_tag;
 use super::limits::{COMPUTED_SORT_MAX, IMAGE_TAGS_MAX};
 use super::summary::pushed_at;
 use super::text::{compare_versions, contains};
@@ -146,7 +146,9 @@ fn select(
             Table::Tags,
             keys::tags(repository).bytes(),
             |[_, tag], row| {
-                if contains(tag, &listing.text) && (which.attachments || !is_attachment_tag(tag)) {
+                if contains(tag, &listing.text)
+                    && (which.attachments || cosign_subject(tag).is_none())
+                {
                     let row: Tag = decode(row)?;
                     let value = time(pushed_at(&row));
                     if first

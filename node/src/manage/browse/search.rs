@@ -3,10 +3,10 @@
 use roadstead_cluster::metadata::{Fault, Table, View, keys};
 use roadstead_cluster::read;
 use roadstead_proto::Algorithm;
+use roadstead_proto::digest_tag::cosign_subject;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::attachments::is_attachment_tag;
 use super::limits::{DIGEST_DIGITS_MIN, SCAN_ROWS};
 use super::paging::Selection;
 use super::text::contains;
@@ -22,11 +22,21 @@ const MANIFEST: u64 = 3;
 const TAG: u64 = 4;
 const BLOB: u64 = 5;
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Match {
+    Repository,
+    Tag,
+    Manifest,
+    Blob,
+}
+
 /// A search result.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Hit {
     /// `repository`, `tag`, `manifest` or `blob`.
-    pub(crate) kind: &'static str,
+    #[schema(value_type = String)]
+    pub(crate) kind: Match,
     pub(crate) repository: String,
     pub(crate) tag: Option<String>,
     pub(crate) digest: Option<String>,
@@ -39,7 +49,9 @@ impl Hit {
     pub(crate) fn reference(&self) -> String {
         match (&self.tag, &self.digest) {
             (Some(tag), _) => format!("{}:{tag}", self.repository),
-            (_, Some(digest)) if self.kind == "manifest" => format!("{}@{digest}", self.repository),
+            (_, Some(digest)) if self.kind == Match::Manifest => {
+                format!("{}@{digest}", self.repository)
+            }
             _ => self.repository.clone(),
         }
     }
@@ -144,7 +156,7 @@ pub(super) fn search(
             |[repository, _, tag], _| {
                 if tag.eq_ignore_ascii_case(text) {
                     offer(EXACT_TAG, repository, tag);
-                } else if contains(tag, text) && !is_attachment_tag(tag) {
+                } else if contains(tag, text) && cosign_subject(tag).is_none() {
                     offer(TAG, repository, tag);
                 }
                 Ok(())
@@ -181,7 +193,7 @@ fn load(
     let hit = |kind, digest: Option<&str>, size, pushed_at_unix_ms| Hit {
         kind,
         repository: repository.to_owned(),
-        tag: (kind == "tag").then(|| reference.to_owned()),
+        tag: (kind == Match::Tag).then(|| reference.to_owned()),
         digest: digest.map(str::to_owned),
         size,
         pushed_at_unix_ms,
@@ -192,14 +204,14 @@ fn load(
     };
     match rank {
         EXACT_NAME | NAME => Ok(repositories::load(view, repository)?
-            .map(|row| hit("repository", None, row.size, row.pushed_at_unix_ms))),
+            .map(|row| hit(Match::Repository, None, row.size, row.pushed_at_unix_ms))),
         EXACT_TAG | TAG => read::tag(view, repository, reference)?
-            .map(|row| manifest("tag", &row.digest, row.updated_at_unix_ms))
+            .map(|row| manifest(Match::Tag, &row.digest, row.updated_at_unix_ms))
             .transpose(),
         MANIFEST => read::manifest(view, repository, reference)?
-            .map(|row| manifest("manifest", reference, row.pushed_at_unix_ms))
+            .map(|row| manifest(Match::Manifest, reference, row.pushed_at_unix_ms))
             .transpose(),
         _ => Ok(read::blob(view, repository, reference)?
-            .map(|row| hit("blob", Some(reference), Some(row.blob.size), None))),
+            .map(|row| hit(Match::Blob, Some(reference), Some(row.blob.size), None))),
     }
 }

@@ -8,9 +8,10 @@ use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::document::{self, Document, Entry, Platform};
+use super::document::{self, Document, Entry};
 use super::limits::{ENTRIES_MAX, STORE_READS, STORE_TIMEOUT};
 use super::{Browser, Kind, Verdict, present};
+use crate::base::image::Platform;
 use crate::supply_chain::gate::Decision;
 use crate::supply_chain::signatures::Status;
 
@@ -32,7 +33,8 @@ pub(crate) struct Summary {
     /// The last recorded pull of the manifest, by any tag or by digest.
     pub(crate) pulled_at_unix_ms: Option<u64>,
     /// `unsigned`, `signed` (not checked), `verified`, `rejected` (by the policy) or `unknown`.
-    pub(crate) signature: &'static str,
+    #[schema(value_type = String)]
+    pub(crate) signature: Status,
     /// Why the policy rejects the signatures.
     pub(crate) signature_error: Option<String>,
     pub(crate) is_immutable: bool,
@@ -113,7 +115,7 @@ impl Summary {
             pushed_at_unix_ms: origin.unwrap_or(row.pushed_at_unix_ms),
             arrived_at_unix_ms: origin.map(|_| row.pushed_at_unix_ms),
             pulled_at_unix_ms: present(used.pulled_at_unix_ms),
-            signature: "unknown",
+            signature: Status::Unknown,
             signature_error: None,
             is_immutable: false,
             pull: Decision::UNKNOWN,
@@ -149,7 +151,7 @@ impl Browser {
         // The signature lookup reads metadata inline, so let other requests run in between.
         tokio::task::yield_now().await;
         if let Ok(status) = self.gate.status(name, &summary.digest).await {
-            summary.signature = status.as_str();
+            summary.signature = status.clone();
             if let Status::Rejected(reason) = status {
                 summary.signature_error = Some(reason);
             }

@@ -3,9 +3,9 @@
 use roadstead_cluster::activity;
 use roadstead_cluster::metadata::{Fault, Table, View, keys};
 use roadstead_proto::RepositoryName;
+use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::rpc::state::Tag;
 
-use super::attachments::is_attachment_tag;
 use super::limits::COMPUTED_SORT_MAX;
 use super::paging::Selection;
 use super::summary::pushed_at;
@@ -48,7 +48,7 @@ fn select(
         Table::Tags,
         keys::tags(repository).bytes(),
         |[_, tag], row| {
-            if !contains(tag, &listing.text) || !with_attachments && is_attachment_tag(tag) {
+            if !contains(tag, &listing.text) || !with_attachments && cosign_subject(tag).is_some() {
                 return Ok(());
             }
             let row = || decode::<Tag>(row);

@@ -12,13 +12,15 @@ use super::scope::Scope;
 use super::{Browser, Coverage, Error, Listing, Page, Selection, present};
 use crate::auth::Principal;
 use crate::config::Action;
+use crate::supply_chain::scan_queue::Stage;
 use crate::supply_chain::vulnerabilities::{Counts, Severity};
 
 /// The result of the built-in scan of an image, or of all platforms of an index.
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(crate) struct Verdict {
     /// `scanned`, or `waiting` or `failed` if an image has no verdict.
-    pub(crate) status: &'static str,
+    #[schema(value_type = String)]
+    pub(crate) status: Stage,
     /// For an index, the highest count of any platform.
     pub(crate) counts: Counts,
     /// The time of the oldest verdict.
@@ -53,24 +55,26 @@ impl Verdict {
                 Some(row) => row.into(),
                 None => scans::state(view, repository, &digest)?,
             };
-            verdict.status = match (state, verdict.status) {
-                (State::NotScannable, status) | (State::Waiting, status @ "failed") => status,
-                (State::Waiting, _) => "waiting",
-                (State::Failed(reason), _) => {
+            verdict.status = verdict.status.max(Stage::of(&state));
+            match state {
+                State::NotScannable | State::Waiting => {}
+                State::Failed(reason) => {
                     verdict.error.get_or_insert(reason);
-                    "failed"
                 }
-                (State::Scanned(summary), status) => {
+                State::Scanned(summary) => {
                     verdict.counts.raise_to(&Counts::from(&summary));
                     let oldest = verdict.scanned_at_unix_ms.unwrap_or(u64::MAX);
                     verdict.scanned_at_unix_ms = Some(oldest.min(summary.scanned_unix_ms));
                     verdict.unsupported_os =
                         verdict.unsupported_os.or(present(summary.unsupported_os));
-                    present(status).unwrap_or("scanned")
                 }
-            };
+            }
         }
-        Ok(Some(verdict).filter(|it| !it.status.is_empty()))
+        Ok(Some(verdict).filter(|verdict| verdict.status != Stage::NotScannable))
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.status == Stage::Waiting
     }
 
     /// Returns the highest severity that has findings, with their number.

@@ -10,8 +10,6 @@ pub(super) const MANIFESTS_MAX: usize = 1_024;
 pub(super) const MANIFEST_BYTES_MAX: usize = 16 << 20;
 /// Distinct blobs of an image.
 pub(super) const BLOBS_MAX: usize = 4_096;
-/// Levels of indexes within an index.
-pub(super) const DEPTH_MAX: usize = 16;
 /// Blobs that a copy checks or mounts concurrently.
 pub(super) const BLOBS_IN_FLIGHT_MAX: usize = 8;
 /// How long a blob in a local file is hashed. A larger one is checked only by its size.

@@ -1,12 +1,12 @@
 //! Reads the source and the target of a copy, which may begin with the registry's host.
 
 use roadstead_cluster::read;
+use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::{RepositoryName, Tag};
 
 use super::{Promoter, may};
 use crate::auth::Principal;
 use crate::base::error::{OperationError, RegistryError};
-use crate::base::remote_registry::cosign_subject;
 use crate::config::Action;
 use crate::content::image_deletion::{Target, Version};
 use crate::content::registry::Registry;

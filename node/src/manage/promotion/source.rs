@@ -2,21 +2,21 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::try_join_all;
 use roadstead_cluster::{read, scans};
-use roadstead_proto::{Digest, Manifest, Reference, RepositoryName, Tag};
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
 use super::Promoter;
 use super::limits::{
-    BLOB_CHECK_TIMEOUT, BLOBS_IN_FLIGHT_MAX, BLOBS_MAX, DEPTH_MAX, MANIFEST_BYTES_MAX,
-    MANIFESTS_MAX,
+    BLOB_CHECK_TIMEOUT, BLOBS_IN_FLIGHT_MAX, BLOBS_MAX, MANIFEST_BYTES_MAX, MANIFESTS_MAX,
 };
 use crate::auth::Principal;
+use crate::base::agent::Agent;
+use crate::base::agent::COPY_AGENT;
 use crate::base::error::{OperationError, RegistryError};
-use crate::base::remote_registry::sites::COPY_AGENT;
-use crate::base::remote_registry::{Document, cosign_tags};
+use crate::base::image::{Role, Step, Walk};
+use crate::base::remote_registry::Document;
 use crate::content::gate_rules::describe_attachment;
-use crate::content::registry::StoredManifest;
 use crate::exchange::pull_through::CachedRepository;
 use crate::supply_chain::gate::PullError;
 use crate::supply_chain::manifest_pull::PullRequest;
@@ -44,19 +44,6 @@ impl Image {
     pub(super) fn root(&self) -> &Document {
         &self.parts[self.root].document
     }
-
-    pub(super) fn platforms(&self) -> &[Part] {
-        &self.parts[..self.root]
-    }
-}
-
-fn parse(stored: StoredManifest) -> Result<Document, RegistryError> {
-    let manifest = Manifest::parse(&stored.body, stored.media_type.parse().ok().as_ref())?;
-    Ok(Document {
-        digest: stored.digest.parse()?,
-        body: stored.body,
-        manifest: Box::new(manifest),
-    })
 }
 
 /// Returns `None` if the repository lacks the reference.
@@ -72,24 +59,25 @@ pub(super) async fn read(
         name,
         cached: promoter.cached(name).await?,
         image: Image::default(),
-        seen: HashSet::new(),
+        required: HashSet::new(),
         blobs: BTreeMap::new(),
         manifest_bytes: 0,
         attachment: None,
     };
-    let Some(root) = reader.pull(reference).await? else {
+    let mut walk = Walk::new(reference.clone(), 0);
+    reader.follow(&mut walk, &BTreeMap::new()).await?;
+    let Some(root) = reader.image.parts.len().checked_sub(1) else {
         return Ok(None);
     };
-    reader.seen.insert(root.digest.clone());
-    reader.add(root, None, 0).await?;
-    reader.image.root = reader.image.parts.len() - 1;
-    let (mut next, mut searched) = (0, HashSet::new());
+    reader.image.root = root;
+    let mut next = 0;
     while let Some(part) = reader.image.parts.get(next) {
         let subject = part.document.digest.clone();
+        let types = reader.referrers(&subject).await?;
+        let referrers = types.keys().flat_map(|digest| digest.parse()).collect();
+        walk.attach(&subject, 0, referrers, |_| true);
+        reader.follow(&mut walk, &types).await?;
         next += 1;
-        if searched.insert(subject.clone()) {
-            reader.add_attachments(&subject).await?;
-        }
     }
     reader.image.blobs = reader.check_blobs().await?;
     Ok(Some(reader.image))
@@ -111,8 +99,8 @@ struct Reader<'a> {
     name: &'a RepositoryName,
     cached: Option<CachedRepository>,
     image: Image,
-    /// The manifests that were requested by digest.
-    seen: HashSet<Digest>,
+    /// The children that the target would not accept an index without.
+    required: HashSet<Digest>,
     /// Whether each blob is required.
     blobs: BTreeMap<Digest, bool>,
     manifest_bytes: usize,
@@ -136,13 +124,13 @@ impl Reader<'_> {
             repository: self.name,
             reference: &reference,
             principal: self.principal,
-            user_agent: COPY_AGENT,
+            agent: Agent::parse(COPY_AGENT),
             accepts_several: true,
             body_max: Some(u64::MAX),
             is_recorded: false,
         };
         match Box::pin(self.promoter.puller.pull(&request)).await {
-            Ok(pulled) => Ok(Some(parse(pulled.manifest)?)),
+            Ok(pulled) => Ok(Some(pulled.manifest.parse()?)),
             Err(PullError::Registry(RegistryError::ManifestUnknown(_))) => Ok(None),
             // A denial may be wrong if the upstream's signatures could not be fetched.
             Err(PullError::Registry(error)) => match prefetched.err().unwrap_or(error) {
@@ -164,61 +152,70 @@ impl Reader<'_> {
         }
     }
 
-    /// Adds a manifest after its children.
-    fn add(
+    /// Adds what the walk reaches. Its attachments are left to the caller.
+    async fn follow(
         &mut self,
-        document: Document,
-        tag: Option<Tag>,
-        depth: usize,
-    ) -> BoxFuture<'_, Result<(), OperationError>> {
-        Box::pin(async move {
-            self.manifest_bytes += document.body.len();
-            check_limit(
-                self.manifest_bytes,
-                MANIFEST_BYTES_MAX,
-                "bytes of manifests",
-            )?;
-            check_limit(depth, DEPTH_MAX, "levels of indexes")?;
-            let mut children = Vec::new();
-            for content in document.manifest.requirements() {
-                let digest = content.digest.clone();
-                if content.is_manifest {
-                    children.push((digest, self.promoter.registry().policy().demands(&content)));
-                } else {
-                    *self.blobs.entry(digest).or_default() |= !content.is_optional;
+        walk: &mut Walk,
+        types: &BTreeMap<String, String>,
+    ) -> Result<(), OperationError> {
+        while let Some(step) = walk.next() {
+            match step {
+                Step::Read(link) => {
+                    if matches!(link.role, Role::AttachedTo(_)) {
+                        let name = link.reference.to_string();
+                        self.attachment = Some(types.get(&name).cloned().unwrap_or(name));
+                    }
+                    match (self.pull(&link.reference).await?, &link.reference) {
+                        (Some(document), _) => {
+                            self.count(&document)?;
+                            let entered = walk.enter(link, document);
+                            entered.map_err(|error| OperationError::Conflict(error.to_string()))?;
+                        }
+                        (None, Reference::Digest(digest)) if link.role == Role::Child => {
+                            if self.required.contains(digest) {
+                                return Err(self.incomplete(digest, "is missing"));
+                            }
+                            self.image.missing.push(digest.to_string());
+                        }
+                        (None, _) => {}
+                    }
                 }
-            }
-            check_limit(self.blobs.len(), BLOBS_MAX, "blobs")?;
-            for (digest, is_required) in children {
-                if self.add_by_digest(&digest, depth + 1).await? {
-                    continue;
-                } else if is_required {
-                    return Err(self.incomplete(&digest, "is missing"));
+                Step::Store(link, document) => {
+                    let tag = link.tag().filter(|_| link.role != Role::Root).cloned();
+                    self.image.parts.push(Part { document, tag });
                 }
-                self.image.missing.push(digest.to_string());
+                Step::Finish(_) => {}
             }
-            self.image.parts.push(Part { document, tag });
-            check_limit(self.image.parts.len(), MANIFESTS_MAX, "manifests")
-        })
+            let manifests = self.image.parts.len() + self.image.missing.len();
+            check_limit(manifests, MANIFESTS_MAX, "manifests")?;
+        }
+        Ok(())
     }
 
-    /// Returns `false` the first time that the source lacks the manifest.
-    async fn add_by_digest(
-        &mut self,
-        digest: &Digest,
-        depth: usize,
-    ) -> Result<bool, OperationError> {
-        if !self.seen.insert(digest.clone()) {
-            return Ok(true);
+    /// Records what a manifest references, within the limits.
+    fn count(&mut self, document: &Document) -> Result<(), OperationError> {
+        for content in document.manifest.requirements() {
+            let digest = content.digest.clone();
+            if !content.is_manifest {
+                *self.blobs.entry(digest).or_default() |= !content.is_optional;
+            } else if self.promoter.registry().policy().demands(&content) {
+                self.required.insert(digest);
+            }
         }
-        check_limit(self.seen.len(), MANIFESTS_MAX, "manifests")?;
-        match self.pull(&Reference::Digest(digest.clone())).await? {
-            Some(document) => self.add(document, None, depth).await.map(|()| true),
-            None => Ok(false),
-        }
+        self.manifest_bytes += document.body.len();
+        check_limit(
+            self.manifest_bytes,
+            MANIFEST_BYTES_MAX,
+            "bytes of manifests",
+        )?;
+        check_limit(self.blobs.len(), BLOBS_MAX, "blobs")
     }
 
-    async fn add_attachments(&mut self, subject: &Digest) -> Result<(), OperationError> {
+    /// Returns the artifact type of each referrer to copy.
+    async fn referrers(
+        &self,
+        subject: &Digest,
+    ) -> Result<BTreeMap<String, String>, OperationError> {
         if let Some(cached) = &self.cached {
             Box::pin(cached.refresh_referrers(subject)).await?;
         }
@@ -227,24 +224,14 @@ impl Reader<'_> {
         let referrers = referrers.await?;
         let count = referrers.items.len() + usize::from(referrers.has_more);
         check_limit(count, MANIFESTS_MAX, "manifests")?;
+        let mut types = BTreeMap::new();
         for referrer in referrers.items {
             // The target gets the scanner's verdict at once, and its reports from a scan of its own.
             if !scans::is_own(&referrer.manifest) {
-                let digest = referrer.digest.parse().map_err(RegistryError::from)?;
-                self.attachment = Some(match referrer.manifest.artifact_type.as_str() {
-                    "" => "without a type".to_owned(),
-                    kind => kind.to_owned(),
-                });
-                self.add_by_digest(&digest, 0).await?;
+                types.insert(referrer.digest, referrer.manifest.artifact_type);
             }
         }
-        for tag in cosign_tags(subject) {
-            self.attachment = Some(tag.to_string());
-            if let Some(document) = self.pull(&Reference::Tag(tag.clone())).await? {
-                self.add(document, Some(tag), 0).await?;
-            }
-        }
-        Ok(())
+        Ok(types)
     }
 
     async fn check_blobs(&self) -> Result<BTreeMap<Digest, u64>, OperationError> {

@@ -10,14 +10,15 @@ use futures::future::try_join_all;
 use futures::{StreamExt, stream};
 use roadstead_cluster::metadata::notices;
 use roadstead_cluster::{policy, read, usage};
+use roadstead_proto::digest_tag::lists_signatures;
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_proto::{Algorithm, Digest, Reference, RepositoryName, Tag};
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
 use super::limits::BLOBS_IN_FLIGHT_MAX;
-use super::signatures::Update;
 use super::source::{Image, Part};
 use crate::base::error::policy::{immutable, quota_exceeded};
 use crate::base::error::{OperationError, RegistryError};
+use crate::base::image::{Signatures, Update};
 use crate::base::remote_registry::Document;
 use crate::content::registry::{Provenance, Push, Registry, Transfers};
 
@@ -124,7 +125,7 @@ impl Writer<'_> {
         self.push.check_class(name, media_type, &document.body)?;
         registry.policy().check_urls(&document.manifest)?;
         if let Some(tag) = tag {
-            if self.update(tag, document).await? == Update::Keep {
+            if let Update::Either | Update::Keep = self.update(tag, document).await? {
                 return Ok(false);
             }
             self.check_movable(tag).await?;
@@ -188,29 +189,34 @@ impl Writer<'_> {
         Box::pin(pushed).await.map(drop)
     }
 
-    async fn update(&self, tag: &Tag, incoming: &Document) -> Result<Update, OperationError> {
-        let (metadata, name) = (self.registry().metadata(), self.name.as_str());
-        let existing = metadata.read(|view| match read::tag(view, name, tag.as_str())? {
-            Some(row) => read::manifest_body(view, name, &row.digest).map(Some),
-            None => Ok(None),
-        });
-        let existing = existing.await?;
-        Ok(existing.map_or(Update::Replace, |it| Update::of(tag, &it, &incoming.body)))
+    async fn update(&self, tag: &Tag, incoming: &Document) -> Result<Update, RegistryError> {
+        let reference = Reference::Tag(tag.clone());
+        let existing = self.registry().manifest(self.name, &reference, u64::MAX);
+        match existing.await {
+            Ok(existing) if existing.body == incoming.body => Ok(Update::Keep),
+            Ok(existing) if lists_signatures(tag.as_str()) => {
+                let update = Update::of(&existing.parse()?, incoming, &Signatures::default());
+                update.map_err(|error| RegistryError::Internal(error.into()))
+            }
+            Ok(_) | Err(RegistryError::ManifestUnknown(_) | RegistryError::NameUnknown(_)) => {
+                Ok(Update::Replace)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Writes one of cosign's tags. It is read again, in case someone has signed since the check.
     async fn attach(&self, tag: &Tag, document: &Document) -> Result<(), OperationError> {
         let tags = slice::from_ref(tag);
         match self.update(tag, document).await? {
-            Update::Keep => {}
+            Update::Either | Update::Keep => {}
             Update::Replace => self.put(document, tags).await?,
-            Update::Merge { manifest, config } => {
-                let (digest, size) = (Algorithm::Sha256.digest(&config), config.len() as u64);
-                let chunks = stream::iter([Ok::<Bytes, RegistryError>(config)]).boxed();
-                Box::pin(self.transfers.write(self.name, &digest, size, chunks)).await?;
-                let (push, name) = (self.push, self.name);
-                Box::pin(push.put_manifest(Provenance::Client, name, None, tags, None, manifest))
-                    .await?;
+            Update::Merge(merged) => {
+                let size = merged.config.len() as u64;
+                let chunks = stream::iter([Ok::<Bytes, RegistryError>(merged.config)]).boxed();
+                let digest = &merged.config_digest;
+                Box::pin(self.transfers.write(self.name, digest, size, chunks)).await?;
+                self.put(&merged.document, tags).await?;
             }
         }
         Ok(())

@@ -145,10 +145,10 @@ pub(crate) async fn watch(metadata: Metadata) {
     let mut announced = BTreeMap::new();
     while metadata.leading().await.is_ok() {
         let examined = Box::pin(report(&metadata, &mut announced)).await;
-        Job::Leader(NAME).record(&examined);
+        Job::of_leader(metadata.board(), NAME).record(&examined);
         tokio::time::sleep(EXPIRY_INTERVAL + EXPIRY_INTERVAL_EACH * examined.unwrap_or(0)).await;
         if !metadata.status().is_leader {
-            conditions::raise(NAME, Found::default());
+            conditions::raise(metadata.board(), NAME, Found::default());
         }
     }
 }
@@ -173,7 +173,7 @@ async fn report(
     }
     let mut found = Found::default();
     all.iter().for_each(|it| it.add_to(&mut found));
-    conditions::raise(NAME, found);
+    conditions::raise(metadata.board(), NAME, found);
 
     announced.retain(|_, at| at.elapsed() < EXPIRY_REMINDER);
     all.retain(|it| !announced.contains_key(it));

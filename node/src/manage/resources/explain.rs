@@ -1,97 +1,192 @@
-//! Explains what projects grant, for `roadstead access test`.
+//! Explains who may do what, for `roadstead access test`.
 
+use roadstead_cluster::metadata::accounts;
+use roadstead_cluster::read;
+use roadstead_cluster::resources::Snapshot;
 use roadstead_proto::RepositoryName;
+use roadstead_proto::rpc::peer::Authentication;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{
     ExplainProjectAccessRequest, Kind, Member, Project, ProjectAccess,
 };
+use roadstead_proto::rpc::state::Robot;
 
 use super::operation::{Operation, allows, require};
 use super::{ResourceError, Resources};
-use crate::auth::projects::{Standing, covers, role_for};
+use crate::auth::explanation::{Question, Reason};
+use crate::auth::projects::{covers, role_for};
+use crate::auth::robots::is_expired;
 use crate::auth::{Principal, User};
 use crate::config::resources::{role_name, visibility_name};
 use crate::config::sign_in::Namespace;
 use crate::config::{Action, ROBOT_PREFIX};
 
 impl Resources {
-    /// Reports on the projects of a repository whose access the principal may examine.
+    /// Explains the access to a repository. It names only projects whose access the principal may examine.
     pub(crate) async fn explain(
         &self,
         principal: &Principal,
         request: &ExplainProjectAccessRequest,
     ) -> Result<ProjectAccess, ResourceError> {
         let action: Action = request.action.parse().map_err(ResourceError::Invalid)?;
-        let repository = request.repository.parse::<RepositoryName>();
-        let repository = repository.map_err(|it| ResourceError::Invalid(it.to_string()))?;
+        let repository = request.repository.as_str();
+        let parsed = repository.parse::<RepositoryName>();
+        parsed.map_err(|error| ResourceError::Invalid(error.to_string()))?;
         let (principal, snapshot) = self.current(principal).await?;
-        let projects = snapshot.projects_of(repository.as_str());
-        let projects = Vec::from_iter(
-            projects
-                .filter(|(it, _)| allows(&principal, Operation::ExplainAccess, Some(it.name()))),
-        );
-        let nearest = snapshot
-            .projects_of(repository.as_str())
-            .next()
-            .map(|it| it.0.name());
+        let mut projects = Vec::from_iter(snapshot.projects_of(repository).enumerate());
+        projects.retain(|(_, (entry, _))| {
+            allows(&principal, Operation::ExplainAccess, Some(entry.name()))
+        });
         if projects.is_empty() {
             require(&principal, Operation::ExplainAccess, None)?;
         }
-        let mut access = ProjectAccess::default();
-        let Some(rules) = self.authenticator.as_ref().and_then(|it| it.rules()) else {
-            return Ok(access);
+        let mut access = ProjectAccess {
+            has_rules: request.with_rules,
+            ..ProjectAccess::default()
         };
-        let user = User {
-            name: Namespace::canonical(&request.user),
-            groups: request
-                .groups
-                .iter()
-                .map(|it| Namespace::canonical(it))
-                .collect(),
-            ..User::default()
-        };
-        let stored = snapshot
-            .get(Kind::User, &user.name)
-            .and_then(|it| it.spec());
-        if matches!(stored, Some(Spec::User(it)) if it.is_disabled) {
-            access
-                .reasons
-                .push(format!("user {} is disabled and cannot log in", user.name));
+        let rules = self.authenticator.as_ref().and_then(|known| known.rules());
+        if rules.is_none() && !request.with_rules {
             return Ok(access);
         }
-        if principal.role().is_some() {
-            let groups = snapshot.all(Kind::Group).map(|it| it.name().to_owned());
-            access.groups = groups
-                .filter(|it| rules.is_in_group(&user, it, Some(&snapshot)))
-                .collect();
-        }
-        let robot = user.name.strip_prefix(ROBOT_PREFIX);
-        let row = self.metadata.read_local(|view| {
-            robot.map_or(Ok(None), |it| roadstead_cluster::read::robot(view, it))
-        })?;
-        let row = row.filter(|it| !it.is_disabled && !crate::auth::robots::is_expired(it));
-        let standing = Standing {
-            rules: &rules,
-            resources: &snapshot,
-            user: Some(&user).filter(|it| !it.name.is_empty() && robot.is_none()),
-            robot: row.map(|it| (user.name.as_str(), it.created_at_unix_ms)),
+        let user = self.assumed_user(request)?;
+        let robot = match self.account(&user.name, &snapshot)? {
+            Account::Person => None,
+            Account::Robot(row) => Some(row),
+            // With a file, the caller reports this.
+            Account::Unusable(_) if !request.with_rules && user.name.starts_with(ROBOT_PREFIX) => {
+                return Ok(access);
+            }
+            Account::Unusable(reason) => {
+                access.reasons.push(reason);
+                return Ok(access);
+            }
         };
-        for (entry, project) in projects {
-            let members = Vec::from_iter(standing.memberships(project));
-            let is_seen = standing
-                .sees(project)
-                .then_some(nearest == Some(entry.name()));
-            for (is_allowed, reason) in
-                reasons(project, members, is_seen, action, repository.as_str())
-            {
-                access.is_allowed |= is_allowed;
-                access
-                    .reasons
-                    .push(format!("project {} {reason}", entry.name()));
+        let name = match user.name.as_str() {
+            "" => "anonymous",
+            name => name,
+        };
+        let question = Question {
+            name,
+            action,
+            repository,
+        };
+        let assumed = Principal::assumed(&user, robot.as_deref(), rules, &snapshot);
+        let mut found = Vec::new();
+        if request.with_rules {
+            found.extend(assumed.standing().into_iter().flat_map(|standing| {
+                question.by_rules(standing.rules, standing.user, Some(&snapshot))
+            }));
+            // The owners of a project learn who has access to it, and nothing else of the rules.
+            found.retain(|reason| reason.is_allowed || principal.role().is_some());
+            for grant in robot.iter().flat_map(|row| &row.grants) {
+                found.extend(question.by_grant(&grant.repository, &grant.actions));
             }
         }
+        if let Some(standing) = assumed.standing() {
+            if principal.role().is_some() {
+                let is_member =
+                    |group: &&str| standing.rules.is_in_group(&user, group, Some(&snapshot));
+                let groups = snapshot.all(Kind::Group).map(|entry| entry.name());
+                access.groups = groups.filter(is_member).map(str::to_owned).collect();
+            }
+            for (distance, (entry, project)) in projects {
+                let members = Vec::from_iter(standing.memberships(project));
+                let is_seen = standing.sees(project).then_some(distance == 0);
+                for (is_allowed, text) in reasons(project, members, is_seen, action, repository) {
+                    let text = format!("project {} {text}", entry.name());
+                    found.push(Reason { is_allowed, text });
+                }
+            }
+        }
+        if request.with_rules {
+            self.conclude(&assumed, &question, &mut found)?;
+        }
+        access.is_allowed = found.iter().any(|reason| reason.is_allowed);
+        access.reasons = found.into_iter().map(|reason| reason.text).collect();
         Ok(access)
     }
+
+    /// Unless the request names groups, a node that decides uses those of the user's last sign-in.
+    fn assumed_user(&self, request: &ExplainProjectAccessRequest) -> Result<User, ResourceError> {
+        let name = Namespace::canonical(&request.user);
+        let groups = if request.with_rules && request.groups.is_empty() {
+            let account = self
+                .metadata
+                .read_local(|view| accounts::get(view, &name))?;
+            account.unwrap_or_default().groups
+        } else {
+            let groups = request.groups.iter();
+            groups.map(|group| Namespace::canonical(group)).collect()
+        };
+        Ok(User {
+            name,
+            groups,
+            ..User::default()
+        })
+    }
+
+    fn account(&self, name: &str, snapshot: &Snapshot) -> Result<Account, ResourceError> {
+        let stored = snapshot
+            .get(Kind::User, name)
+            .and_then(|entry| entry.spec());
+        let reason = match name.strip_prefix(ROBOT_PREFIX) {
+            None if matches!(stored, Some(Spec::User(user)) if user.is_disabled) => {
+                format!("user {name} is disabled and cannot log in")
+            }
+            None => return Ok(Account::Person),
+            Some(robot) => match self.metadata.read_local(|view| read::robot(view, robot))? {
+                Some(row) if row.is_disabled => format!("robot account {robot} is disabled"),
+                Some(row) if !is_expired(&row) => return Ok(Account::Robot(Box::new(row))),
+                _ => format!("robot account {robot} does not exist or has expired"),
+            },
+        };
+        Ok(Account::Unusable(reason))
+    }
+
+    /// Makes the reasons agree with what a real request would get, and puts the deciding one first.
+    fn conclude(
+        &self,
+        assumed: &Principal,
+        question: &Question<'_>,
+        found: &mut Vec<Reason>,
+    ) -> Result<(), ResourceError> {
+        let may = assumed.may(question.action, question.repository);
+        found.sort_by_key(|reason| !reason.is_allowed);
+        let is_explained = found.first().map(|reason| reason.is_allowed) == Some(may);
+        let authentication = self.metadata.board().facts().authentication;
+        let (is_allowed, text) = match authentication {
+            Authentication::TokenServer | Authentication::Missing => {
+                return Err(ResourceError::Invalid("this node does not decide access: it uses a token server, or lacks the cluster's authentication".to_owned()));
+            }
+            Authentication::Unset | Authentication::Disabled => (
+                question.action != Action::Admin,
+                "the node has no authentication, so everyone may pull, push and delete",
+            ),
+            _ if is_explained => return Ok(()),
+            Authentication::Htpasswd if !question.name.starts_with(ROBOT_PREFIX) => (
+                may && assumed.name().is_some(),
+                "the node has no access rules, so every user who logs in may pull, push and delete",
+            ),
+            _ if may => (true, "an enclosing project grants it"),
+            _ => (false, "no rule, grant or project covers the repository"),
+        };
+        found.insert(
+            0,
+            Reason {
+                is_allowed,
+                text: text.to_owned(),
+            },
+        );
+        Ok(())
+    }
+}
+
+enum Account {
+    /// Or an anonymous client.
+    Person,
+    Robot(Box<Robot>),
+    /// It cannot log in, for this reason.
+    Unusable(String),
 }
 
 /// `is_seen` is `Some(false)` if a nested project overrides a visibility that includes the client.

@@ -2,25 +2,38 @@
 
 use roadstead_cluster::resources::project_of;
 use roadstead_cluster::{Error, Metadata, read, usage};
+use roadstead_proto::rpc::policy::{Policy, Quota};
 use roadstead_proto::rpc::resources::Kind;
 
-use super::expiry;
 use super::limits::QUOTA_WARNING_PERCENT;
-use crate::base::conditions::{self, Found};
+use super::{expiry, quotas};
+use crate::base::conditions::Found;
+use crate::base::conditions::catalog::ALLOWANCE_FULL;
+use crate::base::format::size;
 use crate::base::integrity::ownership::{self, Refusal};
+use crate::config::resources::quota_warning;
+use crate::maintenance::repository_policy::usage::{exceeded, used};
+use crate::supply_chain::scan_queue::health;
 
 pub(super) fn of_project(metadata: &Metadata, project: &str) -> Result<Vec<String>, Error> {
-    let mut found = Found(conditions::of_project(project));
+    let mut found = Found(metadata.board().facts().current.clone());
+    found.0.retain(|condition| condition.project == project);
     expiry::refresh(metadata, project, &mut found)?;
+    // The cluster's list lags behind a push.
+    found
+        .0
+        .retain(|condition| condition.name != ALLOWANCE_FULL.name || condition.key != project);
+    let own = metadata.read_rows(|view| usage::prefix(view, project))?;
+    quotas::check(project, project, own.into(), &mut found);
     let found = found.0.iter();
     let mut problems = Vec::from_iter(found.map(|it| format!("{}; {}", it.cause, it.remedy)));
     problems.extend(suspended_webhooks(metadata, project)?);
     // Members cannot see the usage of what is around their project.
     for prefix in usage::prefixes_of(project).filter(|it| *it != project) {
         let row = metadata.read_rows(|view| usage::prefix(view, prefix))?;
-        if row.limit.is_some_and(|it| {
-            row.size.saturating_mul(100) >= it.saturating_mul(QUOTA_WARNING_PERCENT)
-        }) {
+        let usage = usage::Usage::from(row);
+        let is_full = |limit| quotas::is_nearly_full(usage.used, limit);
+        if usage.limit.is_some_and(is_full) {
             let whose = if prefix.is_empty() {
                 "the registry"
             } else {
@@ -33,6 +46,29 @@ pub(super) fn of_project(metadata: &Metadata, project: &str) -> Result<Vec<Strin
         }
     }
     Ok(problems)
+}
+
+/// Returns why rules of a policy may not work as intended.
+pub(crate) fn policy_warnings(metadata: &Metadata, policy: &Policy) -> Result<Vec<String>, Error> {
+    let mut warnings = Vec::from_iter(health::warning(metadata, policy));
+    warnings.extend(quota_warnings(metadata, &policy.quotas)?);
+    Ok(warnings)
+}
+
+pub(super) fn quota_warnings(metadata: &Metadata, quotas: &[Quota]) -> Result<Vec<String>, Error> {
+    let mut warnings = Vec::new();
+    for quota in quotas {
+        warnings.extend(quota_warning(&quota.prefix, quota.size));
+    }
+    for quota in metadata.read_local(|view| exceeded(view, quotas))? {
+        warnings.push(format!(
+            "{} already exceeds its quota: {} of {}",
+            quota.prefix,
+            size(used(&quota)),
+            size(quota.limit())
+        ));
+    }
+    Ok(warnings)
 }
 
 /// Returns why no webhook is called, if that is so.

@@ -2,6 +2,7 @@
 
 use prost::Message;
 use roadstead_cluster::resources::CREATED_NOW;
+use roadstead_proto::rpc::policy::Quota;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Kind, Member, Project, ProjectPart, ProjectRole, Resource};
 
@@ -10,7 +11,6 @@ use super::operation::{Operation, allows, require};
 use super::ownership::{self, is_owner};
 use super::prefixes::{can_match_inside, is_in_use};
 use super::{Context, Handler, ResourceError};
-use crate::config::resources::quota_warning;
 use crate::config::sign_in::Namespace;
 use crate::config::{ROBOT_PREFIX, Rules};
 use crate::supply_chain::scan_queue::health;
@@ -43,16 +43,14 @@ impl Handler for Projects {
             }
         }
         check_exclusions(name, current, project)?;
-        let quotas = project
-            .policy
-            .iter()
-            .flat_map(|it| &it.quotas)
-            .map(|it| (&it.prefix, it.size));
-        quotas
-            .chain(project.quota.map(|it| (name, it)))
-            .filter_map(|(prefix, size)| quota_warning(prefix, size))
-            .for_each(|it| context.warn(it));
-        let (metadata, policy) = (&context.resources.metadata, project.policy.as_ref());
+        let metadata = &context.resources.metadata;
+        let policy = project.policy.as_ref();
+        let mut quotas = policy.map_or(Vec::new(), |policy| policy.quotas.clone());
+        let prefix = name.clone();
+        quotas.extend(project.quota.map(|size| Quota { prefix, size }));
+        for warning in super::problems::quota_warnings(metadata, &quotas)? {
+            context.warn(warning);
+        }
         if let Some(warning) = policy.and_then(|it| health::warning(metadata, it)) {
             context.warn(format!("{name}: {warning}"));
         }

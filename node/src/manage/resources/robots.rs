@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::metadata::imported::is_hash;
 use roadstead_cluster::metadata::limits::ROBOTS_MAX;
 use roadstead_cluster::resources::{project_of, robot_entry, robots_in};
-use roadstead_cluster::{conditions, milliseconds, read, unix_ms};
+use roadstead_cluster::{milliseconds, read, unix_ms};
 use roadstead_proto::rpc::admin::{
     self, CreateRobotRequest, RobotCredential, RobotGrant, RobotPage, RotateRobotRequest,
 };
@@ -235,7 +236,12 @@ impl Resources {
             ..Request::one(resource, Some(version))
         };
         self.change(principal, request).await?;
-        Ok(credential(&name, text, expires_at_unix_ms))
+        Ok(credential(
+            self.metadata.board(),
+            &name,
+            text,
+            expires_at_unix_ms,
+        ))
     }
 }
 
@@ -397,8 +403,13 @@ fn describe((name, row): (String, state::Robot)) -> admin::Robot {
     }
 }
 
-pub(crate) fn credential(name: &str, secret: String, expires_at_unix_ms: u64) -> RobotCredential {
-    let warning = match conditions::authentication() {
+pub(crate) fn credential(
+    board: &Board,
+    name: &str,
+    secret: String,
+    expires_at_unix_ms: u64,
+) -> RobotCredential {
+    let warning = match board.facts().authentication {
         Authentication::Htpasswd | Authentication::AccessRules => "",
         Authentication::TokenServer => {
             "robot accounts have no effect on this node, because `auth.token` decides all access"

@@ -14,6 +14,7 @@ use crate::base::format::{age, count};
 use crate::base::integrity::ownership::{self, Refusal};
 use crate::content::in_use::silence_ms;
 use crate::maintenance::verify::scrub::Scrub;
+use crate::manage::resources::quotas;
 use crate::server::limits::{BACKLOG_INTERVAL, BACKLOG_REQUESTS};
 use crate::supply_chain::scan_queue;
 
@@ -46,10 +47,12 @@ pub(in crate::server) async fn watch_backlogs(
         }
         check_sources(&metadata, &mut found);
         check_restore(&metadata, &mut found);
-        conditions::raise("backlogs", found);
+        // An unreadable state stops the node.
+        let _ = quotas::check_all(&metadata, &mut found);
+        conditions::raise(metadata.board(), "backlogs", found);
         sleep(BACKLOG_INTERVAL).await;
         if !metadata.status().is_leader {
-            conditions::raise("backlogs", Found::default());
+            conditions::raise(metadata.board(), "backlogs", Found::default());
         }
     }
 }

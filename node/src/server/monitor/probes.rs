@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use roadstead_cluster::conditions::update_report;
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::{milliseconds, unix_ms};
 use roadstead_storage::ObjectKey;
 use tokio::task::spawn_blocking;
@@ -25,7 +25,14 @@ use crate::server::limits::{
     STORE_PROBE_TIMEOUT,
 };
 
-const SLOW: &str = "no response within";
+/// Why a test failed.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("no response within {0:?}")]
+    Slow(Duration),
+    #[error("{0}")]
+    Error(String),
+}
 
 /// A repeated test. Clones share its state.
 #[derive(Debug, Clone, Default)]
@@ -35,15 +42,16 @@ pub(in crate::server) struct Probe(Arc<Mutex<Results>>);
 struct Results {
     /// The start of the first attempt since the last quick success, and the error of the latest
     /// one, so an attempt that hangs is noticed while it runs.
-    failure: Option<(Instant, String)>,
+    failure: Option<(Instant, Failure)>,
     has_passed: bool,
 }
 
 impl Probe {
     pub(in crate::server) fn disk(environment: &Environment<'_>) -> Self {
         let directory = environment.directories.metadata.clone();
+        let board = environment.board.clone();
         Self::start(environment, FSYNC_TIME_MAX, move || {
-            test_disk(directory.clone())
+            test_disk(board.clone(), directory.clone())
         })
     }
 
@@ -93,7 +101,7 @@ impl Probe {
         limit: Duration,
         attempt: impl Fn() -> F,
     ) {
-        let slow = || format!("{SLOW} {limit:?}");
+        let slow = || Failure::Slow(limit);
         loop {
             sleep(delay).await;
             let started = Instant::now();
@@ -103,7 +111,7 @@ impl Probe {
                 .0;
             let error = match attempt().await {
                 Ok(()) => (started.elapsed() > limit).then(slow),
-                Err(error) => Some(with_causes(&*error)),
+                Err(error) => Some(Failure::Error(with_causes(&*error))),
             };
             delay = error.as_ref().map_or(interval, |_| {
                 PROBE_INTERVAL.saturating_sub(started.elapsed())
@@ -119,20 +127,15 @@ impl Probe {
         lock(&self.0).has_passed
     }
 
-    /// Returns whether a [`Self::failure`] is about time, not about an error.
-    pub(super) fn is_slow(failure: &str) -> bool {
-        failure.starts_with(SLOW)
-    }
-
     /// Returns the error, once the attempts have failed or been slow for a while.
-    pub(super) fn failure(&self) -> Option<String> {
+    pub(super) fn failure(&self) -> Option<Failure> {
         let (since, error) = lock(&self.0).failure.clone()?;
         (since.elapsed() >= PROBE_GRACE).then_some(error)
     }
 }
 
 /// Fails if no file can be created, as without inodes or on a read-only mount.
-async fn test_disk(directory: PathBuf) -> Result<(), Source> {
+async fn test_disk(board: Board, directory: PathBuf) -> Result<(), Source> {
     let flush = move || {
         let started_unix_ms = unix_ms();
         let file = tempfile::tempfile_in(directory)?;
@@ -141,7 +144,7 @@ async fn test_disk(directory: PathBuf) -> Result<(), Source> {
             .write_all_at(b"probe", 0)
             .and_then(|()| file.sync_data());
         if unix_ms().saturating_sub(started_unix_ms) <= milliseconds(FSYNC_TIME_MAX) {
-            update_report(|report| report.disk_tested_unix_ms = started_unix_ms);
+            board.facts().report.disk_tested_unix_ms = started_unix_ms;
         }
         Ok(())
     };

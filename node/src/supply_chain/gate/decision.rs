@@ -1,5 +1,7 @@
 //! What the gate would do with an ordinary pull, and why. Asking writes nothing.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use roadstead_cluster::read;
@@ -7,18 +9,34 @@ use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::image::Image;
+use super::limits::PLATFORMS_NAMED_MAX;
 use super::results::Subject;
 use super::{Gate, Violation, outcome_of};
 use crate::base::error::RegistryError;
+use crate::base::format::word;
 use crate::base::remote_registry::sites::Question;
+use crate::content::gate_rules::metrics::Outcome;
 use crate::content::gate_rules::{Check, Rule};
 
 /// What the pull gate does when a client without an exemption pulls a manifest.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Decision {
     /// `allowed`, `audited` (served and logged), `waiting` (for a scan), `refused` or `unknown`.
-    pub(crate) result: &'static str,
+    /// For an index, the worst result of any platform.
+    #[schema(value_type = String)]
+    pub(crate) result: Admission,
     pub(crate) violations: Vec<Breach>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Admission {
+    Allowed,
+    Audited,
+    Waiting,
+    Refused,
+    Unknown,
 }
 
 /// A rule that a manifest does not satisfy.
@@ -28,22 +46,52 @@ pub(crate) struct Breach {
     /// The rule's section in the policy.
     pub(crate) check: &'static str,
     /// `denied`, `waiting` or `audited`.
-    pub(crate) result: &'static str,
+    #[schema(value_type = String)]
+    pub(crate) result: Outcome,
     /// Continues a sentence about the manifest.
     pub(crate) reason: String,
     /// What a user can do about it.
     pub(crate) remedy: &'static str,
+    /// The platform, such as `linux/arm64`, if the rule treats it worse than its index.
+    pub(crate) platform: Option<String>,
+    /// The digest of that platform's manifest.
+    pub(crate) manifest: Option<String>,
 }
 
 impl Decision {
     pub(crate) const UNKNOWN: Self = Self {
-        result: "unknown",
+        result: Admission::Unknown,
         violations: Vec::new(),
     };
 
     /// Whether a pull would fail now.
     pub(crate) fn stops(&self) -> bool {
-        matches!(self.result, "refused" | "waiting")
+        matches!(self.result, Admission::Refused | Admission::Waiting)
+    }
+
+    /// Whether a pull would succeed now.
+    pub(crate) fn serves(&self) -> bool {
+        matches!(self.result, Admission::Allowed | Admission::Audited)
+    }
+
+    /// The violations that determine the result.
+    fn deciding(&self) -> impl Iterator<Item = &Breach> {
+        let worst = self.violations.iter().map(|breach| breach.result).max();
+        let violations = self.violations.iter();
+        violations.filter(move |breach| Some(breach.result) == worst)
+    }
+
+    /// The platforms to which the result is due. Empty if it applies to the manifest itself.
+    pub(crate) fn platforms(&self) -> Vec<String> {
+        let names = self.deciding().map(|breach| breach.platform.clone());
+        let names: Option<BTreeSet<_>> = names.collect();
+        Vec::from_iter(names.unwrap_or_default())
+    }
+
+    /// The digest of the first of those, if the gate stops it.
+    pub(crate) fn stopped_platform(&self) -> Option<String> {
+        let first = self.deciding().next()?.manifest.clone();
+        first.filter(|_| self.stops() && !self.platforms().is_empty())
     }
 }
 
@@ -57,18 +105,7 @@ impl Gate {
     ) -> Result<Decision, RegistryError> {
         let rules = self.registry.pull_rules().matching(repository.as_str())?;
         let subject = Subject::new(repository, digest);
-        let violations = self.breaches(&rules, &subject, reference).await?;
-        let any = |result: &str| violations.iter().any(|it| it.result == result);
-        let results = [
-            ("denied", "refused"),
-            ("waiting", "waiting"),
-            ("audited", "audited"),
-        ];
-        let result = results
-            .iter()
-            .find(|it| any(it.0))
-            .map_or("allowed", |it| it.1);
-        Ok(Decision { result, violations })
+        self.decision_under(&rules, &subject, reference).await
     }
 
     /// Returns `None` for no. A manifest that is not stored yet is judged only by its signatures.
@@ -93,37 +130,89 @@ impl Gate {
                 rules.retain(|rule| row.is_some() || rule.check() == Check::Signatures);
                 let subject = Subject::new(repository, digest.as_str());
                 let reference = Reference::Digest(digest.clone());
-                let breaches = self.breaches(&rules, &subject, &reference).await?;
-                let first = |result: &str, word: &str| {
-                    let breach = breaches.iter().find(|it| it.result == result)?;
-                    Some(format!("{word}: it {}", breach.reason))
-                };
-                Ok(first("denied", "refused").or_else(|| first("waiting", "waiting")))
+                let decision = self.decision_under(&rules, &subject, &reference).await?;
+                let first = decision.deciding().next();
+                Ok(first.map(|breach| format!("{}: it {}", word(decision.result), breach.reason)))
             }
         }
     }
 
-    pub(super) async fn breaches(
+    /// The answer behind every listing, copy and dry run. A client pulls an index and then one of its
+    /// platforms, so both count.
+    pub(super) async fn decision_under(
         &self,
         rules: &[Arc<Rule>],
         subject: &Subject<'_>,
         reference: &Reference,
-    ) -> Result<Vec<Breach>, RegistryError> {
-        let mut breaches = Vec::new();
-        for rule in rules
-            .iter()
-            .filter(|it| it.covers(subject.repository.as_str()))
-        {
-            if let Err(violation) = self.decide(rule, subject, reference).await? {
-                breaches.push(Breach {
-                    check: rule.check().as_str(),
-                    result: outcome_of(rule, &violation).as_str(),
-                    reason: violation.reason(),
-                    remedy: remedy(rule.check(), &violation),
-                });
+    ) -> Result<Decision, RegistryError> {
+        let repository = subject.repository.as_str();
+        let mut violations = Vec::new();
+        for rule in rules.iter().filter(|rule| rule.covers(repository)) {
+            let own = self.breach(rule, subject, reference).await?;
+            let outcome = own.as_ref().map_or(Outcome::Passed, |breach| breach.result);
+            violations.extend(own);
+            if matches!(outcome, Outcome::Passed | Outcome::Waiting) {
+                violations.extend(Box::pin(self.worse_platforms(rule, subject, outcome)).await?);
             }
         }
+        let result = match violations.iter().map(|breach| breach.result).max() {
+            Some(Outcome::Denied) => Admission::Refused,
+            Some(Outcome::Waiting) => Admission::Waiting,
+            Some(_) => Admission::Audited,
+            None => Admission::Allowed,
+        };
+        Ok(Decision { result, violations })
+    }
+
+    /// Returns the breaches of the platforms that a rule treats worse than their index, worst first.
+    async fn worse_platforms(
+        &self,
+        rule: &Rule,
+        index: &Subject<'_>,
+        outcome: Outcome,
+    ) -> Result<Vec<Breach>, RegistryError> {
+        let repository = index.repository;
+        let children = self.registry.read_local(|view| {
+            let image = Image::read(view, repository.as_str(), index.digest)?;
+            image
+                .unwrap_or_default()
+                .children(view, repository.as_str())
+        })?;
+        let mut breaches = Vec::new();
+        for (digest, name) in children {
+            let subject = Subject::new(repository, &digest);
+            let reference = Reference::Digest(digest.parse()?);
+            let breach = self.breach(rule, &subject, &reference).await?;
+            if let Some(breach) = breach.filter(|breach| breach.result > outcome) {
+                breaches.push(Breach {
+                    reason: format!("includes {name} ({digest}), which {}", breach.reason),
+                    platform: Some(name),
+                    manifest: Some(digest),
+                    ..breach
+                });
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        breaches.sort_by_key(|breach| Reverse(breach.result));
+        breaches.truncate(PLATFORMS_NAMED_MAX);
         Ok(breaches)
+    }
+
+    async fn breach(
+        &self,
+        rule: &Rule,
+        subject: &Subject<'_>,
+        reference: &Reference,
+    ) -> Result<Option<Breach>, RegistryError> {
+        let violation = self.decide(rule, subject, reference).await?.err();
+        Ok(violation.map(|violation| Breach {
+            check: rule.check().as_str(),
+            result: outcome_of(rule, &violation),
+            reason: violation.reason(),
+            remedy: remedy(rule.check(), &violation),
+            platform: None,
+            manifest: None,
+        }))
     }
 }
 

@@ -12,19 +12,12 @@ use roadstead_proto::{Reference, RepositoryName};
 use super::results::Subject;
 use super::{Gate, Violation};
 use crate::auth::Principal;
+use crate::base::agent::{Agent, Product};
 use crate::base::error::RegistryError;
-use crate::base::remote_registry::sites::{AGENT as REPLICATION, BUNDLE_AGENT, COPY_AGENT};
 use crate::config::sign_in::Namespace;
 use crate::content::gate_rules::metrics::Outcome;
 use crate::content::gate_rules::{Check, Rule};
 use crate::supply_chain::signatures::is_attached;
-
-/// Tools that read a manifest to sign it.
-const SIGNERS: [&str; 2] = ["cosign/", "notation/"];
-/// Runtimes that confirm an image which they already have with only a `HEAD`.
-const RUNTIMES: [&str; 2] = ["docker/", "containerd/"];
-/// Tools that read back what they pushed, to finish the push or to build an index.
-const PUBLISHERS: [&str; 4] = ["Helm/", "Docker-Client/", "buildx/", "buildkit/"];
 
 /// A request for a manifest that exists.
 pub(crate) struct Pull<'a> {
@@ -33,32 +26,28 @@ pub(crate) struct Pull<'a> {
     /// The digest of the manifest that would be served.
     pub(crate) digest: &'a str,
     pub(crate) principal: &'a Principal,
-    pub(crate) user_agent: &'a str,
+    pub(crate) agent: Agent,
     pub(crate) is_head: bool,
     /// Whether `Accept` names several manifest types. Before a push, runtimes name only one.
     pub(crate) accepts_several: bool,
 }
 
 impl Pull<'_> {
-    fn is_from(&self, agents: &[&str]) -> bool {
-        agents.iter().any(|it| self.user_agent.starts_with(it))
+    fn is_from(&self, products: &[Product]) -> bool {
+        products.contains(&self.agent.product)
     }
 
     /// Pushing takes a `HEAD` of the manifest, and signing takes a `GET`.
     fn is_step_of_push(&self) -> bool {
-        // `oras cp` reads each manifest back before it copies the signatures.
-        let is_copier = self.is_from(&["oras/"]) && matches!(self.reference, Reference::Digest(_));
-        self.is_head || is_copier || self.is_from(&SIGNERS)
-    }
-
-    /// Buildx reads manifests with containerd's library, which then has no version.
-    fn is_from_buildx(&self) -> bool {
-        self.is_from(&["containerd/"]) && self.user_agent.ends_with("+unknown")
+        let is_copier = self.is_from(&[Product::Oras, Product::OldOras])
+            && matches!(self.reference, Reference::Digest(_));
+        self.is_head || is_copier || self.is_from(&[Product::Signer])
     }
 
     /// `skopeo delete` reads the manifest first. Only its token tells it from `skopeo copy`.
     fn is_step_of_deletion(&self) -> bool {
-        self.is_from(&["skopeo/"]) && self.principal.has_token_to_delete(self.repository.as_str())
+        self.is_from(&[Product::Skopeo])
+            && self.principal.has_token_to_delete(self.repository.as_str())
     }
 
     fn is_pusher(&self) -> bool {
@@ -81,11 +70,14 @@ impl Gate {
             return Ok(true);
         }
         Ok(match rule.check() {
-            Check::Blocklist => pull.is_head && pull.is_from(&[BUNDLE_AGENT]) && pull.is_pusher(),
+            Check::Blocklist => {
+                pull.is_head && pull.is_from(&[Product::Bundle]) && pull.is_pusher()
+            }
             Check::Signatures => pull.is_step_of_push() && pull.is_pusher(),
             Check::MinimumAge | Check::Vulnerabilities => {
-                let is_runtime = pull.accepts_several && pull.is_from(&RUNTIMES);
-                (pull.is_step_of_push() || pull.is_from(&[REPLICATION]))
+                let is_runtime =
+                    pull.accepts_several && pull.is_from(&[Product::Runtime, Product::Buildx]);
+                (pull.is_step_of_push() || pull.agent.is_replication())
                     && !is_runtime
                     && pull.is_pusher()
                     && !self.is_cached(pull)?
@@ -109,19 +101,22 @@ impl Gate {
         violation: &Violation,
     ) -> Result<bool, RegistryError> {
         // A pipeline must not take an image past the gate by copying it right after its push.
-        if pull.is_from(&[COPY_AGENT, BUNDLE_AGENT]) {
+        if pull.is_from(&[Product::ImageCopy, Product::Bundle]) {
             return Ok(false);
         }
         let is_waiting = matches!(violation, Violation::Waiting(..));
+        let is_buildx = pull.is_from(&[Product::Buildx]);
         let is_by_digest = matches!(pull.reference, Reference::Digest(_));
         let may_be_anonymous = match rule.check() {
             // Anonymous clients include the runtimes that the rule is for. Helm is not one.
-            Check::Signatures => pull.is_from(&["Helm/"]),
-            Check::MinimumAge | Check::Vulnerabilities if pull.is_from(&PUBLISHERS) => true,
-            Check::MinimumAge if pull.is_from_buildx() => false,
-            Check::Vulnerabilities if is_waiting && (is_by_digest || pull.is_from_buildx()) => {
-                false
+            Check::Signatures => pull.is_from(&[Product::Helm]),
+            Check::MinimumAge | Check::Vulnerabilities
+                if pull.is_from(&[Product::Helm, Product::Builder]) =>
+            {
+                true
             }
+            Check::MinimumAge if is_buildx => false,
+            Check::Vulnerabilities if is_waiting && (is_by_digest || is_buildx) => false,
             _ => return Ok(false),
         };
         let user = match pull.principal.name() {

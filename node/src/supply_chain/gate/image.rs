@@ -1,16 +1,19 @@
 //! What a manifest contains at any depth, and the block list's judgment of that.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::read;
 use roadstead_proto::Manifest;
 use roadstead_proto::media_type::{DOCKER_MANIFEST_LIST, OCI_IMAGE_INDEX};
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::Violation;
 use super::limits::IMAGE_MANIFESTS_MAX;
 use super::results::Proof;
+use crate::base::image::Platform;
 use crate::content::gate_rules::Rule;
 
 /// The manifests of an image, which is one manifest or an index.
@@ -58,6 +61,31 @@ impl Image {
             }
         }
         Ok(Ok(image))
+    }
+
+    /// Returns the digest and the platform of each stored manifest below an index.
+    pub(super) fn children(
+        &self,
+        view: &dyn View,
+        repository: &str,
+    ) -> Result<Vec<(String, String)>, Fault> {
+        let mut names = BTreeMap::new();
+        for index in &self.indexes {
+            let body = read::manifest_body(view, repository, index)?;
+            let index: Value = serde_json::from_slice(&body).unwrap_or_default();
+            for entry in index["manifests"].as_array().into_iter().flatten() {
+                let platform = Platform::deserialize(&entry["platform"]).ok();
+                let digest = entry["digest"].as_str().map(str::to_owned);
+                names.extend(digest.zip(platform.and_then(|platform| platform.name())));
+            }
+        }
+        let named = |digest: &String| {
+            let name = names.remove(digest);
+            (digest.clone(), name.unwrap_or("unknown/unknown".to_owned()))
+        };
+        // The first manifest is the image itself.
+        let manifests = self.indexes.iter().chain(&self.platforms).skip(1);
+        Ok(manifests.map(named).collect())
     }
 }
 

@@ -8,6 +8,8 @@ pub(super) const RESULTS_CACHED: NonZeroUsize = NonZeroUsize::new(65_536).expect
 pub(super) const RESULT_MS: u64 = 60_000;
 /// Manifests of one image, at any depth.
 pub(super) const IMAGE_MANIFESTS_MAX: usize = 4_096;
+/// Platforms that a decision names for one rule.
+pub(super) const PLATFORMS_NAMED_MAX: usize = 32;
 /// Findings that a denial names.
 pub(super) const FINDINGS_NAMED_MAX: usize = 10;
 /// Manifests of an index whose scans one pull moves to the front of the queue.

@@ -10,6 +10,7 @@ use super::limits::{PREVIEW_PAGE, PREVIEW_TAGS_MAX};
 use super::results::Subject;
 use super::{Breach, Gate};
 use crate::base::error::RegistryError;
+use crate::base::format::word;
 use crate::content::gate_rules::metrics::Counters;
 use crate::content::gate_rules::{Rules, parse};
 use crate::content::registry::Registry;
@@ -102,11 +103,14 @@ impl Preview {
         }
         let violation = |breach: Breach| rpc::Violation {
             check: breach.check.to_owned(),
-            result: breach.result.to_owned(),
+            result: word(breach.result),
             reason: breach.reason,
             remedy: breach.remedy.to_owned(),
+            platform: breach.platform,
+            manifest: breach.manifest,
         };
-        let breaches = gate.breaches(&self.rules, &subject, &reference).await?;
+        let decision = gate.decision_under(&self.rules, &subject, &reference);
+        let breaches = decision.await?.violations;
         let violations = Vec::from_iter(breaches.into_iter().map(violation));
         Ok((!violations.is_empty()).then(|| DeniedImage {
             repository: name.to_owned(),

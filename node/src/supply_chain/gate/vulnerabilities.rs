@@ -39,7 +39,8 @@ pub(super) fn judge(
                 let allowances = Allowances::of(rule, &summary);
                 let denied = denied_findings(rule, &allowances, &summary, now_unix_ms, &mut proof);
                 if !denied.is_empty() {
-                    let platform = Some(platform.as_str()).filter(|it| *it != digest);
+                    let mut children = image.children(view, repository)?.into_iter();
+                    let platform = children.find(|(child, _)| child == platform);
                     let reason = describe(rule, &allowances, &denied, platform);
                     return Ok(Err(Violation::Other(reason)));
                 }
@@ -133,7 +134,7 @@ fn describe(
     rule: &Vulnerabilities,
     allowances: &Allowances<'_>,
     denied: &[Finding],
-    platform: Option<&str>,
+    platform: Option<(String, String)>,
 ) -> String {
     let name = |severity: Severity| severity.as_str_name().to_ascii_lowercase();
     let named = denied.iter().take(FINDINGS_NAMED_MAX).map(|finding| {
@@ -152,7 +153,7 @@ fn describe(
     } else {
         "vulnerabilities"
     };
-    let place = platform.map(|it| format!(" in its manifest {it}"));
+    let place = platform.map(|(digest, name)| format!(" for {name} in its manifest {digest}"));
     let (count, place) = (denied.len(), place.unwrap_or_default());
     format!("has {count} {fixable}{noun} that the policy denies{place}: {list}")
 }

@@ -1,7 +1,5 @@
 //! The conditions of scanning: missing, silent and broken scanners, and old databases.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use roadstead_cluster::metadata::limits::SCANNER_SEEN_MS;
 use roadstead_cluster::{Metadata, milliseconds, policy, scans, unix_ms};
 use roadstead_crash::bound;
@@ -56,7 +54,7 @@ pub(crate) fn check(metadata: &Metadata, is_configured: bool, found: &mut Found)
     if !is_configured {
         return;
     }
-    let job = Job::Leader("scanning");
+    let job = Job::of_leader(metadata.board(), "scanning");
     // Nothing is queued before the first worker connects.
     if queue.databases.is_empty() {
         return job.failed("no worker has been seen; start `roadstead scanner`, or read its log");
@@ -119,22 +117,12 @@ fn check_scanner(queue: &Queue, scanner: &str, database: &Database, found: &mut 
 }
 
 /// Raises the condition of a worker that has paused, until it stops repeating its report.
-pub(crate) fn report_fault(scanner: &str, reason: &str) {
-    static REPORTS: AtomicU64 = AtomicU64::new(0);
-    let (report, mut found) = (
-        REPORTS.fetch_add(1, Ordering::Relaxed) + 1,
-        Found::default(),
-    );
+pub(crate) fn report_fault(metadata: &Metadata, scanner: &str, reason: &str) {
+    let mut found = Found::default();
     let cause = format!(
         "a {scanner} worker has paused: {}",
         protocol::reason(reason)
     );
     scanner.clone_into(&mut found.add(&SCANNER_BROKEN, CLUSTER, cause).key);
-    conditions::raise("scanner", found);
-    tokio::spawn(async move {
-        tokio::time::sleep(FAULT_TIME).await;
-        if REPORTS.load(Ordering::Relaxed) == report {
-            conditions::raise("scanner", Found::default());
-        }
-    });
+    conditions::raise_for(metadata.board(), "scanner", found, FAULT_TIME);
 }

@@ -14,6 +14,7 @@ use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::read;
 use roadstead_cluster::scans::{self, Class};
+use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -97,17 +98,6 @@ pub(crate) fn is_attached(
                 .any(|key| is_attachment_tag(&keys::last_part(key))))
         }),
     }
-}
-
-/// cosign's tags, and the tag of the referrers index that notation maintains.
-fn is_attachment_tag(tag: &str) -> bool {
-    let stem = [".sig", ".att", ".sbom"]
-        .into_iter()
-        .find_map(|suffix| tag.strip_suffix(suffix));
-    stem.unwrap_or(tag)
-        .replacen('-', ":", 1)
-        .parse::<Digest>()
-        .is_ok()
 }
 
 /// Inspects the content of manifests, and caches the results.

@@ -1,24 +1,18 @@
 //! The signature status that the UI and the API show.
 
+use serde::Serialize;
+
 /// The signature status of a manifest.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum Status {
+    /// The signatures could not be read.
+    Unknown,
     Unsigned,
     /// It has a signature, but no rule matches the repository.
     Signed,
     /// It satisfies every matching rule.
     Verified,
     /// It has a signature, but violates a rule for this reason.
-    Rejected(String),
-}
-
-impl Status {
-    pub(crate) fn as_str(&self) -> &'static str {
-        match self {
-            Self::Unsigned => "unsigned",
-            Self::Signed => "signed",
-            Self::Verified => "verified",
-            Self::Rejected(_) => "rejected",
-        }
-    }
+    Rejected(#[serde(skip)] String),
 }

@@ -20,6 +20,7 @@ use instant_acme::{
     NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
 };
 use rcgen::{CertificateParams, CustomExtension, KeyPair};
+use roadstead_cluster::conditions::Board;
 use roadstead_crash::bound;
 use roadstead_storage::Backoff;
 use rustls::ServerConfig;
@@ -57,6 +58,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 /// Keeps a current certificate for each configured host.
 #[derive(Debug)]
 pub(super) struct Issuer {
+    job: Job,
     settings: Acme,
     hosts: Vec<Host>,
     /// Keeps concurrent orders from registering one account each.
@@ -73,7 +75,7 @@ struct Host {
 impl Issuer {
     /// Loads cached certificates. Fails if the cache is not writable, because ordering at every
     /// start would exhaust the CA's rate limits.
-    pub(super) fn open(settings: Acme) -> Result<Self, String> {
+    pub(super) fn open(board: &Board, settings: Acme) -> Result<Self, String> {
         let cache = &settings.cache;
         let created = DirBuilder::new().recursive(true).mode(0o700).create(cache);
         created
@@ -88,6 +90,7 @@ impl Issuer {
             challenge: ArcSwapOption::empty(),
         });
         Ok(Self {
+            job: Job::of_node(board, "ACME renewal"),
             hosts: hosts.collect(),
             settings,
             registration: Mutex::new(()),
@@ -127,7 +130,7 @@ impl Issuer {
     async fn maintain_host(&self, host: &Host) {
         let interval = Duration::from_millis(bound("ROADSTEAD_ACME_CHECK_MS", CHECK_MS));
         let backoff = Backoff::new(interval * 2, RETRY_DELAY_MAX);
-        let (mut failures, job) = (0_u32, Job::Node("ACME renewal"));
+        let mut failures = 0_u32;
         loop {
             let mut delay = interval;
             if host.certificate.load().as_deref().is_none_or(is_due) {
@@ -136,14 +139,14 @@ impl Issuer {
                 match ordered.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                     Ok(()) => {
                         failures = 0;
-                        job.succeeded();
+                        self.job.succeeded();
                         tracing::info!(host = host.name, "ACME certificate obtained");
                     }
                     Err(error) => {
                         delay = backoff.delay(failures);
                         failures = failures.saturating_add(1);
                         let error = with_causes(&*error);
-                        job.failed(format!("{}: {error}", host.name));
+                        self.job.failed(format!("{}: {error}", host.name));
                         tracing::error!(host = host.name, error, retry = ?delay, "ACME order failed");
                     }
                 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use roadstead_cluster::conditions::set_certificates;
+use roadstead_cluster::conditions::Board;
 use roadstead_tls::ClientVerifier;
 use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
@@ -44,6 +44,7 @@ impl PeerIdentity {
 
 /// Builds the verifier from the contents of the `clientcas` files.
 pub(super) fn verifier(
+    board: &Board,
     settings: &HttpTls,
     files: &[Vec<u8>],
 ) -> Result<Arc<dyn ClientCertVerifier>, String> {
@@ -58,6 +59,6 @@ pub(super) fn verifier(
         .map_err(|error| format!("http.tls.clientcas: {error}"))?
         .required(settings.client_auth.is_required)
         .verified(settings.client_auth.is_verified);
-    set_certificates("a certificate in `http.tls.clientcas`", false, &trusted);
+    board.set_certificates("a certificate in `http.tls.clientcas`", false, &trusted);
     Ok(Arc::new(verifier))
 }

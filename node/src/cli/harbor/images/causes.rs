@@ -2,14 +2,16 @@
 
 use std::collections::HashMap;
 
+use roadstead_proto::digest_tag::lists_signatures;
 use roadstead_proto::{Reference, RepositoryName};
 
 use super::Run;
-use crate::base::remote_registry::{Client, cosign_subject};
+use crate::base::image::Signatures;
+use crate::base::remote_registry::Client;
 use crate::cli::harbor::findings::Kind;
 use crate::cli::remote::CliError;
 use crate::exchange::harbor::api::Project;
-use crate::exchange::harbor::comparison::{Comparison, Difference, State, has_layers_of};
+use crate::exchange::harbor::comparison::{Comparison, Difference, State};
 use crate::exchange::harbor::source::{self, Source};
 use crate::exchange::replication::copier::{Error, Site};
 
@@ -106,8 +108,7 @@ impl Run<'_> {
         else {
             return Ok(false);
         };
-        let is_list = cosign_subject(tag.as_str()).is_some() && !tag.as_str().ends_with(".sbom");
-        if !is_list || !listed.here.is_sound(ours) {
+        if !lists_signatures(tag.as_str()) || !listed.here.is_sound(ours) {
             return Ok(false);
         }
         let (client, theirs) = (
@@ -117,7 +118,8 @@ impl Run<'_> {
         let compare = async || {
             let ours = Box::pin(Client::manifest(client, name, &difference.reference)).await?;
             let theirs = Box::pin(Client::manifest(self.source, name, &theirs)).await?;
-            Ok(has_layers_of(&ours, &theirs))
+            let theirs = Signatures::of(&theirs.body);
+            Ok(!theirs.is_empty() && Signatures::of(&ours.body).includes(&theirs))
         };
         Ok(self.persist(compare).await?.unwrap_or(false))
     }

@@ -2,11 +2,12 @@
 
 use std::collections::HashSet;
 
+use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::{Reference, RepositoryName};
 
 use super::Run;
 use crate::base::format::count;
-use crate::base::remote_registry::{Client, cosign_subject, optional};
+use crate::base::remote_registry::{Client, optional};
 use crate::cli::harbor::findings::Kind;
 use crate::cli::remote::CliError;
 use crate::exchange::harbor::api;

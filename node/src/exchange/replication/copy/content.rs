@@ -10,22 +10,16 @@ use roadstead_proto::{Digest, Reference};
 
 use super::ImageCopy;
 use crate::base::error::RegistryError;
+use crate::base::image::{Role, Step, Walk};
 use crate::base::mutex::lock;
 use crate::base::remote_registry::sites::TagTimes;
-use crate::base::remote_registry::{Document, Head, cosign_tags, declared_sizes};
+use crate::base::remote_registry::{Blob, Document, Head};
 use crate::config::Direction;
 use crate::content::registry::damage::damaged_blobs;
 use crate::exchange::replication::Error;
 use crate::exchange::replication::copier::Pair;
-use crate::exchange::replication::limits::{DEPTH_MAX, TRANSFERS_MAX, UPLOAD_ATTEMPTS_MAX};
+use crate::exchange::replication::limits::{TRANSFERS_MAX, UPLOAD_ATTEMPTS_MAX};
 use crate::exchange::replication::site::{Site, absent_if_denied};
-
-/// What a manifest says about one of its blobs.
-#[derive(Clone, Copy)]
-struct Declared {
-    size: u64,
-    is_optional: bool,
-}
 
 impl ImageCopy<'_> {
     /// Prefers the local copy, because downloads count against rate limits.
@@ -40,41 +34,53 @@ impl ImageCopy<'_> {
     }
 
     /// Returns `None` if the source lacks the manifest. The target decides whether it accepts an
-    /// index without it.
-    pub(super) fn manifest<'a>(
-        &'a mut self,
-        digest: &'a Digest,
+    /// index without one of its children.
+    pub(super) fn manifest(
+        &mut self,
+        digest: &Digest,
         depth: usize,
-    ) -> BoxFuture<'a, Result<Option<Document>, Error>> {
-        Box::pin(async move {
-            if depth > DEPTH_MAX {
-                return Err(Error::TooDeep);
-            }
-            let Some(document) = self.document(digest).await? else {
-                return Ok(None);
-            };
-            if self.visited.insert(digest.clone()) {
-                self.store(&document, depth).await?;
-                self.completed.insert(digest.clone());
-            }
-            Ok(Some(document))
-        })
+    ) -> BoxFuture<'_, Result<Option<Document>, Error>> {
+        Box::pin(self.follow(Walk::new(Reference::Digest(digest.clone()), depth)))
     }
 
-    async fn store(&mut self, document: &Document, depth: usize) -> Result<(), Error> {
-        let sizes: BTreeMap<_, _> = declared_sizes(&document.manifest).collect();
-        let mut blobs = BTreeMap::new();
-        for content in document.manifest.requirements() {
-            if content.is_manifest {
-                self.manifest(content.digest, depth + 1).await?;
-            } else {
-                let declared = Declared {
-                    size: sizes.get(content.digest).copied().unwrap_or_default(),
-                    is_optional: content.is_optional,
-                };
-                blobs.insert(content.digest.clone(), declared);
+    /// Copies all that a walk reaches, and returns its root.
+    pub(super) async fn follow(&mut self, mut walk: Walk) -> Result<Option<Document>, Error> {
+        let mut root = None;
+        while let Some(step) = walk.next() {
+            match step {
+                Step::Read(link) => match &link.reference {
+                    Reference::Tag(tag) => self.tag(tag, link.depth).boxed().await?,
+                    Reference::Digest(digest) if self.visited.contains(digest) => {
+                        if link.role == Role::Root {
+                            return self.document(digest).await;
+                        }
+                    }
+                    Reference::Digest(digest) => {
+                        if let Some(document) = self.document(digest).await? {
+                            self.visited.insert(digest.clone());
+                            walk.enter(link, document)?;
+                        }
+                    }
+                },
+                Step::Store(link, document) => {
+                    self.store(&document).await?;
+                    self.attach(&mut walk, &document.digest, link.depth).await?;
+                    if link.role == Role::Root {
+                        root = Some(document);
+                    }
+                }
+                Step::Finish(link) => {
+                    if let Reference::Digest(digest) = link.reference {
+                        self.completed.insert(digest);
+                    }
+                }
             }
         }
+        Ok(root)
+    }
+
+    async fn store(&mut self, document: &Document) -> Result<(), Error> {
+        let blobs = BTreeMap::from_iter(document.blobs());
         let reference = Reference::Digest(document.digest.clone());
         let target = self.at_target(&reference).await?;
         if self.copier.checks_blobs || target.as_ref().is_none_or(Head::is_damaged) {
@@ -83,19 +89,18 @@ impl ImageCopy<'_> {
             self.has_repairs |= target.is_some() && bytes > 0;
         }
         if target.is_none() {
-            self.put(&reference, document, Some(TagTimes::FORCED))
-                .await?;
+            self.put(&reference, document, TagTimes::FORCED).await?;
         }
         if !self.is_dry_run {
             for digest in blobs.into_keys() {
-                lock(&self.copier.memory.locations).put(digest, self.pair.target.clone());
+                lock(&self.copier.memory.locations).put(digest.clone(), self.pair.target.clone());
             }
             self.copier
                 .target
                 .list_referrer(&self.pair.target, document)
                 .await?;
         }
-        self.attachments(&document.digest, depth + 1).await
+        Ok(())
     }
 
     /// Downloads the blobs that the source of a push rule has lost, given that the target has the
@@ -130,8 +135,9 @@ impl ImageCopy<'_> {
         Ok(())
     }
 
-    pub(super) async fn attachments(
+    pub(super) async fn attach(
         &mut self,
+        walk: &mut Walk,
         subject: &Digest,
         depth: usize,
     ) -> Result<(), Error> {
@@ -140,9 +146,7 @@ impl ImageCopy<'_> {
             .source
             .referrers(&self.pair.source, subject)
             .await?;
-        for referrer in &referrers {
-            self.manifest(referrer, depth).await?;
-        }
+
         if let Some(rule) = self.copier.rule_that(Direction::Pull)
             && rule.config.deletes
         {
@@ -150,20 +154,13 @@ impl ImageCopy<'_> {
             self.stale
                 .extend(local.into_iter().filter(|it| !referrers.contains(it)));
         }
-        for tag in cosign_tags(subject) {
-            if self
-                .pair
-                .tags
-                .as_ref()
-                .is_none_or(|tags| tags.contains(&tag))
-            {
-                self.tag(&tag, depth).await?;
-            }
-        }
+        let tags = self.pair.tags.as_ref();
+        let may_exist = |tag: &_| tags.is_none_or(|tags| tags.contains(tag));
+        walk.attach(subject, depth, referrers, may_exist);
         Ok(())
     }
 
-    async fn blobs(&self, blobs: &BTreeMap<Digest, Declared>) -> Result<u64, Error> {
+    async fn blobs(&self, blobs: &BTreeMap<&Digest, Blob>) -> Result<u64, Error> {
         let (mut running, mut bytes) = (FuturesUnordered::new(), 0_u64);
         for (digest, declared) in blobs {
             running.push(self.blob(digest, *declared));
@@ -177,16 +174,14 @@ impl ImageCopy<'_> {
         Ok(bytes)
     }
 
-    async fn blob(&self, digest: &Digest, declared: Declared) -> Result<u64, Error> {
-        let Declared { size, is_optional } = declared;
+    async fn blob(&self, digest: &Digest, declared: Blob) -> Result<u64, Error> {
+        let Blob { size, is_optional } = declared;
         let (copier, Pair { source, target, .. }) = (self.copier, self.pair);
         if absent_if_denied(copier.target.has_intact_blob(target, digest).await)? {
             return Ok(0);
         }
         let from = lock(&copier.memory.locations)
             .get(digest)
-            .filter(|_| !copier.options.is_same_site)
-            .or(copier.options.is_same_site.then_some(source))
             .filter(|from| *from != target)
             .cloned();
         // Checked before a mount, so that a digest gives no access to another repository.

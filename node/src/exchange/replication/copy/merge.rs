@@ -1,50 +1,49 @@
-//! Merges cosign's signature and attestation tags.
-//!
-//! Cosign keeps all signatures of an image as the layers of one manifest. If two sites sign the
-//! same image, replacing one manifest with the other would lose a signature.
+//! Decides when a copy merges cosign's tags, and which signatures the source has withdrawn.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
 use futures::{FutureExt, StreamExt, stream};
-use roadstead_proto::{Algorithm, Reference, RepositoryName, Tag};
-use serde_json::Value;
+use roadstead_proto::digest_tag::lists_signatures;
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
 use super::{ImageCopy, is_replica};
-use crate::base::remote_registry::{Document, Head, cosign_subject};
+use crate::base::image::{Rewritten, Signatures, Update};
+use crate::base::remote_registry::Head;
 use crate::config::Direction;
 use crate::exchange::replication::Error;
 use crate::exchange::replication::copier::Conflict;
 use crate::exchange::replication::site::Site;
 
-/// A manifest's layers by their JSON text, which includes the signature.
-pub(in crate::exchange::replication) fn layers(document: &Document) -> BTreeMap<String, Value> {
-    let manifest: Value = serde_json::from_slice(&document.body).unwrap_or_default();
-    let layers = manifest["layers"].as_array().into_iter().flatten();
-    layers.map(|it| (it.to_string(), it.clone())).collect()
-}
-
-/// Returns `base` with other layers. The gate refuses a signature whose config names a layer that
-/// it lacks, so after a removal the target gets an empty config.
-pub(in crate::exchange::replication) async fn with_layers(
-    target: &dyn Site,
-    name: &RepositoryName,
-    base: &Document,
-    wanted: BTreeMap<String, Value>,
-) -> Result<Document, Error> {
-    const EMPTY: &[u8] = b"{}";
-    let has_all = layers(base).keys().all(|it| wanted.contains_key(it));
-    let document = base.with_layers(wanted.into_values().collect())?;
-    if has_all {
-        return Ok(document);
+impl dyn Site + '_ {
+    /// Returns the signatures in those of the manifests that the site has.
+    pub(in crate::exchange::replication) async fn signatures(
+        &self,
+        name: &RepositoryName,
+        manifests: &[Digest],
+    ) -> Result<Signatures, Error> {
+        let mut signatures = Signatures::default();
+        for digest in manifests {
+            if let Some(document) = self.manifest(name, digest).await? {
+                signatures.add(Signatures::of(&document.body));
+            }
+        }
+        Ok(signatures)
     }
-    let digest = Algorithm::Sha256.digest(EMPTY);
-    let chunks = stream::iter([Ok(Bytes::from_static(EMPTY))]).boxed();
-    let content = async move { Ok((EMPTY.len() as u64, chunks)) };
-    target
-        .put_blob(name, &digest, None, content.boxed())
-        .await?;
-    Ok(document.with_config(&digest, EMPTY.len())?)
+
+    /// Stores a rewritten manifest as a client's push.
+    pub(in crate::exchange::replication) async fn put_signatures(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        rewritten: Rewritten,
+    ) -> Result<(), Error> {
+        let size = rewritten.config.len() as u64;
+        let chunks = stream::iter([Ok(rewritten.config)]).boxed();
+        let content = async move { Ok((size, chunks)) }.boxed();
+        self.put_blob(name, &rewritten.config_digest, None, content)
+            .await?;
+        let reference = Reference::Tag(tag.clone());
+        self.put_manifest(name, &reference, &rewritten.document, None)
+            .await
+    }
 }
 
 impl ImageCopy<'_> {
@@ -58,14 +57,14 @@ impl ImageCopy<'_> {
         depth: usize,
     ) -> Result<bool, Error> {
         let (copier, pair) = (self.copier, self.pair);
-        let is_list = cosign_subject(tag.as_str()).is_some() && !tag.as_str().ends_with(".sbom");
+        let is_list = lists_signatures(tag.as_str());
         // An outdated copy must not bring back a signature that was removed.
         let is_outdated = is_target_newer && is_replica(source) == Some(true);
         if !is_list || copier.rule.is_some_and(|it| it.config.forces) || is_outdated {
             return Ok(false);
         }
-        let follows_source = copier.rule_that(Direction::Pull).is_some()
-            || copier.options.conflict == Conflict::KeepPushed;
+        let follows_source =
+            copier.rule_that(Direction::Pull).is_some() || copier.conflict == Conflict::KeepPushed;
         let earlier = match copier.rule_that(Direction::Push) {
             Some(rule) => rule.history(&pair.source, tag)?.digests,
             None if follows_source && is_replica(target) == Some(true) => return Ok(false),
@@ -80,34 +79,18 @@ impl ImageCopy<'_> {
         ) else {
             return Ok(false);
         };
-        let (current, existing) = (layers(&ours), layers(&theirs));
-        let mut merged = existing.clone();
-        // What the source once had and no longer has was removed on purpose.
-        for digest in &earlier {
-            if let Some(document) = self.document(digest).await? {
-                let removed = layers(&document);
-                merged.retain(|layer, _| !removed.contains_key(layer));
-            }
-        }
-        merged.extend(current.clone());
-        if merged == current {
-            return Ok(false);
-        } else if merged == existing {
-            return Ok(true);
-        }
+        let earlier = copier.source.signatures(&pair.source, &earlier).await?;
+        let merged = match Update::of(&theirs, &ours, &earlier)? {
+            Update::Either | Update::Replace => return Ok(false),
+            Update::Keep => return Ok(true),
+            Update::Merge(merged) => merged,
+        };
         self.required(&source.digest, depth).await?;
-        // Both sites choose the same base, so that concurrent merges have the same digest.
-        let base = if ours.digest > theirs.digest {
-            &ours
-        } else {
-            &theirs
-        };
-        let document = match copier.options.is_dry_run {
-            true => base.with_layers(merged.into_values().collect())?,
-            false => with_layers(copier.target, &pair.target, base, merged).await?,
-        };
-        self.put(&Reference::Tag(tag.clone()), &document, None)
-            .await?;
+        self.has_changes = true;
+        if !copier.is_dry_run {
+            let stored = copier.target.put_signatures(&pair.target, tag, merged);
+            stored.await?;
+        }
         Ok(true)
     }
 }

@@ -4,15 +4,17 @@ use std::time::Duration;
 
 use roadstead_cluster::usage;
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
+use roadstead_proto::rpc::admin::space_client::SpaceClient;
 use roadstead_proto::rpc::admin::{
-    GetCollectionStatusRequest, PauseCollectionRequest, ResumeCollectionRequest,
-    RunCollectionRequest,
+    GetCollectionStatusRequest, GetPendingGarbageRequest, PauseCollectionRequest,
+    ResumeCollectionRequest, RunCollectionRequest,
 };
 use serde::Serialize;
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
 use super::{Console, WebError};
+use crate::maintenance::space::Space;
 use crate::manage::browse::present;
 
 /// Time after which a requested cycle that has not failed counts as started.
@@ -55,11 +57,15 @@ pub(crate) struct Quota {
     pub(crate) prefix: String,
     /// Bytes in use. Null until usage has been counted at feature level 2.
     pub(crate) size: Option<u64>,
+    /// The part of `size` that counts toward the quota.
+    pub(crate) used: Option<u64>,
+    /// The rest: blobs that no manifest references yet.
+    pub(crate) pending: Option<u64>,
     pub(crate) limit: Option<u64>,
 }
 
 impl Console<'_> {
-    pub(crate) async fn collection(&self) -> Result<Collection, WebError> {
+    pub(crate) async fn collection(&self, space: &Space) -> Result<Collection, WebError> {
         let mut client = AdministrationClient::new(self.admin.clone());
         let status = client
             .get_collection_status(GetCollectionStatusRequest {})
@@ -84,7 +90,7 @@ impl Console<'_> {
             alarm: present(status.alarm),
             phase: status.phase,
             unreferenced_blobs: backlog.links,
-            untagged_manifests: backlog.manifests,
+            untagged_manifests: space.untagged_manifests,
             pending_objects: backlog.objects,
             counted_up_to: backlog.counted_up_to,
             freed_bytes: status.collected.unwrap_or_default().bytes,
@@ -115,6 +121,14 @@ impl Console<'_> {
         Ok(())
     }
 
+    /// Measures the garbage, and with `with_rest` the whole store.
+    pub(crate) async fn space(&self, with_rest: bool) -> Result<Space, WebError> {
+        let mut client = SpaceClient::new(self.admin.clone());
+        let request = GetPendingGarbageRequest { with_rest };
+        let measured = client.get_pending_garbage(request).await?;
+        Ok(Space::of(measured.get_ref()))
+    }
+
     pub(crate) async fn quotas(&self) -> Result<Vec<Quota>, WebError> {
         let quotas = self.web.metadata.read(|view| {
             let is_counted = usage::is_complete(view)?;
@@ -124,6 +138,8 @@ impl Console<'_> {
             let quotas = rows.into_iter().map(|(prefix, row)| Quota {
                 prefix,
                 size: is_counted.then_some(row.size),
+                used: is_counted.then_some(usage::Usage::from(row).used),
+                pending: is_counted.then_some(row.pending),
                 limit: row.limit,
             });
             Ok(quotas.collect::<Vec<_>>())

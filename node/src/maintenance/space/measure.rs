@@ -1,14 +1,21 @@
-//! Measures the garbage that has not been freed yet.
+//! Sums the stored objects by the reason why they are stored.
 
 use roadstead_cluster::garbage::{self, Page};
 use roadstead_cluster::metadata::{Fault, View, forced};
 use roadstead_cluster::{Error, Metadata, read, trash};
 use roadstead_proto::rpc::admin::{Pending, PendingGarbage};
+use roadstead_storage::BlobStore;
+use roadstead_storage::path::{ARCHIVE_INDEX_PREFIX, ARCHIVE_LOG_PREFIX};
+use tokio::time::timeout;
 
-use super::limits::COLLECTED_PER_STEP as PAGE;
+use super::limits::{LISTING_TIMEOUT, PAGE};
+use crate::maintenance::archive;
 
-/// Sums the garbage by the reason why it is still stored.
-pub(crate) async fn pending(metadata: &Metadata) -> Result<PendingGarbage, Error> {
+/// Measures the garbage. With a `store`, it also measures the images and the archive.
+pub(crate) async fn measure(
+    metadata: &Metadata,
+    store: Option<&dyn BlobStore>,
+) -> Result<PendingGarbage, Error> {
     let settings = metadata.settings().await?;
     let now_ms = metadata.cluster_time().await?;
     let delay_ms = read::reading_delay_ms(&settings).unwrap_or_default();
@@ -19,11 +26,12 @@ pub(crate) async fn pending(metadata: &Metadata) -> Result<PendingGarbage, Error
         sum.bytes += bytes;
         sum.due_in_ms = sum.due_in_ms.max(due_in_ms);
     };
-    let [mut held, mut delayed, mut uploads] = [Pending::default(); 3];
+    let [mut held, mut trashed, mut delayed, mut uploads] = [Pending::default(); 4];
     let mut untagged_manifests = 0;
 
-    for_each(metadata, unreferenced_blobs, |blob| {
-        add(&mut held, blob.size, Some(blob.held_until_ms.max(now_ms)))
+    for_each(metadata, unreferenced_blobs, |(blob, is_trashed)| {
+        let sum = if is_trashed { &mut trashed } else { &mut held };
+        add(sum, blob.size, Some(blob.held_until_ms.max(now_ms)))
     })
     .await?;
     let reclaimed = |view: &dyn View, from: &[u8]| garbage::reclaimed(view, from, u64::MAX, PAGE);
@@ -43,7 +51,7 @@ pub(crate) async fn pending(metadata: &Metadata) -> Result<PendingGarbage, Error
     })
     .await?;
 
-    let (mut trashed, period_ms) = (Pending::default(), trash::period_ms(&settings));
+    let period_ms = trash::period_ms(&settings);
     for_each(metadata, trashed_blobs, |(bytes, since_ms)| {
         add(
             &mut trashed,
@@ -52,23 +60,51 @@ pub(crate) async fn pending(metadata: &Metadata) -> Result<PendingGarbage, Error
         );
     })
     .await?;
-    Ok(PendingGarbage {
+    let mut measured = PendingGarbage {
         trash: Some(trashed),
         held: Some(held),
         delayed: Some(delayed),
         uploads: Some(uploads),
         untagged_manifests,
-    })
+        ..PendingGarbage::default()
+    };
+    if let Some(store) = store {
+        let images = measured.images.insert(Pending::default());
+        let blobs = |view: &dyn View, from: &[u8]| garbage::blobs(view, from, PAGE);
+        for_each(metadata, blobs, |(_, blob)| add(images, blob.size, None)).await?;
+        for garbage in [held, trashed] {
+            images.objects = images.objects.saturating_sub(garbage.objects);
+            images.bytes = images.bytes.saturating_sub(garbage.bytes);
+        }
+        let listed = timeout(LISTING_TIMEOUT, archive(store)).await;
+        measured.archive = listed.ok().flatten();
+    }
+    Ok(measured)
 }
 
+async fn archive(store: &dyn BlobStore) -> Option<Pending> {
+    let mut sum = Pending::default();
+    for prefix in [ARCHIVE_INDEX_PREFIX, ARCHIVE_LOG_PREFIX] {
+        for object in archive::list(store, prefix).await.ok()? {
+            sum.objects += 1;
+            sum.bytes += object.size;
+        }
+    }
+    Some(sum)
+}
+
+/// Returns the blobs whose holds have not ended, and whether the trash keeps each of them too.
 fn unreferenced_blobs(
     view: &dyn View,
     from: &[u8],
-) -> Result<Page<forced::UnreferencedBlob>, Fault> {
+) -> Result<Page<(forced::UnreferencedBlob, bool)>, Fault> {
     let Page { items: links, next } = garbage::due_links(view, from, u64::MAX, PAGE)?;
     let mut items = Vec::new();
     for link in links {
-        items.extend(forced::removable_blob(view, &link.name, u64::MAX)?);
+        if let Some(blob) = forced::removable_blob(view, &link.name, u64::MAX)? {
+            let is_trashed = !trash::holders_of(view, &link.name.digest, 1)?.is_empty();
+            items.push((blob, is_trashed));
+        }
     }
     Ok(Page { items, next })
 }
@@ -102,7 +138,7 @@ async fn for_each<T>(
 ) -> Result<(), Error> {
     let mut next = Some(Vec::new());
     while let Some(from) = next {
-        let page = metadata.read(|view: &dyn View| read(view, &from)).await?;
+        let page = metadata.read_local(|view| read(view, &from))?;
         page.items.into_iter().for_each(&mut visit);
         next = page.next;
         tokio::task::yield_now().await;

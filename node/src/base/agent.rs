@@ -1,0 +1,105 @@
+//! The clients that the registry treats in a special way, recognized by their user agent.
+//!
+//! A client chooses its user agent, so it grants nothing that the client's account lacks.
+
+/// How the user agent of replication begins. Its reads are not pulls.
+pub(crate) const REPLICATION_AGENT: &str = "roadstead-replication";
+
+/// The user agent of an import from Harbor. It is treated like replication, except that rules forward
+/// its deletions.
+pub(crate) const IMPORT_AGENT: &str = "roadstead-replication-import";
+
+/// How the user agent of `roadstead bundle` begins. It reads like replication, but the pull gate
+/// decides each of its `GET` requests as for any client.
+pub(crate) const BUNDLE_AGENT: &str = "roadstead-bundle";
+
+/// The user agent with which `image copy` reads its source.
+pub(crate) const COPY_AGENT: &str = "roadstead-copy";
+
+/// The user agent in upstream requests and in events.
+pub(crate) const CACHE_AGENT: &str = "roadstead-cache";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Product {
+    Rule,
+    HarborImport,
+    Bundle,
+    ImageCopy,
+    Cache,
+    /// Reads a manifest to sign it.
+    Signer,
+    /// Confirms an image that it already has with only a `HEAD`.
+    Runtime,
+    /// Reads manifests with containerd's library, which then has no version.
+    Buildx,
+    /// Reads back what it pushed, to finish the push or to build an index.
+    Builder,
+    /// Reads back a chart that it pushed.
+    Helm,
+    /// `oras cp` reads each manifest back before it copies the signatures.
+    Oras,
+    /// Like `Oras`, and needs a workaround in the referrers API.
+    OldOras,
+    /// `skopeo delete` reads the manifest first.
+    Skopeo,
+    Ollama,
+    Other,
+}
+
+/// How a user agent begins and ends. The first match applies.
+const PRODUCTS: &[(&str, &str, Product)] = &[
+    (IMPORT_AGENT, "", Product::HarborImport),
+    (REPLICATION_AGENT, "", Product::Rule),
+    (BUNDLE_AGENT, "", Product::Bundle),
+    (COPY_AGENT, "", Product::ImageCopy),
+    (CACHE_AGENT, "", Product::Cache),
+    ("cosign/", "", Product::Signer),
+    ("notation/", "", Product::Signer),
+    ("containerd/", "+unknown", Product::Buildx),
+    ("containerd/", "", Product::Runtime),
+    ("docker/", "", Product::Runtime),
+    ("Docker-Client/", "", Product::Builder),
+    ("buildx/", "", Product::Builder),
+    ("buildkit/", "", Product::Builder),
+    ("Helm/", "", Product::Helm),
+    ("oras/1.1.", "", Product::OldOras),
+    ("oras/1.2.", "", Product::OldOras),
+    ("oras/", "", Product::Oras),
+    ("skopeo/", "", Product::Skopeo),
+    ("ollama/", "", Product::Ollama),
+];
+
+/// Libraries that push no blob if the registry has the manifest. Their name can be anywhere.
+const SKIPPING_LIBRARIES: [&str; 3] = ["go-containerregistry", "oras", "regclient"];
+
+/// A parsed user agent.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Agent {
+    pub(crate) product: Product,
+    pub(crate) skips_known_images: bool,
+}
+
+impl Agent {
+    pub(crate) fn parse(text: &str) -> Self {
+        let mut products = PRODUCTS.iter();
+        let found = products.find(|(start, end, _)| text.starts_with(start) && text.ends_with(end));
+        Self {
+            product: found.map_or(Product::Other, |(.., product)| *product),
+            skips_known_images: SKIPPING_LIBRARIES.iter().any(|name| text.contains(name)),
+        }
+    }
+
+    pub(crate) fn is_replication(self) -> bool {
+        matches!(self.product, Product::Rule | Product::HarborImport)
+    }
+
+    /// Returns whether the client copies images between sites, by replication or with a bundle.
+    pub(crate) fn is_copier(self) -> bool {
+        self.is_replication() || self.product == Product::Bundle
+    }
+}
+
+/// Returns whether a recorded user agent is that of a replication rule.
+pub(crate) fn is_rule(text: &str) -> bool {
+    Agent::parse(text).product == Product::Rule
+}

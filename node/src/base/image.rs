@@ -1,0 +1,33 @@
+//! What an image is made of, for everything that copies one: its manifests in the order in which a
+//! registry accepts them, and its signatures.
+
+mod limits;
+mod signatures;
+mod walk;
+
+use serde::Deserialize;
+
+use self::limits::PLATFORM_CHARS_MAX;
+pub(crate) use self::signatures::{Rewritten, Signatures, Update};
+pub(crate) use self::walk::{Link, Role, Step, TooDeep, Walk};
+
+/// These fields have the same names in an index entry and in an image config.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Platform {
+    os: Option<String>,
+    architecture: Option<String>,
+    variant: Option<String>,
+}
+
+impl Platform {
+    /// Such as `linux/arm/v7`.
+    pub(crate) fn name(&self) -> Option<String> {
+        let parts = [&self.os, &self.architecture, &self.variant];
+        let parts = parts.into_iter().filter_map(|part| part.as_deref());
+        let known: Vec<_> = parts
+            .filter(|part| !matches!(*part, "" | "unknown"))
+            .collect();
+        let name = known.join("/").replace(char::is_control, "?");
+        (!name.is_empty()).then(|| name.chars().take(PLATFORM_CHARS_MAX).collect())
+    }
+}

@@ -1,0 +1,163 @@
+//! Compares and merges cosign's signatures and attestations.
+//!
+//! Cosign keeps all signatures of an image as the layers of one manifest. If two sites sign the same
+//! image, replacing one manifest with the other would lose a signature.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use roadstead_proto::{Algorithm, Digest};
+use serde_json::{Value, json};
+
+use crate::base::remote_registry::{Document, Error};
+
+/// The layers of a manifest, by what identifies a signature: the digest of its payload, and its
+/// annotations. Tools differ in the other fields that they write back.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Signatures(BTreeMap<String, Value>);
+
+/// What a copy does with a tag that has another manifest at its target.
+#[derive(Debug)]
+pub(crate) enum Update {
+    /// Both have the same signatures.
+    Either,
+    Keep,
+    Replace,
+    /// Each has a signature that the other lacks.
+    Merge(Rewritten),
+}
+
+/// A new manifest, and the config blob that must be stored before it.
+#[derive(Debug)]
+pub(crate) struct Rewritten {
+    pub(crate) document: Document,
+    pub(crate) config: Bytes,
+    pub(crate) config_digest: Digest,
+}
+
+impl Signatures {
+    pub(crate) fn of(manifest: &[u8]) -> Self {
+        let manifest: Value = serde_json::from_slice(manifest).unwrap_or_default();
+        let identified = |layer: &Value| {
+            let annotations = layer["annotations"].as_object().into_iter().flatten();
+            let identity = json!([layer["digest"], BTreeMap::from_iter(annotations)]);
+            (identity.to_string(), layer.clone())
+        };
+        let layers = manifest["layers"].as_array().into_iter().flatten();
+        Self(layers.map(identified).collect())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn includes(&self, other: &Self) -> bool {
+        other.0.keys().all(|identity| self.0.contains_key(identity))
+    }
+
+    pub(crate) fn add(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+
+    pub(crate) fn without(&self, other: &Self) -> Self {
+        let mut rest = self.0.clone();
+        rest.retain(|identity, _| !other.0.contains_key(identity));
+        Self(rest)
+    }
+
+    /// Returns `base` with these signatures. The config lists them, as cosign's does.
+    pub(crate) fn rewrite(self, base: &Document) -> Result<Rewritten, Error> {
+        let digests = Vec::from_iter(self.0.values().map(|layer| &layer["digest"]));
+        let rootfs = json!({ "type": "layers", "diff_ids": digests });
+        let config = json!({ "architecture": "", "os": "", "config": {}, "rootfs": rootfs });
+        let config = Bytes::from(config.to_string());
+        let config_digest = Algorithm::Sha256.digest(&config);
+        let mut fields: Value = serde_json::from_slice(&base.body).unwrap_or_default();
+        fields["config"] = json!({
+            "mediaType": fields["config"]["mediaType"],
+            "digest": config_digest.as_str(),
+            "size": config.len(),
+        });
+        fields["layers"] = self.0.into_values().collect();
+        let media_type = Some(&base.manifest.media_type);
+        let document = Document::parse(fields.to_string().into(), Algorithm::Sha256, media_type)?;
+        Ok(Rewritten {
+            document,
+            config,
+            config_digest,
+        })
+    }
+}
+
+impl Update {
+    /// Of the signatures that the source had `earlier`, those that it lacks now are withdrawn.
+    pub(crate) fn of(
+        existing: &Document,
+        incoming: &Document,
+        earlier: &Signatures,
+    ) -> Result<Self, Error> {
+        let known = Signatures::of(&existing.body);
+        let offered = Signatures::of(&incoming.body);
+        // Both sites choose the same base, so that concurrent merges have the same digest.
+        let (base, mut all) = if incoming.digest > existing.digest {
+            (incoming, known.clone())
+        } else {
+            (existing, offered.clone())
+        };
+        all.add(Signatures::of(&base.body));
+        let merged = all.without(&earlier.without(&offered));
+        let is_known = known.includes(&merged) && merged.includes(&known);
+        Ok(match (is_known, offered.includes(&merged)) {
+            (true, true) => Self::Either,
+            (true, false) => Self::Keep,
+            (false, true) => Self::Replace,
+            (false, false) => Self::Merge(merged.rewrite(base)?),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use roadstead_proto::media_type::OCI_IMAGE_MANIFEST;
+
+    use super::*;
+
+    /// One signature for each letter. A capital is the same signature, as another tool writes it.
+    fn signed_by(signers: &str) -> Document {
+        let blob = json!({ "mediaType": "application/json", "digest": Algorithm::Sha256.digest(b"{}").as_str(), "size": 2 });
+        let layers = Vec::from_iter(signers.chars().map(|signer| {
+            let mut layer = blob.clone();
+            layer["annotations"] = json!({ "signature": signer.to_ascii_lowercase() });
+            if signer.is_uppercase() {
+                layer["data"] = "e30=".into();
+            }
+            layer
+        }));
+        let manifest = json!({ "schemaVersion": 2, "mediaType": OCI_IMAGE_MANIFEST, "config": blob, "layers": layers });
+        Document::parse(manifest.to_string().into(), Algorithm::Sha256, None).unwrap()
+    }
+
+    fn update(existing: &str, incoming: &str, earlier: &str) -> Update {
+        let earlier = Signatures::of(&signed_by(earlier).body);
+        Update::of(&signed_by(existing), &signed_by(incoming), &earlier).unwrap()
+    }
+
+    #[test]
+    fn a_rewritten_signature_is_the_same_signature() {
+        assert!(matches!(update("ab", "BA", ""), Update::Either));
+        assert!(matches!(update("ab", "A", ""), Update::Keep));
+        assert!(matches!(update("a", "Ab", ""), Update::Replace));
+        assert!(matches!(update("Ab", "b", "ab"), Update::Replace));
+    }
+
+    #[test]
+    fn both_sites_merge_to_one_digest() {
+        let (Update::Merge(ours), Update::Merge(theirs)) =
+            (update("ab", "Ac", ""), update("Ac", "ab", ""))
+        else {
+            panic!("not merged")
+        };
+        assert_eq!(ours.document.digest, theirs.document.digest);
+        assert_eq!(ours.document.manifest.layers().len(), 3);
+    }
+}

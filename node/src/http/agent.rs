@@ -1,0 +1,20 @@
+//! The user agent of a request.
+
+use actix_web::http::header::USER_AGENT;
+use actix_web::{HttpMessage, HttpRequest};
+
+use crate::base::agent::Agent;
+
+/// Parses the header for [`of`].
+pub(super) fn remember(request: &HttpRequest) {
+    let agent = of(request);
+    request.extensions_mut().insert(agent);
+}
+
+pub(super) fn of(request: &HttpRequest) -> Agent {
+    request.extensions().get().copied().unwrap_or_else(|| {
+        let header = request.headers().get(USER_AGENT);
+        let text = header.map(|value| String::from_utf8_lossy(value.as_bytes()));
+        Agent::parse(&text.unwrap_or_default())
+    })
+}

@@ -1,0 +1,146 @@
+//! What uses the store, and when it is freed. `gc run`, the storage page and deletions report this.
+
+mod limits;
+mod measure;
+
+use roadstead_cluster::{read, trash, unix_ms};
+use roadstead_proto::rpc::admin::{Pending, PendingGarbage};
+use roadstead_proto::rpc::state::Settings;
+
+pub(crate) use self::measure::measure;
+use crate::base::format::{age, count, time};
+
+/// Returns the time from the deletion of an image to that of its blobs in the store.
+pub(crate) fn freed_in_ms(settings: &Settings) -> u64 {
+    let hold_ms = settings.grace_ms.saturating_mul(2);
+    let kept_ms = hold_ms.max(trash::period_ms(settings));
+    kept_ms.saturating_add(read::reading_delay_ms(settings).unwrap_or_default())
+}
+
+/// Says when the space of a deleted image returns, given [`freed_in_ms`].
+pub(crate) fn describe_return(left_ms: u64) -> String {
+    format!(
+        "the space returns at {}, unless other images use the same layers",
+        due(left_ms)
+    )
+}
+
+/// Describes a time that is `left_ms` from now.
+fn due(left_ms: u64) -> String {
+    let moment = time(unix_ms().saturating_add(left_ms));
+    format!("{moment} ({})", age(left_ms))
+}
+
+/// A reason for storing objects.
+pub(crate) struct Purpose {
+    pub(crate) title: &'static str,
+    noun: &'static str,
+    reason: &'static str,
+    /// How long they are kept, if no time is known.
+    end: Option<&'static str>,
+}
+
+const IMAGES: Purpose = Purpose {
+    title: "Images",
+    noun: "blob",
+    reason: "kept for images and their attachments",
+    end: Some("until they are deleted"),
+};
+const ARCHIVE: Purpose = Purpose {
+    title: "Metadata archive",
+    noun: "object",
+    reason: "kept for restores",
+    end: Some("until newer copies replace them (gc.backupretention)"),
+};
+const HELD: Purpose = Purpose {
+    title: "Unreferenced blobs",
+    noun: "unreferenced blob",
+    reason: "held for pushes that may reuse them (gc.grace)",
+    end: None,
+};
+const TRASH: Purpose = Purpose {
+    title: "Trash",
+    noun: "blob",
+    reason: "kept for the trash (gc.trash)",
+    end: None,
+};
+const DELAYED: Purpose = Purpose {
+    title: "Awaiting deletion",
+    noun: "deleted object",
+    reason: "kept for pulls and restores (gc.readingdelay, gc.backupretention)",
+    end: None,
+};
+const UPLOADS: Purpose = Purpose {
+    title: "Unfinished uploads",
+    noun: "unfinished upload",
+    reason: "kept for resuming (see `roadstead upload list`)",
+    end: None,
+};
+
+/// The objects that have one purpose.
+pub(crate) struct Category {
+    pub(crate) purpose: Purpose,
+    pub(crate) sum: Pending,
+}
+
+impl Category {
+    pub(crate) fn contents(&self) -> String {
+        let objects = count(self.sum.objects, self.purpose.noun);
+        format!("{objects}, {}", self.purpose.reason)
+    }
+
+    /// Says how long the last of the objects is kept.
+    pub(crate) fn end(&self) -> String {
+        match self.sum.due_in_ms {
+            Some(0) => "due now".to_owned(),
+            Some(left_ms) => format!("until {}", due(left_ms)),
+            None => self.purpose.end.unwrap_or("with no expiry").to_owned(),
+        }
+    }
+}
+
+/// The categories of a measurement that are not empty. No object is in two of them.
+pub(crate) struct Space {
+    kept: Vec<Category>,
+    pub(crate) waiting: Vec<Category>,
+    pub(crate) untagged_manifests: u64,
+    /// Whether the categories add up to the whole store.
+    pub(crate) is_complete: bool,
+}
+
+impl Space {
+    pub(crate) fn of(measured: &PendingGarbage) -> Self {
+        let category = |sum: Option<Pending>, purpose| {
+            let sum = sum.filter(|sum| sum.objects > 0)?;
+            Some(Category { purpose, sum })
+        };
+        let kept = [
+            category(measured.images, IMAGES),
+            category(measured.archive, ARCHIVE),
+        ];
+        let waiting = [
+            category(measured.held, HELD),
+            category(measured.trash, TRASH),
+            category(measured.delayed, DELAYED),
+            category(measured.uploads, UPLOADS),
+        ];
+        Self {
+            kept: kept.into_iter().flatten().collect(),
+            waiting: waiting.into_iter().flatten().collect(),
+            untagged_manifests: measured.untagged_manifests,
+            is_complete: measured.archive.is_some(),
+        }
+    }
+
+    pub(crate) fn categories(&self) -> impl Iterator<Item = &Category> {
+        self.kept.iter().chain(&self.waiting)
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.categories().map(|category| category.sum.bytes).sum()
+    }
+
+    pub(crate) fn waiting_bytes(&self) -> u64 {
+        self.waiting.iter().map(|category| category.sum.bytes).sum()
+    }
+}
