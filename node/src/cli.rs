@@ -12,7 +12,6 @@ mod bundle;
 mod cache;
 mod cluster;
 mod collection;
-mod connection;
 mod contexts;
 mod denied;
 mod doctor;

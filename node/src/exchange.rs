@@ -1,10 +1,8 @@
 //! Content and events that pass between this registry and other systems: upstream registries,
 //! replicas, Distribution's storage layout and webhook receivers.
 
-pub(crate) mod bundle;
 mod event_feed;
 pub(crate) mod export;
-pub(crate) mod harbor;
 pub(crate) mod import;
 pub(crate) mod notifications;
 pub(crate) mod pull_through;

@@ -11,7 +11,7 @@ use std::io::Write;
 
 use tempfile::NamedTempFile;
 
-use crate::exchange::bundle;
+use crate::client::bundle;
 use crate::maintenance::archive;
 use crate::supply_chain::{signatures, vulnerabilities};
 use crate::{auth, config, http};

@@ -8,6 +8,8 @@
 
 pub mod cli;
 
+mod client;
+
 pub mod server;
 
 pub mod http;

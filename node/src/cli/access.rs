@@ -94,7 +94,7 @@ impl Test {
             with_rules,
         };
         let node = Node::connect(options).await?;
-        let mut client = super::resources::client(&node);
+        let mut client = node.resources();
         // Such a cluster has no projects.
         let is_old = |code| matches!(code, Code::Unimplemented | Code::FailedPrecondition);
         match client.explain_project_access(request).await {

@@ -17,11 +17,11 @@ use super::remote::{CliError, Node, Options, print_either};
 use super::{format, print_warning, progress};
 use crate::base::agent::{BUNDLE_AGENT, REPLICATION_AGENT};
 use crate::base::remote_registry::Client;
-use crate::config::parse_size;
-use crate::exchange::bundle::limits::PART_BYTES_MIN;
-use crate::exchange::bundle::{
+use crate::client::bundle::limits::PART_BYTES_MIN;
+use crate::client::bundle::{
     self, Bundle, Creation, Destination, Error, Inventory, Selector, Signer, TrustedKeys, printable,
 };
+use crate::config::parse_size;
 
 const EXIT_CODES: &str = "\
 Exit codes: 0 success; 1 damaged bundle or other failure; 2 invalid usage; 5 nothing selected;

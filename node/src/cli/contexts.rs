@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
-use super::connection::{Target, unusable};
 use super::remote::CliError;
+use crate::client::connection::{Target, unusable};
 
 /// The saved connections by name.
 #[derive(Default, Serialize, Deserialize)]

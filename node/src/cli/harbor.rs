@@ -1,10 +1,7 @@
 //! `roadstead import harbor`: takes over the settings and images of a running Harbor.
 
-mod findings;
-mod here;
 mod images;
 mod plan;
-mod target;
 
 use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
@@ -18,7 +15,7 @@ use super::prompt;
 use super::registry::Location;
 use super::remote::{CliError, Node, Options};
 use crate::base::net::outbound;
-use crate::exchange::harbor::api::{self, Account, Harbor};
+use crate::client::harbor::api::{Account, Harbor};
 
 const EXIT_CODES: &str = "\
 Exit codes: 0 success; 1 failure; 2 invalid usage; 3 invalid export of hashes; 6 Harbor or the node
@@ -80,23 +77,8 @@ pub(super) async fn run(options: &Options, arguments: Arguments) -> Result<(), C
     if let Some(prepared) = prepared {
         return Box::pin(plan::run(&harbor, &node, options.output, prepared)).await;
     }
-    let step = images::Step {
-        registry: &arguments.registry,
-        is_check: !arguments.images,
-        prunes: arguments.prune,
-    };
-    Box::pin(images::run(&harbor, &node, options, &step)).await
-}
 
-impl From<api::Error> for CliError {
-    fn from(error: api::Error) -> Self {
-        let message = error.to_string();
-        match error {
-            api::Error::Unavailable(_) => Self::unreachable(message),
-            api::Error::Password(_) | api::Error::NotAdministrator(_) => Self::refused(message),
-            _ => Self::general(message),
-        }
-    }
+    Box::pin(images::run(&harbor, &node, options, &arguments)).await
 }
 
 impl Arguments {

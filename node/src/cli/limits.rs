@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use crate::client::limits::*;
+
 /// Size in bytes from which a freed buffer is returned to the operating system. Manifest buffers
 /// reach this size; blob chunks do not.
 pub const LARGE_BUFFER_BYTES: i32 = 1 << 20;
@@ -54,16 +56,6 @@ pub(super) const MOVE_FAILURE_WAIT: Duration = Duration::from_secs(15);
 
 /// How long `store move --wait` tolerates an election or a restart.
 pub(super) const MOVE_LEADER_WAIT: Duration = Duration::from_secs(60);
-
-/// Timeout for connecting to a node.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Timeout for the start of a response. It exceeds the node's limit for its slowest operation, a
-/// snapshot. No test reaches it, because the node times out first.
-pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
-
-/// Interval and timeout of the HTTP/2 keepalive pings that a command sends to the node.
-pub const KEEPALIVE: Duration = Duration::from_secs(10);
 
 /// Maximum size of one export item: the largest manifest with its name.
 pub(super) const EXPORT_ITEM_BYTES_MAX: usize = 5 << 20;

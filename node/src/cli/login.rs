@@ -13,12 +13,12 @@ use roadstead_proto::rpc::admin::{
 };
 use serde_json::json;
 
-use super::connection::{Target, unusable};
 use super::contexts::Contexts;
 use super::limits::SECRET_BYTES_MAX;
 use super::remote::{CliError, EXIT_CODES, Node, Options, print, print_either};
 use super::table::{Table, left};
 use super::{print_error, prompt};
+use crate::client::connection::{Target, unusable};
 use crate::config::{ADMINISTRATION_PORT, Address, REMOTE_ADMIN_PORT};
 
 #[derive(Debug, Args)]

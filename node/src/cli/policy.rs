@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::format::time;
 use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
-use super::{denied, resources, retention, usage};
+use super::{denied, retention, usage};
 use crate::config::policy_document;
 
 #[derive(Debug, Args)]
@@ -109,7 +109,7 @@ pub(super) async fn change(node: &Node, policy: Policy, dry_run: bool) -> Result
     let mut client = PoliciesClient::new(node.channel.clone());
     let response = client.apply_policy(request).await;
     let response = response
-        .map_err(|status| resources::failed(node, &status))?
+        .map_err(|status| node.rejected(&status))?
         .into_inner();
     let mut effects = Vec::new();
     let mut document = json!({

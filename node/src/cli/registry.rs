@@ -10,12 +10,12 @@ use roadstead_proto::rpc::admin::GetIdentityRequest;
 use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
 use url::{Host, Url};
 
-use super::connection::{Target, unusable};
 use super::limits::SECRET_BYTES_MAX;
 use super::remote::{CliError, Node};
 use crate::auth::Credentials;
 use crate::base::net::outbound::is_loopback;
 use crate::base::remote_registry::{Client, Error};
+use crate::client::connection::{Target, unusable};
 use crate::config::{Login, Remote, text};
 
 /// The options of every command that pulls or pushes.

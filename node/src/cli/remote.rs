@@ -1,21 +1,19 @@
 //! Support for commands that contact a running node: connection, output and exit codes.
 
-use std::error::Error;
 use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
 use futures::future::LocalBoxFuture;
-use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 use serde_json::Value;
-use tonic::{Code, Status, TimeoutExpired};
 
-pub(super) use super::connection::Channel;
-use super::connection::Target;
 use super::contexts::{Contexts, variable};
 use super::{print_error, write_line};
-use crate::admin::STARTING;
+pub(super) use crate::client::connection::Channel;
+use crate::client::connection::Target;
+pub(super) use crate::client::error::CliError;
+pub(super) use crate::client::node::Node;
 use crate::config::{ADMINISTRATION_PORT, Address};
 
 const ADDRESS_VARIABLE: &str = "ROADSTEAD_ADMIN_ADDR";
@@ -130,179 +128,10 @@ fn address(text: &str) -> Result<Address, String> {
     found.ok_or_else(|| "expected a host and port, such as `127.0.0.1:5055`".to_owned())
 }
 
-/// A command's error message and exit code.
-#[derive(Debug)]
-pub(super) struct CliError {
-    // Empty if there is nothing to print.
-    message: String,
-    code: u8,
-}
-
-impl CliError {
-    /// Creates an error for invalid usage.
-    pub(super) fn usage(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            code: 2,
-        }
-    }
-
-    /// Creates an error for an invalid configuration.
-    pub(super) fn config(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            code: 3,
-        }
-    }
-
-    /// Creates a general error, for a failure in the CLI itself.
-    pub(super) fn general(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            code: 1,
-        }
-    }
-
-    /// Creates the result of a command that completed and printed findings. Only the exit code is
-    /// left to report.
-    pub(super) fn found() -> Self {
-        Self {
-            message: String::new(),
-            code: 8,
-        }
-    }
-
-    pub(super) fn message(&self) -> &str {
-        &self.message
-    }
-
-    /// Returns whether the node could not be reached.
-    pub(super) fn is_unreachable(&self) -> bool {
-        self.code == 6
-    }
-
-    /// Returns whether the node reported that something does not exist.
-    pub(super) fn is_not_found(&self) -> bool {
-        self.code == 5
-    }
-
-    /// Returns whether the node responded and refused the request.
-    pub(super) fn is_refused(&self) -> bool {
-        self.code == 7
-    }
-
-    pub(super) fn not_found(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            code: 5,
-        }
-    }
-
-    pub(super) fn unreachable(message: String) -> Self {
-        Self { message, code: 6 }
-    }
-
-    pub(super) fn refused(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            code: 7,
-        }
-    }
-}
-
-/// A connection to a node.
-#[derive(Debug)]
-pub(super) struct Node {
-    pub(super) client: AdministrationClient<Channel>,
-    pub(super) channel: Channel,
-    address: String,
-    /// Advice for a broken connection. A TLS port drops a plaintext or untrusted client only after
-    /// the connection has opened.
-    hint: &'static str,
-    url: String,
-}
-
 impl Node {
     /// Connects to the node that the options name.
     pub(super) async fn connect(options: &Options) -> Result<Self, CliError> {
         Self::open(&options.target()?).await
-    }
-
-    pub(super) async fn open(target: &Target) -> Result<Self, CliError> {
-        let channel = target.authorize(target.connect().await?)?;
-        let hint = match (target.tls, &target.certificate) {
-            (true, Some(_)) => {
-                "check that the node is running and that --certificate is valid for the cluster's CA"
-            }
-            (true, None) => {
-                "check that the node is running and that the port is its `cluster.admin.listen`; \
-                 a port that requires a client certificate also needs --certificate and --key"
-            }
-            (false, _) => {
-                "if this is a TLS peer address, pass --ca, --certificate and --key; if it is \
-                 `cluster.admin.listen`, run `roadstead login`; otherwise check that the node has \
-                 started and --address is its `cluster.admin.addr`"
-            }
-        };
-        Ok(Self {
-            client: AdministrationClient::new(channel.clone()),
-            channel,
-            address: target.address.clone(),
-            hint,
-            url: target.url(),
-        })
-    }
-
-    /// Converts the status of a failed call to an error message and exit code.
-    pub(super) fn failed(&self, status: &Status) -> CliError {
-        let reason = status.message();
-        // Only transport errors have a source; a status sent by the node has none.
-        let is_broken = status.source().is_some();
-        let is_foreign = reason.starts_with("grpc-status header missing");
-        // A connection that closes early also cancels its calls.
-        let is_timeout = status.code() == Code::DeadlineExceeded
-            || status.code() == Code::Cancelled && reason == TimeoutExpired(()).to_string();
-        let (code, message) = match status.code() {
-            Code::InvalidArgument => (2, reason.to_owned()),
-            Code::NotFound => (5, reason.to_owned()),
-            Code::FailedPrecondition | Code::PermissionDenied if !is_foreign => {
-                (7, reason.to_owned())
-            }
-            Code::Unauthenticated if !is_foreign => {
-                (7, format!("{reason}; run `roadstead login {}`", self.url))
-            }
-            Code::Unavailable if status.metadata().contains_key(STARTING) => {
-                (6, format!("{} is not ready: {reason}", self.address))
-            }
-            _ if is_timeout => (
-                6,
-                format!("the request to {} timed out; try again", self.address),
-            ),
-            Code::Unimplemented if reason.is_empty() => (
-                1,
-                format!(
-                    "the node at {} does not support this command; upgrade it",
-                    self.address
-                ),
-            ),
-            code if is_broken || code == Code::Cancelled => (
-                6,
-                format!(
-                    "the connection to {} failed ({reason}); {}",
-                    self.address, self.hint
-                ),
-            ),
-            _ if is_foreign => (
-                6,
-                format!(
-                    "{} is not an admin API endpoint; use the port of `cluster.admin.addr` or \
-                     `cluster.admin.listen`",
-                    self.address
-                ),
-            ),
-            _ => (1, reason.to_owned()),
-        };
-        CliError { message, code }
     }
 }
 

@@ -11,17 +11,15 @@ use roadstead_cluster::resources::kind_name;
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
 use roadstead_proto::rpc::policy::{GetPolicyRequest, Policy};
 use roadstead_proto::rpc::resources::resource_result::Effect;
-use roadstead_proto::rpc::resources::resources_client::ResourcesClient;
 use roadstead_proto::rpc::resources::{
     ApplyResourcesRequest, DeleteResourceRequest, Kind, ResourceResult, ResourceResults,
 };
 use serde_json::json;
-use tonic::{Code, Status};
 
-pub(super) use self::listing::{Get, get, list};
+pub(super) use self::listing::{Get, get};
 use super::policy::{self, Change};
 use super::print_warning;
-use super::remote::{Channel, CliError, EXIT_CODES, Node, Options, Output, print, print_json};
+use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print, print_json};
 use crate::cli::prompt;
 use crate::config::resources::{kind_names, parse_kind};
 use crate::maintenance::repository_policy::changes;
@@ -78,19 +76,6 @@ fn kind(text: &str) -> Result<Kind, String> {
     parse_kind(text).ok_or_else(|| format!("expected one of {}", kind_names()))
 }
 
-pub(super) fn client(node: &Node) -> ResourcesClient<Channel> {
-    // A response repeats the summaries of the command, and adds the unchanged names.
-    ResourcesClient::new(node.channel.clone()).max_decoding_message_size(2 * REQUEST_BYTES_MAX)
-}
-
-pub(super) fn failed(node: &Node, status: &Status) -> CliError {
-    match status.code() {
-        Code::Aborted | Code::AlreadyExists => CliError::refused(status.message()),
-        Code::InvalidArgument => CliError::config(status.message()),
-        _ => node.failed(status),
-    }
-}
-
 pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
     let mut contents = files::load(&arguments.files)?;
     let policy = contents.policies.pop().map(|it| it.1);
@@ -111,7 +96,8 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
     }
     let node = Node::connect(&arguments.options).await?;
     let send = async |dry_run| {
-        let applied = client(&node)
+        let applied = node
+            .resources()
             .apply_resources(ApplyResourcesRequest {
                 dry_run,
                 ..request.clone()
@@ -119,7 +105,7 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
             .await;
         applied
             .map(tonic::Response::into_inner)
-            .map_err(|status| failed(&node, &status))
+            .map_err(|status| node.rejected(&status))
     };
     let asks = !arguments.yes
         && prompt::is_interactive()
@@ -162,7 +148,7 @@ async fn apply_policy(
     let mut client = PoliciesClient::new(node.channel.clone());
     let current = client.get_policy(GetPolicyRequest {}).await;
     let current = current
-        .map_err(|status| failed(node, &status))?
+        .map_err(|status| node.rejected(&status))?
         .into_inner();
     let summary = changes::describe(&current.policy.unwrap_or_default(), &policy);
     let change = policy::change(node, policy, dry_run).await?;
@@ -215,16 +201,17 @@ pub(super) async fn delete(arguments: Delete) -> Result<(), CliError> {
         && !arguments.yes
         && prompt::is_interactive()
     {
-        let plan = client(&node)
+        let plan = node
+            .resources()
             .delete_resource(DeleteResourceRequest {
                 dry_run: true,
                 ..request.clone()
             })
             .await;
-        confirm(plan.map_err(|status| failed(&node, &status))?.get_ref())?;
+        confirm(plan.map_err(|status| node.rejected(&status))?.get_ref())?;
     }
-    let deleted = client(&node).delete_resource(request).await;
-    let results = deleted.map_err(|status| failed(&node, &status))?;
+    let deleted = node.resources().delete_resource(request).await;
+    let results = deleted.map_err(|status| node.rejected(&status))?;
     report(
         arguments.options.output,
         results.get_ref(),

@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::source::{File, assert_none, files};
 
 /// From highest to lowest.
-const LAYERS: [&str; 12] = [
+const LAYERS: [&str; 13] = [
     "cli",
+    "client",
     "server",
     "http",
     "admin",
@@ -23,7 +24,8 @@ const LAYERS: [&str; 12] = [
 ];
 
 /// The layers that group several features. Each of the others is one feature.
-const GROUPS: [&str; 6] = [
+const GROUPS: [&str; 7] = [
+    "client",
     "manage",
     "supply_chain",
     "maintenance",

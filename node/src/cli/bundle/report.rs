@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::base::format::{count, size, time};
 use crate::cli::table::{Table, left, right};
-use crate::exchange::bundle::{Created, Imported, Inspection, Row, Signature, Status};
+use crate::client::bundle::{Created, Imported, Inspection, Row, Signature, Status};
 
 pub(super) struct Report {
     pub(super) document: Value,

@@ -12,9 +12,9 @@ use crate::base::conditions::limits::CERTIFICATE_NOTICE;
 use crate::base::conditions::{CLUSTER, Found};
 use crate::base::format::age;
 use crate::base::net::outbound;
-use crate::cli::connection::Target;
 use crate::cli::limits::CONNECT_TIMEOUT;
 use crate::cli::remote::Node;
+use crate::client::connection::Target;
 
 /// Reports the certificate at the registry's URL if it has expired or expires soon.
 pub(super) async fn check(node: &Node, target: &Target) -> Found {

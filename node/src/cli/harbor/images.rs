@@ -1,475 +1,63 @@
-//! `--images` and `--check`. Both compare each repository at the two registries, and the first then
-//! copies what differs. Nothing else is remembered, so the next run continues an interrupted one.
+//! Shows the progress and the report of `--images` and `--check`.
 
-mod causes;
-mod prune;
-
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::cell::RefCell;
 use std::io;
 
-use futures::{StreamExt, TryStreamExt, stream};
-use indicatif::ProgressBar;
-use roadstead_cluster::metadata::level;
-use roadstead_proto::{RepositoryName, Tag};
-use tokio::sync::{OnceCell, Semaphore};
+use futures::FutureExt;
 use tokio::time::{Instant, sleep};
 
-use super::findings::{Findings, Kind};
-use super::here;
-use super::target::Target;
+use super::Arguments;
 use crate::base::agent::IMPORT_AGENT;
-use crate::base::format::{age, count};
-use crate::base::remote_registry::{self, Client, optional};
-use crate::cli::registry::Location;
 use crate::cli::remote::{CliError, Node, Options, Output, print_either};
 use crate::cli::{progress, write_line};
-use crate::exchange::harbor::api::{self, Harbor, Project, Repository};
-use crate::exchange::harbor::claims::{Claim, Here};
-use crate::exchange::harbor::comparison::{Comparison, Contents, Difference, State};
-use crate::exchange::harbor::inventory::Inventory;
-use crate::exchange::harbor::limits::{
-    BACKOFF, COPIED_PROJECTS_MAX, COPIED_REPOSITORIES_MAX, COPIES_MAX, INTERRUPTED_MAX, PAUSE_MAX,
-    PROGRESS_INTERVAL, RETRIES,
-};
-use crate::exchange::harbor::source::{self, Source};
-use crate::exchange::replication::copier::{Conflict, Copier, Error, Outcome, Pair};
-use crate::manage::descriptions::normalize;
+use crate::client::harbor::api::Harbor;
+use crate::client::harbor::images::{self, Step};
+use crate::client::harbor::limits::PROGRESS_INTERVAL;
 
-/// What the command line asks for.
-pub(super) struct Step<'a> {
-    pub(super) registry: &'a Location,
-    pub(super) is_check: bool,
-    pub(super) prunes: bool,
-}
-
-/// What only a copy needs.
-struct Writer<'a> {
-    client: &'a Client,
-    anonymous: Client,
-    copier: Copier<'a>,
-}
-
-struct Run<'a> {
-    harbor: &'a Harbor,
-    source: &'a Client,
-    target: Target<'a>,
-    writer: Option<Writer<'a>>,
-    /// Connects on demand, for the few manifests that a check reads.
-    reader: OnceCell<Client>,
-    options: &'a Options,
-    step: &'a Step<'a>,
-    here: Here,
-    /// The imported projects that are not private here.
-    open_projects: HashSet<String>,
-    /// The imported projects that Harbor has deleted.
-    deleted_projects: HashSet<String>,
-    findings: RefCell<Findings>,
-    /// The projects that were walked, and their repositories.
-    seen: RefCell<HashSet<String>>,
-    copies: Semaphore,
-    /// Images in a row that failed although both registries responded.
-    interrupted: Cell<u32>,
-    bar: ProgressBar,
-}
-
-/// Copies the images, or only compares them.
 pub(super) async fn run(
     harbor: &Harbor,
     node: &Node,
     options: &Options,
-    step: &Step<'_>,
+    arguments: &Arguments,
 ) -> Result<(), CliError> {
-    let (target, is_check) = (Target(node), step.is_check);
-    let here = here::read(node).await?;
-    if !is_check && target.feature_level().await? < level::ORIGIN_TIMES {
-        return Err(CliError::refused(format!(
-            "keeping Harbor's pull times needs feature level {0}; upgrade every node and run `roadstead cluster raise-feature-level {0}`",
-            level::ORIGIN_TIMES
-        )));
-    }
-    let source = source::client(&harbor.account).map_err(CliError::general)?;
-    let client = if is_check {
-        None
-    } else {
-        Some(
-            step.registry
-                .connect(&options.target()?, IMPORT_AGENT)
-                .await?,
-        )
-    };
-    let writer = client.as_ref().map(|client| Writer {
-        client,
-        anonymous: client.anonymous(),
-        copier: Copier::new(&source, client, Conflict::KeepPushed),
-    });
-    let projects = harbor.projects().await?;
-    let deleted_projects = here::deleted_projects(&here, harbor, &projects).await?;
-    let run = Run {
-        harbor,
-        source: &source,
-        target,
-        writer,
-        reader: OnceCell::new(),
-        options,
-        step,
-        open_projects: here::open_projects(&here),
-        deleted_projects,
-        here,
-        findings: RefCell::default(),
-        seen: RefCell::default(),
-        copies: Semaphore::new(COPIES_MAX),
-        interrupted: Cell::new(0),
-        bar: progress::bar(options.output, projects.len() as u64),
+    let target = options.target()?;
+
+    let step = Step {
+        is_check: !arguments.images,
+        prunes: arguments.prune,
+        registry: &async || arguments.registry.connect(&target, IMPORT_AGENT).await,
+        findings: &RefCell::default(),
+        bar: &progress::bar(options.output, 0),
     };
     let result = tokio::select! {
-        result = Box::pin(run.all(&projects)) => result,
-        () = run.show_progress(options.output) => Ok(()),
+        result = Box::pin(images::run(harbor, node, &step)) => result,
+        never = show_progress(&step, options.output) => never,
     };
-    run.bar.finish_and_clear();
-    let mut findings = run.findings.take();
-    let (document, text) = findings.report(is_check, result.as_ref().err().map(CliError::message));
+    step.bar.finish_and_clear();
+    let error = result?;
+    let mut findings = step.findings.take();
+    let (document, text) = findings.report(step.is_check, error.as_ref().map(CliError::message));
     print_either(options.output, &document, &text)?;
-    match result {
-        Ok(()) if findings.problems() > 0 => Err(CliError::found()),
-        result => result,
+    match error {
+        Some(error) => Err(error),
+        None if findings.problems() > 0 => Err(CliError::found()),
+        None => Ok(()),
     }
 }
 
-impl Run<'_> {
-    fn note(&self, kind: Kind, name: &str, detail: &str) {
-        self.findings.borrow_mut().add(kind, name, detail);
-    }
-
-    /// Returns the client of this registry's own API.
-    async fn local(&self) -> Result<&Client, CliError> {
-        if let Some(writer) = &self.writer {
-            return Ok(writer.client);
-        }
-        let target = self.options.target()?;
-        let connect = || Box::pin(self.step.registry.connect(&target, IMPORT_AGENT));
-        self.reader.get_or_try_init(connect).await
-    }
-
-    /// Never returns. Without a terminal, it writes a line now and then for the log.
-    async fn show_progress(&self, output: Output) {
-        let mut logged = Instant::now();
-        loop {
-            sleep(PROGRESS_INTERVAL / 50).await;
-            let text = self.findings.borrow().progress(self.writer.is_none());
-            if output == Output::Table
-                && self.bar.is_hidden()
-                && logged.elapsed() >= PROGRESS_INTERVAL
-            {
-                let (done, total) = (self.bar.position(), self.bar.length().unwrap_or(0));
-                write_line(io::stderr(), &format!("{done}/{total} projects. {text}"));
-                logged = Instant::now();
-            }
-            self.bar.set_message(text);
-        }
-    }
-
-    async fn all(&self, projects: &[Project]) -> Result<(), CliError> {
-        let each = |project| async move {
-            self.project(project).await?;
-            self.bar.inc(1);
-            Ok::<_, CliError>(())
-        };
-        let projects = stream::iter(projects).map(Ok);
-        projects
-            .try_for_each_concurrent(COPIED_PROJECTS_MAX, each)
-            .await?;
-        Box::pin(self.unlisted_repositories()).await?;
-        let untagged = self.findings.borrow().untagged as u64;
-        if untagged > 0
-            && let Some(age_ms) = self.target.untagged_age_ms().await?
+/// Never returns. Without a terminal, it writes a line now and then for the log.
+async fn show_progress<T>(step: &Step<'_>, output: Output) -> T {
+    let mut logged = Instant::now();
+    loop {
+        sleep(PROGRESS_INTERVAL / 50).await;
+        let text = step.findings.borrow().progress(step.is_check);
+        if output == Output::Table && step.bar.is_hidden() && logged.elapsed() >= PROGRESS_INTERVAL
         {
-            let detail = format!(
-                "may be deleted {} after the copy or the last pull",
-                age(age_ms)
-            );
-            self.note(Kind::Expiring, &count(untagged, "image"), &detail);
+            let done = step.bar.position();
+            let total = step.bar.length().unwrap_or(0);
+            write_line(io::stderr(), &format!("{done}/{total} projects. {text}"));
+            logged = Instant::now();
         }
-        Ok(())
-    }
-
-    async fn project(&self, project: &Project) -> Result<(), CliError> {
-        let claim = self.here.project(project);
-        if claim == Claim::Imported
-            && project.switch("public") != Some(true)
-            && self.open_projects.contains(&project.name)
-        {
-            self.note(Kind::Exposed, &project.name, "");
-        }
-        if project.is_proxy_cache() {
-            self.note(Kind::ProxyCache, &project.name, "");
-            return Ok(());
-        }
-        let mut walk = self.harbor.repositories(project);
-        loop {
-            let page = match walk.next_page().await {
-                Ok(Some(page)) => page,
-                Ok(None) => break,
-                // If the project was deleted just now, the next run does not list it.
-                Err(error) if error.is_not_found() => {
-                    self.note(Kind::Failed, &project.name, &error.to_string());
-                    return Ok(());
-                }
-                Err(error) => return Err(error.into()),
-            };
-            // A project without repositories lacks nothing.
-            match &claim {
-                Claim::Imported => {}
-                Claim::Free => self.note(Kind::NoProject, &project.name, ""),
-                Claim::InUse(reason) => self.note(Kind::NameInUse, &project.name, reason),
-            }
-            if claim != Claim::Imported {
-                return Ok(());
-            }
-            let names = page.iter().map(|it| it.name.clone());
-            self.seen.borrow_mut().extend(names);
-            let each = |repository| Box::pin(self.repository(project, repository));
-            let page = stream::iter(&page).map(Ok);
-            page.try_for_each_concurrent(COPIED_REPOSITORIES_MAX, each)
-                .await?;
-        }
-        if claim == Claim::Imported {
-            self.seen.borrow_mut().insert(project.name.clone());
-        }
-        Ok(())
-    }
-
-    async fn repository(&self, project: &Project, repository: &Repository) -> Result<(), CliError> {
-        let prefix = format!("{}/", project.name);
-        let name = match repository.name.parse::<RepositoryName>() {
-            Ok(name) if repository.name.starts_with(&prefix) => name,
-            parsed => {
-                let reason = parsed.err().map(|it| it.to_string());
-                let reason = reason.as_deref().unwrap_or("it is outside its project");
-                self.note(Kind::InvalidName, &repository.name, reason);
-                return Ok(());
-            }
-        };
-        let mut here = self.target.contents(&name, self.writer.is_none()).await?;
-        let Some(mut harbor) = self.inventory(repository, &name, &here).await? else {
-            return Ok(());
-        };
-        let mut failures = HashMap::new();
-        let listed = Comparison {
-            harbor: &harbor,
-            here: &here,
-        };
-        let mut differences = listed.differences();
-        if let Some(writer) = &self.writer
-            && differences.iter().any(|it| !it.work().is_empty())
-        {
-            if project.switch("public") != Some(true) && self.is_public(writer, &name).await? {
-                self.note(Kind::Exposed, name.as_str(), "");
-                return Ok(());
-            }
-            let before = listed.present();
-            failures = self.copy(writer, &name, &listed, &differences).await?;
-            // The report describes what the registry has, not what the copier believes.
-            here = self.target.contents(&name, false).await?;
-            let after = Comparison {
-                harbor: &harbor,
-                here: &here,
-            }
-            .present();
-            self.findings.borrow_mut().copied_tags += after.0.saturating_sub(before.0);
-            self.findings.borrow_mut().copied_manifests += after.1.saturating_sub(before.1);
-            // An image that was deleted in Harbor during the copy is no failure.
-            if !failures.is_empty()
-                && let Some(again) = self.inventory(repository, &name, &here).await?
-            {
-                harbor = again;
-            }
-            differences = Comparison {
-                harbor: &harbor,
-                here: &here,
-            }
-            .differences();
-        }
-        let listed = Comparison {
-            harbor: &harbor,
-            here: &here,
-        };
-        if self.writer.is_some() {
-            self.target.set_times(&name, &listed.times()).await?;
-        } else {
-            failures = Box::pin(self.withheld(project, &name, &listed, &differences)).await?;
-        }
-        self.report(&name, &listed, &differences, &failures).await?;
-        Box::pin(self.unlisted_images(&name, &listed)).await?;
-        if !repository.description.trim().is_empty() && !here.is_empty() {
-            self.description(&name, &source::description(repository))
-                .await?;
-        }
-        Ok(())
-    }
-
-    /// Returns `None` after reporting that Harbor cannot list this repository.
-    async fn inventory(
-        &self,
-        repository: &Repository,
-        name: &RepositoryName,
-        here: &Contents,
-    ) -> Result<Option<Inventory>, CliError> {
-        let Some(tags) = self.tags(name).await? else {
-            return Ok(None);
-        };
-        let reason = match Inventory::read(self.harbor, repository, &tags, here).await {
-            Ok(inventory) if tags.iter().all(|it| inventory.tags.contains_key(it)) => {
-                return Ok(Some(inventory));
-            }
-            // Only a tag that was deleted meanwhile may be absent.
-            Ok(inventory) => {
-                let Some(now) = self.tags(name).await? else {
-                    return Ok(None);
-                };
-                let is_absent = |tag: &&Tag| !inventory.tags.contains_key(*tag);
-                let Some(tag) = tags.intersection(&now).find(is_absent) else {
-                    return Ok(Some(inventory));
-                };
-                format!("Harbor lists the tag {tag}, but not its image")
-            }
-            Err(error @ (api::Error::Status { .. } | api::Error::Invalid { .. })) => {
-                error.to_string()
-            }
-            Err(error) => return Err(error.into()),
-        };
-        self.note(Kind::Failed, name.as_str(), &reason);
-        Ok(None)
-    }
-
-    /// The same for the tag list of the registry API.
-    async fn tags(&self, name: &RepositoryName) -> Result<Option<BTreeSet<Tag>>, CliError> {
-        let tags = self.persist(async || source::tags(self.source, name).await);
-        let failed = |error: &Error| {
-            let reason = format!("cannot list its tags in Harbor: {error}");
-            self.note(Kind::Failed, name.as_str(), &reason);
-        };
-        Ok(tags.await?.inspect_err(failed).ok())
-    }
-
-    /// Asks as a stranger would, because the access rules of a node's file add to its projects.
-    async fn is_public(
-        &self,
-        writer: &Writer<'_>,
-        name: &RepositoryName,
-    ) -> Result<bool, CliError> {
-        let probe = async || match optional(writer.anonymous.tags(name).await) {
-            Err(remote_registry::Error::Login(_)) => Ok(false),
-            Err(error) if error.is_denied() => Ok(false),
-            result => Ok(result.map(|_| true)?),
-        };
-        let is_public = self.persist(probe).await?;
-        is_public.map_err(|it| CliError::general(format!("cannot tell who may pull {name}: {it}")))
-    }
-
-    /// Returns the failures by image.
-    async fn copy(
-        &self,
-        writer: &Writer<'_>,
-        name: &RepositoryName,
-        listed: &Comparison<'_>,
-        differences: &[Difference],
-    ) -> Result<HashMap<String, Error>, CliError> {
-        let source = Source {
-            client: self.source,
-            listed,
-        };
-        let copier = writer.copier.with_source(&source);
-        let repairer = copier.checking_blobs();
-        let pair = Pair {
-            source: name.clone(),
-            target: name.clone(),
-            tags: Some(listed.harbor.tags.keys().cloned().collect::<BTreeSet<_>>()),
-        };
-        let failures = RefCell::new(HashMap::new());
-        // The tags of one image take turns, so that its blobs are transferred once.
-        let image = async |differences: &[Difference]| {
-            let _permit = self.copies.acquire().await;
-            for difference in differences {
-                let is_repair = matches!(difference.state, State::Incomplete(..));
-                let copier = if is_repair { &repairer } else { &copier };
-                for reference in difference.work() {
-                    match self
-                        .persist(async || copier.copy(&pair, &reference).await)
-                        .await?
-                    {
-                        Ok(Outcome::Copied { bytes } | Outcome::Repaired { bytes }) => {
-                            let mut findings = self.findings.borrow_mut();
-                            findings.written += 1;
-                            findings.copied_bytes += bytes;
-                        }
-                        Ok(_) => {}
-                        Err(error) => {
-                            failures.borrow_mut().insert(difference.image(name), error);
-                        }
-                    }
-                }
-            }
-            Ok::<_, CliError>(())
-        };
-        let images = stream::iter(differences.chunk_by(|a, b| a.digest == b.digest)).map(Ok);
-        images
-            .try_for_each_concurrent(COPIES_MAX / 4, image)
-            .await?;
-        Ok(failures.into_inner())
-    }
-
-    /// Repeats a step during an outage. The outer error ends the run, and the inner one the step.
-    async fn persist<T>(
-        &self,
-        step: impl AsyncFn() -> Result<T, Error>,
-    ) -> Result<Result<T, Error>, CliError> {
-        let mut retries = 0;
-        let error = loop {
-            match step().await {
-                // Repeating a wrong password can lock the account.
-                Err(Error::Remote(remote_registry::Error::Login(reason))) => {
-                    return Err(CliError::refused(format!(
-                        "cannot log in to the registry API of Harbor or of this registry: {reason}"
-                    )));
-                }
-                Err(error) if error.is_outage() && retries == RETRIES => break error,
-                Err(error) if error.is_outage() => {
-                    let pause = error.retry_after().unwrap_or_default().min(PAUSE_MAX);
-                    sleep(BACKOFF.delay(retries).max(pause)).await;
-                    retries += 1;
-                }
-                result => {
-                    self.interrupted.set(0);
-                    return Ok(result);
-                }
-            }
-        };
-        // One blob that a proxy cuts off must not keep the other images from being copied.
-        self.interrupted.set(self.interrupted.get() + 1);
-        let what = match &self.writer {
-            _ if !self.source.is_reachable().await => "Harbor is unavailable",
-            Some(writer) if !writer.client.is_reachable().await => "this registry is unavailable",
-            _ if self.interrupted.get() >= INTERRUPTED_MAX => "requests keep failing",
-            _ => return Ok(Err(error)),
-        };
-        Err(CliError::unreachable(format!("{what}: {error}")))
-    }
-
-    async fn description(&self, name: &RepositoryName, theirs: &str) -> Result<(), CliError> {
-        let ours = self.target.description(name).await?;
-        let (kind, detail) = match normalize(theirs) {
-            Ok(theirs) if theirs == ours => return Ok(()),
-            _ if !ours.is_empty() => (Kind::Description, "the one here was kept".to_owned()),
-            _ if self.writer.is_none() => (Kind::Description, "there is none here".to_owned()),
-            Err(error) => (Kind::Failed, error.to_string()),
-            Ok(theirs) => match self.target.describe(name, &theirs).await {
-                Ok(()) => return Ok(()),
-                Err(error) if error.is_unreachable() => return Err(error),
-                Err(error) => (Kind::Failed, error.message().to_owned()),
-            },
-        };
-        self.note(kind, name.as_str(), &detail);
-        Ok(())
+        step.bar.set_message(text);
     }
 }

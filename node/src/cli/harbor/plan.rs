@@ -20,13 +20,13 @@ use tonic::Code;
 
 use crate::base::format::count;
 use crate::cli::remote::{CliError, Node, Output, print_either};
-use crate::cli::resources::{self, files};
+use crate::cli::resources::files;
 use crate::cli::{print_warning, progress};
-use crate::exchange::harbor::api::Harbor;
-use crate::exchange::harbor::claims::Here;
-use crate::exchange::harbor::hashes::Hashes;
-use crate::exchange::harbor::plan::{self, Candidate, Inputs, Plan, Topic};
-use crate::exchange::harbor::settings::Source;
+use crate::client::harbor::api::Harbor;
+use crate::client::harbor::claims::Here;
+use crate::client::harbor::hashes::Hashes;
+use crate::client::harbor::plan::{self, Candidate, Inputs, Plan, Topic};
+use crate::client::harbor::settings::Source;
 use crate::manage::resources::limits::{
     DOCUMENTS_MAX, PROJECT_ROBOTS_MAX, PROJECT_WEBHOOKS_MAX, REQUEST_BYTES_MAX, WEBHOOKS_MAX,
 };
@@ -75,7 +75,7 @@ pub(super) async fn run(
     prepared: Prepared,
 ) -> Result<(), CliError> {
     let Prepared { directory, hashes } = prepared;
-    let here = super::here::read(node).await?;
+    let here = crate::client::harbor::here::read(node).await?;
     let bar = progress::bar(output, 1).with_finish(ProgressFinish::AndClear);
     let progress = |done: u64, total: u64| {
         bar.set_length(total);
@@ -118,7 +118,7 @@ async fn refusal(node: &Node, documents: Vec<Document>) -> Result<Option<String>
         dry_run: true,
         ..ApplyResourcesRequest::default()
     };
-    let Err(status) = resources::client(node).apply_resources(request).await else {
+    let Err(status) = node.resources().apply_resources(request).await else {
         return Ok(None);
     };
     match status.code() {

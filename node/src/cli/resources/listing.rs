@@ -2,10 +2,10 @@
 
 use clap::{Args, ValueEnum};
 use roadstead_cluster::resources::kind_name;
-use roadstead_proto::rpc::resources::{Entry, GetResourceRequest, Kind, ListResourcesRequest};
+use roadstead_proto::rpc::resources::{Entry, GetResourceRequest, Kind};
 use serde_json::Value;
 
-use super::{client, failed, kind};
+use super::kind;
 use crate::cli::print_warning;
 use crate::cli::remote::{CliError, Connection, EXIT_CODES, Node, print, print_json};
 use crate::cli::table::{Table, left, right};
@@ -71,38 +71,15 @@ pub(in crate::cli) async fn get(arguments: Get) -> Result<(), CliError> {
 
 async fn fetch(arguments: &Get) -> Result<Vec<Entry>, CliError> {
     let node = Node::open(&arguments.connection.target()?).await?;
-    let (mut client, kind) = (client(&node), arguments.kind.into());
+    let (mut client, kind) = (node.resources(), arguments.kind.into());
     if let Some(name) = arguments.name.clone() {
         let entry = client.get_resource(GetResourceRequest { kind, name }).await;
         return Ok(vec![
-            entry.map_err(|status| failed(&node, &status))?.into_inner(),
+            entry.map_err(|status| node.rejected(&status))?.into_inner(),
         ]);
     }
     let project = arguments.project.as_deref().unwrap_or_default();
-    list(&node, arguments.kind, project).await
-}
-
-/// Returns every resource of a kind, or only those of a project unless its name is empty.
-pub(in crate::cli) async fn list(
-    node: &Node,
-    kind: Kind,
-    project: &str,
-) -> Result<Vec<Entry>, CliError> {
-    let (mut client, mut entries) = (client(node), Vec::<Entry>::new());
-    loop {
-        let request = ListResourcesRequest {
-            kind: kind.into(),
-            project: project.to_owned(),
-            last: entries.last().map_or("", Entry::name).to_owned(),
-            limit: 0,
-        };
-        let page = client.list_resources(request).await;
-        let page = page.map_err(|status| failed(node, &status))?.into_inner();
-        entries.extend(page.entries);
-        if !page.has_more {
-            return Ok(entries);
-        }
-    }
+    node.list_resources(arguments.kind, project).await
 }
 
 /// What the configuration defines becomes a comment, because applying it would be an error.

@@ -19,6 +19,7 @@ use super::limits::{
 };
 use crate::base::error::with_causes;
 use crate::base::net::outbound;
+use crate::client::error::CliError;
 
 /// Harbor counts a manifest request as a pull unless it has exactly this user agent.
 pub(crate) const USER_AGENT: &str = "harbor-registry-client";
@@ -450,5 +451,16 @@ fn is_supported(version: &str) -> bool {
     match (number(), number()) {
         (Some(major), Some(minor)) => major == OLDEST.0 && minor >= OLDEST.1,
         _ => true,
+    }
+}
+
+impl From<Error> for CliError {
+    fn from(error: Error) -> Self {
+        let message = error.to_string();
+        match error {
+            Error::Unavailable(_) => Self::unreachable(message),
+            Error::Password(_) | Error::NotAdministrator(_) => Self::refused(message),
+            _ => Self::general(message),
+        }
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use roadstead_proto::{RepositoryGlob, Tag};
 
-use crate::exchange::harbor::limits::{ALTERNATIVE_BYTES_MAX, ALTERNATIVES_MAX, PATTERN_BYTES_MAX};
-use crate::exchange::harbor::settings::Selector;
+use crate::client::harbor::limits::{ALTERNATIVE_BYTES_MAX, ALTERNATIVES_MAX, PATTERN_BYTES_MAX};
+use crate::client::harbor::settings::Selector;
 
 /// What a selector of a rule matches. Repository patterns are relative to the project.
 #[derive(Debug, Clone, PartialEq, Eq)]

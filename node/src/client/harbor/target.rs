@@ -10,10 +10,11 @@ use roadstead_proto::rpc::admin::{
 };
 use tonic::{Code, Response, Status};
 
+use super::comparison::Contents;
+use super::limits::{BACKOFF, LOCAL_PAGE_ITEMS, RETRIES};
 use crate::admin::limits::ORIGIN_TIMES_MAX;
-use crate::cli::remote::{CliError, Node};
-use crate::exchange::harbor::comparison::Contents;
-use crate::exchange::harbor::limits::{BACKOFF, LOCAL_PAGE_ITEMS, RETRIES};
+use crate::client::error::CliError;
+use crate::client::node::Node;
 
 pub(super) struct Target<'a>(pub(super) &'a Node);
 

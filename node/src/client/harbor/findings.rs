@@ -5,8 +5,8 @@ use std::fmt::Write;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::api::printable;
 use crate::base::format::{count, size};
-use crate::exchange::harbor::api::printable;
 
 /// The report lists findings in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -87,7 +87,7 @@ struct Finding {
 
 /// The counts describe what was read from Harbor, so they omit skipped projects.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub(crate) struct Findings {
     pub(super) repositories: usize,
     pub(super) tags: usize,
     pub(super) untagged: usize,
@@ -108,11 +108,11 @@ impl Findings {
         });
     }
 
-    pub(super) fn problems(&self) -> usize {
+    pub(crate) fn problems(&self) -> usize {
         self.list.iter().filter(|it| it.kind.is_problem()).count()
     }
 
-    pub(super) fn progress(&self, is_check: bool) -> String {
+    pub(crate) fn progress(&self, is_check: bool) -> String {
         if is_check {
             return self.summary(is_check);
         }
@@ -144,7 +144,7 @@ impl Findings {
     }
 
     /// Returns the report as JSON and as text. `error` is why the run stopped early, if it did.
-    pub(super) fn report(&mut self, is_check: bool, error: Option<&str>) -> (Value, String) {
+    pub(crate) fn report(&mut self, is_check: bool, error: Option<&str>) -> (Value, String) {
         self.list.sort();
         let (mut text, problems) = (String::new(), self.problems());
         for group in self.list.chunk_by(|a, b| a.kind == b.kind) {

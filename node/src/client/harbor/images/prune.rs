@@ -8,11 +8,11 @@ use roadstead_proto::{Reference, RepositoryName};
 use super::Run;
 use crate::base::format::count;
 use crate::base::remote_registry::{Client, optional};
-use crate::cli::harbor::findings::Kind;
-use crate::cli::remote::CliError;
-use crate::exchange::harbor::api;
-use crate::exchange::harbor::comparison::Comparison;
-use crate::exchange::harbor::inventory::{self, Inventory};
+use crate::client::error::CliError;
+use crate::client::harbor::api;
+use crate::client::harbor::comparison::Comparison;
+use crate::client::harbor::findings::Kind;
+use crate::client::harbor::inventory::{self, Inventory};
 use crate::exchange::replication::copier::Error;
 
 /// What became of a tag or manifest that Harbor has deleted.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::patterns::{Selection, within};
 use super::{Planner, Topic};
-use crate::exchange::harbor::settings::{ProjectSettings, Retention, Rule};
+use crate::client::harbor::settings::{ProjectSettings, Retention, Rule};
 
 /// What one of Harbor's rules keeps of its selection.
 enum Keep {

@@ -8,10 +8,10 @@ use roadstead_proto::rpc::resources::Kind;
 use serde_json::{Value, json};
 
 use super::{INVALID, Planner, Topic, description};
+use crate::client::harbor::claims::mark;
+use crate::client::harbor::hashes::robot_name;
+use crate::client::harbor::settings::Robot;
 use crate::config::ROBOT_PREFIX;
-use crate::exchange::harbor::claims::mark;
-use crate::exchange::harbor::hashes::robot_name;
-use crate::exchange::harbor::settings::Robot;
 
 /// The robots that are members of each project, because they have too many grants.
 pub(super) type Memberships = BTreeMap<String, Vec<Value>>;

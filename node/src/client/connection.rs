@@ -24,38 +24,38 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Endpoint;
 use tonic::{Request, Status};
 
+use super::error::CliError;
 use super::limits::{CONNECT_TIMEOUT, KEEPALIVE, RESPONSE_TIMEOUT};
-use super::remote::CliError;
 use crate::base::error::with_causes;
 use crate::config::Address;
 
 /// A channel that sends the credentials with every call.
-pub(super) type Channel = InterceptedService<tonic::transport::Channel, Authorization>;
+pub(crate) type Channel = InterceptedService<tonic::transport::Channel, Authorization>;
 
 /// Where and how to connect. It holds a secret, so it does not implement `Debug`.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Target {
-    pub(super) address: String,
-    pub(super) tls: bool,
+pub(crate) struct Target {
+    pub(crate) address: String,
+    pub(crate) tls: bool,
     /// `None` trusts the system's CAs.
-    pub(super) ca: Option<PathBuf>,
-    pub(super) certificate: Option<PathBuf>,
-    pub(super) key: Option<PathBuf>,
+    pub(crate) ca: Option<PathBuf>,
+    pub(crate) certificate: Option<PathBuf>,
+    pub(crate) key: Option<PathBuf>,
     /// The value of the `authorization` header.
-    pub(super) authorization: Option<String>,
+    pub(crate) authorization: Option<String>,
     /// For display only.
-    pub(super) user: String,
+    pub(crate) user: String,
 }
 
 impl Target {
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         let scheme = if self.tls { "https" } else { "http" };
         format!("{scheme}://{}", self.address)
     }
 
     /// Connects, without the credentials.
-    pub(super) async fn connect(&self) -> Result<tonic::transport::Channel, CliError> {
+    pub(crate) async fn connect(&self) -> Result<tonic::transport::Channel, CliError> {
         let address = &self.address;
         let unreachable = |error: tonic::transport::Error| {
             let reason = with_causes(&error);
@@ -89,7 +89,7 @@ impl Target {
     }
 
     /// Adds the credentials to a channel from [`Self::connect`].
-    pub(super) fn authorize(
+    pub(crate) fn authorize(
         &self,
         channel: tonic::transport::Channel,
     ) -> Result<Channel, CliError> {
@@ -105,7 +105,7 @@ impl Target {
     }
 
     /// Fails if credentials would cross a network without TLS.
-    pub(super) fn check_confidential(&self) -> Result<(), CliError> {
+    pub(crate) fn check_confidential(&self) -> Result<(), CliError> {
         if self.tls || Address::parse(&self.address).is_some_and(|it| it.is_loopback()) {
             return Ok(());
         }
@@ -137,13 +137,13 @@ impl Target {
     }
 }
 
-pub(super) fn unusable<E: Display>(path: &Path) -> impl Fn(E) -> CliError {
+pub(crate) fn unusable<E: Display>(path: &Path) -> impl Fn(E) -> CliError {
     move |reason| CliError::general(format!("cannot use {}: {reason}", path.display()))
 }
 
 /// Adds the `authorization` header.
 #[derive(Debug, Clone)]
-pub(super) struct Authorization(Option<AsciiMetadataValue>);
+pub(crate) struct Authorization(Option<AsciiMetadataValue>);
 
 impl Interceptor for Authorization {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {

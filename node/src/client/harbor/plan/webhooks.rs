@@ -6,7 +6,7 @@ use url::Url;
 
 use super::Document;
 use super::{INVALID, Planner, Topic, slug};
-use crate::exchange::harbor::settings::{ProjectSettings, Target, Webhook};
+use crate::client::harbor::settings::{ProjectSettings, Target, Webhook};
 
 /// A webhook in the forms that the node may accept, the better one first.
 #[derive(Debug)]

@@ -9,14 +9,14 @@ use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Kind, Resource, Visibility};
 use serde_json::Value;
 
-use crate::cli::remote::{CliError, Node};
-use crate::cli::resources;
-use crate::exchange::harbor::api::{Harbor, Project};
-use crate::exchange::harbor::claims::{Here, is_from, is_imported, site};
-use crate::exchange::harbor::limits::LOCAL_PAGE_ITEMS;
+use super::api::{Harbor, Project};
+use super::claims::{Here, is_from, is_imported, site};
+use super::limits::LOCAL_PAGE_ITEMS;
+use crate::client::error::CliError;
+use crate::client::node::Node;
 
 /// Lists the resources, repositories and trash. [`Here::project`] then decides about each project.
-pub(super) async fn read(node: &Node) -> Result<Here, CliError> {
+pub(crate) async fn read(node: &Node) -> Result<Here, CliError> {
     let mut here = Here::default();
     // First, because this fails for a member, whose list of resources would be incomplete.
     let (mut client, mut last) = (node.client.clone(), Some(String::new()));
@@ -47,7 +47,7 @@ pub(super) async fn read(node: &Node) -> Result<Here, CliError> {
         next = page.next;
     }
     for kind in KINDS.iter().copied() {
-        let entries = resources::list(node, kind, "").await?;
+        let entries = node.list_resources(kind, "").await?;
         for resource in entries.into_iter().filter_map(|it| it.resource) {
             here.add_resource(kind, resource);
         }

@@ -8,11 +8,11 @@ use roadstead_proto::{Reference, RepositoryName};
 use super::Run;
 use crate::base::image::Signatures;
 use crate::base::remote_registry::Client;
-use crate::cli::harbor::findings::Kind;
-use crate::cli::remote::CliError;
-use crate::exchange::harbor::api::Project;
-use crate::exchange::harbor::comparison::{Comparison, Difference, State};
-use crate::exchange::harbor::source::{self, Source};
+use crate::client::error::CliError;
+use crate::client::harbor::api::Project;
+use crate::client::harbor::comparison::{Comparison, Difference, State};
+use crate::client::harbor::findings::Kind;
+use crate::client::harbor::source::{self, Source};
 use crate::exchange::replication::copier::{Error, Site};
 
 /// The switches of a project's Deployment security.

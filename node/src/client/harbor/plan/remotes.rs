@@ -9,8 +9,8 @@ use url::Url;
 
 use super::retention::eviction_days;
 use super::{Planner, Topic, patterns, slug};
+use crate::client::harbor::settings::{ProjectSettings, Registry, Replication};
 use crate::config::{RULES_MAX, UPSTREAMS_MAX};
-use crate::exchange::harbor::settings::{ProjectSettings, Registry, Replication};
 
 /// The lowest bandwidth of a rule.
 const BANDWIDTH_KIB_MIN: i64 = 64;

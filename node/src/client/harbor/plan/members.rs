@@ -6,9 +6,9 @@ use roadstead_proto::rpc::resources::Kind;
 use serde_json::{Value, json};
 
 use super::{Document, INVALID, Planner, Topic, description};
+use crate::client::harbor::claims::{mark, project_mark};
+use crate::client::harbor::settings::{Group, Member, ProjectSettings, User};
 use crate::config::resources::limits::MEMBERS_MAX;
-use crate::exchange::harbor::claims::{mark, project_mark};
-use crate::exchange::harbor::settings::{Group, Member, ProjectSettings, User};
 
 /// Harbor's `admin`, who is a local user whatever the sign-in mode.
 pub(super) const ADMINISTRATOR: i64 = 1;

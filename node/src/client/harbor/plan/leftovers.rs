@@ -6,8 +6,8 @@ use roadstead_proto::rpc::resources::{Kind, Resource};
 use serde_json::{Value, json};
 
 use super::{Document, Planner, Topic};
+use crate::client::harbor::claims::is_from;
 use crate::config::resources::fields;
-use crate::exchange::harbor::claims::is_from;
 
 impl Planner<'_> {
     /// Disables such accounts and makes such projects private. Nothing is deleted.

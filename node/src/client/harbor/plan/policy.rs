@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 
 use super::patterns::{Selection, within};
 use super::{Document, INVALID, Planner, Topic, to_yaml};
+use crate::client::harbor::api::Project;
+use crate::client::harbor::settings::ProjectSettings;
 use crate::config::policy_document::{block, prune};
 use crate::config::resources::show_size;
-use crate::exchange::harbor::api::Project;
-use crate::exchange::harbor::settings::ProjectSettings;
 
 /// An entry of Harbor's allowlist may have no end, but one here needs a date.
 const NO_END: &str = "9999-12-31";

@@ -1,0 +1,142 @@
+//! The admin API of a node, and the meaning of its errors.
+
+use std::error::Error;
+
+use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
+use roadstead_proto::rpc::resources::resources_client::ResourcesClient;
+use roadstead_proto::rpc::resources::{Entry, Kind, ListResourcesRequest};
+use tonic::{Code, Status, TimeoutExpired};
+
+use super::connection::{Channel, Target};
+use super::error::CliError;
+use crate::admin::STARTING;
+use crate::manage::resources::limits::REQUEST_BYTES_MAX;
+
+/// A connection to a node.
+#[derive(Debug)]
+pub(crate) struct Node {
+    pub(crate) client: AdministrationClient<Channel>,
+    pub(crate) channel: Channel,
+    address: String,
+    /// Advice for a broken connection. A TLS port drops a plaintext or untrusted client only after
+    /// the connection has opened.
+    hint: &'static str,
+    url: String,
+}
+
+impl Node {
+    pub(crate) async fn open(target: &Target) -> Result<Self, CliError> {
+        let channel = target.authorize(target.connect().await?)?;
+        let hint = match (target.tls, &target.certificate) {
+            (true, Some(_)) => {
+                "check that the node is running and that --certificate is valid for the cluster's CA"
+            }
+            (true, None) => {
+                "check that the node is running and that the port is its `cluster.admin.listen`; \
+                 a port that requires a client certificate also needs --certificate and --key"
+            }
+            (false, _) => {
+                "if this is a TLS peer address, pass --ca, --certificate and --key; if it is \
+                 `cluster.admin.listen`, run `roadstead login`; otherwise check that the node has \
+                 started and --address is its `cluster.admin.addr`"
+            }
+        };
+        Ok(Self {
+            client: AdministrationClient::new(channel.clone()),
+            channel,
+            address: target.address.clone(),
+            hint,
+            url: target.url(),
+        })
+    }
+
+    /// Converts the status of a failed call to an error message and exit code.
+    pub(crate) fn failed(&self, status: &Status) -> CliError {
+        let reason = status.message();
+        // Only transport errors have a source; a status sent by the node has none.
+        let is_broken = status.source().is_some();
+        let is_foreign = reason.starts_with("grpc-status header missing");
+        // A connection that closes early also cancels its calls.
+        let is_timeout = status.code() == Code::DeadlineExceeded
+            || status.code() == Code::Cancelled && reason == TimeoutExpired(()).to_string();
+        let (code, message) = match status.code() {
+            Code::InvalidArgument => (2, reason.to_owned()),
+            Code::NotFound => (5, reason.to_owned()),
+            Code::FailedPrecondition | Code::PermissionDenied if !is_foreign => {
+                (7, reason.to_owned())
+            }
+            Code::Unauthenticated if !is_foreign => {
+                (7, format!("{reason}; run `roadstead login {}`", self.url))
+            }
+            Code::Unavailable if status.metadata().contains_key(STARTING) => {
+                (6, format!("{} is not ready: {reason}", self.address))
+            }
+            _ if is_timeout => (
+                6,
+                format!("the request to {} timed out; try again", self.address),
+            ),
+            Code::Unimplemented if reason.is_empty() => (
+                1,
+                format!(
+                    "the node at {} does not support this command; upgrade it",
+                    self.address
+                ),
+            ),
+            code if is_broken || code == Code::Cancelled => (
+                6,
+                format!(
+                    "the connection to {} failed ({reason}); {}",
+                    self.address, self.hint
+                ),
+            ),
+            _ if is_foreign => (
+                6,
+                format!(
+                    "{} is not an admin API endpoint; use the port of `cluster.admin.addr` or \
+                     `cluster.admin.listen`",
+                    self.address
+                ),
+            ),
+            _ => (1, reason.to_owned()),
+        };
+        CliError { message, code }
+    }
+
+    /// Like [`Self::failed`], for a call about documents.
+    pub(crate) fn rejected(&self, status: &Status) -> CliError {
+        match status.code() {
+            Code::Aborted | Code::AlreadyExists => CliError::refused(status.message()),
+            Code::InvalidArgument => CliError::config(status.message()),
+            _ => self.failed(status),
+        }
+    }
+
+    pub(crate) fn resources(&self) -> ResourcesClient<Channel> {
+        // A response repeats the summaries of the command, and adds the unchanged names.
+        ResourcesClient::new(self.channel.clone()).max_decoding_message_size(2 * REQUEST_BYTES_MAX)
+    }
+
+    /// Returns every resource of a kind, or only those of a project unless its name is empty.
+    pub(crate) async fn list_resources(
+        &self,
+        kind: Kind,
+        project: &str,
+    ) -> Result<Vec<Entry>, CliError> {
+        let mut client = self.resources();
+        let mut entries = Vec::<Entry>::new();
+        loop {
+            let request = ListResourcesRequest {
+                kind: kind.into(),
+                project: project.to_owned(),
+                last: entries.last().map_or("", Entry::name).to_owned(),
+                limit: 0,
+            };
+            let page = client.list_resources(request).await;
+            let page = page.map_err(|status| self.rejected(&status))?.into_inner();
+            entries.extend(page.entries);
+            if !page.has_more {
+                return Ok(entries);
+            }
+        }
+    }
+}
