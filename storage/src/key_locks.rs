@@ -137,6 +137,9 @@ mod tests {
         drop(lease);
         settled.await;
         assert!(next.await.is_some());
-        assert!(lock(&locks.taken).is_empty(), "nothing is left behind");
+        assert!(
+            locks.taken.lock().unwrap().is_empty(),
+            "nothing is left behind"
+        );
     }
 }

@@ -2,6 +2,7 @@
 //! concurrently.
 
 mod administration;
+mod answers;
 mod archive;
 mod auth;
 mod bad_input;

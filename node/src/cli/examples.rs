@@ -95,7 +95,7 @@ replication status
 replication run backup --dry-run
 replication resume backup
 replication forget backup
-upstream test hub /etc/roadstead/config.yml
+upstream test docker.io --image library/alpine:latest
 upload list
 upload cancel 0b7c1e52-6f0d-4a3b-9c58-2d41e7a6f913
 robot create ci --grant 'team/**:pull,push' --expires 30d

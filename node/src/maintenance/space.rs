@@ -13,8 +13,14 @@ use crate::base::format::{age, count, time};
 /// Returns the time from the deletion of an image to that of its blobs in the store.
 pub(crate) fn freed_in_ms(settings: &Settings) -> u64 {
     let hold_ms = settings.grace_ms.saturating_mul(2);
-    let kept_ms = hold_ms.max(trash::period_ms(settings));
-    kept_ms.saturating_add(read::reading_delay_ms(settings).unwrap_or_default())
+    let delay_ms = read::reading_delay_ms(settings).unwrap_or_default();
+    repository_freed_in_ms(settings).max(hold_ms.saturating_add(delay_ms))
+}
+
+/// The same for a whole repository, whose blobs get no hold.
+pub(crate) fn repository_freed_in_ms(settings: &Settings) -> u64 {
+    let delay_ms = read::reading_delay_ms(settings).unwrap_or_default();
+    trash::period_ms(settings).saturating_add(delay_ms)
 }
 
 /// Says when the space of a deleted image returns, given [`freed_in_ms`].

@@ -191,6 +191,24 @@ fn gc_workers_do_not_import_each_other() {
     }
 }
 
+#[test]
+fn feature_levels_are_in_one_module_that_imports_nothing() {
+    let mut violations = Vec::new();
+    for file in files() {
+        let Some(name) = file.path.strip_prefix("cluster/src/metadata/") else {
+            continue;
+        };
+        let forbidden: &[&str] = match name {
+            "level.rs" | "moment.rs" => &["super::", "crate::"],
+            _ => &["LEVEL: u64", "::apply::"],
+        };
+        let code = file.production();
+        let found = forbidden.iter().filter(|text| code.contains(**text));
+        violations.extend(found.map(|text| format!("{}: contains {text}", file.path)));
+    }
+    assert_none(violations);
+}
+
 fn check(sources: &[(&str, &str)]) -> Vec<String> {
     let files: Vec<_> = sources
         .iter()

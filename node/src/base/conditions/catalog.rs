@@ -185,8 +185,7 @@ kinds! {
          notifications skip NAME`, to which an operator can add `--all`";
     REPLICATION_FAILING: "replication_failing", "backlogs", Warning,
         "A replication rule fails, is suspended or is more than 15 minutes behind.",
-        "check the remote with `roadstead upstream test NAME CONFIG`, or with `--file` for a \
-         resource, then run `roadstead replication run`";
+        "check the remote with `roadstead upstream test NAME`, then run `roadstead replication run`";
     JOB_STUCK: "job_stuck", "backlogs", Warning,
         "A background job has failed for a minute, hangs, or waits for a silent scan worker or \
          in-use source.",

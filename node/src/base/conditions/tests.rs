@@ -1,5 +1,6 @@
 //! The rules that compare members, on made-up statuses.
 
+use roadstead_cluster::{FEATURE_LEVEL, Metadata, Options};
 use roadstead_proto::rpc::admin::Member;
 use roadstead_proto::rpc::peer::{Link, NodeReport, NodeStatus};
 
@@ -203,4 +204,37 @@ fn a_leader_that_most_voters_cannot_call_is_the_isolated_node() {
     assert_eq!(isolated(&cluster), [2]);
     cut(&mut cluster, 3, 1);
     assert_eq!(isolated(&cluster), [1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_nodes_in_one_process_report_their_own_conditions() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut nodes = Vec::new();
+    for name in ["first", "second"] {
+        let options = Options {
+            datadir: directory.path().join(name),
+            proposal_timeout: Duration::from_secs(30),
+            snapshot_after_entries: 1_000,
+            keep_entries: 100,
+            feature_level_max: FEATURE_LEVEL,
+            cluster: None,
+        };
+        let node = Metadata::open_on(&Board::default(), &options)
+            .await
+            .unwrap();
+        let mut found = Found::default();
+        found.add(&catalog::DISK_LOW, THIS_NODE, name);
+        raise_for(node.board(), "test", found, Duration::ZERO);
+        nodes.push((name, node));
+    }
+    for (name, node) in nodes {
+        let reported = || node.describe().report.unwrap().conditions;
+        assert_eq!(
+            Vec::from_iter(reported().iter().map(|condition| &condition.cause)),
+            [name]
+        );
+        expire(node.board());
+        assert_eq!(reported(), []);
+        node.shutdown().await.unwrap();
+    }
 }

@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::io;
 
-use futures::FutureExt;
 use tokio::time::{Instant, sleep};
 
 use super::Arguments;

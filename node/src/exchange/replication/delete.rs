@@ -305,8 +305,8 @@ impl Deletions<'_> {
             let Some(document) = target.manifest(name, &digest).await? else {
                 continue;
             };
-            let is_new = |child: &Digest| tagged.children.insert(child.clone());
-            unread.extend(document.children().cloned().filter(is_new));
+            let is_new = |&child: &&Digest| tagged.children.insert(child.clone());
+            unread.extend(document.children().filter(is_new).cloned());
         }
         Ok(tagged)
     }

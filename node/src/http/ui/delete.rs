@@ -74,6 +74,7 @@ pub(super) async fn images<'d>(
         return Ok(visit.redirect(&format!("r/{name}?selected=none")));
     }
     let plan = editor.plan_deletion(name, &versions).await?;
+    let freed_in_ms = space::freed_in_ms(&metadata.settings().await?);
     let (mut details, mut warnings) = (Vec::new(), Vec::new());
     for image in &plan.images {
         let (deletion, mut tags) = (&image.deletion, image.tags());
@@ -101,7 +102,7 @@ pub(super) async fn images<'d>(
             "Tags, platforms and signatures are deleted with their image. This removes {} from the repository. {} {}",
             plan.size().size(),
             undo(visit).await?,
-            space_returns(visit).await?
+            sentence(&space::describe_return(freed_in_ms))
         ),
         is_typed: !warnings.is_empty(),
         details,
@@ -121,11 +122,6 @@ fn in_use(what: &str, (source, image): &(String, InUseImage)) -> String {
         "" => format!("{what} is in use by {source}."),
         workloads => format!("{what} is in use by {source}: {workloads}."),
     }
-}
-
-async fn space_returns(visit: &Visit<'_>) -> Result<String, WebError> {
-    let left_ms = space::freed_in_ms(&visit.web.metadata.settings().await?);
-    Ok(sentence(&space::describe_return(left_ms)))
 }
 
 /// Returns a sentence on whether a deletion can be undone.
@@ -151,6 +147,7 @@ pub(super) async fn repository(
         .metadata
         .read(|view| read::repository(view, name.as_str()))
         .await?;
+    let freed_in_ms = space::repository_freed_in_ms(&visit.web.metadata.settings().await?);
     let sources = visit.web.browser.sources_using(&name).await?;
     let question = Question {
         number: None,
@@ -159,7 +156,7 @@ pub(super) async fn repository(
         consequence: &format!(
             "All of its tags, images and signatures are deleted. {} {}",
             undo(visit).await?,
-            space_returns(visit).await?
+            sentence(&space::describe_return(freed_in_ms))
         ),
         details: Vec::from_iter(
             repository
