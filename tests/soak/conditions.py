@@ -37,6 +37,10 @@ def is_unrepaired(world, site, condition):
         if "is immutable" in cause:
             return any(book.rules("immutability", repository) for book, repository in targets)
         return "quota" in cause and any(book.has_quota(repository) for book, repository in targets)
+    if name == "allowance_full":
+        # The blobs of refused pushes stay pending, and a few of them fill the allowance of a small quota.
+        quotas = world.ledger.books[site.name].section("quotas")
+        return any(cause.startswith(f"in {quota['prefix']}, the blobs of") for quota in quotas)
     if name == "in_use_trashed":
         repository, digest = re.search(r"(\S+)@(sha256:\w+)", condition["remedy"]).groups()
         book = world.ledger.books[site.name]

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from kit.images import CONFIG, COSIGN_LAYER, EMPTY, LAYER, MANIFEST, SPDX, descriptor, index_of, manifest_of, sha256
 
 BASE_LAYERS = [f"base layer {number}".encode() for number in range(3)]
+ARCHITECTURES = ("amd64", "arm64")
 
 
 def short(digest):
@@ -61,8 +62,12 @@ class Catalog(dict):
         """A multi-arch image. It may share a platform with an earlier one."""
         earlier = [image for image in self.values() if image.is_platform]
         children = [self.image(rng), rng.choice(earlier) if earlier and rng.random() < 0.4 else self.image(rng)]
+        return self.of_platforms(children)
+
+    def of_platforms(self, children: list[Image]) -> Image:
+        """An index with one image for each of `ARCHITECTURES`."""
         entries = []
-        for child, architecture in zip(children, ("amd64", "arm64")):
+        for child, architecture in zip(children, ARCHITECTURES):
             child.is_platform = True
             platform = {"architecture": architecture, "os": "linux"}
             entries.append({**descriptor(MANIFEST, child.body), "platform": platform})

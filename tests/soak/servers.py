@@ -275,6 +275,15 @@ class Site(Registry):
     def json(self, *arguments):
         return json.loads(self.admin(*arguments, "--output", "json").stdout)
 
+    def through(self, node: Node, *arguments: object, allow: tuple[int, ...] = ()) -> int:
+        """Runs a command against one node, repeats it while the site is unavailable, and returns its exit code."""
+
+        def attempt() -> subprocess.CompletedProcess[str] | None:
+            result = self.run(*arguments, "--address", text(node.admin), allow=(UNREACHABLE, *allow))
+            return None if result.returncode == UNREACHABLE else result
+
+        return until(f"{node.name} accepts `{' '.join(map(str, arguments))}`", attempt).returncode
+
     def status(self):
         return self.json("cluster", "status")
 

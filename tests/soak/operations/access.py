@@ -7,8 +7,8 @@ import credentials
 from browser import Browser, attribute
 from failure import require
 from operations import SKIPPED, carrier, invariant, operation
-from servers import NOT_FOUND
-from world import DEVELOPER
+from servers import NOT_FOUND, PROBLEMS_FOUND, Site
+from world import DEVELOPER, World
 
 REPOSITORY = "local/app"
 # A node slows down guessing, so only the newest revoked credentials are tried.
@@ -24,6 +24,18 @@ def issued(world, site):
     return world.notes.setdefault(("credentials", site.name), [])
 
 
+def check_access_test(world: World, site: Site, user: str, header: str, repository: str) -> None:
+    """Through every node, `access test` must predict whether the user can read the repository."""
+    if not world.is_at_least(0, 5):
+        return
+    response = site.client.request("GET", f"/v2/{repository}/tags/list", headers={"Authorization": header})
+    require(response.status in (200, 401, 403, 404), f"{site.name} answers {user} in {repository} with {response}")
+    expected = PROBLEMS_FOUND if response.status in (401, 403) else 0
+    for node in site.running():
+        code = site.through(node, "access", "test", user, "pull", repository, allow=(PROBLEMS_FOUND,))
+        require(code == expected, f"{node.name}: {user} gets {response} in {repository}, but `access test` exits with {code}")
+
+
 def sign_in(world, site, name, credential):
     basic = "Basic " + base64.b64encode(f"{credential['username']}:{credential['secret']}".encode()).decode()
     path = f"/v2/token?scope=repository:{REPOSITORY}:pull,push"
@@ -37,6 +49,9 @@ def sign_in(world, site, name, credential):
         require(response.status in (200, 404), f"{site.name} refuses {name}: {response}")
         response = site.client.request("GET", "/v2/private/app/tags/list", headers={"Authorization": header})
         require(response.status in (401, 403), f"{site.name} lets {name} exceed its grant: {response}")
+    user = DEVELOPER if name == DEVELOPER else credential["username"]
+    for repository in (REPOSITORY, "private/app"):
+        check_access_test(world, site, user, basic, repository)
 
 
 @operation("access", weight=2)

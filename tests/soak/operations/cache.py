@@ -6,6 +6,7 @@ from failure import Failure, require, until
 from images import short
 from operations import SKIPPED, operation
 from operations.content import MOVING_TAGS
+from servers import text
 from world import CACHE_PREFIX
 
 ORIGIN = "library/app"
@@ -93,13 +94,19 @@ def pull_offline(site, tag):
 @operation("cache", weight=0.5)
 def test_upstream(world, rng):
     site = rng.choice(world.sites)
-    if not at_upstream(world) or not world.supports("", "upstream") or CACHE_PREFIX in world.applied:
+    if not at_upstream(world) or not world.supports("", "upstream"):
         return SKIPPED
     image = f"{ORIGIN}:{rng.choice(sorted(at_upstream(world)))}"
-    command = ("upstream", "test", CACHE_PREFIX, site.nodes[0].config, "--image", image)
-    site.run(*command)
-    with world.upstream.front.down():
-        require(site.run(*command, allow=(1,)).returncode, "`upstream test` passes while the upstream is down")
+    node = rng.choice(site.nodes)
+    sources = [] if CACHE_PREFIX in world.applied else [node.config]
+    if world.is_at_least(0, 5):
+        sources.append(f"--address={text(node.admin)}")
+    for source in sources:
+        command = ("upstream", "test", CACHE_PREFIX, source, "--image", image)
+        site.run(*command)
+        with world.upstream.front.down():
+            require(site.run(*command, allow=(1,)).returncode, "`upstream test` passes while the upstream is down")
+    return None if sources else SKIPPED
 
 
 @operation("cache")

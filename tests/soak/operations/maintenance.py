@@ -2,8 +2,10 @@
 
 import random
 import signal
+import time
 from concurrent.futures import ThreadPoolExecutor
 
+import doctor
 from failure import require, until
 from servers import Node, Site, text
 from world import World
@@ -12,6 +14,8 @@ from operations import SKIPPED, operation, traffic
 from operations.faults import victim
 
 RELOADED, REJECTED = "configuration reloaded", "keeping the previous configuration"
+# A node needs two seconds to detect a changed file. The rest is for a busy machine.
+DETECTION_SECONDS = 30
 
 
 def is_supported(world: World) -> bool:
@@ -40,6 +44,29 @@ def reload_configuration(world: World, rng: random.Random) -> str | None:
     reload(node, {**site.settings(node), "catalog": {"maxentries": "many"}}, REJECTED)
     traffic(world, rng, 1)
     reload(node, site.settings(node))
+    return None
+
+
+@operation("maintenance")
+def edit_without_signal(world: World, rng: random.Random) -> str | None:
+    """Conditions name the changed keys of a running node's file until the file is restored."""
+    if not world.is_at_least(0, 5):
+        return SKIPPED
+    site = rng.choice(world.sites)
+    node = rng.choice(site.nodes)
+    original = site.settings(node)
+    keys = {"restart_required": "catalog.maxentries", "reload_required": "gc.grace"}
+    world.log(f"  {node.name} gets a changed file without a signal")
+    node.configure({**original, "catalog": {"maxentries": 77}, "gc": {**original["gc"], "grace": "7h"}})
+    edited = time.monotonic()
+    for condition, key in keys.items():
+        doctor.require_named(world, site, condition, key)
+    seconds = time.monotonic() - edited
+    require(seconds < DETECTION_SECONDS, f"{site.name} reported the changed file only after {seconds:.0f} s")
+    traffic(world, rng, 1)
+    node.configure(original)
+    for condition in keys:
+        doctor.require_ended(world, site, condition)
     return None
 
 

@@ -1,11 +1,14 @@
 """Retention, immutable tags and quotas."""
 
 import json
+from typing import Any
 
-from failure import require
+from failure import require, until
 from operations import operation
 from operations.collection import refusals
 from operations.content import push_releases
+from servers import Site
+from world import World
 
 
 def selective_rules(rng, prefix):
@@ -48,11 +51,35 @@ def apply(world, site, policy):
     world.ledger.books[site.name].policy = policy
 
 
+def preview(world: World, site: Site, policy: dict[str, Any]) -> dict[str, Any]:
+    """Returns the dry run of a policy, which `policy apply` and `apply` must report identically."""
+    plain_file = world.directory / "preview.json"
+    plain_file.write_text(json.dumps(policy))
+    resource_file = world.directory / "preview-resource.json"
+    resource_file.write_text(json.dumps({"kind": "Policy", **policy}))
+
+    def compare() -> dict[str, Any] | None:
+        direct = site.json("policy", "apply", plain_file, "--dry-run")
+        resource = site.json("apply", "-f", resource_file, "--dry-run")["policy"]
+        if direct == resource:
+            return direct
+        # Replication can change the images between two commands.
+        has_changed = direct != site.json("policy", "apply", plain_file, "--dry-run")
+        require(has_changed, f"{site.name}: `policy apply` previews {direct}, but `apply` previews {resource}")
+        return None
+
+    return until(f"both dry runs of a policy agree at {site.name}", compare)
+
+
 @operation("policies")
 def change_policy(world, rng, site=None):
     site = site or rng.choice(world.sites)
     prefixes = [name.split("/")[0] for name in world.repositories(site)]
-    apply(world, site, random_policy(rng, prefixes, world.ledger.books[site.name].has_trash))
+    has_trash = world.ledger.books[site.name].has_trash
+    policy = random_policy(rng, prefixes, has_trash)
+    if has_trash and world.is_at_least(0, 5):
+        preview(world, site, policy)
+    apply(world, site, policy)
 
 
 @operation("policies", weight=3)

@@ -5,7 +5,7 @@ import json
 import credentials
 from failure import require
 from operations import SKIPPED, carrier, invariant, operation
-from operations.access import sign_in, valid
+from operations.access import check_access_test, sign_in, valid
 from operations.policies import random_policy, run_retention
 from servers import NOT_FOUND
 
@@ -66,6 +66,7 @@ def apply_project(world, rng):
         apply(world, site, {"kind": "Robot", "name": ROBOT, "grants": [{"repository": "local/**", "actions": ["push"]}]})
         sign_in(world, site, ROBOT, site.json("robot", "rotate", ROBOT, "--expires=24h"))
     members_have_their_roles(world)
+    check_access_test(world, site, MEMBER, BASIC, f"{name}/none")
     if rng.random() < 0.5:
         run_retention(world, rng, site)
 

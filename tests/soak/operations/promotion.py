@@ -1,14 +1,18 @@
 """`image copy` between the repositories of one site."""
 
 import json
+import random
 import time
 
 import writes
 from failure import require
-from images import short, signature_tag
+from images import Image, short, signature_tag
 from ledger import Push
 from operations import SKIPPED, operation
 from operations.content import MOVING_TAGS, any_tag, new_version, target_at
+from operations.gate import push
+from operations.in_use import sites
+from world import World
 
 FEATURE = "promotion"
 RELEASES = "local/releases"
@@ -81,4 +85,35 @@ def copy_image(world, rng):
     later = attach(world, rng, site, origin, image, is_signature=False) if rng.random() < 0.5 else []
     if again := copy(world, *names, later):
         require(later or not again["is_changed"], f"a repeated copy changed {repository}: {again}")
+    return None
+
+
+@operation(FEATURE, weight=0.5)
+def copy_rewritten_signature(world: World, rng: random.Random) -> str | None:
+    """A copy does not duplicate a signature whose descriptor has gained a field. The ledger has neither repository."""
+    if not world.is_at_least(0, 5) or not sites(world):
+        return SKIPPED
+    site = rng.choice(sites(world))
+    image = world.ledger.images.image(rng)
+    tag = signature_tag(image.digest)
+    shared = world.ledger.images.signature(rng, image)
+    (layer,) = json.loads(shared.body)["layers"]
+    descriptors = {"signed/app": {**layer, "artifactType": "application/json"}, "signed/copy": layer}
+    expected = [layer["digest"]]
+    for repository, descriptor in descriptors.items():
+        # Each repository also has its own signature, so the copy must merge the two manifests.
+        own = world.ledger.images.signature(rng, image)
+        manifest = json.loads(own.body)
+        expected.append(manifest["layers"][0]["digest"])
+        manifest["layers"].append(descriptor)
+        push(site, image, "v1", repository)
+        push(site, Image(own.media_type, json.dumps(manifest).encode(), own.blobs + shared.blobs), tag, repository)
+    world.log(f"  {site.name} copies a rewritten signature of {short(image.digest)}")
+    site.admin("image", "copy", "signed/app:v1", "signed/copy")
+    site.client.pull("signed/copy", tag)
+    merged = json.loads(site.client.manifest("signed/copy", tag).body)["layers"]
+    require(sorted(it["digest"] for it in merged) == sorted(expected), f"{site.name} must store {expected} once: {merged}")
+    for repository in descriptors:
+        site.admin("repository", "delete", repository, "--purge", "--yes")
+    site.wait_for_archive()
     return None

@@ -12,17 +12,20 @@ from collections.abc import Iterator
 import doctor
 import verdicts
 from failure import DEADLINE, require, until
-from images import BASE_LAYERS, Image
+from images import ARCHITECTURES, BASE_LAYERS, Image
 from scanners import GRYPE, Database, advisory, base, vulnerability, working
 from servers import NOT_FOUND, Site
+from team import robot_header
 from verdicts import check, coverage, expect_coverage, scan_of, wait_for_queue
 from world import World
 
 from operations import SKIPPED, operation, traffic
-from operations.gate import expect_pull, maybe_kill, push, set_rules
+from operations.gate import STATUS_OF_RESULT, expect_pull, maybe_kill, push, set_rules
 from operations.in_use import sites
+from operations.policies import preview
 
 REPOSITORY, COPY = "scanned/app", "scanned/copy"
+INDEX_TAG = "platforms"
 # The rule of `exempt_started_image` names only the first.
 SOURCES = LIVE, STAGING = "live", "staging"
 # Seconds after which a worker with an older database takes over from a silent one.
@@ -236,6 +239,78 @@ def copy_and_restore_denied_image(world: World, rng: random.Random) -> str | Non
             expect(world, site, repository, affected="refused")
         deny(world, site, allow=[{"id": rng.choice([vulnerability, advisory])(layer), "until": "2099-01-01"}])
         expect(world, site, affected="allowed", unscanned="waiting")
+    return None
+
+
+@contextlib.contextmanager
+def runtime_account(world: World, site: Site) -> Iterator[dict[str, str]]:
+    """Yields the headers of a client that has not pushed, because a pusher may read an unscanned manifest by digest."""
+    if not world.authorization:
+        yield {}
+        return
+    name = f"runtime{len(world.history)}"
+    created = site.admin("robot", "create", name, "--grant", "scanned/**:pull", "--output=json")
+    yield {"Authorization": robot_header(created)}
+    site.admin("robot", "revoke", name)
+
+
+def expect_platform(world: World, site: Site, index: Image, stopped: Image, result: str, has_finding: bool = False) -> None:
+    """Only the platform `stopped` cannot be pulled, and every interface names it.
+
+    A finding also denies the index itself, and then only the reason names the platform.
+    """
+    name = f"{site.name} {REPOSITORY}:{INDEX_TAG}"
+    platform = f"linux/{ARCHITECTURES[index.children.index(stopped)]}"
+    named = [] if has_finding else [platform]
+    with runtime_account(world, site) as headers:
+        response = site.client.request("GET", f"/v2/{REPOSITORY}/manifests/{INDEX_TAG}", headers=headers)
+        require(response.status == (403 if has_finding else 200), f"{name}: the index gets {response}")
+        for architecture, child in zip(ARCHITECTURES, index.children):
+            status = STATUS_OF_RESULT[result if child is stopped else "allowed"]
+            for _ in site.nodes:
+                response = site.client.request("GET", f"/v2/{REPOSITORY}/manifests/{child.digest}", headers=headers)
+                require(response.status == status, f"{name}: {architecture} must get {status}, not {response}")
+
+    pull = verdicts.read(site, "artifact", repository=REPOSITORY, reference=INDEX_TAG)["summary"]["pull"]
+    require(pull["result"] == result, f"{name} must be {result}: {pull}")
+    # `audit_everything` leaves other rules, which stop no pull.
+    enforced = [it for it in pull["violations"] if it["result"] != "audited"]
+    require([it["platform"] for it in enforced] == (named or [None]), f"{name} must name {named}: {pull}")
+    require(platform in enforced[0]["reason"], f"{name} must have {platform} in its reason: {pull}")
+
+    inspected = site.json("image", "inspect", f"{REPOSITORY}:{INDEX_TAG}")["summary"]["pull"]
+    require(inspected == pull, f"{name}: `image inspect` reports {inspected}, but the JSON API reports {pull}")
+
+    (row,) = site.json("tag", "list", REPOSITORY, "--filter", INDEX_TAG)["tags"]
+    require(row["pull"] == result and row["pull_platforms"] == named, f"{name}: `tag list` reports {row}")
+
+    denied = preview(world, site, world.ledger.books[site.name].policy)["denied_images"]
+    previewed = [it["violations"] for it in denied if it["digest"] == index.digest]
+    require(previewed == [pull["violations"]], f"{name}: a dry run reports {previewed}, but the JSON API reports {pull}")
+
+
+@operation("scanning", weight=1.5)
+def deny_one_platform(world: World, rng: random.Random) -> str | None:
+    """One platform of a tag waits for its scan and is then refused for a finding or a failed scan."""
+    if not world.is_at_least(0, 5) or not (site := any_site(world, rng)):
+        return SKIPPED
+    clean_layer, affected_layer = rng.sample(BASE_LAYERS, 2)
+    database = Database(world, [affected_layer])
+    with denying(world, site):
+        clean = new_image(world, rng, site, "clean", clean_layer)
+        with working(world, site, database) as worker:
+            wait_for_queue(site, worker)
+        affected = world.ledger.images.image(rng, base=affected_layer)
+        index = world.ledger.images.of_platforms(rng.sample([clean, affected], 2))
+        push(site, index, INDEX_TAG, REPOSITORY)
+        expect_platform(world, site, index, affected, "waiting")
+        has_finding = rng.random() < 0.5
+        world.log(f"  the scan of one platform {'has a finding' if has_finding else 'fails'}")
+        fault = contextlib.nullcontext() if has_finding else database.failing(affected, "unexpected EOF")
+        with fault, working(world, site, database) as worker:
+            wait_for_queue(site, worker)
+        maybe_kill(world, rng, site)
+        expect_platform(world, site, index, affected, "refused", has_finding)
     return None
 
 

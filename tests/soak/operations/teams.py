@@ -5,6 +5,8 @@ import json
 import time
 
 import credentials
+import verdicts
+from browser import Browser
 from failure import require
 from operations import SKIPPED, operation
 from operations.settings import kill_leader
@@ -117,15 +119,35 @@ def change_own_password(team):
     team.expect("the former password", basic(CREATOR, credentials.PASSWORD), "/v2/", UNKNOWN)
 
 
+def check_usage(team: Team, used: int, pending: int) -> None:
+    """`usage` and the JSON API must report these sizes in bytes, and the storage page must list the project."""
+    site = team.site
+    (row,) = (it for it in site.json("usage", team.name)["prefixes"] if it["prefix"] == team.name)
+    expected = f"{site.name} {team.name} has {used} used and {pending} pending bytes"
+    require((row["used_bytes"], row["pending_bytes"]) == (used, pending), f"{expected}, but `usage` reports {row}")
+    for _ in site.nodes:
+        summary = verdicts.read(site, "project-summary", project=team.name)
+        require((summary["used"], summary["pending"]) == (used, pending), f"{expected}, but the API reports {summary}")
+    browser = Browser(site.client)
+    browser.submit("/ui/login", username=credentials.USER, password=credentials.PASSWORD)
+    for _ in site.nodes:
+        page = browser.send("GET", "/ui/admin/storage")
+        require(team.name.encode() in page.body, f"the storage page of {site.name} lacks {team.name}: {page}")
+
+
 @team_operation
 def push_after_quota_refusal(team):
     images, quota = team.world.ledger.images, 4096
     team.apply_as_administrator(team.project(quota=quota))
     # Each blob fits, but their sum does not.
-    team.push("/app", images.image(team.rng, quota - 1), status=403)
+    refused = images.image(team.rng, quota - 1)
+    team.push("/app", refused, status=403)
     yield
     team.push("/app", small := images.image(team.rng, quota // 2))
     require(team.site.client.pull(f"{team.name}/app", "v1") == small.digest, "the image that fits is not served")
+    if team.world.is_at_least(0, 5):
+        pending = set(refused.blobs) - set(small.blobs)
+        check_usage(team, used=sum(map(len, small.blobs)), pending=sum(map(len, pending)))
 
 
 @team_operation
