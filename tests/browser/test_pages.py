@@ -131,7 +131,7 @@ class Pages(PageTest):
             self.browser.tab_to(f"Select {version}")
             self.browser.press(SPACE)
         self.browser.activate("Delete selected", "(2.3.9) is in use by staging")
-        self.assertIn("(2.3.10) frees", self.browser.text())
+        self.assertIn("(2.3.10): ", self.browser.text())
         self.check_layout("delete-images")
         self.confirm("bulk", "2.3.12")
         self.assertEqual(self.tags("bulk"), ["2.3.12"])

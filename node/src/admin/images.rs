@@ -14,7 +14,7 @@ use url::{Position, Url};
 use super::{RpcResult, Tools, audit, members, status};
 use crate::config::Action;
 use crate::content::image_deletion::{Plan, Target};
-use crate::maintenance::space;
+use crate::maintenance::space::Return;
 use crate::manage::promotion::Promoter;
 
 #[derive(Debug)]
@@ -96,6 +96,8 @@ impl Images for Service {
         }));
         let settings = self.tools.metadata.settings().await;
         let settings = settings.map_err(status::of_metadata)?;
+
+        let space = Return::of_images(&settings, plan.is_in_use());
         let run = if dry_run {
             0
         } else {
@@ -110,7 +112,8 @@ impl Images for Service {
             repository,
             images,
             run,
-            freed_in_ms: Some(space::freed_in_ms(&settings)),
+            freed_in_ms: space.in_ms(),
+            space_note: space.describe(),
         }))
     }
 }

@@ -65,7 +65,7 @@ const ADMIN_LOGIN: Need = Need {
 type Methods = &'static [(&'static str, Need, Node)];
 
 #[rustfmt::skip]
-const SERVICES: &[(&str, Methods)] = &[
+pub(super) const SERVICES: &[(&str, Methods)] = &[
     ("grpc.health.v1.Health", &[
         ("Check", PUBLIC, This),
         ("Watch", PUBLIC, This),
@@ -196,7 +196,7 @@ const SERVICES: &[(&str, Methods)] = &[
     ("roadstead.policy.v1.Policies", &[
         ("ApplyPolicy", ADMIN, Any),
         ("GetPolicy", VIEWER, Any),
-        ("ListDeniedImages", VIEWER, Any),
+        ("ListDeniedImages", or_member(VIEWER), Any),
         ("ListUsage", or_member(VIEWER), Any),
         ("ListExpiredTags", or_member(VIEWER), Any),
         ("RunRetention", OPERATOR, Any),

@@ -94,7 +94,15 @@ impl policies_server::Policies for Service {
         &self,
         request: Request<ListDeniedImagesRequest>,
     ) -> RpcResult<Events<DeniedImage>> {
-        let policy = request.into_inner().policy;
+        let member = members::member(&request);
+        let ListDeniedImagesRequest { policy, project } = request.into_inner();
+        if let Some(member) = member {
+            let principal = &member.principal;
+            self.resources.check_preview(principal, &project).await?;
+            if policy.is_none() {
+                return Err(Status::invalid_argument("policy is missing"));
+            }
+        }
         if let Some(document) = &policy {
             policy_document::validate(document).map_err(Status::invalid_argument)?;
         }
@@ -102,7 +110,8 @@ impl policies_server::Policies for Service {
         let registry = self.policies.registry.clone();
         let registry =
             registry.ok_or_else(|| Status::unimplemented("this node serves no images"))?;
-        let preview = Preview::new(registry, &document).map_err(|error| status::of(&error))?;
+        let preview =
+            Preview::new(registry, &document, &project).map_err(|error| status::of(&error))?;
         Ok(Response::new(events(&self.stopped, |client| async move {
             if let Err(error) = send_denied(preview, &client).await {
                 let _ = client.send(Err(status::of(&error))).await;
@@ -135,14 +144,19 @@ impl policies_server::Policies for Service {
         request: Request<ListExpiredTagsRequest>,
     ) -> RpcResult<Events<ExpiredTags>> {
         let member = members::member(&request);
-        let ListExpiredTagsRequest { repository, policy } = request.into_inner();
+        let ListExpiredTagsRequest {
+            repository,
+            policy,
+            mut projects,
+        } = request.into_inner();
         let filter = (!repository.is_empty()).then(|| repository.parse::<RepositoryGlob>());
         let filter = filter
             .transpose()
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        if let Some(document) = &policy {
+        for document in policy.iter().chain(projects.values()) {
             policy_document::validate(document).map_err(Status::invalid_argument)?;
         }
+        let own = projects.remove(&repository);
         let pass = if let Some(member) = member {
             let (principal, operation) = (&member.principal, Operation::PreviewRetention);
             let (project, is_part) = self
@@ -150,11 +164,22 @@ impl policies_server::Policies for Service {
                 .enclosing(principal, operation, &repository)
                 .await?;
             self.resources
-                .retention_pass(principal, &project, policy, filter.filter(|_| is_part))
+                .retention_pass(
+                    principal,
+                    &project,
+                    own.or(policy),
+                    filter.filter(|_| is_part),
+                )
                 .await?
         } else {
             let document = policy.or(self.current().await?.policy).unwrap_or_default();
-            Pass::new(self.policies.clone(), document, filter)
+            if own.is_some() {
+                Pass::new(self.policies.clone(), document, None).within(&repository, own)
+            } else {
+                let mut pass = Pass::new(self.policies.clone(), document, filter);
+                pass.replacements = projects;
+                pass
+            }
         };
         Ok(Response::new(events(&self.stopped, |client| async move {
             if let Err(error) = preview(pass, &client).await {

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use roadstead_proto::RepositoryName;
+use roadstead_proto::rpc::resources::explain_project_access_request::FileGroups;
 use roadstead_proto::rpc::resources::{ExplainProjectAccessRequest, ProjectAccess};
 use serde_json::json;
 use tonic::Code;
@@ -57,7 +58,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 "the configuration has no access section; omit --config to ask a node",
             ));
         }
-        None => test.ask_node(&options, true).await?,
+        None => test.ask_node(&options, None).await?,
     };
     let ProjectAccess {
         is_allowed,
@@ -84,10 +85,20 @@ impl Test {
     async fn ask_node(
         &self,
         options: &Options,
-        with_rules: bool,
+        file: Option<&Rules>,
     ) -> Result<ProjectAccess, CliError> {
+        let with_rules = file.is_none();
+        let user = self.name().unwrap_or_default();
+        let file_groups = file.map(|rules| {
+            let groups = rules.groups.iter();
+            let members = groups.map(|(name, members)| (name.clone(), members.contains(&user)));
+            FileGroups {
+                members: members.collect(),
+            }
+        });
         let request = ExplainProjectAccessRequest {
-            user: self.name().unwrap_or_default(),
+            user,
+            file_groups,
             groups: self.groups.clone(),
             action: self.action.as_str().to_owned(),
             repository: self.repository.to_string(),
@@ -109,11 +120,15 @@ impl Test {
 
     /// Applies the rules of a file in place of the node's.
     async fn with_file(&self, rules: &Rules, options: &Options) -> Result<ProjectAccess, CliError> {
-        let mut answer = self.ask_node(options, false).await.unwrap_or_else(|error| {
+        let asked = self.ask_node(options, Some(rules)).await;
+        let mut answer = asked.unwrap_or_else(|error| {
             // The rules can be tested before any node runs.
             super::print_warning(&format!("projects were not checked: {}", error.message()));
             ProjectAccess::default()
         });
+        if answer.is_disabled {
+            return Ok(answer);
+        }
         let question = Question {
             name: &self.user,
             action: self.action,

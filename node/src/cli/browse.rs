@@ -187,11 +187,16 @@ pub(super) async fn list_tags(node: Node, output: Output, list: TagList) -> Resu
 /// Returns the words of the column `STATUS`. What stops a pull comes first, with its platforms.
 pub(super) fn status(summary: &TagSummary) -> Vec<String> {
     let pull = match summary.pull.as_str() {
+        "allowed" if !summary.pull_platforms.is_empty() => Some("missing"),
         "" | "allowed" => None,
-        "unknown" => Some("unchecked".to_owned()),
-        result if summary.pull_platforms.is_empty() => Some(result.to_owned()),
-        result => Some(format!("{result}({})", summary.pull_platforms.join(","))),
+        "unknown" => Some("unchecked"),
+        result => Some(result),
     };
+    let pull = pull.map(|word| match summary.pull_platforms.as_slice() {
+        [] => word.to_owned(),
+        [only] => format!("{word}({only})"),
+        [first, rest @ ..] => format!("{word}({first}+{})", rest.len()),
+    });
     let immutable = summary.is_immutable.then(|| "immutable".to_owned());
     let words = [pull, Some(summary.signature.clone()), immutable];
     words.into_iter().flatten().collect()

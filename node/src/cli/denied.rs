@@ -1,4 +1,4 @@
-//! The part of `policy apply --dry-run` that lists the images which the pull gate would refuse.
+//! The part of a dry run that lists the images which the pull gate would refuse.
 
 use roadstead_cluster::policy::has_gate_rules;
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
@@ -13,6 +13,7 @@ use super::remote::{CliError, Node};
 pub(super) async fn list(
     node: &Node,
     policy: &Policy,
+    project: &str,
 ) -> Result<Option<Vec<DeniedImage>>, CliError> {
     if !has_gate_rules(policy) && policy.signatures.is_empty() {
         return Ok(None);
@@ -20,11 +21,15 @@ pub(super) async fn list(
     let policy = Some(policy.clone());
     let mut client = PoliciesClient::new(node.channel.clone());
     let mut stream = match client
-        .list_denied_images(ListDeniedImagesRequest { policy })
+        .list_denied_images(ListDeniedImagesRequest {
+            policy,
+            project: project.to_owned(),
+        })
         .await
     {
         // Earlier releases have signature rules, but no preview.
         Err(status) if status.code() == Code::Unimplemented => return Ok(None),
+
         response => response
             .map_err(|status| node.failed(&status))?
             .into_inner(),
@@ -69,14 +74,17 @@ pub(super) fn lines(images: &[DeniedImage]) -> Vec<String> {
 pub(super) fn to_json(image: &DeniedImage) -> Value {
     let violations = image.violations.iter();
     let violations = violations.map(|violation| {
-        json!({
+        let mut document = json!({
             "check": violation.check,
             "result": violation.result,
             "reason": violation.reason,
             "remedy": violation.remedy,
-            "platform": violation.platform,
-            "manifest": violation.manifest,
-        })
+        });
+        if violation.platform.is_some() {
+            document["platform"] = json!(violation.platform);
+            document["manifest"] = json!(violation.manifest);
+        }
+        document
     });
     json!({
         "repository": image.repository,

@@ -19,7 +19,6 @@ use super::format::{count, size, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left, right};
 use super::{prompt, write_line};
-use crate::maintenance::space;
 use crate::manage::browse::{present, short_digest};
 
 #[derive(Debug, Args)]
@@ -173,6 +172,9 @@ async fn list(
 fn pull_fields(pull: &Value) -> Vec<(&'static str, String)> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let mut fields = vec![("pull", text(&pull["result"]))];
+    for platform in pull["missing_platforms"].as_array().into_iter().flatten() {
+        fields.push(("not stored", text(platform)));
+    }
     for violation in pull["violations"].as_array().into_iter().flatten() {
         let [result, check, reason] = ["result", "check", "reason"].map(|it| text(&violation[it]));
         fields.push(("rule", format!("{check} ({result}): the manifest {reason}")));
@@ -344,7 +346,7 @@ fn describe(response: &DeleteImagesResponse, is_dry: bool) -> String {
         0 => format!("{table}deleted {images} ({bytes}) from {name}"),
         _ => format!("{table}moved {images} ({bytes}) from {name} to the trash"),
     }];
-    lines.extend(response.freed_in_ms.map(space::describe_return));
+    lines.extend(present(response.space_note.clone()));
     if response.run > 0 {
         let run = response.run;
         lines.push(format!(

@@ -1,5 +1,6 @@
 //! `roadstead policy`: applies and shows the policy document.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -100,7 +101,13 @@ pub(super) struct Change {
     pub(super) document: Value,
 }
 
-pub(super) async fn change(node: &Node, policy: Policy, dry_run: bool) -> Result<Change, CliError> {
+/// `projects` has the policies that projects get in the same run.
+pub(super) async fn change(
+    node: &Node,
+    policy: Policy,
+    projects: BTreeMap<String, Policy>,
+    dry_run: bool,
+) -> Result<Change, CliError> {
     check_support(node, &policy).await?;
     let request = ApplyPolicyRequest {
         policy: Some(policy.clone()),
@@ -119,7 +126,7 @@ pub(super) async fn change(node: &Node, policy: Policy, dry_run: bool) -> Result
         "is_dry_run": dry_run,
         "exceeded_quotas": Vec::from_iter(response.exceeded.iter().map(usage::prefix_json)),
     });
-    if dry_run && let Some(images) = denied::list(node, &policy).await? {
+    if dry_run && let Some(images) = denied::list(node, &policy, "").await? {
         effects.extend(denied::lines(&images));
         document["denied_images"] = images.iter().map(denied::to_json).collect();
     }
@@ -127,6 +134,7 @@ pub(super) async fn change(node: &Node, policy: Policy, dry_run: bool) -> Result
         let request = ListExpiredTagsRequest {
             repository: String::new(),
             policy: Some(policy),
+            projects,
         };
         let totals = retention::visit_expired(node, request, |_| Ok(())).await?;
         effects.push(format!(
@@ -142,7 +150,8 @@ pub(super) async fn change(node: &Node, policy: Policy, dry_run: bool) -> Result
 }
 
 async fn apply(options: &Options, policy: Policy, dry_run: bool) -> Result<(), CliError> {
-    let change = change(&Node::connect(options).await?, policy, dry_run).await?;
+    let node = Node::connect(options).await?;
+    let change = change(&node, policy, BTreeMap::new(), dry_run).await?;
     let revision = change.response.revision;
     let mut lines = vec![match (change.response.is_changed, dry_run) {
         (false, _) => format!("policy unchanged (revision {revision})"),

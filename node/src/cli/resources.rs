@@ -1,8 +1,10 @@
 //! `roadstead apply`, `get` and `delete`: manage replicated resources with YAML documents.
 
+mod effects;
 pub(super) mod files;
 mod listing;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -16,6 +18,7 @@ use roadstead_proto::rpc::resources::{
 };
 use serde_json::json;
 
+use self::effects::Effects;
 pub(super) use self::listing::{Get, get};
 use super::policy::{self, Change};
 use super::print_warning;
@@ -111,30 +114,47 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
         && prompt::is_interactive()
         && (request.prune || !request.prune_kinds.is_empty());
     // The policy is a call of its own, so the resources are checked before it takes effect.
-    if !arguments.dry_run && (asks || policy.is_some()) {
+    let mut projects = BTreeMap::new();
+    let mut previewed = None;
+    if arguments.dry_run || asks || policy.is_some() {
         let plan = send(true).await?;
-        if asks {
+        if arguments.dry_run {
+            projects = effects::changed_projects(&request, &plan);
+            previewed = Some(plan);
+        } else if asks {
             confirm(&plan)?;
         }
     }
+    let global = policy.clone();
     let policy = match policy {
-        Some(policy) => Some(apply_policy(&node, policy, arguments.dry_run).await?),
+        Some(policy) => Some(apply_policy(&node, policy, &projects, arguments.dry_run).await?),
         None => None,
     };
-    let mut results = send(arguments.dry_run).await.inspect_err(|_| {
-        if policy.is_some() && !arguments.dry_run {
+    let results = match previewed {
+        Some(plan) => Ok(plan),
+        None => send(false).await,
+    };
+    let mut results = results.inspect_err(|_| {
+        if policy.is_some() {
             print_warning("the policy was applied, but the other resources were not");
         }
     })?;
-    let change = policy.map(|(result, change)| {
+    let mut effects = Effects::default();
+    if let Some((result, change)) = policy {
         results.results.insert(0, result);
-        results.warnings.extend(change.response.warnings.clone());
-        change
-    });
+        results.warnings.extend(change.response.warnings);
+        effects.lines = change.effects;
+        effects.document["policy"] = change.document;
+    }
+    for (name, rules) in projects {
+        effects
+            .add_project(&node, global.clone(), name, rules)
+            .await?;
+    }
     report(
         arguments.options.output,
         &results,
-        change,
+        effects,
         arguments.dry_run,
     )
 }
@@ -143,6 +163,7 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
 async fn apply_policy(
     node: &Node,
     policy: Policy,
+    projects: &BTreeMap<String, Policy>,
     dry_run: bool,
 ) -> Result<(ResourceResult, Change), CliError> {
     let mut client = PoliciesClient::new(node.channel.clone());
@@ -151,7 +172,7 @@ async fn apply_policy(
         .map_err(|status| node.rejected(&status))?
         .into_inner();
     let summary = changes::describe(&current.policy.unwrap_or_default(), &policy);
-    let change = policy::change(node, policy, dry_run).await?;
+    let change = policy::change(node, policy, projects.clone(), dry_run).await?;
     let effect = if change.response.is_changed {
         Effect::Updated
     } else {
@@ -215,7 +236,7 @@ pub(super) async fn delete(arguments: Delete) -> Result<(), CliError> {
     report(
         arguments.options.output,
         results.get_ref(),
-        None,
+        Effects::default(),
         arguments.dry_run,
     )
 }
@@ -223,7 +244,7 @@ pub(super) async fn delete(arguments: Delete) -> Result<(), CliError> {
 fn report(
     output: Output,
     results: &ResourceResults,
-    policy: Option<Change>,
+    effects: Effects,
     is_dry_run: bool,
 ) -> Result<(), CliError> {
     let ResourceResults { results, warnings } = results;
@@ -238,12 +259,10 @@ fn report(
                 "version": result.version,
             })
         });
-        let results = Vec::from_iter(results);
-        let mut document =
-            json!({ "results": results, "warnings": warnings, "is_dry_run": is_dry_run });
-        if let Some(change) = policy {
-            document["policy"] = change.document;
-        }
+        let mut document = effects.document;
+        document["results"] = results.collect();
+        document["warnings"] = json!(warnings);
+        document["is_dry_run"] = is_dry_run.into();
         return print_json(&document);
     }
     let mut text = String::new();
@@ -253,7 +272,7 @@ fn report(
             text += &format!("  {}\n", result.summary);
         }
     }
-    for effect in policy.into_iter().flat_map(|change| change.effects) {
+    for effect in effects.lines {
         text += &format!("{effect}\n");
     }
     let counts = [

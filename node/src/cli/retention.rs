@@ -77,6 +77,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     let request = ListExpiredTagsRequest {
         repository: repository.unwrap_or_default(),
         policy: policy.as_deref().map(super::policy::load).transpose()?,
+        ..ListExpiredTagsRequest::default()
     };
     let node = Node::connect(&options).await?;
     if let Some(document) = &request.policy {

@@ -84,7 +84,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         image,
     } = command;
     let parsed = image.as_deref().map(str::parse).transpose();
-    let parsed = parsed.map_err(CliError::usage)?;
+    let parsed = parsed.map_err(|error| CliError::usage(format!("invalid --image: {error}")))?;
     let has_file = config.is_some() || file.is_some();
     let mut loaded = super::load(config).map_err(|error| CliError::config(error.to_string()))?;
     if let Some(file) = file {

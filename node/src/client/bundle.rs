@@ -105,7 +105,7 @@ pub(crate) struct Row {
     pub(crate) name: String,
     pub(crate) digest: Option<Digest>,
     pub(crate) status: Status,
-    /// Why it failed, or why the image of a kept tag is not stored.
+    /// Why it failed or may fail, or why the image of a kept tag is not stored.
     pub(crate) reason: Option<String>,
     /// Why the registry's pull gate stops an imported image.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -121,6 +121,19 @@ impl Row {
             reason: result.err().as_deref().map(printable),
             pull: None,
         }
+    }
+
+    /// Notes that the index lists manifests which its source did not have.
+    fn lacking(mut self, absent: &[Digest]) -> Self {
+        if let Some(first) = absent.first()
+            && matches!(self.status, Status::Included | Status::Imported)
+        {
+            self.reason = Some(format!(
+                "it lacks the platform {first}, so a registry refuses it unless it has that platform or \
+                 `validation.manifests.indexes` allows this"
+            ));
+        }
+        self
     }
 }
 

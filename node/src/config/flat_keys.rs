@@ -131,6 +131,14 @@ impl FlatKeys {
             .collect()
     }
 
+    /// Gives a key the value that it has in `other`.
+    pub(crate) fn adopt(&mut self, key: &str, other: &Self) {
+        match other.0.get(key) {
+            Some(setting) => self.0.insert(key.to_owned(), setting.clone()),
+            None => self.0.remove(key),
+        };
+    }
+
     fn digest(&self, key: &str) -> Option<&Digest> {
         self.0.get(key).map(|setting| &setting.digest)
     }

@@ -108,6 +108,10 @@ impl Plan {
         self.images.iter().map(|image| image.deletion.size).sum()
     }
 
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.images.iter().any(|image| !image.users.is_empty())
+    }
+
     /// Fails if an image is in use. `option` names the setting with which the caller overrides this.
     pub(crate) fn check_unused(&self, option: &str) -> Result<(), OperationError> {
         match self.images.iter().find(|image| !image.users.is_empty()) {

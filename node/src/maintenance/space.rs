@@ -10,25 +10,53 @@ use roadstead_proto::rpc::state::Settings;
 pub(crate) use self::measure::measure;
 use crate::base::format::{age, count, time};
 
-/// Returns the time from the deletion of an image to that of its blobs in the store.
-pub(crate) fn freed_in_ms(settings: &Settings) -> u64 {
-    let hold_ms = settings.grace_ms.saturating_mul(2);
-    let delay_ms = read::reading_delay_ms(settings).unwrap_or_default();
-    repository_freed_in_ms(settings).max(hold_ms.saturating_add(delay_ms))
+/// When the space of something that is deleted now returns.
+pub(crate) enum Return {
+    After { ms: u64 },
+    InUse,
+    Paused,
 }
 
-/// The same for a whole repository, whose blobs get no hold.
-pub(crate) fn repository_freed_in_ms(settings: &Settings) -> u64 {
-    let delay_ms = read::reading_delay_ms(settings).unwrap_or_default();
-    trash::period_ms(settings).saturating_add(delay_ms)
-}
+impl Return {
+    pub(crate) fn of_images(settings: &Settings, is_in_use: bool) -> Self {
+        Self::new(settings, settings.grace_ms.saturating_mul(2), is_in_use)
+    }
 
-/// Says when the space of a deleted image returns, given [`freed_in_ms`].
-pub(crate) fn describe_return(left_ms: u64) -> String {
-    format!(
-        "the space returns at {}, unless other images use the same layers",
-        due(left_ms)
-    )
+    /// The blobs of a deleted repository get no hold.
+    pub(crate) fn of_repository(settings: &Settings, is_in_use: bool) -> Self {
+        Self::new(settings, 0, is_in_use)
+    }
+
+    fn new(settings: &Settings, hold_ms: u64, is_in_use: bool) -> Self {
+        let trash_ms = trash::period_ms(settings);
+        let delay_ms = read::reading_delay_ms(settings).unwrap_or_default();
+        if settings.collection_paused || settings.verify_due {
+            Self::Paused
+        } else if is_in_use && trash_ms > 0 {
+            Self::InUse
+        } else {
+            let ms = hold_ms.max(trash_ms).saturating_add(delay_ms);
+            Self::After { ms }
+        }
+    }
+
+    pub(crate) fn in_ms(&self) -> Option<u64> {
+        match self {
+            Self::After { ms } => Some(*ms),
+            Self::InUse | Self::Paused => None,
+        }
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        match self {
+            Self::After { ms } => format!(
+                "the space returns at {}, unless other images use the same layers",
+                due(*ms)
+            ),
+            Self::InUse => "the space of an image does not return while it is in use".to_owned(),
+            Self::Paused => "no space returns until garbage collection resumes".to_owned(),
+        }
+    }
 }
 
 /// Describes a time that is `left_ms` from now.
@@ -67,7 +95,7 @@ const HELD: Purpose = Purpose {
 const TRASH: Purpose = Purpose {
     title: "Trash",
     noun: "blob",
-    reason: "kept for the trash (gc.trash)",
+    reason: "kept for the trash (gc.trash) and while in use",
     end: None,
 };
 const DELAYED: Purpose = Purpose {

@@ -177,6 +177,13 @@ impl Resources {
         principal: &Principal,
     ) -> Result<(Principal, Arc<Snapshot>), ResourceError> {
         Box::pin(self.metadata.require_feature_level(level::RESOURCES)).await?;
+        self.at_any_level(principal).await
+    }
+
+    async fn at_any_level(
+        &self,
+        principal: &Principal,
+    ) -> Result<(Principal, Arc<Snapshot>), ResourceError> {
         Box::pin(self.metadata.read(|_| Ok(()))).await?;
         let snapshot = self.metadata.resources()?;
         Ok((principal.with_resources(&snapshot), snapshot))

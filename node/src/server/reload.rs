@@ -39,11 +39,10 @@ pub(super) struct Reloader {
     file: Option<PathBuf>,
     contents: Changes<Option<Vec<u8>>>,
     filter: Filter,
-    /// The settings at startup, which are in effect unless they can be reloaded.
-    started: FlatKeys,
-    /// The settings at the last successful reload.
-    reloaded: FlatKeys,
+    /// The settings at startup, with those that SIGHUP has applied since.
+    in_force: FlatKeys,
     has_access_rules: bool,
+
     /// Registered at the first signal or change.
     status: Option<Reload>,
 }
@@ -65,9 +64,9 @@ impl Reloader {
             contents: Changes::new(file.as_deref().and_then(contents)),
             file,
             filter,
-            started: settings.clone(),
-            reloaded: settings.clone(),
+            in_force: settings.clone(),
             has_access_rules: loaded.config.access.is_some(),
+
             status: None,
         })
     }
@@ -130,7 +129,7 @@ impl Reloader {
     /// Reports each key that has another value in the file than in this node.
     fn report_pending(&self, file: &NodeConfig) {
         let follows_access = self.has_access_rules && file.access.is_some();
-        let mut for_restart = self.started.changed(&file.keys);
+        let mut for_restart = self.in_force.changed(&file.keys);
         for_restart.retain(|key| {
             let is_followed = follows_access && ACCESS_KEYS.contains(&key.as_str());
             !is_followed && !RELOADED.contains(&key.as_str())
@@ -154,13 +153,21 @@ impl Reloader {
             let cause = format!("it needs SIGHUP to apply {for_signal}");
             found.add(&RELOAD_REQUIRED, THIS_NODE, cause);
         }
+        let changed = self.in_force.changed(&file.keys);
+        for key in changed.iter().filter(|key| is_unset_age(file, key)) {
+            let cause = format!("{key} was removed from its file, but the cluster keeps the value");
+            let condition = found.add(&RELOAD_REQUIRED, THIS_NODE, cause);
+            condition.key.clone_from(key);
+            condition.remedy = "set the value that you want, and send SIGHUP".to_owned();
+        }
         conditions::raise(&self.board, "configuration", found);
     }
 
     /// Returns the changed keys that SIGHUP applies.
     fn reloadable(&self, file: &NodeConfig) -> BTreeSet<String> {
-        let mut changed = self.reloaded.changed(&file.keys);
-        changed.retain(|key| RELOADED.contains(&key.as_str()));
+        let mut changed = self.in_force.changed(&file.keys);
+
+        changed.retain(|key| RELOADED.contains(&key.as_str()) && !is_unset_age(file, key));
         changed
     }
 
@@ -171,7 +178,7 @@ impl Reloader {
         let settings = &config.keys;
         let changed = self.reloadable(config);
         // This needs a quorum. It comes first, so that nothing else has changed if it fails.
-        change_ages(config, &changed, metadata).await?;
+        change_ages(age_changes(config, &changed), metadata).await?;
         if changed.contains("log.level") || changed.contains("loglevel") {
             let set = self.filter.set_level(config.log.level);
             set.map_err(|error| with_causes(&error))?;
@@ -179,8 +186,8 @@ impl Reloader {
         self.board.facts().autoreplace = config.cluster.autoreplace;
         for key in &changed {
             self.board.set_setting(key, settings.reported(key));
+            self.in_force.adopt(key, settings);
         }
-        self.reloaded = settings.clone();
 
         for warning in &loaded.warnings {
             tracing::warn!("{warning}");
@@ -210,23 +217,28 @@ async fn load(file: PathBuf) -> Result<Box<LoadedConfig>, String> {
     loaded.await.map_err(|error| error.to_string())?
 }
 
-/// Replicates the garbage collection ages that have changed. As at startup, a key that is not set
+fn is_unset_age(config: &NodeConfig, key: &str) -> bool {
+    key.starts_with("gc.")
+        && RELOADED.contains(&key)
+        && age_changes(config, &[key.to_owned()].into()) == ChangeSettings::default()
+}
+
+/// Returns the garbage collection ages that have changed. As at startup, a key that is not set
 /// keeps the cluster's value.
-async fn change_ages(
-    config: &NodeConfig,
-    changed: &BTreeSet<String>,
-    metadata: &Metadata,
-) -> Result<(), String> {
+fn age_changes(config: &NodeConfig, changed: &BTreeSet<String>) -> ChangeSettings {
     let age =
         |key: &str, age: Option<Duration>| age.filter(|_| changed.contains(key)).map(milliseconds);
     let collection = &config.collection;
-    let change = ChangeSettings {
+    ChangeSettings {
         grace_ms: age("gc.grace", collection.grace),
         reading_delay_ms: age("gc.readingdelay", collection.reading_delay),
         backup_retention_ms: age("gc.backupretention", collection.backup_retention),
         trash_ms: age("gc.trash", config.collection.trash),
         ..ChangeSettings::default()
-    };
+    }
+}
+
+async fn change_ages(change: ChangeSettings, metadata: &Metadata) -> Result<(), String> {
     if change == ChangeSettings::default() {
         return Ok(());
     }

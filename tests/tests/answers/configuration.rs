@@ -44,6 +44,11 @@ fn a_changed_file_is_reported_until_it_is_in_force() {
     eventually("the file is refused", || {
         doctor().stdout.contains("unreadable or invalid")
     });
+    registry.write_config(&original);
+    registry.signal(Signal::HUP);
+    eventually("a removed age is reported", || {
+        doctor().stdout.contains("gc.grace was removed")
+    });
     registry.write_config(&format!("{original}gc: {{grace: 420m}}\n"));
     eventually("nothing waits", is_healthy);
 }
@@ -92,6 +97,28 @@ fn access_test_agrees_with_a_real_request() {
         }
     }
 
+    let config = fs::read_to_string(registry.config()).unwrap();
+    let draft = super::file(
+        &registry,
+        &config
+            .replace("staff: [reader]", "shop-devs: [gus]")
+            .replace("[writer]", "['*']"),
+    );
+    apply(
+        &registry,
+        &(projects::user("sid", PASSWORD) + "disabled: true\n"),
+        "",
+    )
+    .expect_exit(0);
+    for (question, code) in [
+        ("gus push shop/app", 0),
+        ("dev push shop/app", 8),
+        ("sid push legacy/app", 8),
+    ] {
+        root.run(&format!("access test {question} --config {draft}"))
+            .expect_exit(code);
+    }
+
     let owner = login(&registry, "olga");
     let answer = owner.run("access test gus push shop/app").expect_exit(8);
     assert!(!answer.stdout.contains("access.rules"), "{}", answer.stdout);
@@ -118,6 +145,9 @@ fn upstream_test_uses_an_applied_upstream() {
         admin_json(&registry, &from_file)
     );
     admin(&registry, "upstream test other").expect_failure(2, &["use one of: hub"]);
+    let steps = admin_json(&registry, "upstream test hub")["steps"].take();
+    let last = steps.as_array().unwrap().last().unwrap();
+    assert_eq!(last["step"], "blob");
     upstream.stop();
     admin(&registry, "upstream test hub").expect_exit(1);
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use roadstead_tests::fixture::{self, Document};
-use roadstead_tests::{Registry, Repository};
+use roadstead_tests::{Registry, Repository, Setup};
 use serde_json::{Value, json};
 
 use super::{api, file, page};
-use crate::mirror::scenario::{attach, caught_up, replicating, signature_tag, site, url};
+use crate::mirror::scenario::{attach, cache_of, caught_up, replicating, signature_tag, site, url};
+use crate::projects::fixture as projects;
 use crate::scanning::scenario::{Lab, cli, image, json, push, put, settled};
 use crate::signatures::fixture::{key, put as put_untagged, sign_by_tag};
 
@@ -301,4 +302,98 @@ fn every_copy_stores_a_rewritten_signature_once() {
     assert_eq!(merged[0]["layers"].as_array().unwrap().len(), 3);
     assert_eq!(merged[0], merged[1]);
     assert_eq!(merged[0], merged[2]);
+
+    let policy = file(
+        &sites.receiver,
+        "minimumage: [{repositories: ['**'], age: 1h}]",
+    );
+    let preview = json(&sites.receiver, &format!("policy apply {policy} --dry-run"));
+    assert_eq!(
+        preview["denied_images"].as_array().unwrap().len(),
+        1,
+        "no former or current signature is listed: {preview}"
+    );
+}
+
+#[test]
+fn a_platform_that_a_cache_has_not_fetched_is_not_allowed() {
+    let upstream = site();
+    let manifests = AWKWARD[3].push(&upstream.repository("app"));
+    let cache = cache_of(&url(&upstream), "");
+    cli(&cache, &format!("policy apply {}", file(&cache, RULE))).expect_exit(0);
+    cache.repository("app").get_manifest("v1").expect(200);
+    let answer = || json(&cache, "image inspect app:v1")["summary"]["pull"].take();
+    assert_eq!(answer()["result"], "unknown");
+    assert_eq!(
+        answer()["missing_platforms"],
+        json!(["linux/amd64", "linux/arm64"])
+    );
+    assert!(page(&cache, "r/app").contains("Not checked: linux/amd64 and 1 more"));
+    assert_eq!(pulled(&cache.repository("app"), &manifests), "waiting");
+    assert_eq!(answer()["result"], "waiting");
+}
+
+#[test]
+fn a_dry_run_of_a_project_lists_only_its_own_images() {
+    let access = projects::ACCESS.replace(
+        "rules:",
+        "rules:\n  - {repositories: ['**'], actions: [push], anonymous: true}",
+    );
+    let registry = crate::auth::fixture::start(Setup::default().with("access", &access));
+    projects::apply(&registry, &projects::documents(), "").expect_exit(0);
+    let [manifest, ..] = ["bank/app", "shop", "shop-old/app", "shop/app", "shops/app"]
+        .map(|name| push(&registry.repository(name), "clean"));
+    push(&registry.repository("shop/app"), "newer");
+    let retention = "retention: [{repositories: ['shop/**'], keep: {last: 1}}]";
+    let document = projects::shop(&format!(
+        "policy: {{blocklist: [{{digest: '{}'}}], {retention}}}",
+        manifest.digest()
+    ));
+    let flags = "--dry-run --output json";
+    for user in ["root", "olga"] {
+        let output = projects::apply_as(&projects::login(&registry, user), &document, flags);
+        let report: Value = serde_json::from_str(&output.expect_exit(0).stdout).unwrap();
+        let images = report["projects"]["shop"]["denied_images"]
+            .as_array()
+            .unwrap();
+        assert_eq!(
+            Vec::from_iter(images.iter().map(|image| &image["repository"])),
+            ["shop", "shop/app"]
+        );
+        assert_eq!(report["projects"]["shop"]["retention"]["tags"], 1);
+    }
+
+    // The same run removes the project's rule, which would have kept the tag.
+    projects::apply(&registry, &document.replace("last: 1", "last: 5"), "").expect_exit(0);
+    let both = format!("kind: Policy\n{retention}\n{}", projects::shop(""));
+    let output = projects::apply(&registry, &both, flags).expect_exit(0);
+    let report: Value = serde_json::from_str(&output.stdout).unwrap();
+    assert_eq!(report["policy"]["retention"]["tags"], 1);
+}
+
+#[test]
+fn every_interface_names_a_deleted_platform() {
+    let registry = site();
+    let app = registry.repository("app");
+    app.delete_manifest(AWKWARD[0].push(&app)[1].digest())
+        .expect(202);
+    let answer = api(&registry, "artifact?repository=app&reference=v1");
+    assert_eq!(
+        answer["summary"]["pull"]["missing_platforms"],
+        json!(["linux/arm64"])
+    );
+    assert!(
+        cli(&registry, "tag list app")
+            .stdout
+            .contains("missing(linux/arm64)")
+    );
+    assert!(page(&registry, "r/app").contains("Missing: linux/arm64"));
+    let path = registry.directory().join("bundle").display().to_string();
+    for command in [
+        format!("bundle create app:v1 -o {path}"),
+        format!("bundle import {path} --prefix copy --dry-run"),
+    ] {
+        let output = cli(&registry, &command).stdout;
+        assert!(output.contains("but it lacks the platform"), "{output}");
+    }
 }

@@ -113,6 +113,9 @@ fn the_categories_add_up_to_the_store_and_agree_on_when_space_returns() {
         plan.contains("the space returns at") && !plan.contains("free"),
         "{plan}"
     );
+    admin(&registry, "gc pause").expect_exit(0);
+    assert!(admin_json(&registry, "image delete app:deleted --dry-run")["freed_in_ms"].is_null());
+    admin(&registry, "gc resume").expect_exit(0);
     let deleted = admin_json(&registry, "image delete app:deleted --yes");
 
     let events = roadstead_tests::cli::run_cli_events(&registry, &["gc", "run", "--dry-run"]);

@@ -256,5 +256,5 @@ fn access_test_explains_decisions() {
         let output = run_cli(&registry, &arguments).expect_exit(code).stdout;
         assert!(output.contains(expected), "{question}: {output}");
     }
-    run_cli(&registry, &words("access test a pull b")).expect_failure(3, &["--config"]);
+    run_cli(&registry, &words("access test a pull b")).expect_exit(8);
 }

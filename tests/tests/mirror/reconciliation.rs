@@ -196,7 +196,12 @@ fn a_revoked_signature_leaves_a_target_that_has_signed_too() {
     // The gate would refuse a config that still names the removed layer.
     let app = target.repository("app");
     let manifest = app.get_manifest(signature_tag(&image)).expect(200).json();
-    assert_eq!(manifest["config"]["size"], "{}".len());
+    let path = format!("blobs/{}", manifest["config"]["digest"].as_str().unwrap());
+    let config = app.request("GET", &path).send().expect(200).json();
+    assert_eq!(
+        config["rootfs"]["diff_ids"],
+        json!([manifest["layers"][0]["digest"]])
+    );
 }
 
 #[test]

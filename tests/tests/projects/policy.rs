@@ -187,7 +187,9 @@ fn a_nested_project_is_told_of_the_rules_and_the_quota_around_it() {
             .stderr
     };
     let app = auth::user(&registry, "root").repository("shop/app");
-    assert_eq!((upload(&app, 1, 899), warnings().as_str()), (201, ""));
-    assert_eq!(upload(&app, 2, 1), 201);
+    let config = crate::signatures::fixture::blob(&app, "text/plain", [b'x'; 900]);
+    assert_eq!(warnings(), "", "a pending blob does not count");
+    app.put_manifest("v1", &roadstead_tests::fixture::image(&config, &[]))
+        .expect(201);
     assert!(warnings().contains("the quota of shop, which includes this project"));
 }

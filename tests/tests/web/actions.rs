@@ -173,7 +173,7 @@ fn quotas_and_backlogs_are_reported() {
     let size = image.config.len() + image.layers[0].len();
     assert_eq!(
         api(&admin, "admin/quotas")[1],
-        json!({ "prefix": "team", "size": size, "limit": 1_048_576 })
+        json!({ "prefix": "team", "size": size, "used": size, "pending": 0, "limit": 1_048_576 })
     );
     assert!(page(&admin, "/ui/admin/storage").contains("of 1.00 MiB"));
     wait::until("both deliveries fail", wait::LONG, || {

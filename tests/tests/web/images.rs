@@ -113,8 +113,7 @@ fn images_are_deleted_in_bulk_with_a_warning_and_restored() {
     );
     let question = page(&cleaner, &path);
     assert!(
-        question.contains("is in use by prod-eu: shop/pod/")
-            && question.contains("(untagged) frees"),
+        question.contains("is in use by prod-eu: shop/pod/") && question.contains("(untagged): "),
         "{question}"
     );
     let forms = Forms::new(&admin);

@@ -97,7 +97,7 @@ kinds! {
         "send SIGHUP to the node, such as with `systemctl reload roadstead`";
     RESTART_REQUIRED: "restart_required", "drift", Warning,
         "A changed setting takes effect only after a restart.",
-        "restart the node when `roadstead cluster ok-to-stop` allows it";
+        "restart the node; in a cluster, wait until `roadstead cluster ok-to-stop` allows it";
     SECRETS_KEY_DIFFERS: "secrets_key_differs", "drift", Warning,
         "The keys in `secrets.keyfile` differ between members. An error if one cannot decrypt \
          what another encrypts.",
@@ -157,6 +157,10 @@ kinds! {
     IN_USE_INCOMPLETE: "in_use_incomplete", "blobs", Warning,
         "A report has objects whose images could not be read, and so are not protected.",
         "report their images in a list under another source, and leave these objects out";
+    ALLOWANCE_FULL: "allowance_full", "blobs", Warning,
+        "Pending blobs or manifests have filled their allowance, so pushes can fail below a quota. \
+         Outside projects, the quota's prefix stands for the project.",
+        "wait until the pending blobs expire, delete images, or raise the quota";
     SCRUB_DISABLED: "scrub_disabled", "blobs", Warning,
         "`scrub.period` is zero.",
         "set `scrub.period`, or schedule `roadstead verify --hash`";
@@ -209,10 +213,6 @@ kinds! {
         "A restore has widened access again, or could not check whether it did.",
         "run `roadstead cluster review-restore`, withdraw what is unwanted, and run it again \
          with `--accept`";
-    ALLOWANCE_FULL: "allowance_full", "blobs", Warning,
-        "Pending blobs or manifests have filled their allowance, so pushes can fail below a quota. \
-         Outside projects, the quota's prefix stands for the project.",
-        "wait until the pending blobs expire, delete images, or raise the quota";
     CREDENTIAL_EXPIRING: "credential_expiring", "access", Warning,
         "A robot or a personal token that is in use expires within 14 days, or has expired in the \
          last 7. The project of a token is `user:NAME`.",

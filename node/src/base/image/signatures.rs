@@ -51,6 +51,13 @@ impl Signatures {
         self.0.is_empty()
     }
 
+    /// Returns whether there are layers, and each has the annotation that cosign gives to its own.
+    pub(crate) fn are_from_cosign(&self) -> bool {
+        let is_signature =
+            |layer: &Value| layer["annotations"]["dev.cosignproject.cosign/signature"].is_string();
+        !self.is_empty() && self.0.values().all(is_signature)
+    }
+
     pub(crate) fn includes(&self, other: &Self) -> bool {
         other.0.keys().all(|identity| self.0.contains_key(identity))
     }

@@ -1,5 +1,6 @@
 //! Tests each step of a pull from a registry, for `roadstead upstream test`. Writes nothing.
 
+use futures::TryStreamExt;
 use reqwest::StatusCode;
 use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::rpc::replication::TestStep as Step;
@@ -8,7 +9,7 @@ use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use super::auth::Scheme;
 use super::response::{is_denial, printable, successful};
-use super::{Client, Document, Error};
+use super::{Client, Document, Error, optional};
 
 /// What to test at a registry.
 pub(crate) struct Subject<'a> {
@@ -90,6 +91,7 @@ impl Client {
         steps.push(success("manifest", &format!("{name}@{}", document.digest)));
         let step = self.check_referrers(&name, &document.digest).await;
         steps.push(step.unwrap_or_else(|error| failure("referrers", &error)));
+        steps.extend(self.check_blob(&name, document).await?);
         Ok(())
     }
 
@@ -193,6 +195,41 @@ impl Client {
         };
         let digest = self.resolve(name, &reference).await?.digest;
         self.manifest(name, &Reference::Digest(digest)).await
+    }
+
+    /// Starts to download a blob, which many registries serve from another host.
+    async fn check_blob(
+        &self,
+        name: &RepositoryName,
+        mut document: Document,
+    ) -> Result<Option<Step>, Step> {
+        let platform = document.children().next().cloned().map(Reference::Digest);
+        if let Some(platform) = platform {
+            match optional(self.manifest(name, &platform).await) {
+                Ok(Some(image)) => document = image,
+                Ok(None) => return Ok(None),
+                Err(error) => return Err(failure("blob", &error)),
+            }
+        }
+        let Some((digest, blob)) = document
+            .blobs()
+            .filter(|(_, blob)| !blob.is_optional)
+            .last()
+        else {
+            return Ok(None);
+        };
+        let download = async {
+            self.blob(name, digest, Some(blob.size))
+                .await?
+                .chunks
+                .try_next()
+                .await
+        };
+        let advice = "allow the host to which the registry redirects downloads, and read its log";
+        Ok(Some(match download.await {
+            Ok(_) => success("blob", digest.as_str()),
+            Err(error) => outcome("blob", Verdict::Failed, &error.to_string(), advice),
+        }))
     }
 
     async fn check_referrers(&self, name: &RepositoryName, digest: &Digest) -> Result<Step, Error> {

@@ -32,6 +32,10 @@ fn outcome(row: &Row, is_dry_run: bool) -> String {
         Status::Expired => "expired: retention removed it here; --force restores it".to_owned(),
         Status::Failed => format!("failed: {}", row.reason.as_deref().unwrap_or_default()),
     };
+    let status = match (row.status, &row.reason) {
+        (Status::Included | Status::Imported, Some(doubt)) => format!("{status}, but {doubt}"),
+        _ => status,
+    };
     match &row.pull {
         Some(pull) => format!("{status}; pull {pull}"),
         None => status,

@@ -273,7 +273,7 @@ impl Creator<'_> {
             let result = problem.map_or(Ok(Status::Included), Err);
             let is_included = result.is_ok();
             let row = Row::new(&root.name(), Some(&root.digest), result);
-            self.report.images.push(row);
+            self.report.images.push(row.lacking(&image.absent));
             if !is_included {
                 continue;
             }

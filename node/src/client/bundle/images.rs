@@ -124,14 +124,15 @@ impl Grouping<'_> {
                     let digest = &document.digest;
                     let named = self.attached.get(&(repository.clone(), digest.clone()));
                     let unnamed = self.unnamed_referrers.get(digest);
-                    let mut referrers = unnamed.cloned().unwrap_or_default();
-                    let attachments = named.map_or(0, Vec::len) + referrers.len();
+                    let attachments = named.map_or(0, Vec::len) + unnamed.map_or(0, Vec::len);
+                    let mut referrers = Vec::new();
                     for entry in named.into_iter().flatten() {
                         match &entry.tag {
                             Some(tag) => drop(tagged.insert(tag, entry)),
                             None => referrers.push(entry.digest.clone()),
                         }
                     }
+                    referrers.extend(unnamed.into_iter().flatten().cloned());
                     self.references += 1 + attachments + declared_sizes(&document.manifest).count();
                     if self.references > REFERENCES_MAX {
                         return Err(Error::Bundle(format!(

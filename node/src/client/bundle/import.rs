@@ -130,6 +130,9 @@ impl Importer<'_> {
             } else if row.status == Status::Imported {
                 row.pull = Box::pin(self.gate.stop(image, self.options.is_dry_run)).await;
             }
+            if self.options.is_dry_run {
+                row = row.lacking(&image.absent);
+            }
             rows.push(row);
         }
         Ok(rows)

@@ -115,8 +115,8 @@ fn attachments_of_hauler_and_oras_precede_the_tag() {
     let bundle = open(file.path(), None).unwrap();
     let expected = [
         format!("a@{digest}"),
-        format!("a:sha256-{}.sig", digest.hex()),
         format!("a@{}", digest_of(&referrer)),
+        format!("a:sha256-{}.sig", digest.hex()),
         "a:1".to_owned(),
     ];
     assert_eq!(steps(&bundle), [expected]);

@@ -13,6 +13,7 @@ use super::{Call, Reply};
 use crate::content::image_deletion::Target;
 use crate::http::web::WebError;
 use crate::http::web::content::{Editor, list_trash};
+use crate::maintenance::space::Return;
 use crate::manage::browse::{Page, present};
 use crate::manage::descriptions;
 use crate::manage::promotion::ImageCopy;
@@ -61,6 +62,8 @@ struct DeletedImage {
     size: u64,
     /// The sources that report the image as in use.
     used_by: Vec<String>,
+    /// The time until the space returns. Null if the image is in use or collection is paused.
+    freed_in_ms: Option<u64>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -138,6 +141,7 @@ pub(super) async fn delete_image(call: &Call<'_>, editor: &Editor<'_>) -> Result
     let target = target(call, Some(call.required("reference")?))?;
     let versions = target.version.as_slice();
     let plan = editor.plan_deletion(&target.repository, versions).await?;
+    let space = Return::of_images(&call.web.metadata.settings().await?, plan.is_in_use());
     if !is_dry_run {
         if !is_forced {
             plan.check_unused("force=true")?;
@@ -153,6 +157,7 @@ pub(super) async fn delete_image(call: &Call<'_>, editor: &Editor<'_>) -> Result
         manifests: image.deletion.manifests,
         size: image.deletion.size,
         used_by: image.sources(),
+        freed_in_ms: space.in_ms(),
     })
 }
 

@@ -13,7 +13,7 @@ use crate::config::Action;
 use crate::content::image_deletion::Version;
 use crate::content::in_use::visible;
 use crate::content::registry::repositories::Deletion;
-use crate::maintenance::space;
+use crate::maintenance::space::Return;
 use crate::manage::browse::present;
 
 pub(super) fn authorize(
@@ -74,7 +74,8 @@ pub(super) async fn images<'d>(
         return Ok(visit.redirect(&format!("r/{name}?selected=none")));
     }
     let plan = editor.plan_deletion(name, &versions).await?;
-    let freed_in_ms = space::freed_in_ms(&metadata.settings().await?);
+
+    let space = Return::of_images(&metadata.settings().await?, plan.is_in_use());
     let (mut details, mut warnings) = (Vec::new(), Vec::new());
     for image in &plan.images {
         let (deletion, mut tags) = (&image.deletion, image.tags());
@@ -102,7 +103,7 @@ pub(super) async fn images<'d>(
             "Tags, platforms and signatures are deleted with their image. This removes {} from the repository. {} {}",
             plan.size().size(),
             undo(visit).await?,
-            sentence(&space::describe_return(freed_in_ms))
+            sentence(&space.describe())
         ),
         is_typed: !warnings.is_empty(),
         details,
@@ -147,8 +148,8 @@ pub(super) async fn repository(
         .metadata
         .read(|view| read::repository(view, name.as_str()))
         .await?;
-    let freed_in_ms = space::repository_freed_in_ms(&visit.web.metadata.settings().await?);
     let sources = visit.web.browser.sources_using(&name).await?;
+    let space = Return::of_repository(&visit.web.metadata.settings().await?, !sources.is_empty());
     let question = Question {
         number: None,
         action: "Delete repository",
@@ -156,7 +157,7 @@ pub(super) async fn repository(
         consequence: &format!(
             "All of its tags, images and signatures are deleted. {} {}",
             undo(visit).await?,
-            sentence(&space::describe_return(freed_in_ms))
+            sentence(&space.describe())
         ),
         details: Vec::from_iter(
             repository

@@ -1,5 +1,6 @@
 //! Runs retention over all repositories, on a schedule or on request.
 
+use std::collections::BTreeMap;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,8 +34,10 @@ pub(crate) struct Pass {
     /// The global document with the rules of the current repository's projects.
     document: Arc<Policy>,
     project_versions: Vec<u64>,
-    /// The one project to visit, and a policy to evaluate in place of its own.
-    project: Option<(String, Option<Policy>)>,
+    /// The one project to visit.
+    project: Option<String>,
+    /// Policies to evaluate in place of those that the projects have.
+    pub(crate) replacements: BTreeMap<String, Policy>,
     /// Skips repositories whose projects changed their policy more recently.
     settling: Duration,
     filter: Option<RepositoryGlob>,
@@ -54,6 +57,7 @@ impl Pass {
             document: Arc::default(),
             project_versions: Vec::new(),
             project: None,
+            replacements: BTreeMap::new(),
             settling: Duration::ZERO,
             filter,
             page: Vec::new().into_iter(),
@@ -66,7 +70,8 @@ impl Pass {
         Self {
             page: vec![project.to_owned()].into_iter(),
             last: Some(format!("{project}/")),
-            project: Some((project.to_owned(), policy)),
+            project: Some(project.to_owned()),
+            replacements: BTreeMap::from_iter(policy.map(|policy| (project.to_owned(), policy))),
             ..self
         }
     }
@@ -82,8 +87,10 @@ impl Pass {
         let found =
             (self.policies.metadata).read_local(|view| resources::policies(view, repository));
         let mut projects = found.map_err(RegistryError::metadata)?;
-        if let Some((project, Some(policy))) = &self.project {
-            projects.replace(repository, project, policy.clone());
+        for (project, policy) in &self.replacements {
+            if resources::is_within(repository, project) {
+                projects.replace(repository, project, policy.clone());
+            }
         }
         self.document = Arc::clone(&self.global);
         if projects.documents().next().is_some() {
@@ -100,6 +107,7 @@ impl Pass {
             .projects()
             .flat_map(|(_, project)| &project.policy);
         Ok(self.project.is_some()
+            || !self.replacements.is_empty()
             || !self.global.retention.is_empty()
             || documents.any(|it| !it.retention.is_empty()))
     }
@@ -133,7 +141,8 @@ impl Pass {
             self.page = names.into_iter();
         }
         let is_inside = |name: &String| {
-            (self.project.as_ref()).is_none_or(|it| resources::is_within(name, &it.0))
+            let project = self.project.as_ref();
+            project.is_none_or(|project| resources::is_within(name, project))
         };
         Ok(self.page.next().filter(is_inside))
     }

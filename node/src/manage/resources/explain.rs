@@ -1,5 +1,7 @@
 //! Explains who may do what, for `roadstead access test`.
 
+use std::sync::Arc;
+
 use roadstead_cluster::metadata::accounts;
 use roadstead_cluster::read;
 use roadstead_cluster::resources::Snapshot;
@@ -17,6 +19,7 @@ use crate::auth::explanation::{Question, Reason};
 use crate::auth::projects::{covers, role_for};
 use crate::auth::robots::is_expired;
 use crate::auth::{Principal, User};
+use crate::config::Rules;
 use crate::config::resources::{role_name, visibility_name};
 use crate::config::sign_in::Namespace;
 use crate::config::{Action, ROBOT_PREFIX};
@@ -32,7 +35,8 @@ impl Resources {
         let repository = request.repository.as_str();
         let parsed = repository.parse::<RepositoryName>();
         parsed.map_err(|error| ResourceError::Invalid(error.to_string()))?;
-        let (principal, snapshot) = self.current(principal).await?;
+        // Access rules are older than the feature level of resources.
+        let (principal, snapshot) = self.at_any_level(principal).await?;
         let mut projects = Vec::from_iter(snapshot.projects_of(repository).enumerate());
         projects.retain(|(_, (entry, _))| {
             allows(&principal, Operation::ExplainAccess, Some(entry.name()))
@@ -49,6 +53,7 @@ impl Resources {
             return Ok(access);
         }
         let user = self.assumed_user(request)?;
+        let rules = rules.map(|rules| with_file_groups(rules, request, &user));
         let robot = match self.account(&user.name, &snapshot)? {
             Account::Person => None,
             Account::Robot(row) => Some(row),
@@ -58,6 +63,7 @@ impl Resources {
             }
             Account::Unusable(reason) => {
                 access.reasons.push(reason);
+                access.is_disabled = true;
                 return Ok(access);
             }
         };
@@ -179,6 +185,21 @@ impl Resources {
         );
         Ok(())
     }
+}
+
+fn with_file_groups(
+    mut rules: Arc<Rules>,
+    request: &ExplainProjectAccessRequest,
+    user: &User,
+) -> Arc<Rules> {
+    if let Some(groups) = &request.file_groups {
+        let group = |(name, is_member): (&String, &bool)| {
+            let members = is_member.then(|| user.name.clone());
+            (name.clone(), members.into_iter().collect())
+        };
+        Arc::make_mut(&mut rules).groups = groups.members.iter().map(group).collect();
+    }
+    rules
 }
 
 enum Account {

@@ -45,6 +45,17 @@ impl Resources {
         Ok((project.to_owned(), project != filter))
     }
 
+    /// Fails unless the principal may preview the rules of a project.
+    pub(crate) async fn check_preview(
+        &self,
+        principal: &Principal,
+        project: &str,
+    ) -> Result<(), ResourceError> {
+        let (principal, _) = self.current(principal).await?;
+        let project = Some(project).filter(|name| !name.is_empty());
+        super::operation::require(&principal, Operation::PreviewRetention, project)
+    }
+
     /// Checks an operation in a project, and returns the last event before the project was created.
     async fn open(
         &self,

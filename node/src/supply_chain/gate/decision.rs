@@ -9,7 +9,7 @@ use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::image::Image;
+use super::image::{self, Image};
 use super::limits::PLATFORMS_NAMED_MAX;
 use super::results::Subject;
 use super::{Gate, Violation, outcome_of};
@@ -17,7 +17,7 @@ use crate::base::error::RegistryError;
 use crate::base::format::word;
 use crate::base::remote_registry::sites::Question;
 use crate::content::gate_rules::metrics::Outcome;
-use crate::content::gate_rules::{Check, Rule};
+use crate::content::gate_rules::{Check, Condition, Rule};
 
 /// What the pull gate does when a client without an exemption pulls a manifest.
 #[derive(Debug, Serialize, ToSchema)]
@@ -27,6 +27,10 @@ pub(crate) struct Decision {
     #[schema(value_type = String)]
     pub(crate) result: Admission,
     pub(crate) violations: Vec<Breach>,
+    /// The platforms that an index lists, but that are not stored. If a cache has yet to fetch and scan
+    /// them, the result is `unknown` at best.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) missing_platforms: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -53,8 +57,10 @@ pub(crate) struct Breach {
     /// What a user can do about it.
     pub(crate) remedy: &'static str,
     /// The platform, such as `linux/arm64`, if the rule treats it worse than its index.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) platform: Option<String>,
     /// The digest of that platform's manifest.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) manifest: Option<String>,
 }
 
@@ -62,6 +68,7 @@ impl Decision {
     pub(crate) const UNKNOWN: Self = Self {
         result: Admission::Unknown,
         violations: Vec::new(),
+        missing_platforms: Vec::new(),
     };
 
     /// Whether a pull would fail now.
@@ -82,7 +89,11 @@ impl Decision {
     }
 
     /// The platforms to which the result is due. Empty if it applies to the manifest itself.
+    /// If no rule is violated, those that are missing.
     pub(crate) fn platforms(&self) -> Vec<String> {
+        if matches!(self.result, Admission::Allowed | Admission::Unknown) {
+            return self.missing_platforms.clone();
+        }
         let names = self.deciding().map(|breach| breach.platform.clone());
         let names: Option<BTreeSet<_>> = names.collect();
         Vec::from_iter(names.unwrap_or_default())
@@ -147,21 +158,41 @@ impl Gate {
     ) -> Result<Decision, RegistryError> {
         let repository = subject.repository.as_str();
         let mut violations = Vec::new();
+        let mut needs_scan = false;
         for rule in rules.iter().filter(|rule| rule.covers(repository)) {
             let own = self.breach(rule, subject, reference).await?;
             let outcome = own.as_ref().map_or(Outcome::Passed, |breach| breach.result);
             violations.extend(own);
+            if let Condition::Vulnerabilities(limits) = &rule.condition {
+                needs_scan |= !rule.is_audit && !limits.allows_unscanned;
+            }
             if matches!(outcome, Outcome::Passed | Outcome::Waiting) {
                 violations.extend(Box::pin(self.worse_platforms(rule, subject, outcome)).await?);
             }
         }
+        let (is_cached, missing_platforms) = self.registry.read_local(|view| {
+            let row = read::manifest(view, repository, subject.digest)?.unwrap_or_default();
+            // A cache serves what it lacks, unless that must be scanned first.
+            if row.is_cached && !needs_scan {
+                return Ok((true, Vec::new()));
+            }
+            Ok((
+                row.is_cached,
+                image::missing_platforms(view, repository, subject.digest)?,
+            ))
+        })?;
         let result = match violations.iter().map(|breach| breach.result).max() {
             Some(Outcome::Denied) => Admission::Refused,
             Some(Outcome::Waiting) => Admission::Waiting,
+            _ if is_cached && !missing_platforms.is_empty() => Admission::Unknown,
             Some(_) => Admission::Audited,
             None => Admission::Allowed,
         };
-        Ok(Decision { result, violations })
+        Ok(Decision {
+            result,
+            violations,
+            missing_platforms,
+        })
     }
 
     /// Returns the breaches of the platforms that a rule treats worse than their index, worst first.
@@ -229,7 +260,8 @@ fn remedy(check: Check, violation: &Violation) -> &'static str {
             "Wait for the scan. If it does not start, ask an administrator to check the scanner."
         }
         (_, Violation::Unscanned(_)) => {
-            "Push an image that can be scanned, or keep this one where the rule does not apply."
+            "A failed scan is retried. If it cannot succeed, push an image that can be scanned, or keep \
+             this one where the rule does not apply."
         }
         _ => {
             "Rebuild the image with fixed packages, or ask the owner of the policy for an allow entry."

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::Violation;
-use super::limits::IMAGE_MANIFESTS_MAX;
+use super::limits::{IMAGE_MANIFESTS_MAX, PLATFORMS_NAMED_MAX};
 use super::results::Proof;
 use crate::base::image::Platform;
 use crate::content::gate_rules::Rule;
@@ -63,12 +63,8 @@ impl Image {
         Ok(Ok(image))
     }
 
-    /// Returns the digest and the platform of each stored manifest below an index.
-    pub(super) fn children(
-        &self,
-        view: &dyn View,
-        repository: &str,
-    ) -> Result<Vec<(String, String)>, Fault> {
+    /// Returns the platform of each manifest that an index names one for.
+    fn names(&self, view: &dyn View, repository: &str) -> Result<BTreeMap<String, String>, Fault> {
         let mut names = BTreeMap::new();
         for index in &self.indexes {
             let body = read::manifest_body(view, repository, index)?;
@@ -79,6 +75,16 @@ impl Image {
                 names.extend(digest.zip(platform.and_then(|platform| platform.name())));
             }
         }
+        Ok(names)
+    }
+
+    /// Returns the digest and the platform of each stored manifest below an index.
+    pub(super) fn children(
+        &self,
+        view: &dyn View,
+        repository: &str,
+    ) -> Result<Vec<(String, String)>, Fault> {
+        let mut names = self.names(view, repository)?;
         let named = |digest: &String| {
             let name = names.remove(digest);
             (digest.clone(), name.unwrap_or("unknown/unknown".to_owned()))
@@ -87,6 +93,24 @@ impl Image {
         let manifests = self.indexes.iter().chain(&self.platforms).skip(1);
         Ok(manifests.map(named).collect())
     }
+}
+
+/// Returns the platforms that an index lists, but that are not stored.
+pub(super) fn missing_platforms(
+    view: &dyn View,
+    repository: &str,
+    digest: &str,
+) -> Result<Vec<String>, Fault> {
+    let image = Image::read(view, repository, digest)?.unwrap_or_default();
+    if image.missing.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut names = image.names(view, repository)?;
+    let missing = image
+        .missing
+        .iter()
+        .filter_map(|digest| names.remove(digest));
+    Ok(missing.take(PLATFORMS_NAMED_MAX).collect())
 }
 
 /// Fails a manifest that is blocked, or that contains a blocked manifest or blob.

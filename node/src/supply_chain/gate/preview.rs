@@ -1,7 +1,8 @@
 //! Lists the images that a policy would refuse to an ordinary client. It writes nothing.
 
-use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::read;
 use roadstead_proto::rpc::policy::{self as rpc, DeniedImage, Policy};
 use roadstead_proto::{Reference, RepositoryName};
 use tokio::task::yield_now;
@@ -11,14 +12,17 @@ use super::results::Subject;
 use super::{Breach, Gate};
 use crate::base::error::RegistryError;
 use crate::base::format::word;
+use crate::base::image::Signatures;
 use crate::content::gate_rules::metrics::Counters;
 use crate::content::gate_rules::{Rules, parse};
 use crate::content::registry::Registry;
 
-/// One pass over the registry.
+/// One pass over the registry, or over one project.
 pub(crate) struct Preview {
     gate: Gate,
     rules: Rules,
+    /// How the names of the repositories begin.
+    prefix: String,
     /// The repositories that are left of the current page, in reverse order.
     repositories: Vec<String>,
     /// Where the next page of repositories starts. `None` after the last.
@@ -28,12 +32,19 @@ pub(crate) struct Preview {
 }
 
 impl Preview {
-    pub(crate) fn new(registry: Registry, policy: &Policy) -> Result<Self, RegistryError> {
+    pub(crate) fn new(
+        registry: Registry,
+        policy: &Policy,
+        project: &str,
+    ) -> Result<Self, RegistryError> {
         let rules = parse(policy)?;
+        let project = Some(project).filter(|name| !name.is_empty());
+        let prefix = project.map(|name| format!("{name}/"));
         Ok(Self {
             gate: Gate::with(registry, &Counters::default()),
-            repositories: Vec::new(),
-            next_page: (!rules.is_empty()).then_some(None),
+            repositories: Vec::from_iter(project.map(str::to_owned)),
+            prefix: prefix.clone().unwrap_or_default(),
+            next_page: (!rules.is_empty()).then_some(prefix),
             last_digest: String::new(),
             rules,
         })
@@ -64,12 +75,15 @@ impl Preview {
         while self.repositories.is_empty()
             && let Some(last) = self.next_page.take()
         {
-            let page = self
+            let mut page = self
                 .gate
                 .registry
                 .catalog(last.as_deref(), PREVIEW_PAGE)
                 .await?;
-            self.next_page = page.has_more.then(|| page.items.last().cloned());
+            let listed = page.items.len();
+            page.items.retain(|name| name.starts_with(&self.prefix));
+            let has_more = page.has_more && page.items.len() == listed;
+            self.next_page = has_more.then(|| page.items.last().cloned());
             let names = page.items.into_iter().rev();
             let is_covered = |name: &String| self.rules.iter().any(|rule| rule.covers(name));
             self.repositories = names.filter(is_covered).collect();
@@ -101,6 +115,14 @@ impl Preview {
         if is_listed && tags.is_empty() && sources.is_empty() {
             return Ok(None);
         }
+        if tags.is_empty()
+            && sources.is_empty()
+            && gate
+                .registry
+                .read_local(|view| is_cosign_list(view, name, &digest))?
+        {
+            return Ok(None);
+        }
         let violation = |breach: Breach| rpc::Violation {
             check: breach.check.to_owned(),
             result: word(breach.result),
@@ -120,4 +142,13 @@ impl Preview {
             violations,
         }))
     }
+}
+
+/// Signing again leaves the former list of signatures without a tag. Nobody pulls it.
+fn is_cosign_list(view: &dyn View, repository: &str, digest: &str) -> Result<bool, Fault> {
+    if read::manifest(view, repository, digest)?.is_none_or(|row| !row.subject.is_empty()) {
+        return Ok(false);
+    }
+    let body = read::manifest_body(view, repository, digest)?;
+    Ok(Signatures::of(&body).are_from_cosign())
 }

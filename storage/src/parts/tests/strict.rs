@@ -1,7 +1,7 @@
 //! An in-memory store that is as strict about multipart uploads as S3.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use super::*;
 use crate::mutex::lock;
