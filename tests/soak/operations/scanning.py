@@ -275,7 +275,7 @@ def expect_platform(world: World, site: Site, index: Image, stopped: Image, resu
     require(pull["result"] == result, f"{name} must be {result}: {pull}")
     # `audit_everything` leaves other rules, which stop no pull.
     enforced = [it for it in pull["violations"] if it["result"] != "audited"]
-    require([it["platform"] for it in enforced] == (named or [None]), f"{name} must name {named}: {pull}")
+    require([it.get("platform") for it in enforced] == (named or [None]), f"{name} must name {named}: {pull}")
     require(platform in enforced[0]["reason"], f"{name} must have {platform} in its reason: {pull}")
 
     inspected = site.json("image", "inspect", f"{REPOSITORY}:{INDEX_TAG}")["summary"]["pull"]
