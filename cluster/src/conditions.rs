@@ -39,9 +39,9 @@ pub struct Facts {
     /// node is the leader. `None` disables automatic replacement.
     pub autoreplace: Option<Duration>,
     /// The conditions that the node has raised, by their source.
-    pub raised: BTreeMap<&'static str, Vec<Condition>>,
+    pub raised: BTreeMap<String, Vec<Condition>>,
     /// When the conditions of a source end, unless it raises them again.
-    pub raised_until: BTreeMap<&'static str, Instant>,
+    pub raised_until: BTreeMap<String, Instant>,
     /// The conditions of the whole cluster, as the node last evaluated them.
     pub current: Vec<Condition>,
     /// The background jobs that are running or failing, by name.

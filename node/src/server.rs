@@ -404,7 +404,7 @@ async fn open(
     closing: &Closing,
 ) -> Result<(Stores, Metadata), bootstrap::BootstrapError> {
     let is_member = group.is_some() && Metadata::has_joined(&datadir);
-    let (mut stores, outage) = Stores::open(config, &datadir, is_member, metrics).await?;
+    let (mut stores, outage) = Stores::open(board, config, &datadir, is_member, metrics).await?;
     let failure = stores.failure.take();
     let main = stores.main.as_ref();
     let proposal_timeout = group.as_ref().map(|(group, _)| group.proposal_timeout);

@@ -304,7 +304,6 @@ impl Service for Azure {
             .put_block(path, id)
             .header("x-ms-copy-source", url)
             .header("x-ms-source-range", http_range(&range))
-            .header("content-length", "0")
             .assembling(range.end - range.start);
         // Account firewalls and emulators reject server-side copies.
         let response = self.client.send(request).await?;

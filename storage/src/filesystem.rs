@@ -37,6 +37,7 @@ mod deletion;
 mod direct;
 mod directories;
 mod layout;
+mod mount;
 mod opening;
 mod probe;
 mod reader;
@@ -117,7 +118,9 @@ impl Filesystem {
             lease: lock.lease(),
         };
         let target = blocking::run("open a writer", move || {
+            opening.directories.mount.check()?;
             let opened = open(&opening)?;
+            opening.directories.mount.check()?;
             Ok(Target::new(opening, opened))
         })
         .await?;
@@ -262,7 +265,12 @@ impl BlobStore for Filesystem {
     async fn put(&self, key: &ObjectKey, bytes: Bytes) -> Result<()> {
         let path = self.layout.paths(key)?.object;
         let directories = Arc::clone(&self.directories);
-        blocking::run("write object", move || directories.replace(&path, &bytes)).await
+        blocking::run("write object", move || {
+            directories.mount.check()?;
+            directories.replace(&path, &bytes)?;
+            directories.mount.check()
+        })
+        .await
     }
 
     fn list_directories(&self, parent: &ObjectKey) -> BoxStream<'_, Result<String>> {
@@ -274,10 +282,18 @@ impl BlobStore for Filesystem {
     }
 
     async fn read_marker(&self) -> Result<Option<Marker>> {
-        match self.read(&ObjectKey::marker(), None).await {
-            Ok(reader) => Ok(Some(Marker::decode(
-                &reader.collect(MARKER_BYTES_MAX).await?,
-            )?)),
+        let path = self.layout.paths(&ObjectKey::marker())?.object;
+        let root = Arc::clone(self.layout.root());
+        let directories = Arc::clone(&self.directories);
+        let opened = blocking::run("open the marker", move || {
+            let object = reader::open(path, root)?;
+            directories.mount.check().map(|()| object)
+        });
+        match opened.await {
+            Ok(object) => {
+                let text = object.read(None)?.collect(MARKER_BYTES_MAX).await?;
+                Ok(Some(Marker::decode(&text)?))
+            }
             Err(Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(error),
         }
@@ -287,7 +303,8 @@ impl BlobStore for Filesystem {
         let path = self.layout.paths(&ObjectKey::marker())?.object;
         let (directories, text) = (Arc::clone(&self.directories), marker.encode());
         blocking::run("write the marker", move || {
-            directories.replace(&path, text.as_bytes())
+            directories.replace(&path, text.as_bytes())?;
+            directories.mount.check()
         })
         .await
     }

@@ -63,6 +63,12 @@ pub trait Observer: fmt::Debug + Send + Sync + 'static {
     /// A stream (`read_body`, `list`) is reported once as a whole. Its duration is the time spent
     /// waiting for the store, excluding the time spent in the consumer.
     fn observe(&self, driver: &'static str, action: Action, duration: Duration, outcome: Outcome);
+
+    /// Receives the error, if any, of a completed call that is not a stream or a batch. For a writer,
+    /// `offset` is the size of the object before the call.
+    fn observe_result(&self, action: Action, offset: u64, error: Option<&Error>) {
+        let _ = (action, offset, error);
+    }
 }
 
 /// A store whose actions are measured.
@@ -101,6 +107,7 @@ struct Timer {
     running_since: Option<Instant>,
     elapsed: Duration,
     reported: bool,
+    offset: u64,
 }
 
 impl Timer {
@@ -119,6 +126,7 @@ impl Timer {
             running_since,
             elapsed,
             reported,
+            offset: 0,
         }
     }
 
@@ -142,6 +150,9 @@ impl Timer {
 
     fn stop<T>(mut self, result: Result<T>) -> Result<T> {
         self.report(Outcome::of(&result));
+        let error = result.as_ref().err();
+        self.observer
+            .observe_result(self.action, self.offset, error);
         result
     }
 
@@ -284,7 +295,9 @@ struct MeasuredWriter {
 
 impl MeasuredWriter {
     fn start(&self, action: Action) -> Timer {
-        Timer::start(self.driver, action, Arc::clone(&self.observer))
+        let mut timer = Timer::start(self.driver, action, Arc::clone(&self.observer));
+        timer.offset = self.inner.offset();
+        timer
     }
 }
 

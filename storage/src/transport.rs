@@ -5,6 +5,7 @@
 
 use std::env;
 
+use reqwest::header::CONTENT_LENGTH;
 use reqwest::{Client, Method, Request, Response};
 use roadstead_tls::ServerVerifier;
 use rustls::pki_types::CertificateDer;
@@ -52,7 +53,14 @@ impl Transport {
     }
 
     /// Sends a request once. Errors omit the URL, whose query may hold a signature.
-    pub(crate) async fn execute(&self, request: Request) -> reqwest::Result<Response> {
+    pub(crate) async fn execute(&self, mut request: Request) -> reqwest::Result<Response> {
+        // hyper states no length for an empty body, and Ceph RGW and others then answer 411.
+        let is_empty = request
+            .body()
+            .is_none_or(|body| body.as_bytes() == Some(&[]));
+        if is_empty && [Method::PUT, Method::POST, Method::PATCH].contains(request.method()) {
+            request.headers_mut().insert(CONTENT_LENGTH, 0.into());
+        }
         let proxied = self.proxied.as_ref().filter(|_| !is_local(request.url()));
         let response = proxied.unwrap_or(&self.direct).execute(request).await;
         response.map_err(reqwest::Error::without_url)

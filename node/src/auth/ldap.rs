@@ -1,6 +1,10 @@
 //! `auth.ldap`: users and groups of a directory, with cached results and back-off.
 
+mod aliases;
 mod primary_group;
+mod refusal;
+mod replicas;
+mod search;
 mod server;
 
 use std::net::IpAddr;
@@ -23,6 +27,8 @@ pub(super) struct Directory {
     ttl: Duration,
     /// Users who exist, or existed and are now `None`. Made-up names are not stored.
     users: Cache<String, (Instant, Option<Arc<User>>)>,
+    /// The user names that names with a domain stand for.
+    aliases: Cache<String, (Instant, String)>,
     accepted: Cache<Fingerprint, Instant>,
     /// Keeps a client that retries an outdated password from locking the directory account.
     rejected: Cache<Fingerprint, Instant>,
@@ -37,6 +43,7 @@ impl Directory {
             server: Server::load(board, config).map_err(|error| format!("auth.ldap: {error}"))?,
             ttl: config.cache_ttl,
             users: Cache::default(),
+            aliases: Cache::default(),
             accepted: Cache::default(),
             rejected: Cache::default(),
             by_user: Lockout::new(FAILURES_PER_USER),
@@ -48,6 +55,48 @@ impl Directory {
     /// The user as last seen, however long ago. Not for access decisions.
     pub(super) fn last_seen(&self, name: &str) -> Option<Arc<User>> {
         self.users.lock().get(&name.to_lowercase())?.1.clone()
+    }
+
+    /// The same for a name as it was typed.
+    pub(super) fn recognize(&self, typed: &str) -> Option<Arc<User>> {
+        let alias = self.aliases.lock().get(&typed.to_lowercase()).cloned();
+        self.last_seen(alias.as_ref().map_or(typed, |(_, name)| name))
+    }
+
+    /// Returns the user name that a typed name means, so that all its forms share one identity and one
+    /// limit on guesses. An unknown name stays as it is.
+    pub(super) async fn user_name(
+        &self,
+        typed: &str,
+        password: &[u8],
+        client: ClientAddress,
+    ) -> Result<String, AuthError> {
+        let typed = typed.to_lowercase();
+        let guess = fingerprint(&typed, password);
+        if !aliases::may_be_alias(&typed)
+            || password.is_empty()
+            || self.cached_login(&typed, &guess).is_some()
+        {
+            return Ok(typed);
+        }
+        let started = Instant::now();
+        let known = self.aliases.lock().get(&typed).cloned();
+        match known {
+            Some((at, name)) if at.elapsed() < self.ttl => return Ok(name),
+            Some(_) => {}
+            None => {
+                self.by_address.check(&client.network(), guess, started)?;
+                self.by_unknown_user
+                    .check(&(client.network(), typed.clone()), guess, started)?;
+            }
+        }
+        let _slot = self.server.slot().await?;
+        let Some(name) = self.server.resolve(&typed).await? else {
+            self.aliases.lock().pop(&typed);
+            return Ok(typed);
+        };
+        self.aliases.lock().put(typed, (started, name.clone()));
+        Ok(name)
     }
 
     /// A user who has authenticated earlier, if the entry still exists and matches the filter.

@@ -116,3 +116,6 @@ pub(super) const MEMBER_SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time between attempts to reach those members.
 pub(super) const MEMBER_SURVEY_RETRY: Duration = Duration::from_millis(200);
+
+/// Time after which a lookup also tries the next LDAP server.
+pub(super) const LDAP_HEAD_START: Duration = Duration::from_millis(500);

@@ -11,10 +11,6 @@ pub(super) const ATTRIBUTES: [&str; 2] = ["pwdLastSet", "pwdChangedTime"];
 /// Digits of a generalized time, up to the seconds.
 const TIME_DIGITS: usize = 14;
 
-pub(super) fn is_attribute(name: &str) -> bool {
-    ATTRIBUTES.iter().any(|it| it.eq_ignore_ascii_case(name))
-}
-
 /// A number that grows with each change, or 0 if the directory records none.
 pub(super) fn version(entry: &SearchEntry) -> u64 {
     let [last_set, changed_time] = ATTRIBUTES.map(|wanted| {

@@ -80,25 +80,39 @@ impl Users {
             || self.replicated.get().is_some_and(|it| !it.is_empty())
     }
 
-    /// Checks a person's own password.
+    /// Checks a person's own password. A local name is checked only locally, so it works while the
+    /// directory is down and its password is never sent to the directory.
     pub(crate) async fn by_password(
         &self,
         name: &str,
         password: &[u8],
         client: ClientAddress,
     ) -> Result<Arc<User>, AuthError> {
-        // Directories ignore case and extra spaces.
-        let account = match self.local(name) {
-            Some(_) => name.to_owned(),
-            None => Vec::from_iter(name.to_lowercase().split_whitespace()).join(" "),
-        };
-        let guessing = match self.recognize(&account) {
-            Some(_) => &self.guessing,
-            None => &self.guessing_unknown,
-        };
-        let verify = self.verify(name, password, client);
-        self.paced(guessing, (client.network(), account), password, verify)
-            .await
+        let known = self.sources().find(|source| source.user(name).is_some());
+        if let (None, Some(directory)) = (known, &self.directory) {
+            return Box::pin(self.in_directory(directory, name, password, client)).await;
+        }
+        let source = known.or_else(|| self.sources().next());
+        let source = source.ok_or(AuthError::InvalidCredentials)?;
+        let origin = (client.network(), name.to_owned());
+        let verify = source.verify(name, password, client);
+        self.paced(known.is_some(), origin, password, verify).await
+    }
+
+    async fn in_directory(
+        &self,
+        directory: &Directory,
+        typed: &str,
+        password: &[u8],
+        client: ClientAddress,
+    ) -> Result<Arc<User>, AuthError> {
+        let name = directory.user_name(typed, password, client).await?;
+        // Directories ignore extra spaces.
+        let account = Vec::from_iter(name.split_whitespace()).join(" ");
+        let is_known = directory.last_seen(&account).is_some();
+        let origin = (client.network(), Namespace::Ldap.qualify(&account));
+        let verify = directory.verify(&name, password, client);
+        self.paced(is_known, origin, password, verify).await
     }
 
     /// Checks the imported secret of a robot like a password.
@@ -113,15 +127,13 @@ impl Users {
         let verify = self
             .imported
             .verify_with(username, Some(hash), secret, client);
-        self.paced(&self.guessing, origin, secret, verify)
-            .await
-            .map(drop)
+        self.paced(true, origin, secret, verify).await.map(drop)
     }
 
     /// Runs `verify` when it is the turn of this guess.
     async fn paced(
         &self,
-        guessing: &Guessing,
+        is_known: bool,
         origin: Origin,
         password: &[u8],
         verify: impl Future<Output = Result<Arc<User>, AuthError>>,
@@ -129,6 +141,11 @@ impl Users {
         if self.familiar.lock().get(&origin).is_some() {
             return verify.await;
         }
+        let guessing = if is_known {
+            &self.guessing
+        } else {
+            &self.guessing_unknown
+        };
         let guess = fingerprint(&origin.1, password);
         let wait = guessing.admit(&origin, guess, Instant::now())?;
         if !wait.is_zero() {
@@ -138,24 +155,6 @@ impl Users {
         guessing.accept(&origin.1, guess);
         self.familiar.lock().put(origin, ());
         Ok(user)
-    }
-
-    /// A local name is checked only locally, so it works while the directory is down
-    /// and its password is never sent to the directory.
-    async fn verify(
-        &self,
-        name: &str,
-        password: &[u8],
-        client: ClientAddress,
-    ) -> Result<Arc<User>, AuthError> {
-        let known = self.sources().find(|it| it.user(name).is_some());
-        match (known, &self.directory, self.sources().next()) {
-            (None, Some(directory), _) => Box::pin(directory.verify(name, password, client)).await,
-            (Some(source), ..) | (None, None, Some(source)) => {
-                source.verify(name, password, client).await
-            }
-            (None, None, None) => Err(AuthError::InvalidCredentials),
-        }
     }
 
     /// The current state of an htpasswd or LDAP user who has authenticated earlier.
@@ -202,7 +201,7 @@ impl Users {
     /// The user that a typed name is known to mean, without contacting a server.
     pub(super) fn recognize(&self, name: &str) -> Option<Arc<User>> {
         self.local(name)
-            .or_else(|| self.directory.as_ref()?.last_seen(name))
+            .or_else(|| self.directory.as_ref()?.recognize(name))
     }
 
     pub(super) fn local(&self, name: &str) -> Option<Arc<User>> {

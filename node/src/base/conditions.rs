@@ -1,13 +1,15 @@
 //! Conditions: the one list of what is wrong, behind `doctor`, `cluster status`, readiness, the web
 //! UI and the alerts.
 //!
-//! Code that detects a problem on its own node calls [`raise`], or reports to a [`Job`]. What shows
+//! Code that detects a problem on its own node calls [`raise`], or reports to a [`Job`] or a
+//! [`Dependency`]. What shows
 //! only in the members' status is derived by [`evaluate`]. Everything is kept in memory and travels
 //! with that status, so it needs neither a quorum nor disk space. A new condition starts in
 //! [`catalog`].
 
 pub(crate) mod catalog;
 pub(crate) mod content;
+mod dependency;
 mod jobs;
 pub(crate) mod limits;
 pub(crate) mod members;
@@ -29,6 +31,7 @@ use roadstead_proto::rpc::peer::Condition;
 use tokio::time::Instant;
 
 use self::catalog::{Kind, NOT_CHECKED, Severity};
+pub(crate) use self::dependency::Dependency;
 pub(crate) use self::jobs::{Job, raise_stuck_jobs};
 use self::limits::{CAUSE_BYTES_MAX, LISTED_MAX};
 
@@ -120,9 +123,9 @@ pub(crate) fn severity(condition: &Condition) -> &'static str {
 }
 
 /// Replaces the conditions that `source` has raised. An empty list clears them.
-pub(crate) fn raise(board: &Board, source: &'static str, found: Found) {
+pub(crate) fn raise(board: &Board, source: &str, found: Found) {
     let mut facts = board.facts();
-    let own = facts.raised.entry(source).or_default();
+    let own = facts.raised.entry(source.to_owned()).or_default();
     let mut list = found.finish(own);
     let omitted = list.len().saturating_sub(LISTED_MAX);
     if omitted > 0 {
@@ -134,18 +137,18 @@ pub(crate) fn raise(board: &Board, source: &'static str, found: Found) {
 }
 
 /// Like [`raise`], for conditions that end after `time` unless they are raised again.
-pub(crate) fn raise_for(board: &Board, source: &'static str, found: Found, time: Duration) {
+pub(crate) fn raise_for(board: &Board, source: &str, found: Found, time: Duration) {
     let until = Instant::now() + time;
-    board.facts().raised_until.insert(source, until);
+    board.facts().raised_until.insert(source.to_owned(), until);
     raise(board, source, found);
 }
 
 /// Clears the conditions whose time has ended.
 pub(crate) fn expire(board: &Board) {
     let facts = &mut *board.facts();
-    let has_ended = |_: &&str, until: &mut Instant| *until <= Instant::now();
+    let has_ended = |_: &String, until: &mut Instant| *until <= Instant::now();
     for (source, _) in facts.raised_until.extract_if(.., has_ended) {
-        facts.raised.remove(source);
+        facts.raised.remove(&source);
     }
 }
 

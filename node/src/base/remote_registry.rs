@@ -31,6 +31,7 @@ use self::auth::Authorizer;
 pub(crate) use self::diagnosis::Subject;
 use self::limits::{INTERRUPTED_UPLOADS_MAX, RESOLVED_TAGS_MAX};
 pub(crate) use self::manifests::{Blob, Document, Head, declared_sizes};
+use crate::base::conditions::Dependency;
 use crate::base::error::with_causes;
 use crate::base::net::outbound;
 use crate::config::{Login, Remote};
@@ -127,6 +128,7 @@ pub(crate) struct Client {
     memory: Arc<Memory>,
     /// Whether requests have [`sites::STORED`].
     reads_stored: bool,
+    dependency: Option<Arc<Dependency>>,
 }
 
 /// What earlier responses revealed about a registry.
@@ -178,6 +180,7 @@ impl Client {
             http,
             base: remote.url.clone(),
             reads_stored: false,
+            dependency: None,
             memory: Arc::new(Memory {
                 manifests_resume: Mutex::new(Instant::now()),
                 others_resume: Mutex::new(Instant::now()),

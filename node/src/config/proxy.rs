@@ -100,6 +100,13 @@ pub(crate) struct Upstream {
     pub(crate) tag_ttl: Duration,
 }
 
+impl Upstream {
+    /// The name by which commands and conditions refer to it.
+    pub(crate) fn name(&self) -> &str {
+        self.prefix.strip_suffix('/').unwrap_or("proxy")
+    }
+}
+
 impl Proxy {
     /// Returns whether a repository is never cached, whichever upstream covers its name.
     pub(crate) fn is_local(&self, repository: &str) -> bool {

@@ -40,6 +40,7 @@ use self::referrers::EmptyLists;
 use self::spool::Spools;
 use self::tags::{PendingTags, TagList};
 use crate::base::agent::CACHE_AGENT;
+use crate::base::conditions::Dependency;
 use crate::base::error::{RegistryError, with_causes};
 use crate::base::live_settings::{Live, Source, Version};
 use crate::base::remote_registry::{self, Client};
@@ -134,17 +135,23 @@ struct Link {
 impl Link {
     fn new(
         upstream: Upstream,
-        client: Arc<Client>,
+        client: &Client,
         registry: &Registry,
         (runtime, context): &(Handle, RequestContext),
     ) -> Self {
         if let Some(resolution) = eviction::resolution(&upstream) {
             registry.pulls().limit_resolution(resolution);
         }
+        let name = upstream.name();
+        let requests = Dependency::new(
+            registry.metadata().board(),
+            format!("requests to the upstream `{name}` fail; cached images are still served"),
+            format!("run `roadstead upstream test {name}`"),
+        );
         Self {
             upstream,
             version: None,
-            client,
+            client: Arc::new(client.reporting_to(requests)),
             blobs: Flights::new(BLOB_FETCHES_MAX, runtime, context),
             manifests: Flights::new(MANIFEST_FETCHES_MAX, runtime, context),
             tag_lists: Flights::new(TAG_LISTS_MAX, runtime, context),
@@ -210,21 +217,16 @@ impl Cache {
             .iter()
             .zip(clients)
             .map(|(upstream, client)| {
-                Arc::new(Link::new(
-                    upstream.clone(),
-                    Arc::clone(client),
-                    &registry,
-                    &tasks,
-                ))
+                Arc::new(Link::new(upstream.clone(), client, &registry, &tasks))
             });
         let (files, defaults) = (files.collect(), config.clone());
         let links = Live::new(source, Kind::Upstream, files, move |opened| {
             let mut upstream = settings::upstream(opened.name, &opened.json, &defaults, &[])?;
             opened.lock(&mut upstream.remote);
-            let client = Arc::new(Client::new(&upstream.remote, CACHE_AGENT)?);
+            let client = Client::new(&upstream.remote, CACHE_AGENT)?;
             Ok(Some(Link {
                 version: Some(opened.version),
-                ..Link::new(upstream, client, &registry, &tasks)
+                ..Link::new(upstream, &client, &registry, &tasks)
             }))
         });
         // Upstreams have no tasks, but their conditions must follow changes on an idle node too.

@@ -36,15 +36,11 @@ pub(crate) struct Remotes {
     pub(crate) rules: Vec<ReplicationRule>,
 }
 
-fn name_of(upstream: &Upstream) -> &str {
-    upstream.prefix.strip_suffix('/').unwrap_or("proxy")
-}
-
 impl Remotes {
     /// Keeps those with a name, which an upstream and a rule may share. Fails if there is none.
     pub(crate) fn named(mut self, name: &str) -> Result<Self, String> {
         let rules = self.rules.iter().map(|rule| rule.name.as_str());
-        let known = Vec::from_iter(self.upstreams.iter().map(name_of).chain(rules));
+        let known = Vec::from_iter(self.upstreams.iter().map(Upstream::name).chain(rules));
         if known.is_empty() {
             return Err("no upstream or rule is configured".to_owned());
         } else if !known.contains(&name) {
@@ -53,7 +49,7 @@ impl Remotes {
                 "no upstream or rule is named `{name}`; use one of: {known}"
             ));
         }
-        self.upstreams.retain(|upstream| name_of(upstream) == name);
+        self.upstreams.retain(|upstream| upstream.name() == name);
         self.rules.retain(|rule| rule.name == name);
         Ok(self)
     }

@@ -137,6 +137,9 @@ impl Monitor {
             .alarm()
             .or_else(|| Some(self.store.failure()?.to_string()));
         let store_error = store_error.or_else(|| self.pair.as_ref()?.upload_error());
+        if store_error.is_some() || space_error.is_some() {
+            self.writes.forget_failures();
+        }
         let allows_anonymous_writes = shared.guard.allows_anonymous_writes();
         let not_ready = shared.check_in_service().err().map(|it| it.to_string());
         let board = self.guard.metadata().board();

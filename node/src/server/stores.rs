@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use roadstead_cluster::Metadata;
+use roadstead_cluster::conditions::Board;
 use roadstead_storage::{BlobStore, Measured};
 
 use super::bootstrap::BootstrapError;
@@ -31,6 +32,7 @@ pub(super) struct Stores {
 impl Stores {
     /// Opens the stores. For a member, an unreachable main store is an [`Outage`].
     pub(super) async fn open(
+        board: &Board,
         config: &NodeConfig,
         datadir: &Path,
         is_member: bool,
@@ -60,7 +62,7 @@ impl Stores {
         for middleware in config.storage.middleware.clone() {
             main = middleware.wrap(main)?;
         }
-        let writes = Arc::new(Writes::new(metrics));
+        let writes = Arc::new(Writes::new(board, metrics));
         let measured = |store: Arc<dyn BlobStore>| -> Arc<dyn BlobStore> {
             let observer = Arc::<Writes>::clone(&writes);
             Arc::new(Measured::new(traces::instrument(store), observer))

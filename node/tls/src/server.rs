@@ -102,10 +102,25 @@ impl ServerVerifier {
             )
         } else if parse(leaf).is_ok_and(|leaf| leaf.is_ca()) {
             CertificateError::UnknownIssuer.into()
+        } else if is_about_name(&error)
+            && parse(leaf).is_ok_and(|leaf| matches!(leaf.subject_alternative_name(), Ok(None)))
+        {
+            refusal(
+                "the server's certificate has no subjectAltName; reissue it with one, or set `ca` to that \
+                 certificate itself instead of its issuer, and connect to its common name",
+            )
         } else {
             error
         }
     }
+}
+
+fn is_about_name(error: &Error) -> bool {
+    use CertificateError::{NotValidForName, NotValidForNameContext};
+    matches!(
+        error,
+        Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })
+    )
 }
 
 fn fingerprint(certificate: &CertificateDer<'_>) -> [u8; 32] {

@@ -9,6 +9,7 @@ use std::sync::Mutex;
 use roadstead_crash::{Point, point};
 use uuid::Uuid;
 
+use super::mount::Mount;
 use crate::error::{Error, Result};
 use crate::limits::KNOWN_DIRECTORIES_MAX;
 use crate::mutex::lock;
@@ -17,6 +18,7 @@ use crate::mutex::lock;
 #[derive(Debug)]
 pub(super) struct Directories {
     root: PathBuf,
+    pub(super) mount: Mount,
     durable: Mutex<HashSet<PathBuf>>,
 }
 
@@ -24,6 +26,7 @@ impl Directories {
     pub(super) fn new(root: &Path) -> Self {
         Self {
             root: root.to_path_buf(),
+            mount: Mount::new(root),
             durable: Mutex::default(),
         }
     }

@@ -16,6 +16,7 @@ use rustix::fs::OFlags;
 use rustix::io::Errno;
 use tokio::task::JoinHandle;
 
+use super::mount::look_up;
 use super::{blocking, probe};
 use crate::error::{Error, Result};
 use crate::limits::READ_CHUNK_BYTES;
@@ -34,7 +35,8 @@ pub(super) struct Object {
 
 /// Opens an object. Runs on the blocking pool.
 pub(super) fn open(path: PathBuf, root: Arc<Path>) -> Result<Object> {
-    let file = File::open(&path).map_err(|error| read_error("open", &path, &root, error))?;
+    let file = look_up(&root, &path, File::open)
+        .map_err(|error| read_error("open", &path, &root, error))?;
     // Access times are never used, and the kernel would update them for each page that is sent.
     // Errors are ignored, because the file may belong to another user.
     let _ = rustix::fs::fcntl_setfl(&file, OFlags::NOATIME);
@@ -56,7 +58,8 @@ pub(super) fn open(path: PathBuf, root: Arc<Path>) -> Result<Object> {
 
 /// Returns the size of an object. Runs on the blocking pool.
 pub(super) fn size(path: &Path, root: &Path) -> Result<u64> {
-    let found = fs::metadata(path).map_err(|error| read_error("stat", path, root, error))?;
+    let found =
+        look_up(root, path, fs::metadata).map_err(|error| read_error("stat", path, root, error))?;
     size_of(path, &found)
 }
 

@@ -100,7 +100,8 @@ impl Opener {
         }
         let payload = Payload::of(checkpoint, self.context.store.tag())?;
         let lock = self.take(to).await?;
-        let taking = TakingOver {
+        let mut taking = TakingOver {
+            has_begun: false,
             store: Arc::clone(&self.context.store),
             budget: Arc::clone(&self.context.budget),
             from: from.to_string(),
@@ -110,6 +111,10 @@ impl Opener {
         let lease = lock.lease();
         let moved = self.context.runtime.spawn(async move {
             let moved = taking.run().await;
+            if moved.is_err() && taking.has_begun {
+                // Each attempt uses a new key. If this fails too, garbage collection aborts the upload.
+                let _ = taking.store.abort_others(&taking.to, None).await;
+            }
             drop(lease);
             moved
         });
@@ -182,10 +187,12 @@ struct TakingOver {
     from: String,
     to: String,
     payload: Payload,
+    /// Whether a multipart upload exists under the new key.
+    has_begun: bool,
 }
 
 impl TakingOver {
-    async fn run(self) -> Result<Moved> {
+    async fn run(&mut self) -> Result<Moved> {
         match self.store.size(&self.to).await {
             Ok(_) => return Err(Error::already_exists(&self.to)),
             Err(Error::NotFound { .. }) => {}
@@ -241,7 +248,7 @@ impl TakingOver {
 
     /// Completes the source upload, which fences the previous writer, then copies its first `bytes`
     /// bytes into a new multipart upload.
-    async fn copy(&self, bytes: u64) -> Result<(String, Vec<Part>, u64)> {
+    async fn copy(&mut self, bytes: u64) -> Result<(String, Vec<Part>, u64)> {
         let Payload { upload, parts, .. } = &self.payload;
         match self.store.fence(&self.from, upload, parts, bytes).await {
             Ok(()) => {}
@@ -256,6 +263,7 @@ impl TakingOver {
             Err(error) => return Err(error),
         }
         let upload = self.store.begin(&self.to).await?;
+        self.has_begun = true;
         let parts = match self.copy_in_store(&upload, bytes).await? {
             Some(parts) => parts,
             None => self.copy_through_node(&upload, bytes).await?,

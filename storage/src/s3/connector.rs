@@ -65,7 +65,11 @@ impl Connector {
         let request = request
             .try_into_http1x()
             .map_err(|error| ConnectorError::user(error.into()))?;
-        let request = reqwest::Request::try_from(request.map(reqwest::Body::wrap))
+        let request = request.map(|body| match body.content_length() {
+            Some(0) => reqwest::Body::from(""),
+            _ => reqwest::Body::wrap(body),
+        });
+        let request = reqwest::Request::try_from(request)
             .map_err(|error| ConnectorError::user(error.into()))?;
         let response = self.transport.execute(request).await;
         let response = response.map_err(|error| ConnectorError::io(error.into()))?;

@@ -52,7 +52,7 @@ impl Signer {
         if !installed.contains(&key) {
             let request = Request::new(Method::POST, url).header(CONTAINER_KEYS[0], key);
             // If this is forbidden, the startup check reports that signed URLs do not work.
-            client.send(request.header("content-length", "0")).await?;
+            client.send(request).await?;
         }
         // Servers that predate SHA-256 announce temporary URLs without a list of digests.
         let digests = info["tempurl"]["allowed_digests"].as_array();

@@ -7,10 +7,6 @@ use ldap3::SearchEntry;
 pub(super) const SID: &str = "objectSid";
 pub(super) const RID: &str = "primaryGroupID";
 
-pub(super) fn is_attribute(name: &str) -> bool {
-    name.eq_ignore_ascii_case(SID) || name.eq_ignore_ascii_case(RID)
-}
-
 /// A filter for the user's primary group, if the directory has such groups.
 pub(super) fn filter(user: &SearchEntry) -> Option<String> {
     let rid: u32 = str::from_utf8(value(user, RID)?).ok()?.parse().ok()?;

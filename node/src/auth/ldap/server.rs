@@ -4,29 +4,26 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ldap3::{
-    Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchEntry, SearchOptions,
+    Ldap, SearchEntry,
 };
 use roadstead_cluster::conditions::Board;
-use roadstead_cluster::reload::Reloading;
-use roadstead_tls::{ServerVerifier, read_certificates};
-use rustls::ClientConfig;
+use roadstead_cluster::unix_ms;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-use super::primary_group;
-use crate::auth::limits::{LDAP_CONNECTIONS_MAX, LDAP_ENTRIES_MAX, SOURCE_TIMEOUT};
-use crate::auth::{User, password_changes, secret};
+use super::replicas::{Refused, Replicas};
+use super::search::{account_attributes, search, values};
+use super::{aliases, primary_group, refusal};
+use crate::auth::limits::{LDAP_CONNECTIONS_MAX, SOURCE_TIMEOUT};
+use crate::auth::{User, password_changes};
+use crate::base::conditions::Dependency;
 use crate::base::error::{RegistryError, Source};
 use crate::config::sign_in::{self, Namespace};
 
-/// Result codes for a wrong password, or a locked or disabled account: constraintViolation,
-/// inappropriateAuthentication, invalidCredentials, insufficientAccessRights, unwillingToPerform.
-const BIND_REFUSED: [u32; 5] = [19, 48, 49, 50, 53];
-
 pub(super) struct Server {
     config: sign_in::Ldap,
-    tls: Arc<ClientConfig>,
-    bind: Option<(String, Reloading<String>)>,
+    replicas: Replicas,
+    lookups: Dependency,
     slots: Semaphore,
 }
 
@@ -37,25 +34,15 @@ pub(super) struct Found {
 
 impl Server {
     pub(super) fn load(board: &Board, config: &sign_in::Ldap) -> Result<Self, Source> {
-        let verifier = match &config.ca {
-            Some(path) => ServerVerifier::only(
-                &read_certificates(path).map_err(|error| format!("{}: {error}", path.display()))?,
-            ),
-            None => ServerVerifier::with_system(&[]),
-        };
-        let tls = verifier?.config(&[])?;
-        let bind = match &config.bind {
-            Some((dn, password)) => Some((
-                dn.clone(),
-                secret::load(board, "auth.ldap.bindpassword", password)?,
-            )),
-            None => None,
-        };
         Ok(Self {
             config: config.clone(),
-            tls: Arc::new(tls),
-            bind,
+            replicas: Replicas::load(board, config)?,
             slots: Semaphore::new(LDAP_CONNECTIONS_MAX),
+            lookups: Dependency::new(
+                board,
+                "LDAP lookups fail, so the directory's users cannot log in",
+                "check the server, the service account and `auth.ldap`; local users and robots still work",
+            ),
         })
     }
 
@@ -73,36 +60,44 @@ impl Server {
         name: &str,
         password: Option<&str>,
     ) -> Result<Option<Found>, RegistryError> {
-        let work = async {
-            let mut connection = self.connect().await?;
-            let found = self.find(&mut connection, name, password).await;
+        let found = self
+            .run(|mut connection| async move { self.find(&mut connection, name, password).await });
+        Box::pin(found).await
+    }
+
+    /// Returns the user name that a name with a domain stands for.
+    pub(super) async fn resolve(&self, name: &str) -> Result<Option<String>, RegistryError> {
+        let found = self.run(|mut connection| async move {
+            Ok(aliases::resolve(&mut connection, &self.config, name).await?)
+        });
+        Box::pin(found).await
+    }
+
+    async fn run<T, F>(&self, work: impl FnOnce(Ldap) -> F) -> Result<Option<T>, RegistryError>
+    where
+        F: Future<Output = Result<Option<T>, Source>>,
+    {
+        let mut used = None;
+        let lookup = async {
+            let (replica, mut connection) = self.replicas.connect().await?;
+            used = Some(replica);
+            let found = work(connection.clone()).await;
             // The result stands even if the server has already closed the connection.
             let _ = connection.unbind().await;
             found
         };
-        let result = timeout(SOURCE_TIMEOUT, Box::pin(work)).await;
-        result
-            .unwrap_or_else(|_| Err("the request timed out".into()))
-            .map_err(unavailable)
-    }
-
-    async fn connect(&self) -> Result<Ldap, Source> {
-        let url = &self.config.url;
-        let settings = LdapConnSettings::new()
-            .set_config(Arc::clone(&self.tls))
-            .set_starttls(self.config.starttls);
-        let connected = LdapConnAsync::with_settings(settings, url).await;
-        let (driver, mut connection) =
-            connected.map_err(|error| format!("cannot connect to {url}: {error}"))?;
-        // Ends when the connection is dropped.
-        tokio::spawn(driver.drive());
-        if let Some((dn, password)) = &self.bind {
-            let bound = connection.simple_bind(dn, &password.get()).await;
-            bound
-                .and_then(LdapResult::success)
-                .map_err(|error| format!("cannot bind as {dn}: {error}"))?;
+        let result = timeout(SOURCE_TIMEOUT, lookup).await;
+        let result = result.unwrap_or_else(|_| Err("the request timed out".into()));
+        if let Some(replica) = used {
+            self.replicas.record(replica, result.is_ok());
         }
-        Ok(connection)
+        // Finding nobody shows that the service account works, but not that groups can be read.
+        match &result {
+            Ok(found) => self.lookups.succeeded(found.is_some().into()),
+            Err(error) if error.is::<Refused>() => self.lookups.refused(0, error),
+            Err(error) => self.lookups.failed(used.is_some().into(), error),
+        }
+        result.map_err(unavailable)
     }
 
     async fn find(
@@ -112,14 +107,9 @@ impl Server {
         password: Option<&str>,
     ) -> Result<Option<Found>, Source> {
         let config = &self.config;
-        let filter = config.filter_for_user(name);
-        let attributes = [
-            config.username_attribute.as_str(),
-            primary_group::SID,
-            primary_group::RID,
-            password_changes::ATTRIBUTES[0],
-            password_changes::ATTRIBUTES[1],
-        ];
+        let filter = config.filter_for_user(&config.username_attribute, name);
+        let mut attributes: Vec<&str> = account_attributes().collect();
+        attributes.push(&config.username_attribute);
         let entries = search(connection, &config.user_base, &filter, &attributes).await?;
         let entry = match &entries[..] {
             [] => return Ok(None),
@@ -138,12 +128,24 @@ impl Server {
         let Some(spelling) = values(entry).find(|value| value.to_lowercase() == name) else {
             return Ok(None);
         };
+        if let Some(attribute) = refusal::ended_by(entry, (unix_ms() / 1_000).cast_signed()) {
+            tracing::info!(
+                dn = entry.dn,
+                attribute,
+                "LDAP account is disabled or has expired"
+            );
+            return Ok(None);
+        }
         let groups = self.groups(connection, entry, spelling).await?;
         let is_authenticated = match password {
             Some(password) => match connection.simple_bind(&entry.dn, password).await? {
                 result if result.rc == 0 => true,
-                result if BIND_REFUSED.contains(&result.rc) => false,
-                result => return Err(format!("cannot bind as {}: {result}", entry.dn).into()),
+                result => {
+                    let failed = || format!("cannot bind as {}: {result}", entry.dn);
+                    let reason = refusal::of_bind(&result).ok_or_else(failed)?;
+                    tracing::info!(dn = entry.dn, reason, "LDAP bind refused");
+                    false
+                }
             },
             None => false,
         };
@@ -188,32 +190,6 @@ impl Server {
         }
         Ok(names)
     }
-}
-
-async fn search(
-    connection: &mut Ldap,
-    base: &str,
-    filter: &str,
-    attributes: &[&str],
-) -> Result<Vec<SearchEntry>, String> {
-    let failed = |error: LdapError| format!("cannot search {base}: {error}");
-    let result = connection
-        .with_search_options(SearchOptions::new().sizelimit(LDAP_ENTRIES_MAX))
-        .search(base, Scope::Subtree, filter, attributes.to_vec())
-        .await;
-    let (entries, _) = result.map_err(failed)?.success().map_err(failed)?;
-    Ok(entries.into_iter().map(SearchEntry::construct).collect())
-}
-
-/// The values of the name attribute, however the server spells it.
-fn values(entry: &SearchEntry) -> impl Iterator<Item = &String> {
-    entry
-        .attrs
-        .iter()
-        .filter(|(name, _)| {
-            !primary_group::is_attribute(name) && !password_changes::is_attribute(name)
-        })
-        .flat_map(|(_, values)| values)
 }
 
 fn unavailable(source: Source) -> RegistryError {

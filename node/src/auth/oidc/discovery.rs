@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use reqwest::{Client, RequestBuilder};
+use roadstead_cluster::conditions::Board;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -18,6 +19,7 @@ use crate::auth::limits::{
     SOURCE_TIMEOUT,
 };
 use crate::auth::token::UNTRUSTED;
+use crate::base::conditions::Dependency;
 use crate::base::error::{RegistryError, Source, with_causes};
 use crate::base::net::outbound;
 use crate::config::sign_in::{Provider, is_protected};
@@ -43,18 +45,27 @@ pub(super) struct Discovery {
     pub(super) provider: Provider,
     pub(super) client: Client,
     latest: ArcSwapOption<Discovered>,
+    fetches: Dependency,
     /// When the last fetch ended. Locked during a fetch.
     attempted_at: Mutex<Option<Instant>>,
 }
 
 impl Discovery {
-    pub(super) fn new(provider: &Provider) -> Result<Self, String> {
+    pub(super) fn new(board: &Board, provider: &Provider) -> Result<Self, String> {
         let url = Url::parse(&provider.issuer).map_err(|error| error.to_string())?;
         let client = outbound::client(&url, provider.ca.as_deref(), |builder| {
             // A code can be redeemed only once, so a request must not fail on a stale connection.
             builder.timeout(SOURCE_TIMEOUT).pool_max_idle_per_host(0)
         });
         Ok(Self {
+            fetches: Dependency::new(
+                board,
+                format!(
+                    "the keys of the issuer {} cannot be fetched",
+                    provider.issuer
+                ),
+                "check the issuer, its `ca` and the route to it; known keys stay in use for a while",
+            ),
             provider: provider.clone(),
             client: client.map_err(|error| with_causes(&error))?,
             latest: ArcSwapOption::empty(),
@@ -98,8 +109,17 @@ impl Discovery {
         let mut attempted_at = self.attempted_at.lock().await;
         if attempted_at.is_none_or(|at| at.elapsed() >= DISCOVERY_RETRY) {
             match self.discover().await {
-                Ok(discovered) => self.latest.store(Some(Arc::new(discovered))),
-                Err(error) => tracing::warn!(%issuer, %error, "OpenID Connect discovery failed"),
+                Ok(discovered) => {
+                    self.latest.store(Some(Arc::new(discovered)));
+                    self.fetches.succeeded(0);
+                }
+                Err(error) => {
+                    tracing::warn!(%issuer, %error, "OpenID Connect discovery failed");
+                    match self.younger_than(DISCOVERY_AGE_MAX) {
+                        Some(_) => self.fetches.failed(0, error),
+                        None => self.fetches.refused(0, error),
+                    }
+                }
             }
             *attempted_at = Some(Instant::now());
         }
@@ -142,9 +162,16 @@ pub(super) fn endpoint(url: Option<&String>) -> Result<Url, Source> {
 #[derive(Debug, thiserror::Error)]
 #[error("the provider responded with {status} {code:.64}")]
 pub(super) struct Rejected {
-    status: reqwest::StatusCode,
+    pub(super) status: reqwest::StatusCode,
     /// The OAuth error code, if any.
     pub(super) code: String,
+}
+
+impl Rejected {
+    /// Whether the provider refuses the registry's own credentials (RFC 6749, section 5.2).
+    pub(super) fn is_about_client(&self) -> bool {
+        matches!(&*self.code, "invalid_client" | "unauthorized_client")
+    }
 }
 
 /// Sends a request and reads a JSON response of bounded size.

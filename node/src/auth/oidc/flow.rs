@@ -21,6 +21,7 @@ use super::discovery::{Discovery, Document, Rejected, endpoint, fetch, unavailab
 use crate::auth::limits::OIDC_EXCHANGES_MAX;
 use crate::auth::secret::{self, derive};
 use crate::auth::{AuthError, User};
+use crate::base::conditions::Dependency;
 use crate::base::error::{RegistryError, Source};
 use crate::config::sign_in;
 
@@ -31,6 +32,7 @@ pub(crate) struct Oidc {
     client_secret: Option<Reloading<String>>,
     discovery: Discovery,
     exchanges: Semaphore,
+    sign_ins: Dependency,
 }
 
 impl Oidc {
@@ -45,7 +47,12 @@ impl Oidc {
             scope: config.scope.clone(),
             uses_user_info: config.uses_user_info,
             client_secret: client_secret.transpose().map_err(named)?,
-            discovery: Discovery::new(&config.provider).map_err(named)?,
+            discovery: Discovery::new(board, &config.provider).map_err(named)?,
+            sign_ins: Dependency::new(
+                board,
+                "sign-ins with OpenID Connect fail",
+                "check the provider, and the client's ID and secret in `auth.oidc`",
+            ),
             exchanges: Semaphore::new(OIDC_EXCHANGES_MAX),
         })
     }
@@ -87,6 +94,14 @@ impl Oidc {
         let discovered = self.discovery.current().await?;
         let (provider, document) = (&self.discovery.provider, &discovered.document);
         let tokens = self.redeem(document, seed, redirect_uri, code).await;
+        if let Err(error) = &tokens {
+            match error.downcast_ref::<Rejected>() {
+                Some(rejected) if rejected.is_about_client() => self.sign_ins.refused(0, error),
+                // The visitor supplies the code.
+                Some(rejected) if rejected.status.is_client_error() => {}
+                _ => self.sign_ins.failed(0, error),
+            }
+        }
         let tokens = tokens.map_err(|error| match error.downcast_ref::<Rejected>() {
             Some(rejected) if rejected.code == "invalid_grant" => {
                 AuthError::InvalidToken("the provider refused the authorization code")
@@ -113,10 +128,12 @@ impl Oidc {
             // Continuing without the response would replace the user's groups with none.
             let added = self.add_user_info(document, &tokens, &mut claims).await;
             added.map_err(|error| {
+                self.sign_ins.failed(0, format!("UserInfo: {error}"));
                 let advice = "if the ID token has all claims, set auth.oidc.userinfo to false";
                 unavailable(format!("the UserInfo request failed: {error}; {advice}").into())
             })?;
         }
+        self.sign_ins.succeeded(0);
         Ok((claims::user(provider, &claims)?, subject))
     }
 

@@ -148,6 +148,10 @@ kinds! {
         "Replication, webhooks, retention and deletes are suspended, usually after a restore.",
         "confirm that this is the metadata to keep before you verify it, because blobs that it \
          lacks are then collected; see docs/runbook.md#roadsteadverificationrequired";
+    DEPENDENCY_FAILING: "dependency_failing", "services", Warning,
+        "Real calls to the store, LDAP, an OpenID Connect provider, an upstream or an ACME server \
+         keep failing. It ends when such a call succeeds on that node, or 15 minutes after the last.",
+        "resolve the cause that the service reports";
     BLOB_DAMAGED: "blob_damaged", "blobs", Error,
         "A blob is missing or corrupt. A warning if only the trash needs it.",
         "push one of the images again, or delete them all (docs/guides/integrity.md)";

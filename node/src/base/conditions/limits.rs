@@ -53,3 +53,9 @@ pub(super) const LISTED_MAX: usize = 100;
 
 /// The length of a cause in bytes.
 pub(super) const CAUSE_BYTES_MAX: usize = 2_048;
+
+/// Calls in a row that must fail before an outside service counts as failing.
+pub(super) const DEPENDENCY_FAILURES: u32 = 3;
+
+/// Time without a failed call after which it no longer does, in milliseconds.
+pub(super) const DEPENDENCY_QUIET_MS: u64 = 15 * 60 * 1_000;

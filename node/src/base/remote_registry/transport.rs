@@ -1,5 +1,6 @@
 //! Sends requests, with authentication, redirects, retries and `Retry-After`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use super::limits::{
 use super::response::{is_denial, location, successful};
 use super::tokens::challenge;
 use super::{Client, Error};
+use crate::base::conditions::Dependency;
 use crate::base::mutex::lock;
 
 /// A request that can be sent repeatedly.
@@ -101,9 +103,44 @@ impl Client {
             sleep(pause).await;
         }
         let attempt = timeout(limit, Box::pin(self.authenticated(call))).await;
-        attempt
-            .map_err(|_| Error::Timeout)?
-            .inspect_err(|error| self.note_pause(call, error))
+        let result = attempt.unwrap_or(Err(Error::Timeout));
+        self.report(call, &result);
+        result.inspect_err(|error| self.note_pause(call, error))
+    }
+
+    /// Returns a client that reports the outcome of its requests.
+    pub(crate) fn reporting_to(&self, dependency: Dependency) -> Self {
+        Self {
+            dependency: Some(Arc::new(dependency)),
+            ..self.clone()
+        }
+    }
+
+    fn report(&self, call: &Call, result: &Result<Response, Error>) {
+        let Some(dependency) = &self.dependency else {
+            return;
+        };
+        // A rate limit may spare `HEAD`, and blobs may come from another host.
+        let demand = match (call.method.as_str(), call.url.path().rsplit('/').nth(1)) {
+            ("GET", Some("blobs")) => 2,
+            ("GET", Some("manifests")) => 1,
+            _ => 0,
+        };
+        match result {
+            Ok(_) => dependency.succeeded(demand),
+            // Another Roadstead waits for the scan of this image.
+            Err(Error::Refused { .. }) => {}
+            Err(error @ Error::Throttled(pause)) if *pause > PAUSE_AWAITED => {
+                dependency.refused(demand, error)
+            }
+            Err(error)
+                if error.is_transient() || matches!(error, Error::Invalid(_)) && demand == 2 =>
+            {
+                dependency.failed(demand, error)
+            }
+            Err(error) if error.is_not_found() => dependency.succeeded(0),
+            Err(_) => {}
+        }
     }
 
     /// The response to `GET /v2/`, whatever its status.

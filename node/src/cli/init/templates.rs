@@ -221,7 +221,10 @@ pub(super) fn steps(arguments: &Arguments) -> String {
     let registry = registry(arguments);
     let store = match (&arguments.shared_directory, &arguments.s3_bucket) {
         (Some(shared), _) => {
-            format!("   The user needs the same ID on every node, and write access to {shared}.\n")
+            format!(
+                "   The user needs the same ID on every node, and write access to {shared}.\n   \
+                 For NFS, export it with `sync`, and mount it with `hard,lookupcache=positive`.\n"
+            )
         }
         (_, Some(_)) => {
             "   First put the bucket's credentials in its file `environment`.\n".to_owned()

@@ -10,6 +10,7 @@ use super::SecretSource;
 use crate::config::parameters::{optional, parsed, report_error, required, warn};
 use crate::config::reader::{Section, expected};
 use crate::config::schema::Key;
+use crate::config::tree::Value;
 
 const USER_FILTER: &str = "(objectClass=person)";
 const GROUP_FILTER: &str = "(|(member={dn})(uniqueMember={dn})(memberUid={username}))";
@@ -19,7 +20,7 @@ const IN_CHAIN: &str = ":1.2.840.113556.1.4.1941:";
 pub(in crate::config) const KEYS: &[Key] = &[
     Key::string(
         "url",
-        "`ldaps://HOST[:PORT]` or `ldap://HOST[:PORT]`. Required.",
+        "`ldaps://HOST[:PORT]` or `ldap://HOST[:PORT]`, or a list of them for the replicas of one directory. Required.",
     ),
     Key::boolean("starttls", "Require StartTLS on an `ldap://` connection.").default("true"),
     Key::string("ca", "PEM file of the only certificates to trust.")
@@ -49,7 +50,7 @@ pub(in crate::config) const KEYS: &[Key] = &[
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ldap {
-    pub(crate) url: String,
+    pub(crate) urls: Vec<Url>,
     pub(crate) starttls: bool,
     pub(crate) ca: Option<PathBuf>,
     /// The DN and password for searches.
@@ -73,7 +74,7 @@ impl Ldap {
             report_error(section, "binddn", message.to_owned());
         }
         let ldap = Self {
-            url: url(section),
+            urls: urls(section),
             starttls: section.boolean("starttls", true),
             ca: optional(section, "ca").map(PathBuf::from),
             bind: dn.zip(password),
@@ -86,20 +87,15 @@ impl Ldap {
             group_name_attribute: attribute(section, "groupnameattribute", "cn"),
             cache_ttl: section.duration("cachettl", Duration::ZERO, Duration::from_mins(1)),
         };
-        if !ldap.starttls && ldap.url.starts_with("ldap:") {
+        if !ldap.starttls && ldap.urls.iter().any(|url| url.scheme() == "ldap") {
             let message = "auth.ldap.starttls is false, so passwords are sent unencrypted";
             warn(section, "starttls", message.to_owned());
         }
         ldap
     }
 
-    pub(crate) fn filter_for_user(&self, name: &str) -> String {
-        format!(
-            "(&{}({}={}))",
-            self.user_filter,
-            self.username_attribute,
-            ldap_escape(name)
-        )
+    pub(crate) fn filter_for_user(&self, attribute: &str, name: &str) -> String {
+        format!("(&{}({attribute}={}))", self.user_filter, ldap_escape(name))
     }
 
     pub(crate) fn follows_nested_groups(&self) -> bool {
@@ -116,20 +112,35 @@ impl Ldap {
     }
 }
 
-fn url(section: &mut Section<'_>) -> String {
-    let text = required(section, "url");
-    let url = Url::parse(&text).ok().filter(|url| {
-        matches!(url.scheme(), "ldap" | "ldaps")
-            && url.has_host()
-            && matches!(url.path(), "" | "/")
-            && !text.contains(['@', '?', '#'])
-    });
-    if url.is_none() && !text.is_empty() {
+/// Reads a list, or a text whose URLs are separated by spaces or commas.
+fn urls(section: &mut Section<'_>) -> Vec<Url> {
+    let text = match section.node("url").map(|node| &node.value) {
+        Some(Value::List(items)) if !items.is_empty() => {
+            let wanted = expected("an LDAP URL", "ldaps://dc1.example.com");
+            section.strings("url", wanted).join(",") + ","
+        }
+        _ => required(section, "url"),
+    };
+    let parse = |text: &str| {
+        Url::parse(text).ok().filter(|url| {
+            matches!(url.scheme(), "ldap" | "ldaps")
+                && url.has_host()
+                && matches!(url.path(), "" | "/")
+                && !text.contains(['@', '?', '#'])
+        })
+    };
+    let words = text.split(',').flat_map(str::split_whitespace);
+    let urls = words
+        .map(parse)
+        .collect::<Option<Vec<_>>>()
+        .unwrap_or_default();
+    if urls.is_empty() && !text.is_empty() {
         // The value is not quoted, because it may contain a password.
-        let message = "auth.ldap.url must be ldaps://HOST[:PORT] or ldap://HOST[:PORT]";
+        let message =
+            "auth.ldap.url must be ldaps://HOST[:PORT] or ldap://HOST[:PORT], or a list of them";
         report_error(section, "url", message.to_owned());
     }
-    url.map(String::from).unwrap_or_default()
+    urls
 }
 
 fn filter(section: &mut Section<'_>, key: &'static str, is_per_user: bool) -> String {

@@ -1,14 +1,16 @@
-//! What the recent writes to the store say about it.
+//! What the recent calls to the store say about it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use roadstead_storage::{Action, Observer, Outcome};
+use roadstead_cluster::conditions::Board;
+use roadstead_storage::{Action, Error, Observer, Outcome};
 use tokio::time::Instant;
 
 use crate::base::conditions::catalog::UPLOADS_REFUSED;
-use crate::base::conditions::{Found, THIS_NODE};
+use crate::base::conditions::{Dependency, Found, THIS_NODE};
+use crate::base::error::with_causes;
 use crate::base::mutex::lock;
 use crate::base::telemetry::Metrics;
 use crate::server::limits::REFUSAL_REPORT_TIME;
@@ -21,14 +23,28 @@ pub(in crate::server) struct Writes {
     pub(super) has_failed: AtomicBool,
     /// When an upload last got no buffer memory.
     refused_at: Mutex<Option<Instant>>,
+    uploads: Dependency,
+    takeovers: Dependency,
+    reads: Dependency,
 }
 
 impl Writes {
-    pub(in crate::server) fn new(metrics: Arc<Metrics>) -> Self {
+    pub(in crate::server) fn new(board: &Board, metrics: Arc<Metrics>) -> Self {
+        let remedy = "check the store's quota, free space and permissions, and read its log";
         Self {
+            uploads: Dependency::new(board, "uploads to the store fail", remedy),
+            takeovers: Dependency::new(board, "interrupted uploads cannot be resumed", remedy),
+            reads: Dependency::new(board, "reads from the store fail", remedy),
             metrics,
             has_failed: AtomicBool::new(false),
             refused_at: Mutex::default(),
+        }
+    }
+
+    /// Forgets the calls that failed in an outage, which has its own condition.
+    pub(super) fn forget_failures(&self) {
+        for calls in [&self.uploads, &self.takeovers, &self.reads] {
+            calls.succeeded(u64::MAX);
         }
     }
 
@@ -56,18 +72,40 @@ impl Observer for Writes {
         }
         self.metrics.observe(driver, action, duration, outcome);
     }
+
+    fn observe_result(&self, action: Action, offset: u64, error: Option<&Error>) {
+        let calls = match action {
+            // These may succeed without a request to the store.
+            Action::Create | Action::Write | Action::Checkpoint if error.is_none() => return,
+            Action::Create | Action::Write | Action::Checkpoint | Action::Finish => &self.uploads,
+            Action::TakeOver => &self.takeovers,
+            Action::Read => &self.reads,
+            _ => return,
+        };
+        match error {
+            None => calls.succeeded(offset),
+            Some(Error::NoSpace { source, .. }) => calls.refused(
+                offset,
+                format!("it is full, or its quota is reached: {source}"),
+            ),
+            Some(error @ (Error::Unavailable { .. } | Error::PermissionDenied { .. })) => {
+                calls.failed(offset, with_causes(error))
+            }
+            Some(_) => {}
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use roadstead_storage::Error;
+
     use tokio::time::advance;
 
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn a_refused_upload_is_reported_for_a_while_and_is_no_store_failure() {
-        let writes = Writes::new(Arc::default());
+        let writes = Writes::new(&Board::default(), Arc::default());
         let raised = || {
             let mut found = Found::default();
             writes.check(&mut found);

@@ -35,7 +35,7 @@ use url::Url;
 
 use self::client::Client;
 use super::certificate::Certificate;
-use crate::base::conditions::Job;
+use crate::base::conditions::Dependency;
 use crate::base::error::with_causes;
 use crate::config::Acme;
 
@@ -58,7 +58,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 /// Keeps a current certificate for each configured host.
 #[derive(Debug)]
 pub(super) struct Issuer {
-    job: Job,
+    board: Board,
     settings: Acme,
     hosts: Vec<Host>,
     /// Keeps concurrent orders from registering one account each.
@@ -90,7 +90,7 @@ impl Issuer {
             challenge: ArcSwapOption::empty(),
         });
         Ok(Self {
-            job: Job::of_node(board, "ACME renewal"),
+            board: board.clone(),
             hosts: hosts.collect(),
             settings,
             registration: Mutex::new(()),
@@ -131,6 +131,9 @@ impl Issuer {
         let interval = Duration::from_millis(bound("ROADSTEAD_ACME_CHECK_MS", CHECK_MS));
         let backoff = Backoff::new(interval * 2, RETRY_DELAY_MAX);
         let mut failures = 0_u32;
+        let summary = format!("ACME orders for {} fail", host.name);
+        let remedy = "resolve the cause before the certificate expires; the node retries by itself";
+        let orders = Dependency::new(&self.board, summary, remedy).called_every(RETRY_DELAY_MAX);
         loop {
             let mut delay = interval;
             if host.certificate.load().as_deref().is_none_or(is_due) {
@@ -139,14 +142,14 @@ impl Issuer {
                 match ordered.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                     Ok(()) => {
                         failures = 0;
-                        self.job.succeeded();
+                        orders.succeeded(0);
                         tracing::info!(host = host.name, "ACME certificate obtained");
                     }
                     Err(error) => {
                         delay = backoff.delay(failures);
                         failures = failures.saturating_add(1);
                         let error = with_causes(&*error);
-                        self.job.failed(format!("{}: {error}", host.name));
+                        orders.refused(0, &error);
                         tracing::error!(host = host.name, error, retry = ?delay, "ACME order failed");
                     }
                 }

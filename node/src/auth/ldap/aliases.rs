@@ -1,0 +1,84 @@
+//! Finds the account behind `alice@corp.example` or `CORP\alice`.
+//!
+//! The domain is never just removed: the prefix of one person's principal name can be another
+//! person's account name.
+
+use ldap3::{Ldap, Scope, SearchEntry, ldap_escape};
+
+use super::primary_group::domain;
+use super::search::{search, search_in, values};
+use crate::config::sign_in;
+
+pub(super) fn may_be_alias(name: &str) -> bool {
+    name.contains(['@', '\\'])
+}
+
+/// Returns the user name of the one entry that `name` means, in lower case.
+pub(super) async fn resolve(
+    connection: &mut Ldap,
+    config: &sign_in::Ldap,
+    name: &str,
+) -> Result<Option<String>, String> {
+    if !users(connection, config, &config.username_attribute, name)
+        .await?
+        .is_empty()
+    {
+        return Ok(Some(name.to_owned()));
+    }
+    let found = match name.split_once('\\') {
+        Some((netbios, account)) => in_domain(connection, config, netbios, account).await,
+        None => users(connection, config, "userPrincipalName", name).await,
+    };
+    // Other directories may refuse these searches.
+    let entries = found.unwrap_or_else(|error| {
+        tracing::info!(error, "cannot look up a name with a domain");
+        Vec::new()
+    });
+    let names = Vec::from_iter(entries.iter().flat_map(values));
+    Ok((entries.len() == 1 && names.len() == 1).then(|| names[0].to_lowercase()))
+}
+
+async fn users(
+    connection: &mut Ldap,
+    config: &sign_in::Ldap,
+    attribute: &str,
+    name: &str,
+) -> Result<Vec<SearchEntry>, String> {
+    let filter = config.filter_for_user(attribute, name);
+    search(
+        connection,
+        &config.user_base,
+        &filter,
+        &[&config.username_attribute],
+    )
+    .await
+}
+
+/// Returns the entries with an account name in the domain that has this NetBIOS name.
+async fn in_domain(
+    connection: &mut Ldap,
+    config: &sign_in::Ldap,
+    netbios: &str,
+    account: &str,
+) -> Result<Vec<SearchEntry>, String> {
+    let root = search_in(
+        connection,
+        "",
+        Scope::Base,
+        "(objectClass=*)",
+        &["configurationNamingContext"],
+    )
+    .await?;
+    let Some(configuration) = root.iter().flat_map(values).next() else {
+        return Ok(Vec::new());
+    };
+    let base = format!("CN=Partitions,{configuration}");
+    let filter = format!("(nETBIOSName={})", ldap_escape(netbios));
+    let partitions = search(connection, &base, &filter, &["nCName"]).await?;
+    let Some(wanted) = partitions.iter().flat_map(values).next() else {
+        return Ok(Vec::new());
+    };
+    let mut entries = users(connection, config, "sAMAccountName", account).await?;
+    entries.retain(|entry| domain(&entry.dn).is_some_and(|own| own.eq_ignore_ascii_case(wanted)));
+    Ok(entries)
+}

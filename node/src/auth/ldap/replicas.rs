@@ -1,0 +1,152 @@
+//! Connects to any server of a directory: to each address of each URL.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, StdStream};
+use roadstead_cluster::conditions::Board;
+use roadstead_cluster::reload::Reloading;
+use roadstead_tls::{ServerVerifier, read_certificates};
+use rustls::ClientConfig;
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::timeout;
+use url::Url;
+
+use super::refusal;
+use crate::auth::limits::LDAP_HEAD_START;
+use crate::auth::secret;
+use crate::base::error::Source;
+use crate::base::mutex::lock;
+use crate::config::sign_in;
+
+/// The directory has refused the service account. Another replica would do the same.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Refused(String);
+
+/// One server: the position of its URL, and its address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Replica {
+    url: usize,
+    address: SocketAddr,
+}
+
+pub(super) struct Replicas {
+    urls: Vec<Url>,
+    starttls: bool,
+    tls: Arc<ClientConfig>,
+    bind: Option<(String, Reloading<String>)>,
+    /// The server of the last lookup, and whether it succeeded. It is tried first or last accordingly.
+    last: Mutex<Option<(Replica, bool)>>,
+}
+
+impl Replicas {
+    pub(super) fn load(board: &Board, config: &sign_in::Ldap) -> Result<Self, Source> {
+        let verifier = match &config.ca {
+            Some(path) => ServerVerifier::only(
+                &read_certificates(path).map_err(|error| format!("{}: {error}", path.display()))?,
+            ),
+            None => ServerVerifier::with_system(&[]),
+        };
+        let tls = verifier?.config(&[])?;
+        let bind = match &config.bind {
+            Some((dn, password)) => Some((
+                dn.clone(),
+                secret::load(board, "auth.ldap.bindpassword", password)?,
+            )),
+            None => None,
+        };
+        Ok(Self {
+            urls: config.urls.clone(),
+            starttls: config.starttls,
+            tls: Arc::new(tls),
+            bind,
+            last: Mutex::default(),
+        })
+    }
+
+    pub(super) fn record(&self, replica: Replica, has_succeeded: bool) {
+        *lock(&self.last) = Some((replica, has_succeeded));
+    }
+
+    fn reorder<T>(&self, items: &mut [T], is_of: impl Fn(&T, Replica) -> bool) {
+        if let Some((replica, has_succeeded)) = *lock(&self.last) {
+            items.sort_by_key(|item| is_of(item, replica) != has_succeeded);
+        }
+    }
+
+    /// Returns the first connection that is bound as the service account.
+    pub(super) async fn connect(&self) -> Result<(Replica, Ldap), Source> {
+        let mut urls = Vec::from_iter(0..self.urls.len());
+        self.reorder(&mut urls, |url, last| *url == last.url);
+        race(urls.into_iter().map(|url| self.connect_url(url)).collect()).await
+    }
+
+    async fn connect_url(&self, url: usize) -> Result<(Replica, Ldap), Source> {
+        let parsed = &self.urls[url];
+        let host = parsed.host_str().unwrap_or_default();
+        let default_port = if parsed.scheme() == "ldaps" { 636 } else { 389 };
+        let addresses =
+            lookup_host(format!("{host}:{}", parsed.port().unwrap_or(default_port))).await;
+        let addresses =
+            addresses.map_err(|error| format!("cannot connect to {parsed}: {error}"))?;
+        let mut replicas = Vec::from_iter(addresses.map(|address| Replica { url, address }));
+        self.reorder(&mut replicas, |replica, last| *replica == last);
+        race(
+            replicas
+                .into_iter()
+                .map(|replica| self.connect_replica(replica))
+                .collect(),
+        )
+        .await
+    }
+
+    async fn connect_replica(&self, replica: Replica) -> Result<(Replica, Ldap), Source> {
+        let url = self.urls[replica.url].as_str();
+        let connecting = async {
+            let stream = TcpStream::connect(replica.address).await?.into_std()?;
+            let settings = LdapConnSettings::new()
+                .set_std_stream(StdStream::Tcp(stream))
+                .set_config(Arc::clone(&self.tls))
+                .set_starttls(self.starttls);
+            LdapConnAsync::with_settings(settings, url).await
+        };
+        let (driver, mut connection) = connecting
+            .await
+            .map_err(|error| format!("cannot connect to {url}: {error}"))?;
+        // Ends when the connection is dropped.
+        tokio::spawn(driver.drive());
+        if let Some((dn, password)) = &self.bind {
+            let failed = |error| format!("cannot bind as {dn}: {error}");
+            let result = connection
+                .simple_bind(dn, &password.get())
+                .await
+                .map_err(failed)?;
+            if let Some(reason) = refusal::of_bind(&result) {
+                return Err(Refused(format!("cannot bind as {dn}: {reason}")).into());
+            }
+            result.success().map_err(failed)?;
+        }
+        Ok((replica, connection))
+    }
+}
+
+/// Starts the next attempt whenever one fails or has had its head start. Returns the first success.
+async fn race<T>(attempts: Vec<impl Future<Output = Result<T, Source>>>) -> Result<T, Source> {
+    let mut waiting = attempts.into_iter();
+    let mut running = FuturesUnordered::new();
+    let mut errors = Vec::new();
+    loop {
+        running.extend(waiting.next());
+        match timeout(LDAP_HEAD_START, running.next()).await {
+            Ok(Some(Err(error))) if !error.is::<Refused>() => errors.push(error.to_string()),
+            Ok(Some(result)) => return result,
+            Ok(None) => break,
+            Err(_) => {}
+        }
+    }
+    errors.dedup();
+    Err(errors.join("; ").into())
+}

@@ -1,0 +1,51 @@
+//! Searches, and the attributes of their results.
+
+use ldap3::{Ldap, LdapError, Scope, SearchEntry, SearchOptions};
+
+use super::{primary_group, refusal};
+use crate::auth::limits::LDAP_ENTRIES_MAX;
+use crate::auth::password_changes;
+
+/// The attributes of a user that are requested in addition to the name.
+pub(super) fn account_attributes() -> impl Iterator<Item = &'static str> {
+    let endings = refusal::ENDINGS.map(|(name, _)| name);
+    [primary_group::SID, primary_group::RID]
+        .into_iter()
+        .chain(password_changes::ATTRIBUTES)
+        .chain(endings)
+}
+
+/// Searches a subtree.
+pub(super) async fn search(
+    connection: &mut Ldap,
+    base: &str,
+    filter: &str,
+    attributes: &[&str],
+) -> Result<Vec<SearchEntry>, String> {
+    search_in(connection, base, Scope::Subtree, filter, attributes).await
+}
+
+pub(super) async fn search_in(
+    connection: &mut Ldap,
+    base: &str,
+    scope: Scope,
+    filter: &str,
+    attributes: &[&str],
+) -> Result<Vec<SearchEntry>, String> {
+    let failed = |error: LdapError| format!("cannot search {base}: {error}");
+    let result = connection
+        .with_search_options(SearchOptions::new().sizelimit(LDAP_ENTRIES_MAX))
+        .search(base, scope, filter, attributes.to_vec())
+        .await;
+    let (entries, _) = result.map_err(failed)?.success().map_err(failed)?;
+    Ok(entries.into_iter().map(SearchEntry::construct).collect())
+}
+
+/// The values of the name attribute, however the server spells it.
+pub(super) fn values(entry: &SearchEntry) -> impl Iterator<Item = &String> {
+    entry
+        .attrs
+        .iter()
+        .filter(|(name, _)| !account_attributes().any(|known| known.eq_ignore_ascii_case(name)))
+        .flat_map(|(_, values)| values)
+}

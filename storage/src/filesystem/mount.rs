@@ -1,0 +1,127 @@
+//! Copes with a root on a network mount, which can vanish, and can hide what another node wrote.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use crate::error::{Error, Result};
+use crate::mutex::lock;
+use crate::path::MARKER_KEY;
+
+/// Notices that the root has become another directory, such as the one below a mount point.
+#[derive(Debug)]
+pub(super) struct Mount {
+    root: PathBuf,
+    /// The device and inode of the root when it last had a marker.
+    marked: Mutex<Option<(u64, u64)>>,
+}
+
+impl Mount {
+    pub(super) fn new(root: &Path) -> Self {
+        Self {
+            root: root.to_owned(),
+            marked: Mutex::default(),
+        }
+    }
+
+    fn identity(&self) -> Option<(u64, u64)> {
+        let root = fs::metadata(&self.root).ok()?;
+        Some((root.dev(), root.ino()))
+    }
+
+    /// Fails if the root has been replaced by a directory without a marker. Mounting a share again
+    /// changes its device too, so a directory with a marker is accepted.
+    pub(super) fn check(&self) -> Result<()> {
+        let marked = *lock(&self.marked);
+        let current = self.identity();
+        if marked.is_some() && marked == current {
+            return Ok(());
+        }
+        let marker = self.root.join(MARKER_KEY);
+        if look_up(&self.root, &marker, fs::metadata).is_ok() && current == self.identity() {
+            *lock(&self.marked) = current;
+        } else if marked.is_some() {
+            let subject = format!("write to {}", self.root.display());
+            return Err(Error::unavailable(
+                subject,
+                "the directory was unmounted or replaced, and has no marker",
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Opens or stats a path below `root`. A mount may have cached that a name is missing before another
+/// node created it, so a miss is repeated without that cache.
+pub(super) fn look_up<'p, T>(
+    root: &Path,
+    path: &'p Path,
+    access: impl Fn(&'p Path) -> io::Result<T>,
+) -> io::Result<T> {
+    match access(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && reveal(root, path) => access(path),
+        result => result,
+    }
+}
+
+/// Makes the kernel ask the server for each missing name of a path. Returns whether it exists.
+fn reveal(root: &Path, path: &Path) -> bool {
+    let exists = || fs::symlink_metadata(path).is_ok();
+    if exists() {
+        return true;
+    }
+    let Some(parent) = path
+        .parent()
+        .filter(|parent| parent.starts_with(root) && reveal(root, parent))
+    else {
+        return false;
+    };
+    // NFS revalidates the names in a directory that is opened, and FUSE a name that is about to be
+    // created. A link to a directory always fails, so this creates nothing.
+    let _ = File::open(parent);
+    let _ = fs::hard_link(parent.join("."), path);
+    exists()
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::{BlobStore, Filesystem, Marker, ObjectKey};
+
+    #[tokio::test]
+    async fn nothing_is_written_while_another_directory_is_at_the_root() {
+        let parent = tempfile::tempdir().unwrap();
+        let [root, share] = ["root", "share"].map(|name| parent.path().join(name));
+        let store = Filesystem::open(&root).await.unwrap();
+        let marker = Marker {
+            cluster_id: Uuid::new_v4(),
+            incarnation: 1,
+        };
+        store.write_marker(&marker).await.unwrap();
+        let restarted = Filesystem::open(&root).await.unwrap();
+        restarted.read_marker().await.unwrap();
+        let key = ObjectKey::for_upload(Uuid::new_v4());
+
+        fs::rename(&root, &share).unwrap();
+        fs::create_dir(&root).unwrap();
+        for store in [&store, &restarted] {
+            assert_eq!(store.read_marker().await.unwrap(), None);
+            assert!(
+                store
+                    .create(&key)
+                    .await
+                    .is_err_and(|error| error.is_transient())
+            );
+            assert!(store.put(&key, Bytes::new()).await.is_err());
+        }
+        assert_eq!(fs::read_dir(&root).unwrap().count(), 0);
+
+        fs::rename(share.join("roadstead"), root.join("roadstead")).unwrap();
+        store.create(&key).await.unwrap().finish().await.unwrap();
+    }
+}
