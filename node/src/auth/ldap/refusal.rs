@@ -30,13 +30,14 @@ const DISABLED: i64 = 2;
 type Ends = fn(&str, i64) -> bool;
 
 /// A lockout after wrong passwords is absent, because a stranger could then end a user's sessions.
-pub(super) const ENDINGS: [(&str, Ends); 6] = [
+pub(super) const ENDINGS: [(&str, Ends); 7] = [
     ("accountExpires", |ticks, now| {
         positive(ticks).is_some_and(|ticks| ticks / WINDOWS_TICKS_PER_SECOND - WINDOWS_EPOCH <= now)
     }),
     ("userAccountControl", |flags, _| {
         positive(flags).is_some_and(|flags| flags & DISABLED != 0)
     }),
+    ("nsAccountLock", |flag, _| flag.eq_ignore_ascii_case("true")),
     ("shadowExpire", |day, now| {
         positive(day).is_some_and(|day| day <= now / SECONDS_PER_DAY)
     }),
@@ -100,6 +101,8 @@ mod tests {
             ("accountExpires", "9223372036854775807", false),
             ("useraccountcontrol", "514", true),
             ("userAccountControl", "528", false),
+            ("nsAccountLock", "TRUE", true),
+            ("nsAccountLock", "false", false),
             ("shadowExpire", "18262", true),
             ("shadowExpire", "18263", false),
             ("shadowExpire", "-1", false),

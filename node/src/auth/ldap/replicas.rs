@@ -128,6 +128,9 @@ impl Replicas {
                 return Err(Refused(format!("cannot bind as {dn}: {reason}")).into());
             }
             result.success().map_err(failed)?;
+        } else {
+            // A silent server must not win the race. Any answer will do.
+            let _ = connection.simple_bind("", "").await?;
         }
         Ok((replica, connection))
     }

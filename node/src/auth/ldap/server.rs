@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ldap3::{
-    Ldap, SearchEntry,
-};
+use ldap3::{Ldap, SearchEntry};
 use roadstead_cluster::conditions::Board;
 use roadstead_cluster::unix_ms;
 use tokio::sync::{Semaphore, SemaphorePermit};
