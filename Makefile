@@ -269,6 +269,11 @@ keycloak: ## Test the documented sign-in with Keycloak, which takes minutes to s
 	$(build_test)
 	$(suite) integrations keycloak --ignored
 
+active-directory: ## Test sign-in against Samba as a domain controller; requires root
+	@deploy/setup active-directory $(if $(ROADSTEAD),,build)
+	$(if $(ROADSTEAD),,$(build_test))
+	tests/active-directory/run $(addprefix -k ,$(ONLY))
+
 models: SEED := $(shell date +%s)
 models: ## Run the long model checks, and the random ones on a new seed (CASES=5000, SEED=n)
 	@deploy/setup test
@@ -333,13 +338,14 @@ nightly-sick: ## Run every fault of a sick node on the leader, a follower and al
 nightly-stores: ## Test every object store
 	$(MAKE) stores
 
-nightly-clients: ## Test with clients, browsers, scanners and Keycloak
+nightly-clients: ## Test with clients, browsers, scanners, Keycloak and Samba
 	$(MAKE) clients
 	$(MAKE) browser
 	$(MAKE) supply-chain
 	$(MAKE) bundles FULL=1
 	$(MAKE) integrations
 	$(MAKE) keycloak
+	$(MAKE) active-directory
 	$(MAKE) mirror
 	$(MAKE) harbor
 

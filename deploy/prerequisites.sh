@@ -106,6 +106,11 @@ needs_stores() {
     needs_crash
     needs_drivers_short
     need_faketime
+    if [[ " ${STORES:-rgw} " == *" rgw "* ]]; then
+        need "has ceph-mon" "Ceph's monitor" ceph-mon
+        need "has ceph-osd" "Ceph's storage daemon" ceph-osd
+        need "has radosgw" "Ceph's object gateway" radosgw ceph-radosgw ceph-rgw
+    fi
 }
 needs_drivers_short() {
     needs_stores_short
@@ -241,6 +246,14 @@ needs_integrations() {
     need "test -x /usr/bin/docker" "the Docker client" docker.io moby-engine docker
     need "has npm" "npm, to install an OpenID Connect provider" npm
     afterwards "install_npm oidc-provider oidc-provider 9.16.1"
+}
+needs_active_directory() {
+    probe_mount
+    need_network
+    need_python
+    need "has samba samba-tool winbindd" "Samba, an Active Directory domain controller" samba-ad-dc samba-dc samba
+    need "test -d /usr/share/samba/setup/ad-schema" "Samba's directory schema" samba-ad-provision samba-dc-provision samba
+    need "has ldapmodify" "the OpenLDAP clients" ldap-utils openldap-clients openldap
 }
 needs_keycloak() {
     needs_test
