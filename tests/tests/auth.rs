@@ -1,7 +1,10 @@
 //! Authentication, access rules, robot accounts and rate limits.
 
+mod active_directory;
 mod audit;
+mod ber;
 mod caching;
+mod domain_controller;
 mod external;
 pub(crate) mod fixture;
 mod lifecycle;

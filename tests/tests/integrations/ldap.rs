@@ -102,6 +102,15 @@ impl Directory {
         )
     }
 
+    /// Replaces an attribute, even one that only the server normally writes.
+    fn replace(&self, dn: &str, attribute: &str, value: &str) {
+        let change =
+            format!("dn: {dn}\nchangetype: modify\nreplace: {attribute}\n{attribute}: {value}\n");
+        fs::write(self.ca.file("change.ldif"), change).expect("a writable directory");
+        let line = "ldapmodify -x -D cn=admin,dc=test -w service-secret -e relax -f change.ldif -H";
+        run(command(&self.ca, line).arg(&self.ldap));
+    }
+
     fn delete(&self, dn: &str) {
         let line = "ldapdelete -x -D cn=admin,dc=test -w service-secret -H";
         run(command(&self.ca, line).arg(&self.ldap).arg(dn));
@@ -326,4 +335,33 @@ fn password_change_ends_sessions_and_registry_tokens() {
     assert!(owner.is_signed_in() && !visitor.is_signed_in());
     assert_eq!(issued.map(|it| push_status(&registry, &it)), [401, 202]);
     visitor.sign_in("alice", PASSWORD).expect(401);
+}
+
+#[test]
+fn an_expired_or_locked_account_loses_its_password_token_and_session() {
+    let dn = "cn=Alice (Ops),dc=test";
+    for (attribute, harmless, ending) in [
+        ("shadowExpire", "99999", "18000"),
+        ("pwdEndTime", "22000101000000Z", "20200101000000Z"),
+        // Wrong passwords record the time of the lockout. An administrator sets the year 0.
+        ("pwdAccountLockedTime", "20200101000000Z", "000001010000Z"),
+    ] {
+        let directory = Directory::start(TLS);
+        let registry = directory.registry(&json!({ "cachettl": "0s" }));
+        let mut visitor = Visitor::of(&registry);
+        visitor.sign_in("alice", PASSWORD).expect(303);
+        let token = visitor.create_token("3600");
+
+        directory.replace(dn, attribute, harmless);
+        let issued = exchange(&registry, "alice", &token);
+        assert_eq!(push_status(&registry, &issued), 202, "{attribute}");
+        assert!(visitor.is_signed_in(), "{attribute}");
+
+        directory.replace(dn, attribute, ending);
+        assert_eq!(push_status(&registry, &issued), 401, "{attribute}");
+        exchange(&registry, "alice", PASSWORD).expect(401);
+        exchange(&registry, "alice", &token).expect(401);
+        assert!(!visitor.is_signed_in(), "{attribute}");
+        registry.wait_for_log(&["has expired", dn, attribute]);
+    }
 }

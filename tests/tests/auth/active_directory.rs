@@ -1,0 +1,239 @@
+//! Accounts, names and outages of Active Directory. `make active-directory` uses a real server.
+
+use std::collections::BTreeSet;
+use std::net::TcpListener;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use roadstead_tests::cli::run_cli;
+use roadstead_tests::process::free_port;
+use roadstead_tests::visitor::{Visitor, exchange, push_status};
+use roadstead_tests::{Registry, Setup};
+use serde_json::{Value, json};
+
+use super::domain_controller::{BASE, DomainController, dn};
+use super::fixture::{self, PASSWORD, signed_in};
+use crate::mirror::scenario::eventually;
+use crate::upkeep::scenario::conditions;
+
+const OTHER_PASSWORD: &str = "battery-staple";
+const SERVICE_PASSWORD: &str = "service-secret";
+const RULES: &str = "rules: [{repositories: ['**'], actions: [push], users: [root, 'ldap:alice']}]";
+const ALIASES: [&str; 2] = ["alice@corp.example", "CORP\\alice"];
+// Values of `accountExpires`.
+const IN_2019: &str = "132000000000000000";
+const IN_2234: &str = "200000000000000000";
+
+fn domain() -> DomainController {
+    let domain = DomainController::start();
+    domain.add_user("registry", "registry@corp.example", SERVICE_PASSWORD);
+    domain.add_user("alice", "alice@corp.example", PASSWORD);
+    domain
+}
+
+fn start(urls: &[String], cache_ttl: &str) -> Registry {
+    let ldap = json!({
+        "url": urls,
+        "starttls": false,
+        "binddn": dn("registry"),
+        "bindpassword": SERVICE_PASSWORD,
+        "userbasedn": BASE,
+        "usernameattribute": "sAMAccountName",
+        "cachettl": cache_ttl,
+    });
+    let setup = Setup::default().with("auth", &format!("ldap: {ldap}"));
+    fixture::start(setup.with("access", RULES))
+}
+
+/// Logs in, and returns the subject of the issued token.
+#[track_caller]
+fn identity(registry: &Registry, name: &str, password: &str) -> Value {
+    let issued = exchange(registry, name, password).expect(200).json();
+    let token = issued["token"].as_str().expect("a token");
+    let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1).expect("claims"));
+    serde_json::from_slice::<Value>(&claims.expect("base64")).expect("JSON")["sub"].take()
+}
+
+#[test]
+fn an_expired_or_disabled_account_loses_its_password_tokens_and_session() {
+    for (attribute, value, code) in [
+        ("accountExpires", IN_2019, "701"),
+        ("userAccountControl", "514", "533"),
+    ] {
+        let domain = domain();
+        domain.set(&dn("alice"), "accountExpires", IN_2234);
+        let registry = start(&[domain.url()], "0s");
+        let mut visitor = signed_in(&registry, "alice");
+        let token = visitor.create_token("3600");
+        let secrets = [PASSWORD, token.as_str()];
+        let issued = secrets.map(|secret| exchange(&registry, "alice", secret));
+        let pushes = || issued.each_ref().map(|token| push_status(&registry, token));
+        assert_eq!(pushes(), [202, 202]);
+
+        domain.set(&dn("alice"), attribute, value);
+        domain.set_refusal(&dn("alice"), Some(code));
+        assert_eq!(pushes(), [401, 401], "{attribute}");
+        for secret in secrets {
+            exchange(&registry, "alice", secret).expect(401);
+        }
+        assert!(!visitor.is_signed_in(), "{attribute}");
+        registry.wait_for_log(&[&dn("alice"), attribute]);
+    }
+}
+
+#[test]
+fn a_refused_service_account_raises_a_condition_until_a_login_succeeds() {
+    let domain = domain();
+    let registry = start(&[domain.url()], "0s");
+    let doctor = || run_cli(&registry, &["doctor", "--strict"]);
+    eventually("the node is healthy", || doctor().code == Some(0));
+    for name in ["alice", "stranger", "OTHER\\stranger"] {
+        for guess in 0..4 {
+            exchange(&registry, name, &guess.to_string()).expect(401);
+        }
+        doctor().expect_exit(0);
+    }
+
+    domain.set_refusal(&dn("registry"), Some("532"));
+    exchange(&registry, "alice", PASSWORD).expect_error(503, "UNAVAILABLE");
+    let report = doctor().expect_exit(8).stdout;
+    assert!(
+        report.contains("its password has expired (data 532)"),
+        "{report}"
+    );
+    assert!(!report.contains(SERVICE_PASSWORD));
+    assert!(registry.client().is_ready());
+    // A local login works, and proves nothing about the directory.
+    exchange(&registry, "root", PASSWORD).expect(200);
+    assert_eq!(conditions(&registry, "dependency_failing").len(), 1);
+
+    domain.set_refusal(&dn("registry"), None);
+    exchange(&registry, "alice", PASSWORD).expect(200);
+    doctor().expect_exit(0);
+}
+
+#[test]
+fn the_next_url_serves_if_the_first_is_silent_or_closed() {
+    let domain = domain();
+    // The kernel accepts connections, and nothing responds.
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    for port in [silent.local_addr().unwrap().port(), free_port()] {
+        let registry = start(&[format!("ldap://127.0.0.1:{port}"), domain.url()], "0s");
+        for _ in 0..4 {
+            exchange(&registry, "alice", PASSWORD).expect(200);
+        }
+        assert!(conditions(&registry, "dependency_failing").is_empty());
+    }
+    silent.set_nonblocking(true).unwrap();
+    let attempts = silent.incoming().map_while(Result::ok).count();
+    // Later logins start with the server that worked, and try the other only if it is slow.
+    assert!((1..4).contains(&attempts), "{attempts}");
+}
+
+#[test]
+fn every_form_of_a_name_has_one_identity() {
+    let registry = start(&[domain().url()], "1h");
+    for name in ALIASES
+        .into_iter()
+        .chain(["corp\\ALICE", "Alice@Corp.Example", "alice"])
+    {
+        assert_eq!(identity(&registry, name, PASSWORD), "ldap:alice", "{name}");
+        let token = signed_in(&registry, name).create_token("3600");
+        assert_eq!(identity(&registry, name, &token), "ldap:alice", "{name}");
+    }
+}
+
+#[test]
+fn every_form_of_a_name_shares_the_guessing_limit() {
+    let domain = domain();
+    for alias in ALIASES {
+        let registry = start(&[domain.url()], "1h");
+        exchange(&registry, "alice", PASSWORD).expect(200);
+        // Neither form alone reaches the limit of five.
+        let guesses = ["alice", alias].repeat(4).into_iter().enumerate();
+        let statuses: BTreeSet<_> = guesses
+            .map(|(guess, name)| exchange(&registry, name, &guess.to_string()).status)
+            .collect();
+        assert_eq!(statuses, BTreeSet::from([401, 429]), "{alias}");
+    }
+}
+
+#[test]
+fn a_principal_name_may_start_with_another_account_name() {
+    let domain = domain();
+    domain.add_user("bob", "bob.smith@corp.example", PASSWORD);
+    domain.add_user("robert", "bob@corp.example", OTHER_PASSWORD);
+    let registry = start(&[domain.url()], "1h");
+    for (name, password, wrong, expected) in [
+        ("bob", PASSWORD, OTHER_PASSWORD, "ldap:bob"),
+        ("bob@corp.example", OTHER_PASSWORD, PASSWORD, "ldap:robert"),
+        ("CORP\\bob", PASSWORD, OTHER_PASSWORD, "ldap:bob"),
+    ] {
+        assert_eq!(identity(&registry, name, password), expected);
+        exchange(&registry, name, wrong).expect(401);
+    }
+}
+
+#[test]
+fn foreign_domains_and_ambiguous_names_are_refused() {
+    let domain = domain();
+    let sibling = format!("CN=SALES,CN=Partitions,CN=Configuration,{BASE}");
+    domain.set(&sibling, "nETBIOSName", "SALES");
+    domain.set(&sibling, "nCName", "DC=sales,DC=example");
+    domain.add_user("castor", "twin@corp.example", PASSWORD);
+    domain.add_user("pollux", "twin@corp.example", PASSWORD);
+    let registry = start(&[domain.url()], "1h");
+    exchange(&registry, "alice", PASSWORD).expect(200);
+    for name in [
+        "alice@other.example",
+        "OTHER\\alice",
+        "SALES\\alice",
+        "*\\alice",
+        "\\alice",
+        "alice@*",
+        "CORP\\",
+        "twin@corp.example",
+    ] {
+        assert_eq!(exchange(&registry, name, PASSWORD).status, 401, "{name}");
+    }
+}
+
+#[test]
+fn a_local_user_of_the_same_name_stays_separate() {
+    let domain = domain();
+    domain.add_user("root", "root@corp.example", OTHER_PASSWORD);
+    let registry = start(&[domain.url()], "1h");
+    for alias in ["root@corp.example", "CORP\\root"] {
+        assert_eq!(identity(&registry, alias, OTHER_PASSWORD), "ldap:root");
+        let issued = exchange(&registry, alias, OTHER_PASSWORD);
+        assert_eq!(push_status(&registry, &issued), 403);
+        exchange(&registry, alias, PASSWORD).expect(401);
+    }
+    exchange(&registry, "root", OTHER_PASSWORD).expect(401);
+    assert!(
+        (0..12).any(|guess| exchange(&registry, "CORP\\root", &guess.to_string()).status == 429)
+    );
+    assert_eq!(identity(&registry, "root", PASSWORD), "root");
+}
+
+#[test]
+fn the_log_says_why_a_bind_was_refused() {
+    let domain = domain();
+    let registry = start(&[domain.url()], "0s");
+    let mut visitor = signed_in(&registry, "alice");
+    for (password, code, reason) in [
+        (OTHER_PASSWORD, None, "the password is wrong"),
+        (PASSWORD, Some("532"), "its password has expired"),
+        (PASSWORD, Some("773"), "its password must be changed"),
+        (PASSWORD, Some("775"), "it is locked out"),
+    ] {
+        domain.set_refusal(&dn("alice"), code);
+        Visitor::of(&registry)
+            .sign_in("alice", password)
+            .expect(401);
+        registry.wait_for_log(&["LDAP bind refused", &dn("alice"), reason]);
+        assert!(!registry.logs().contains(password));
+    }
+    assert!(conditions(&registry, "dependency_failing").is_empty());
+    assert!(visitor.is_signed_in());
+}
