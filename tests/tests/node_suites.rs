@@ -19,6 +19,7 @@ mod policies;
 mod projects;
 mod promotion;
 mod restore;
+mod s3;
 mod scanning;
 mod settings;
 mod signatures;

@@ -1,0 +1,123 @@
+//! A node on a mock S3 server. The `stores` suite uses real servers.
+
+mod mock;
+
+use roadstead_tests::cli::run_cli;
+use roadstead_tests::fixture::{digest, random};
+use roadstead_tests::{Registry, Upload};
+
+use crate::upkeep::scenario::{findings, wait_for_condition, wait_until_cleared};
+use mock::{Mock, PART_BYTES};
+
+/// Enough for a multipart upload, whose parts a takeover copies within the store.
+const MULTIPART_BYTES: usize = 2 * PART_BYTES + (1 << 20);
+
+/// An upload whose node was killed and restarted, so that its next request causes a takeover.
+struct Interrupted {
+    registry: Registry,
+    upload: Upload,
+    content: Vec<u8>,
+}
+
+impl Interrupted {
+    fn on(store: &Mock) -> Self {
+        let mut registry = Registry::start(store.setup());
+        let content = random(1, MULTIPART_BYTES + 100);
+        let mut upload = registry.repository("app").start_upload();
+        upload.chunk(0, &content[..MULTIPART_BYTES]).expect(202);
+        assert_eq!(store.bucket().uploads.len(), 1);
+        registry.kill();
+        registry.run();
+        Self {
+            registry,
+            upload,
+            content,
+        }
+    }
+
+    #[track_caller]
+    fn resume(&self, status: u16) {
+        let digest = digest(&self.content).to_string();
+        let rest = &self.content[MULTIPART_BYTES..];
+        self.upload
+            .put_chunk(&digest, MULTIPART_BYTES, rest)
+            .expect(status);
+    }
+
+    #[track_caller]
+    fn finish(&self) {
+        self.resume(201);
+        let pulled = self
+            .registry
+            .repository("app")
+            .get_blob(&digest(&self.content));
+        assert!(pulled.expect(200).body == self.content);
+    }
+}
+
+#[test]
+fn a_takeover_states_the_length_of_every_request() {
+    let store = Mock::start();
+    let interrupted = Interrupted::on(&store);
+    interrupted.finish();
+    let bucket = store.bucket();
+    assert_eq!(bucket.without_length, [""; 0]);
+    assert_ne!(bucket.copies, 0);
+    assert_eq!(bucket.uploads.len(), 0);
+}
+
+#[test]
+fn failed_takeovers_leave_no_multipart_upload_and_are_reported() {
+    let store = Mock::start();
+    let interrupted = Interrupted::on(&store);
+    store.bucket().refuses_copies = true;
+    for attempt in 1..=3 {
+        interrupted.resume(503);
+        let bucket = store.bucket();
+        assert_eq!(bucket.uploads.len(), 0);
+        assert!(bucket.copies >= attempt);
+    }
+    wait_for_condition(
+        &interrupted.registry,
+        "dependency_failing",
+        "cannot be resumed",
+    );
+
+    store.bucket().refuses_copies = false;
+    interrupted.finish();
+    wait_until_cleared(&interrupted.registry, "dependency_failing");
+}
+
+/// Exceeds the quota with a layer of this size, which is sent in one request.
+fn check_quota(layer_bytes: usize) {
+    let store = Mock::start();
+    store.bucket().write_bytes_max = Some(10_000);
+    let registry = Registry::start(store.setup());
+    let repository = registry.repository("app");
+    let layer = random(1, layer_bytes);
+    repository
+        .start_upload()
+        .put(&digest(&layer).to_string(), &layer)
+        .expect(503);
+    wait_for_condition(&registry, "dependency_failing", "QuotaExceeded");
+
+    repository.push_blob(b"a small blob fits");
+    let reported = findings(&registry, "services");
+    assert!(reported.contains("quota"), "{reported}");
+    run_cli(&registry, &["doctor", "--strict"]).expect_exit(8);
+    assert!(registry.client().is_ready());
+
+    store.bucket().write_bytes_max = None;
+    repository.push_blob(&layer);
+    wait_until_cleared(&registry, "dependency_failing");
+}
+
+#[test]
+fn a_quota_that_refuses_an_object_is_reported_until_the_layer_fits() {
+    check_quota(20_000);
+}
+
+#[test]
+fn a_quota_that_refuses_a_part_is_reported_until_the_layer_fits() {
+    check_quota(MULTIPART_BYTES);
+}
