@@ -3,6 +3,7 @@
 import copy
 import json
 import secrets
+import uuid
 
 import programs
 import signed
@@ -82,6 +83,64 @@ api_bind_addr = "127.0.0.1:{store.port}"
     store.run(*cli, "layout", "apply", "--version", "1")
     store.run(*cli, "key", "import", "--yes", "-n", "test", store.access_key, store.secret_key)
     store.run(*cli, "key", "allow", "--create-bucket", "test")
+    create_bucket(store)
+
+
+def rgw(store: Store) -> None:
+    """Starts Ceph's gateway on a cluster of one monitor and one OSD."""
+    cluster_id = str(uuid.uuid4())
+    monitor = f"v2:127.0.0.1:{store.spare_ports[0]}"
+    config = store.directory / "ceph.conf"
+    # BlueStore uses a sparse file. The gateway frees deleted data late, so it would not fit in memory.
+    config.write_text(f"""[global]
+fsid = {cluster_id}
+mon host = {monitor}
+auth cluster required = none
+auth service required = none
+auth client required = none
+ms mon client mode = crc
+run dir = {store.directory}
+crash dir = {store.directory}
+admin socket =
+log file = {store.log}
+mon cluster log file = {store.log}
+mon data = {store.directory}/mon
+mon data avail crit = 1
+osd data = {store.directory}/osd
+osd objectstore = bluestore
+osd memory target = 1G
+osd pool default size = 1
+osd pool default pg num = 1
+osd pool default pgp num = 1
+osd pool default pg autoscale mode = off
+osd crush chooseleaf type = 0
+[osd]
+public addr = 127.0.0.1
+cluster addr = 127.0.0.1
+[client.rgw]
+rgw data = {store.directory}/rgw
+rgw frontends = beast endpoint=127.0.0.1:{store.port}
+rgw thread pool size = 32
+""")
+
+    def tool(name: str) -> tuple[str, ...]:
+        return programs.system(name), "--conf", str(config)
+
+    for name in ("mon", "osd", "rgw"):
+        (store.directory / name).mkdir()
+    store.run(*tool("monmaptool"), "--create", "--fsid", cluster_id, "--addv", "a", f"[{monitor}]", "monmap")
+    store.run(*tool("ceph-mon"), "--id", "a", "--mkfs", "--monmap", "monmap")
+    store.spawn(*tool("ceph-mon"), "--id", "a", "--foreground")
+    store.run(*tool("ceph"), "osd", "create")
+    store.run(*tool("ceph-osd"), "--id", "0", "--mkfs")
+    store.spawn(*tool("ceph-osd"), "--id", "0", "--foreground")
+    store.spawn(*tool("radosgw"), "--name", "client.rgw", "--foreground")
+    store.wait_until(lambda: store.request("GET", "/", {}))
+    store.run(
+        *tool("radosgw-admin"),
+        *("user", "create", "--uid=test", "--display-name=Test"),
+        *(f"--access-key={store.access_key}", f"--secret-key={store.secret_key}"),
+    )
     create_bucket(store)
 
 
