@@ -64,8 +64,8 @@ pub trait Observer: fmt::Debug + Send + Sync + 'static {
     /// waiting for the store, excluding the time spent in the consumer.
     fn observe(&self, driver: &'static str, action: Action, duration: Duration, outcome: Outcome);
 
-    /// Receives the error, if any, of a completed call that is not a stream or a batch. For a writer,
-    /// `offset` is the size of the object before the call.
+    /// Receives the error, if any, of a completed call that is not a listing or a batch. For a writer,
+    /// `offset` is the size of the object before the call. For a body, it is the length.
     fn observe_result(&self, action: Action, offset: u64, error: Option<&Error>) {
         let _ = (action, offset, error);
     }
@@ -213,9 +213,11 @@ impl BlobStore for Measured {
         let timer = self.start(Action::Read);
         let reader = timer.stop(self.inner.read(key, range).await)?;
         let (driver, observer) = (self.inner.name(), Arc::clone(&self.observer));
+        let length = reader.range().end - reader.range().start;
         // A caller that uses the file may never poll the chunks, so the stream is reported only if
         // it was polled.
         Ok(reader.map_chunks(|chunks| {
+            let chunks = observed_body(chunks, length, Arc::clone(&observer));
             MeasuredStream::new(chunks, driver, Action::ReadBody, observer).boxed()
         }))
     }
@@ -340,6 +342,22 @@ impl BlobWriter for MeasuredWriter {
         let timer = self.start(Action::Finish);
         timer.stop(self.inner.finish().await)
     }
+}
+
+/// Reports a body when it fails or is complete. Its reader need not poll for the end.
+fn observed_body(
+    chunks: BoxStream<'static, Result<Bytes>>,
+    length: u64,
+    observer: Arc<dyn Observer>,
+) -> BoxStream<'static, Result<Bytes>> {
+    let mut received = 0;
+    let observe = move |chunk: &Result<Bytes>| {
+        received += chunk.as_ref().map_or(0, Bytes::len) as u64;
+        if chunk.is_err() || received == length {
+            observer.observe_result(Action::ReadBody, length, chunk.as_ref().err());
+        }
+    };
+    chunks.inspect(observe).boxed()
 }
 
 /// A stream that sums the time from each poll to its item, and reports it when it ends or is

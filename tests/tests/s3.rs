@@ -88,6 +88,36 @@ fn failed_takeovers_leave_no_multipart_upload_and_are_reported() {
     wait_until_cleared(&interrupted.registry, "dependency_failing");
 }
 
+#[test]
+fn broken_downloads_are_reported_until_one_completes() {
+    let store = Mock::start();
+    let registry = Registry::start(store.setup());
+    let (repository, layer) = (registry.repository("app"), random(1, 200_000));
+    repository.push_blob(&layer);
+    store.bucket().read_bytes_max = Some(100_000);
+    let url = format!(
+        "http://{}/v2/app/blobs/{}",
+        registry.address(),
+        digest(&layer)
+    );
+    let client = reqwest::blocking::Client::builder()
+        .no_proxy()
+        .build()
+        .unwrap();
+    for _ in 0..3 {
+        let response = client.get(&url).send();
+        assert!(
+            response
+                .and_then(|it| it.error_for_status()?.bytes())
+                .is_err()
+        );
+    }
+    wait_for_condition(&registry, "dependency_failing", "reads from the store");
+    store.bucket().read_bytes_max = None;
+    repository.get_blob(&digest(&layer)).expect(200);
+    wait_until_cleared(&registry, "dependency_failing");
+}
+
 /// Exceeds the quota with a layer of this size, which is sent in one request.
 fn check_quota(layer_bytes: usize) {
     let store = Mock::start();

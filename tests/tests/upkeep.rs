@@ -8,4 +8,5 @@ mod renewal;
 mod repair;
 pub(crate) mod scenario;
 mod scrub;
+mod services;
 mod sickness;

@@ -6,6 +6,7 @@ mod refusal;
 mod replicas;
 mod search;
 mod server;
+mod service_account;
 
 use std::net::IpAddr;
 use std::sync::Arc;

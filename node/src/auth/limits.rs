@@ -117,5 +117,11 @@ pub(super) const MEMBER_SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between attempts to reach those members.
 pub(super) const MEMBER_SURVEY_RETRY: Duration = Duration::from_millis(200);
 
+/// The first wait before a service account's wrong password is sent again.
+pub(super) const LDAP_PAUSE_FIRST: Duration = Duration::from_secs(5);
+
+/// The longest such wait.
+pub(super) const LDAP_PAUSE_MAX: Duration = Duration::from_mins(10);
+
 /// Time after which a lookup also tries the next LDAP server.
 pub(super) const LDAP_HEAD_START: Duration = Duration::from_millis(500);

@@ -120,6 +120,8 @@ struct Link {
     /// `None` for an upstream of the file.
     version: Option<Version>,
     client: Arc<Client>,
+    /// Judges content, by its size. The client judges only the status of a response.
+    downloads: Dependency,
     blobs: Flights<Progress>,
     manifests: Flights<Option<Result<Resolution, CacheError>>>,
     tag_lists: Flights<Option<Result<TagList, CacheError>>>,
@@ -143,15 +145,18 @@ impl Link {
             registry.pulls().limit_resolution(resolution);
         }
         let name = upstream.name();
-        let requests = Dependency::new(
-            registry.metadata().board(),
-            format!("requests to the upstream `{name}` fail; cached images are still served"),
-            format!("run `roadstead upstream test {name}`"),
-        );
+        let [requests, downloads] = ["requests to", "downloads from"].map(|calls| {
+            Dependency::new(
+                registry.metadata().board(),
+                format!("{calls} the upstream `{name}` fail; cached images are still served"),
+                format!("run `roadstead upstream test {name}`"),
+            )
+        });
         Self {
             upstream,
             version: None,
             client: Arc::new(client.reporting_to(requests)),
+            downloads,
             blobs: Flights::new(BLOB_FETCHES_MAX, runtime, context),
             manifests: Flights::new(MANIFEST_FETCHES_MAX, runtime, context),
             tag_lists: Flights::new(TAG_LISTS_MAX, runtime, context),

@@ -66,6 +66,21 @@ pub(super) fn look_up<'p, T>(
     }
 }
 
+/// Returns the size of a file. A cached size below `expected` may predate another node's writes.
+pub(super) fn size(file: &File, expected: u64) -> io::Result<u64> {
+    let cached = file.metadata()?.len();
+    #[cfg(target_os = "linux")]
+    if cached < expected {
+        use rustix::fs::{AtFlags, StatxFlags, statx};
+        let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC;
+        match statx(file, "", flags, StatxFlags::SIZE) {
+            Err(rustix::io::Errno::NOSYS) => {}
+            current => return Ok(current?.stx_size),
+        }
+    }
+    Ok(cached)
+}
+
 /// Makes the kernel ask the server for each missing name of a path. Returns whether it exists.
 fn reveal(root: &Path, path: &Path) -> bool {
     let exists = || fs::symlink_metadata(path).is_ok();

@@ -9,6 +9,7 @@ use roadstead_crash::{Point, point};
 
 use super::directories::{self, Directories};
 use super::layout::Paths;
+use super::mount::size;
 use crate::error::{Error, Result};
 use crate::key_locks::Lease;
 use crate::limits::COPY_BYTES;
@@ -64,7 +65,7 @@ impl Opening {
             }
             Err(error) => return Err(Error::from_io("resume", partial, error)),
         };
-        let stored = file.metadata().map_err(failed("stat"))?.len();
+        let stored = size(&file, offset).map_err(failed("stat"))?;
         expect_at_least(offset, stored)?;
         file.set_len(offset).map_err(failed("truncate"))?;
         Ok(Opened {
@@ -78,7 +79,7 @@ impl Opening {
         let object = &self.paths.object;
         let failed = |action| move |error| Error::from_io(action, object, error);
         let file = File::open(object).map_err(failed("resume"))?;
-        expect_at_least(offset, file.metadata().map_err(failed("stat"))?.len())?;
+        expect_at_least(offset, size(&file, offset).map_err(failed("stat"))?)?;
         let name = Name::Final;
         Ok(Opened { file, offset, name })
     }
@@ -87,10 +88,7 @@ impl Opening {
         self.expect_unfinished()?;
         let (source, source_path) = open_source(from)?;
         let failed = |action, path| move |error| Error::from_io(action, path, error);
-        let stored = source
-            .metadata()
-            .map_err(failed("stat", source_path))?
-            .len();
+        let stored = size(&source, offset).map_err(failed("stat", source_path))?;
         expect_at_least(offset, stored)?;
 
         let partial = &self.paths.partial;

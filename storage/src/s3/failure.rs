@@ -66,6 +66,7 @@ where
         [code, message]
             .into_iter()
             .flatten()
+            .filter(|text| !text.is_empty())
             .collect::<Vec<_>>()
             .join(": ")
     });

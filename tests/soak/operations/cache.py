@@ -1,5 +1,8 @@
 """The pull-through cache, with an upstream that changes, goes down and cuts connections."""
 
+import time
+
+import doctor
 import writes
 from client import Incomplete
 from failure import Failure, require, until
@@ -80,6 +83,22 @@ def upstream_outage(world, rng):
                 digest in history(world, tag),
                 f"{site.name} {CACHED}:{tag} is {short(digest)} while the upstream is down",
             )
+
+
+@operation("cache", weight=0.5)
+def upstream_reported(world, rng):
+    """`doctor` names an upstream while requests to it fail."""
+    if not world.is_at_least(0, 5):
+        return SKIPPED
+    site = rng.choice(world.sites)
+
+    def is_reported(faults):
+        site.client.manifest(CACHED, f"absent-{time.monotonic_ns()}", "HEAD")
+        return doctor.names(faults, "dependency_failing", "cached images are still served")
+
+    with world.upstream.front.down(), world.impatient(site):
+        doctor.wait_for(site, "the upstream", is_reported)
+    doctor.require_ended(world, site, "dependency_failing", "upstream")
 
 
 def pull_offline(site, tag):

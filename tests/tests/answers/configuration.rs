@@ -10,13 +10,14 @@ use rustix::process::Signal;
 use crate::auth::fixture::PASSWORD;
 use crate::mirror::scenario::{eventually, site, url};
 use crate::projects::fixture::{self as projects, admin, admin_json, apply, login, robot_header};
+use crate::upkeep::scenario::conditions;
 
 #[test]
 fn a_changed_file_is_reported_until_it_is_in_force() {
     let registry = Registry::start(Setup::default());
     let original = fs::read_to_string(registry.config()).unwrap();
     let doctor = || admin(&registry, "doctor --strict");
-    let is_healthy = || doctor().code == Some(0);
+    let is_healthy = || conditions(&registry, "reload_required").is_empty();
     eventually("the node is healthy", is_healthy);
     let access = "access: {rules: [{repositories: ['**'], actions: [pull], anonymous: true}]}";
     registry.write_config(&format!("{original}{access}\ngc: {{grace: 7h}}\n"));
@@ -26,6 +27,7 @@ fn a_changed_file_is_reported_until_it_is_in_force() {
             && report.contains("SIGHUP to apply gc.grace")
     });
     assert!(!is_healthy());
+    doctor().expect_exit(8);
     assert!(
         !admin_json(&registry, "gc status")
             .to_string()

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::domain_controller::{BASE, DomainController, dn};
 use super::fixture::{self, PASSWORD, signed_in};
 use crate::mirror::scenario::eventually;
-use crate::upkeep::scenario::conditions;
+use crate::upkeep::scenario::{conditions, findings};
 
 const OTHER_PASSWORD: &str = "battery-staple";
 const SERVICE_PASSWORD: &str = "service-secret";
@@ -82,16 +82,29 @@ fn an_expired_or_disabled_account_loses_its_password_tokens_and_session() {
 }
 
 #[test]
+fn an_expiry_that_cannot_be_read_is_reported() {
+    let domain = domain();
+    domain.withhold(&dn("alice"), "accountExpires");
+    let registry = start(&[domain.url()], "0s");
+    exchange(&registry, "alice", PASSWORD).expect(200);
+    exchange(&registry, "registry", SERVICE_PASSWORD).expect(200);
+    assert!(findings(&registry, "services").contains("no accountExpires"));
+    domain.set(&dn("alice"), "accountExpires", IN_2234);
+    exchange(&registry, "alice", PASSWORD).expect(200);
+    assert_eq!(findings(&registry, "services"), "");
+}
+
+#[test]
 fn a_refused_service_account_raises_a_condition_until_a_login_succeeds() {
     let domain = domain();
     let registry = start(&[domain.url()], "0s");
     let doctor = || run_cli(&registry, &["doctor", "--strict"]);
-    eventually("the node is healthy", || doctor().code == Some(0));
+
     for name in ["alice", "stranger", "OTHER\\stranger"] {
         for guess in 0..4 {
             exchange(&registry, name, &guess.to_string()).expect(401);
         }
-        doctor().expect_exit(0);
+        assert_eq!(findings(&registry, "services"), "");
     }
 
     domain.set_refusal(&dn("registry"), Some("532"));
@@ -109,7 +122,7 @@ fn a_refused_service_account_raises_a_condition_until_a_login_succeeds() {
 
     domain.set_refusal(&dn("registry"), None);
     exchange(&registry, "alice", PASSWORD).expect(200);
-    doctor().expect_exit(0);
+    assert_eq!(findings(&registry, "services"), "");
 }
 
 #[test]
@@ -128,6 +141,37 @@ fn the_next_url_serves_if_the_first_is_silent_or_closed() {
     let attempts = silent.incoming().map_while(Result::ok).count();
     // Later logins start with the server that worked, and try the other only if it is slow.
     assert!((1..4).contains(&attempts), "{attempts}");
+}
+
+#[test]
+fn a_wrong_service_password_is_repeated_rarely_and_at_another_server() {
+    let (stale, current) = (domain(), domain());
+    stale.add_user("registry", "registry@corp.example", OTHER_PASSWORD);
+    let registry = start(&[stale.url()], "0s");
+    for _ in 0..20 {
+        exchange(&registry, "alice", PASSWORD).expect(503);
+    }
+    assert!((1..4).contains(&stale.wrong_passwords(&dn("registry"))));
+    assert!(findings(&registry, "services").contains("the password is wrong"));
+
+    let registry = start(&[stale.url(), current.url()], "0s");
+    eventually("the other server is used", || {
+        exchange(&registry, "alice", PASSWORD).status == 200
+    });
+}
+
+#[test]
+fn a_name_that_resolves_does_not_hide_a_failing_group_search() {
+    let mut registry = start(&[domain().url()], "0s");
+    registry.variable(
+        "REGISTRY_AUTH_LDAP_GROUPBASEDN",
+        "OU=Grups,DC=corp,DC=example",
+    );
+    registry.restart();
+    for name in ALIASES.repeat(2) {
+        exchange(&registry, name, PASSWORD).expect(503);
+    }
+    assert!(findings(&registry, "services").contains("OU=Grups"));
 }
 
 #[test]
@@ -168,6 +212,12 @@ fn a_principal_name_may_start_with_another_account_name() {
         ("bob", PASSWORD, OTHER_PASSWORD, "ldap:bob"),
         ("bob@corp.example", OTHER_PASSWORD, PASSWORD, "ldap:robert"),
         ("CORP\\bob", PASSWORD, OTHER_PASSWORD, "ldap:bob"),
+        (
+            "robert@corp.example",
+            OTHER_PASSWORD,
+            PASSWORD,
+            "ldap:robert",
+        ),
     ] {
         assert_eq!(identity(&registry, name, password), expected);
         exchange(&registry, name, wrong).expect(401);
@@ -180,6 +230,12 @@ fn foreign_domains_and_ambiguous_names_are_refused() {
     let sibling = format!("CN=SALES,CN=Partitions,CN=Configuration,{BASE}");
     domain.set(&sibling, "nETBIOSName", "SALES");
     domain.set(&sibling, "nCName", "DC=sales,DC=example");
+    domain.add_user("carol", "c@corp.example", PASSWORD);
+    domain.set(
+        &dn("not a person"),
+        "userPrincipalName",
+        "carol@corp.example",
+    );
     domain.add_user("castor", "twin@corp.example", PASSWORD);
     domain.add_user("pollux", "twin@corp.example", PASSWORD);
     let registry = start(&[domain.url()], "1h");
@@ -191,6 +247,7 @@ fn foreign_domains_and_ambiguous_names_are_refused() {
         "*\\alice",
         "\\alice",
         "alice@*",
+        "carol@corp.example",
         "CORP\\",
         "twin@corp.example",
     ] {

@@ -27,6 +27,7 @@ const WHOLE_SUBTREE: u8 = 2;
 
 const SUCCESS: u8 = 0;
 const OPERATIONS_ERROR: u8 = 1;
+const NO_SUCH_OBJECT: u8 = 32;
 const INVALID_CREDENTIALS: u8 = 49;
 
 /// Entries by DN.
@@ -37,6 +38,7 @@ struct Entry {
     attributes: BTreeMap<&'static str, String>,
     password: Option<&'static str>,
     refusal: Option<&'static str>,
+    wrong_passwords: u32,
 }
 
 pub(super) struct DomainController {
@@ -80,6 +82,7 @@ impl DomainController {
             ("objectClass", "person"),
             ("sAMAccountName", name),
             ("userPrincipalName", principal),
+            ("primaryGroupID", "513"),
             ("userAccountControl", "512"),
             ("accountExpires", "9223372036854775807"),
             ("pwdLastSet", "131000000000000000"),
@@ -89,7 +92,7 @@ impl DomainController {
                 .map(|(key, value)| (key, value.to_owned()))
                 .into(),
             password: Some(password),
-            refusal: None,
+            ..Entry::default()
         };
         lock(&self.entries).insert(dn(name), entry);
     }
@@ -98,6 +101,18 @@ impl DomainController {
         let mut entries = lock(&self.entries);
         let entry = entries.entry(dn.to_owned()).or_default();
         entry.attributes.insert(attribute, value.to_owned());
+    }
+
+    pub(super) fn withhold(&self, dn: &str, attribute: &str) {
+        lock(&self.entries)
+            .get_mut(dn)
+            .expect("a user")
+            .attributes
+            .remove(attribute);
+    }
+
+    pub(super) fn wrong_passwords(&self, dn: &str) -> u32 {
+        lock(&self.entries)[dn].wrong_passwords
     }
 
     /// Sets the Windows error code with which a bind with the correct password fails.
@@ -118,7 +133,7 @@ fn serve(mut stream: TcpStream, entries: &Mutex<Entries>) {
         };
         let responses = match request.tag {
             BIND_REQUEST => {
-                let refusal = bind_refusal(&lock(entries), request);
+                let refusal = bind_refusal(&mut lock(entries), request);
                 is_bound = refusal.is_none();
                 vec![refusal.unwrap_or_else(|| result(BIND_RESPONSE, SUCCESS, ""))]
             }
@@ -141,13 +156,17 @@ fn result(tag: u8, code: u8, diagnostic: &str) -> Element {
     Element::constructed(tag, [code, matched_dn, Element::string(diagnostic)])
 }
 
-fn bind_refusal(entries: &Entries, request: &Element) -> Option<Element> {
+fn bind_refusal(entries: &mut Entries, request: &Element) -> Option<Element> {
     let [_version, name, password] = &request.children()[..] else {
         panic!("malformed bind request");
     };
-    let code = match entries.get(name.text()) {
+    let code = match entries.get_mut(name.text()) {
         Some(entry) if entry.password == Some(password.text()) => entry.refusal?,
-        _ => "52e",
+        Some(entry) => {
+            entry.wrong_passwords += 1;
+            "52e"
+        }
+        None => "52e",
     };
     let diagnostic = format!(
         "80090308: LdapErr: DSID-0C0903A9, comment: AcceptSecurityContext error, data {code}, v1db1"
@@ -160,6 +179,9 @@ fn search(entries: &Entries, request: &Element) -> Vec<Element> {
         panic!("malformed search request");
     };
     let base = base.text();
+    if !entries.keys().any(|dn| dn.ends_with(base)) {
+        return vec![result(SEARCH_DONE, NO_SUCH_OBJECT, "")];
+    }
     let is_subtree = scope.content == [WHOLE_SUBTREE];
     let mut responses = Vec::new();
     for (dn, entry) in entries {

@@ -12,6 +12,7 @@ use super::fixture::{
 };
 use super::provider::Provider;
 use super::robots::cluster;
+use crate::upkeep::scenario::findings;
 
 const RULES: &str =
     "rules: [{repositories: ['**'], actions: [admin], users: ['*', 'workload:ci:job@a']}]";
@@ -242,4 +243,26 @@ fn password_change_on_one_node_ends_its_sessions_on_all() {
     until("the session ends", LONG, || {
         (!visitor.is_signed_in()).then_some(())
     });
+}
+
+#[test]
+fn failing_sign_ins_are_reported_unless_the_code_is_wrong() {
+    let provider = Provider::start();
+    let registry = with_provider(&provider, Setup::default());
+    for (code, is_reported) in [
+        ("400", false),
+        ("401", true),
+        ("403", true),
+        ("bad-token", true),
+    ] {
+        for _ in 0..3 {
+            Provider::call_back(&mut Visitor::of(&registry), |_| code.to_owned());
+        }
+        let found = findings(&registry, "services");
+        assert_eq!(found.contains("sign-ins"), is_reported, "{code}");
+        provider
+            .sign_in(&mut Visitor::of(&registry), "a@b")
+            .expect(303);
+        assert_eq!(findings(&registry, "services"), "");
+    }
 }

@@ -65,9 +65,13 @@ impl Provider {
     }
 
     pub(super) fn sign_in(&self, visitor: &mut Visitor, email: &str) -> Response {
+        Self::call_back(visitor, |nonce| self.id_token(email, nonce))
+    }
+
+    pub(super) fn call_back(visitor: &mut Visitor, code: impl FnOnce(&str) -> String) -> Response {
         let redirect = visitor.get("/ui/login/oidc").expect(303);
         let url = redirect.header("location");
-        let code = self.id_token(email, &parameter(url, "nonce"));
+        let code = code(&parameter(url, "nonce"));
         let state = parameter(url, "state");
         visitor.get(&format!("/ui/login/callback?state={state}&code={code}"))
     }
@@ -93,6 +97,9 @@ fn respond(mut stream: &TcpStream, mut document: Value) -> io::Result<()> {
     }
     let form = io::read_to_string(reader.take(length))?;
     document["id_token"] = parameter(&format!("http://localhost?{form}"), "code").into();
-    let head = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nconnection: close";
-    write!(stream, "{head}\r\n\r\n{document}")
+    // A code of three digits selects the status of the token response.
+    let code = document["id_token"].as_str();
+    let status = code.filter(|code| code.len() == 3).unwrap_or("200");
+    let head = "content-type: application/json\r\nconnection: close";
+    write!(stream, "HTTP/1.1 {status} -\r\n{head}\r\n\r\n{document}")
 }

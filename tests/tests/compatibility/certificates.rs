@@ -211,8 +211,15 @@ fn a_trusted_certificate_must_match_and_be_valid() {
     let overridden = "-subj /CN=127.0.0.1 -addext subjectAltName=DNS:other.test";
     let year = |year| rcgen::date_time_ymd(year, 1, 1);
     let client_only = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    let issuer = files.self_signed("issuer", "-subj /CN=issuer");
+    let issued = "-CA issuer.crt -CAkey issuer.key -addext basicConstraints=CA:FALSE";
+    files.request(
+        "nameless",
+        &format!("-out nameless.crt -subj /CN=127.0.0.1 {issued}"),
+    );
     let cases = [
         ("common", common.clone(), ""),
+        ("nameless", issuer, "has no subjectAltName; reissue it"),
         ("twin", common, "UnknownIssuer"),
         (
             "other",

@@ -32,8 +32,13 @@ impl Mock {
                 let bucket = Arc::clone(&served);
                 thread::spawn(move || {
                     let request = Request::read(&stream)?;
-                    let response = bucket.lock().expect("no panic").respond(&request);
-                    response.write(&stream, &request)
+                    let mut bucket = bucket.lock().expect("no panic");
+                    let response = bucket.respond(&request);
+                    let is_cut = bucket
+                        .read_bytes_max
+                        .is_some_and(|max| response.body.len() > max);
+                    drop(bucket);
+                    response.write(&stream, request.method != "HEAD" && !is_cut)
                 });
             }
         });
@@ -70,6 +75,8 @@ pub(super) struct Bucket {
     /// A larger write exceeds the quota.
     pub(super) write_bytes_max: Option<usize>,
     pub(super) refuses_copies: bool,
+    /// The connection breaks before a larger body of a response.
+    pub(super) read_bytes_max: Option<usize>,
     /// The number of requests to copy a part, including those that `refuses_copies` failed.
     pub(super) copies: usize,
     /// The targets of the requests that got 411.
@@ -306,7 +313,7 @@ impl Response {
         Self::new(status, tagged("Error", tagged("Code", code)))
     }
 
-    fn write(&self, mut stream: &TcpStream, request: &Request) -> io::Result<()> {
+    fn write(&self, mut stream: &TcpStream, sends_body: bool) -> io::Result<()> {
         let head = format!(
             "HTTP/1.1 {} \r\n{}ETag: {ETAG}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
             self.status,
@@ -314,7 +321,7 @@ impl Response {
             self.body.len()
         );
         stream.write_all(head.as_bytes())?;
-        if request.method != "HEAD" {
+        if sends_body {
             stream.write_all(&self.body)?;
         }
         Ok(())

@@ -27,7 +27,7 @@ pub(super) async fn resolve(
     }
     let found = match name.split_once('\\') {
         Some((netbios, account)) => in_domain(connection, config, netbios, account).await,
-        None => users(connection, config, "userPrincipalName", name).await,
+        None => by_principal(connection, config, name).await,
     };
     // Other directories may refuse these searches.
     let entries = found.unwrap_or_else(|error| {
@@ -54,6 +54,31 @@ async fn users(
     .await
 }
 
+/// Active Directory also accepts `ACCOUNT@DNS-DOMAIN`, unless that is anyone's principal name.
+async fn by_principal(
+    connection: &mut Ldap,
+    config: &sign_in::Ldap,
+    name: &str,
+) -> Result<Vec<SearchEntry>, String> {
+    let explicit = users(connection, config, "userPrincipalName", name).await?;
+    let Some((account, dns)) = name.rsplit_once('@').filter(|_| explicit.is_empty()) else {
+        return Ok(explicit);
+    };
+    let wanted = format!("dc={}", dns.replace('.', ",dc="));
+    let entries = accounts(connection, config, &wanted, account).await?;
+    let Some(base) = entries.first().and_then(|entry| domain(&entry.dn)) else {
+        return Ok(Vec::new());
+    };
+    // Its owner may be outside `userbasedn` or `userfilter`.
+    let filter = format!("(userPrincipalName={})", ldap_escape(name));
+    let owners = search(connection, base, &filter, &["sAMAccountName"]).await?;
+    Ok(if owners.is_empty() {
+        entries
+    } else {
+        Vec::new()
+    })
+}
+
 /// Returns the entries with an account name in the domain that has this NetBIOS name.
 async fn in_domain(
     connection: &mut Ldap,
@@ -78,6 +103,16 @@ async fn in_domain(
     let Some(wanted) = partitions.iter().flat_map(values).next() else {
         return Ok(Vec::new());
     };
+    accounts(connection, config, wanted, account).await
+}
+
+/// Returns the entries with an account name in the domain that has the DN `wanted`.
+async fn accounts(
+    connection: &mut Ldap,
+    config: &sign_in::Ldap,
+    wanted: &str,
+    account: &str,
+) -> Result<Vec<SearchEntry>, String> {
     let mut entries = users(connection, config, "sAMAccountName", account).await?;
     entries.retain(|entry| domain(&entry.dn).is_some_and(|own| own.eq_ignore_ascii_case(wanted)));
     Ok(entries)

@@ -5,7 +5,8 @@ use ldap3::{LdapResult, SearchEntry};
 
 /// Result codes for a wrong password, or a locked or disabled account: constraintViolation,
 /// inappropriateAuthentication, invalidCredentials, insufficientAccessRights, unwillingToPerform.
-const BIND_REFUSED: [u32; 5] = [19, 48, 49, 50, 53];
+const BIND_REFUSED: [u32; 5] = [19, 48, INVALID_CREDENTIALS, 50, 53];
+const INVALID_CREDENTIALS: u32 = 49;
 
 /// Active Directory gives its reason as `data CODE` in the diagnostic message.
 const REASONS: [(&str, &str); 8] = [
@@ -73,6 +74,19 @@ pub(super) fn ended_by(entry: &SearchEntry, now: i64) -> Option<&'static str> {
         })
     };
     ENDINGS.into_iter().find(applies).map(|(name, _)| name)
+}
+
+/// Returns an attribute that every user of Active Directory has, but that the server has withheld.
+pub(super) fn withheld(entry: &SearchEntry) -> Option<&'static str> {
+    let has = |wanted: &str| entry.attrs.keys().any(|it| it.eq_ignore_ascii_case(wanted));
+    let mut required = ["accountExpires", "userAccountControl"].into_iter();
+    required.find(|attribute| has(super::primary_group::RID) && !has(attribute))
+}
+
+/// Only Active Directory tells a wrong password from other invalid credentials.
+pub(super) fn may_be_wrong_password(result: &LdapResult) -> bool {
+    result.rc == INVALID_CREDENTIALS
+        && (result.text.contains("data 52e,") || !result.text.contains(", data "))
 }
 
 /// Returns the server's reason if it has refused the account of a bind.

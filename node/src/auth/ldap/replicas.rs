@@ -7,24 +7,19 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, StdStream};
 use roadstead_cluster::conditions::Board;
-use roadstead_cluster::reload::Reloading;
+
 use roadstead_tls::{ServerVerifier, read_certificates};
 use rustls::ClientConfig;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use url::Url;
 
-use super::refusal;
+use super::service_account::{Refused, ServiceAccount};
 use crate::auth::limits::LDAP_HEAD_START;
 use crate::auth::secret;
 use crate::base::error::Source;
 use crate::base::mutex::lock;
 use crate::config::sign_in;
-
-/// The directory has refused the service account. Another replica would do the same.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(super) struct Refused(String);
 
 /// One server: the position of its URL, and its address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +32,7 @@ pub(super) struct Replicas {
     urls: Vec<Url>,
     starttls: bool,
     tls: Arc<ClientConfig>,
-    bind: Option<(String, Reloading<String>)>,
+    bind: Option<ServiceAccount>,
     /// The server of the last lookup, and whether it succeeded. It is tried first or last accordingly.
     last: Mutex<Option<(Replica, bool)>>,
 }
@@ -52,7 +47,7 @@ impl Replicas {
         };
         let tls = verifier?.config(&[])?;
         let bind = match &config.bind {
-            Some((dn, password)) => Some((
+            Some((dn, password)) => Some(ServiceAccount::new(
                 dn.clone(),
                 secret::load(board, "auth.ldap.bindpassword", password)?,
             )),
@@ -79,6 +74,9 @@ impl Replicas {
 
     /// Returns the first connection that is bound as the service account.
     pub(super) async fn connect(&self) -> Result<(Replica, Ldap), Source> {
+        if let Some(account) = &self.bind {
+            account.admit()?;
+        }
         let mut urls = Vec::from_iter(0..self.urls.len());
         self.reorder(&mut urls, |url, last| *url == last.url);
         race(urls.into_iter().map(|url| self.connect_url(url)).collect()).await
@@ -118,16 +116,9 @@ impl Replicas {
             .map_err(|error| format!("cannot connect to {url}: {error}"))?;
         // Ends when the connection is dropped.
         tokio::spawn(driver.drive());
-        if let Some((dn, password)) = &self.bind {
-            let failed = |error| format!("cannot bind as {dn}: {error}");
-            let result = connection
-                .simple_bind(dn, &password.get())
-                .await
-                .map_err(failed)?;
-            if let Some(reason) = refusal::of_bind(&result) {
-                return Err(Refused(format!("cannot bind as {dn}: {reason}")).into());
-            }
-            result.success().map_err(failed)?;
+        if let Some(account) = &self.bind {
+            let bound = account.bind(&mut connection).await;
+            bound.inspect_err(|_| self.record(replica, false))?;
         } else {
             // A silent server must not win the race. Any answer will do.
             let _ = connection.simple_bind("", "").await?;
@@ -137,6 +128,7 @@ impl Replicas {
 }
 
 /// Starts the next attempt whenever one fails or has had its head start. Returns the first success.
+/// A refusal ends the race, because each wrong password counts toward a lockout.
 async fn race<T>(attempts: Vec<impl Future<Output = Result<T, Source>>>) -> Result<T, Source> {
     let mut waiting = attempts.into_iter();
     let mut running = FuturesUnordered::new();

@@ -1,7 +1,7 @@
 //! The LDAP protocol: one connection per lookup, which searches and then binds as the user.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use ldap3::{Ldap, SearchEntry};
 use roadstead_cluster::conditions::Board;
@@ -9,19 +9,24 @@ use roadstead_cluster::unix_ms;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-use super::replicas::{Refused, Replicas};
+use super::replicas::Replicas;
 use super::search::{account_attributes, search, values};
+use super::service_account::Refused;
 use super::{aliases, primary_group, refusal};
 use crate::auth::limits::{LDAP_CONNECTIONS_MAX, SOURCE_TIMEOUT};
 use crate::auth::{User, password_changes};
 use crate::base::conditions::Dependency;
 use crate::base::error::{RegistryError, Source};
+use crate::base::mutex::lock;
 use crate::config::sign_in::{self, Namespace};
 
 pub(super) struct Server {
     config: sign_in::Ldap,
     replicas: Replicas,
     lookups: Dependency,
+    endings: Dependency,
+    /// The last entry with a withheld attribute. Other entries may have other permissions.
+    incomplete: Mutex<Option<String>>,
     slots: Semaphore,
 }
 
@@ -36,6 +41,12 @@ impl Server {
             config: config.clone(),
             replicas: Replicas::load(board, config)?,
             slots: Semaphore::new(LDAP_CONNECTIONS_MAX),
+            endings: Dependency::new(
+                board,
+                "expired or disabled LDAP accounts may keep their sessions and tokens",
+                "let `auth.ldap.binddn` read the attribute, and use port 636 or 389 instead of the global catalog",
+            ),
+            incomplete: Mutex::default(),
             lookups: Dependency::new(
                 board,
                 "LDAP lookups fail, so the directory's users cannot log in",
@@ -60,7 +71,12 @@ impl Server {
     ) -> Result<Option<Found>, RegistryError> {
         let found = self
             .run(|mut connection| async move { self.find(&mut connection, name, password).await });
-        Box::pin(found).await
+        let found = Box::pin(found).await?;
+        // Only this shows that groups can be read.
+        if found.is_some() {
+            self.lookups.succeeded(1);
+        }
+        Ok(found)
     }
 
     /// Returns the user name that a name with a domain stands for.
@@ -89,9 +105,8 @@ impl Server {
         if let Some(replica) = used {
             self.replicas.record(replica, result.is_ok());
         }
-        // Finding nobody shows that the service account works, but not that groups can be read.
         match &result {
-            Ok(found) => self.lookups.succeeded(found.is_some().into()),
+            Ok(_) => self.lookups.succeeded(0),
             Err(error) if error.is::<Refused>() => self.lookups.refused(0, error),
             Err(error) => self.lookups.failed(used.is_some().into(), error),
         }
@@ -126,6 +141,7 @@ impl Server {
         let Some(spelling) = values(entry).find(|value| value.to_lowercase() == name) else {
             return Ok(None);
         };
+        self.report_withheld(entry);
         if let Some(attribute) = refusal::ended_by(entry, (unix_ms() / 1_000).cast_signed()) {
             tracing::info!(
                 dn = entry.dn,
@@ -155,6 +171,19 @@ impl Server {
             }),
             is_authenticated,
         }))
+    }
+
+    fn report_withheld(&self, entry: &SearchEntry) {
+        let mut incomplete = lock(&self.incomplete);
+        if let Some(attribute) = refusal::withheld(entry) {
+            self.endings.refused(
+                0,
+                format!("the server returns no {attribute} for {}", entry.dn),
+            );
+            *incomplete = Some(entry.dn.clone());
+        } else if incomplete.take_if(|dn| *dn == entry.dn).is_some() {
+            self.endings.succeeded(0);
+        }
     }
 
     /// The names of a user's groups in lower case. Fails rather than return only some of them.

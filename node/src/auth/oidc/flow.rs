@@ -98,7 +98,7 @@ impl Oidc {
             match error.downcast_ref::<Rejected>() {
                 Some(rejected) if rejected.is_about_client() => self.sign_ins.refused(0, error),
                 // The visitor supplies the code.
-                Some(rejected) if rejected.status.is_client_error() => {}
+                Some(rejected) if rejected.status == 400 || rejected.code == "invalid_grant" => {}
                 _ => self.sign_ins.failed(0, error),
             }
         }
@@ -109,7 +109,9 @@ impl Oidc {
             _ => unavailable(error).into(),
         })?;
         let id_token = tokens["id_token"].as_str().unwrap_or_default();
-        let mut claims = self.discovery.verify(id_token).await?;
+        let verified = self.discovery.verify(id_token).await;
+        // The token comes from the provider, not from the visitor.
+        let mut claims = verified.inspect_err(|error| self.sign_ins.failed(0, error))?;
         if claims["nonce"] != derive(seed, "nonce") {
             return Err(AuthError::InvalidToken("wrong nonce"));
         }

@@ -92,7 +92,11 @@ impl Dependency {
             let cause = format!("{}: {error}", self.summary);
             let condition = found.add(&DEPENDENCY_FAILING, THIS_NODE, cause);
             condition.key.clone_from(&self.summary);
-            condition.remedy.clone_from(&self.remedy);
+            let minutes = self.quiet.as_secs().div_ceil(60);
+            condition.remedy = format!(
+                "{}; this warning ends when real use succeeds on that node, or {minutes} min after the last failure",
+                self.remedy
+            );
             raise_for(&self.board, &self.summary, found, self.quiet);
         }
     }

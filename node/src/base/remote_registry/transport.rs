@@ -104,7 +104,7 @@ impl Client {
         }
         let attempt = timeout(limit, Box::pin(self.authenticated(call))).await;
         let result = attempt.unwrap_or(Err(Error::Timeout));
-        self.report(call, &result);
+        self.report(call, result.as_ref().err()).await;
         result.inspect_err(|error| self.note_pause(call, error))
     }
 
@@ -116,7 +116,7 @@ impl Client {
         }
     }
 
-    fn report(&self, call: &Call, result: &Result<Response, Error>) {
+    async fn report(&self, call: &Call, error: Option<&Error>) {
         let Some(dependency) = &self.dependency else {
             return;
         };
@@ -126,20 +126,25 @@ impl Client {
             ("GET", Some("manifests")) => 1,
             _ => 0,
         };
-        match result {
-            Ok(_) => dependency.succeeded(demand),
+        let Some(error) = error else {
+            return dependency.succeeded(demand);
+        };
+        let has_failed = match error {
             // Another Roadstead waits for the scan of this image.
-            Err(Error::Refused { .. }) => {}
-            Err(error @ Error::Throttled(pause)) if *pause > PAUSE_AWAITED => {
-                dependency.refused(demand, error)
+            Error::Refused { .. } => false,
+            Error::Throttled(pause) if *pause > PAUSE_AWAITED => {
+                return dependency.refused(demand, error);
             }
-            Err(error)
-                if error.is_transient() || matches!(error, Error::Invalid(_)) && demand == 2 =>
-            {
-                dependency.failed(demand, error)
+            Error::Invalid(_) => demand == 2,
+            _ if error.is_not_found() => return dependency.succeeded(0),
+            // A registry forbids a repository, and a firewall every path.
+            _ if error.is_forbidden() => {
+                matches!(Box::pin(self.ping(None)).await, Ok(ping) if ping.status() == 403)
             }
-            Err(error) if error.is_not_found() => dependency.succeeded(0),
-            Err(_) => {}
+            _ => error.is_transient() || error.has_status(&[407]),
+        };
+        if has_failed {
+            dependency.failed(demand, error);
         }
     }
 

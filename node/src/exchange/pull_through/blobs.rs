@@ -232,7 +232,7 @@ impl CachedRepository {
         let mut chunks = download.chunks.map_err(CacheError::from).boxed();
         let Some(size) = download.size else {
             // The end of the blob cannot be withheld, so clients wait until it is verified.
-            transfers.write(&self.name, digest, None, chunks).await?;
+            self.write_download(digest, None, chunks).await?;
             let size = transfers.registry.stat_blob(&self.name, digest).await?;
             self.counters().fetched(BLOB, size);
             return Ok(());
@@ -251,12 +251,32 @@ impl CachedRepository {
                 None => drop(progress.send_replace(Progress::Fetching(size))),
             }
         }
-        transfers.write(&self.name, digest, size, chunks).await?;
+        self.write_download(digest, Some(size), chunks).await?;
         if let Some(file) = file {
             // The upload has checked the digest of the bytes that were written to the file.
             Box::pin(transfers.registry.cache_file(&self.name, digest, file)).await;
         }
         self.counters().fetched(BLOB, size);
+        Ok(())
+    }
+
+    async fn write_download(
+        &self,
+        digest: &Digest,
+        size: Option<u64>,
+        chunks: Chunks,
+    ) -> Result<(), CacheError> {
+        let written = self
+            .state
+            .transfers
+            .write(&self.name, digest, size, chunks)
+            .await;
+        let (downloads, demand) = (&self.link().downloads, size.unwrap_or(1));
+        if let Err(CacheError::Upstream(error)) = &written {
+            downloads.failed(demand, error);
+        }
+        written?;
+        downloads.succeeded(demand);
         Ok(())
     }
 

@@ -9,6 +9,7 @@ use super::limits::STALE_AFTER;
 use super::metrics::MANIFEST;
 use super::{CacheError, CachedRepository};
 use crate::base::error::RegistryError;
+use crate::base::remote_registry::Error::Invalid;
 use crate::content::registry::{Provenance, StoredManifest};
 
 /// How a request was satisfied.
@@ -92,7 +93,11 @@ impl CachedRepository {
     {
         let (this, deadline) = (self.clone(), self.deadline);
         let flight = self.link().manifests.join(key, |_| async move {
-            Some(fetch.await.inspect_err(|failure| this.report(failure)))
+            let result = fetch.await.inspect_err(|failure| this.report(failure));
+            if let Err(CacheError::Upstream(error @ Invalid(_))) = &result {
+                this.link().downloads.failed(0, error);
+            }
+            Some(result)
         });
         async move {
             let flight = match flight {
@@ -160,6 +165,7 @@ impl CachedRepository {
             None => {
                 let (client, name) = self.origin()?;
                 let document = client.manifest(&name, &reference).await?;
+                self.link().downloads.succeeded(0);
                 self.counters()
                     .fetched(MANIFEST, document.body.len() as u64);
                 (

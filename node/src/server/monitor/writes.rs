@@ -79,7 +79,7 @@ impl Observer for Writes {
             Action::Create | Action::Write | Action::Checkpoint if error.is_none() => return,
             Action::Create | Action::Write | Action::Checkpoint | Action::Finish => &self.uploads,
             Action::TakeOver => &self.takeovers,
-            Action::Read => &self.reads,
+            Action::Read | Action::ReadBody => &self.reads,
             _ => return,
         };
         match error {

@@ -28,7 +28,8 @@ pub(crate) enum Error {
     #[error(
         "nothing in the object store belongs to this registry; it is the wrong store, empty, or \
          not mounted. Check `storage`. If it is the right store but has no archive, stop the node \
-         or pass `--backup FILE`"
+         or pass `--backup FILE`. If the registry is new and holds nothing, empty the data \
+         directory of every node and start again"
     )]
     NoEvidence,
     #[error(
