@@ -138,7 +138,7 @@ pub(super) fn check<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) ->
 /// Stands for the creation time of a robot that becomes a member in the command that creates it.
 pub const CREATED_NOW: u64 = u64::MAX;
 
-/// Returns whether a command needs [`level::TEAMS`].
+/// Returns whether a command needs [`crate::metadata::level::TEAMS`].
 pub fn needs_level_4(command: &rpc::ChangeResources) -> bool {
     command.changes.iter().any(|change| {
         match change.resource.as_ref().and_then(|it| it.spec.as_ref()) {

@@ -3,7 +3,8 @@
 //! Nothing is written until the first worker or request creates the queue. From then on, storing a
 //! manifest queues it and removing it drops its row, whichever feature does so.
 //!
-//! From [`level::SHARED_SCANS`], a row has one verdict for each scanner (`verdicts`), and the rows of one
+//! From [`crate::metadata::level::SHARED_SCANS`], a row has one verdict for each scanner
+//! (`verdicts`), and the rows of one
 //! digest share their verdicts (`sharing`).
 
 pub(super) mod attachments;

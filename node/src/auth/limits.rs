@@ -123,5 +123,9 @@ pub(super) const LDAP_PAUSE_FIRST: Duration = Duration::from_secs(5);
 /// The longest such wait.
 pub(super) const LDAP_PAUSE_MAX: Duration = Duration::from_mins(10);
 
+/// Time for one LDAP server to accept a bind. It ends before the lookup does, so that the error can
+/// name the failure of each server.
+pub(super) const LDAP_CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
+
 /// Time after which a lookup also tries the next LDAP server.
 pub(super) const LDAP_HEAD_START: Duration = Duration::from_millis(500);

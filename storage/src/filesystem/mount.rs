@@ -14,8 +14,16 @@ use crate::path::MARKER_KEY;
 #[derive(Debug)]
 pub(super) struct Mount {
     root: PathBuf,
-    /// The device and inode of the root when it last had a marker.
-    marked: Mutex<Option<(u64, u64)>>,
+    marked: Mutex<Option<Marked>>,
+}
+
+/// The root when it last had a marker.
+#[derive(Debug, Clone, Copy)]
+struct Marked {
+    /// Its device and inode.
+    identity: (u64, u64),
+    /// The marker's change time, which survives a new mount, and which no copy can preserve.
+    changed: (i64, i64),
 }
 
 impl Mount {
@@ -31,25 +39,34 @@ impl Mount {
         Some((root.dev(), root.ino()))
     }
 
-    /// Fails if the root has been replaced by a directory without a marker. Mounting a share again
-    /// changes its device too, so a directory with a marker is accepted.
+    /// Fails if the root has been replaced by a directory without a marker, or by a copy on another
+    /// device. Mounting a share again changes its device too, so the same marker file is accepted.
     pub(super) fn check(&self) -> Result<()> {
         let marked = *lock(&self.marked);
-        let current = self.identity();
-        if marked.is_some() && marked == current {
-            return Ok(());
-        }
-        let marker = self.root.join(MARKER_KEY);
-        if look_up(&self.root, &marker, fs::metadata).is_ok() && current == self.identity() {
-            *lock(&self.marked) = current;
-        } else if marked.is_some() {
-            let subject = format!("write to {}", self.root.display());
-            return Err(Error::unavailable(
-                subject,
-                "the directory was unmounted or replaced, and has no marker",
-            ));
-        }
-        Ok(())
+        let identity = self.identity();
+        let marker = look_up(&self.root, &self.root.join(MARKER_KEY), fs::metadata);
+        let identity = identity.filter(|it| Some(*it) == self.identity());
+        let current = identity.zip(marker.ok()).map(|(identity, marker)| Marked {
+            identity,
+            changed: (marker.ctime(), marker.ctime_nsec()),
+        });
+        let change = match (marked, current) {
+            (Some(old), None) if Some(old.identity) != identity => "has no marker",
+            (Some(old), Some(new))
+                if old.identity.0 != new.identity.0 && old.changed != new.changed =>
+            {
+                "has another marker file; restart the node if it is the right one"
+            }
+            (_, None) => return Ok(()),
+            (_, Some(_)) => {
+                *lock(&self.marked) = current;
+                return Ok(());
+            }
+        };
+        Err(Error::unavailable(
+            format!("use {}", self.root.display()),
+            format!("the directory was unmounted or replaced, and {change}"),
+        ))
     }
 }
 
@@ -107,6 +124,30 @@ mod tests {
 
     use super::*;
     use crate::{BlobStore, Filesystem, Marker, ObjectKey};
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_copy_on_another_device_is_refused() {
+        let local =
+            tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+        let share = tempfile::tempdir_in("/dev/shm").unwrap();
+        let mark = |directory: &Path| {
+            let marker = directory.join(MARKER_KEY);
+            fs::create_dir_all(marker.parent().unwrap()).unwrap();
+            fs::write(&marker, "the same").unwrap();
+            fs::metadata(marker).unwrap().ctime_nsec()
+        };
+        let first = mark(local.path());
+        // File times advance in ticks.
+        while mark(share.path()) == first {}
+        let root = local.path().join("root");
+        let mount = Mount::new(&root);
+        for (directory, is_accepted) in [(&share, true), (&local, false), (&share, true)] {
+            std::os::unix::fs::symlink(directory, &root).unwrap();
+            assert_eq!(mount.check().is_ok(), is_accepted);
+            fs::remove_file(&root).unwrap();
+        }
+    }
 
     #[tokio::test]
     async fn nothing_is_written_while_another_directory_is_at_the_root() {

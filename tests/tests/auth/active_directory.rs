@@ -144,6 +144,16 @@ fn the_next_url_serves_if_the_first_is_silent_or_closed() {
 }
 
 #[test]
+fn a_silent_server_does_not_hide_the_error_of_another() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let urls = [silent.local_addr().unwrap().port(), free_port()]
+        .map(|port| format!("ldap://127.0.0.1:{port}"));
+    let registry = start(&urls, "0s");
+    exchange(&registry, "alice", PASSWORD).expect(503);
+    registry.wait_for_log(&[&urls[0], "timed out", &urls[1], "refused"]);
+}
+
+#[test]
 fn a_wrong_service_password_is_repeated_rarely_and_at_another_server() {
     let (stale, current) = (domain(), domain());
     stale.add_user("registry", "registry@corp.example", OTHER_PASSWORD);

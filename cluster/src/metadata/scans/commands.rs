@@ -67,7 +67,7 @@ fn lanes(request: &LeaseScan, priorities: usize) -> impl Iterator<Item = usize> 
         .flat_map(move |priority| [lane_of(0, priority), lane_of(own, priority)])
 }
 
-/// Returns whether a result has fields of [`level::SHARED_SCANS`].
+/// Returns whether a result has fields of [`crate::metadata::level::SHARED_SCANS`].
 pub(in crate::metadata) fn has_details(finish: &FinishScan) -> bool {
     finish.is_postponed
         || matches!(&finish.verdict, Some(Verdict::Summary(it)) if !it.kind.is_empty())

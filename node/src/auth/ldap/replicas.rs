@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use url::Url;
 
 use super::service_account::{Refused, ServiceAccount};
-use crate::auth::limits::LDAP_HEAD_START;
+use crate::auth::limits::{LDAP_CONNECT_TIMEOUT, LDAP_HEAD_START};
 use crate::auth::secret;
 use crate::base::error::Source;
 use crate::base::mutex::lock;
@@ -92,13 +92,12 @@ impl Replicas {
             addresses.map_err(|error| format!("cannot connect to {parsed}: {error}"))?;
         let mut replicas = Vec::from_iter(addresses.map(|address| Replica { url, address }));
         self.reorder(&mut replicas, |replica, last| *replica == last);
-        race(
-            replicas
-                .into_iter()
-                .map(|replica| self.connect_replica(replica))
-                .collect(),
-        )
-        .await
+        let attempt = |replica: Replica| async move {
+            let connected = timeout(LDAP_CONNECT_TIMEOUT, self.connect_replica(replica)).await;
+            connected
+                .map_err(|_| format!("{parsed} ({}): the request timed out", replica.address))?
+        };
+        race(replicas.into_iter().map(attempt).collect()).await
     }
 
     async fn connect_replica(&self, replica: Replica) -> Result<(Replica, Ldap), Source> {
