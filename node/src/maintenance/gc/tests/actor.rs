@@ -1,5 +1,7 @@
 //! Tests how the actor shares its workers between scheduled jobs and requested runs.
 
+use std::cell::Cell;
+
 use actix_rt::{Arbiter, System};
 use roadstead_proto::rpc::admin::FreeSpaceRequest;
 use tokio::runtime::Builder;
@@ -62,16 +64,21 @@ fn with_collector(
 
 #[test]
 fn a_hanging_sweep_blocks_only_other_sweeps() {
-    let prepare = |node: &Node| node.store.hang_listings();
+    let before = Cell::new(0);
+    let prepare = |node: &Node| {
+        node.store.hang_listings();
+        before.set(node.store.listings());
+    };
     with_collector(
         Duration::from_millis(1),
         prepare,
         async |node, collector| {
-            until("a sweep begins", async || {
-                collector.progress().phase() == Phase::Sweep
+            // The phase changes before the sweep starts its listing.
+            let listings = before.get() + 1;
+            until("a sweep lists the store", async || {
+                collector.progress().phase() == Phase::Sweep && node.store.listings() == listings
             })
             .await;
-            let listings = node.store.listings();
             node.push_garbage(b"unreferenced").await;
             until("it is collected", async || {
                 let result = collector.collect(Run::default()).ended.await;
