@@ -60,7 +60,7 @@ pub const RELEASES: [Release; 4] = [
 ];
 
 /// The highest feature level that this build supports.
-pub const CURRENT_LEVEL: u64 = 4;
+pub const CURRENT_LEVEL: u64 = 5;
 
 impl Release {
     /// Returns the path of its fixture.

@@ -2,6 +2,8 @@
 
 mod cluster;
 mod credentials;
+mod delegation;
+mod delegation_model;
 mod files;
 pub(crate) mod fixture;
 mod interfaces;

@@ -10,7 +10,7 @@ mod tests;
 
 use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::state::object::State;
-use roadstead_proto::rpc::state::{Blob, Object, RestoreReview};
+use roadstead_proto::rpc::state::{AdminCall, Blob, Caller, Event, Object, RestoreReview};
 
 use super::level;
 pub use super::level::RESTORE_REVIEW as REVIEW_LEVEL;
@@ -19,6 +19,15 @@ use super::refusal::done;
 use super::transaction::{Changes, Transaction};
 use super::view::{Fault, View, ViewExt};
 use super::{events, import, imported, keys, read, scans, store_move, upload, usage};
+
+/// The method of the audit entry that a restore leaves.
+const RESTORE: &str = "RestoreCluster";
+
+/// Ends the arguments of that entry if the restore carried nothing forward.
+const REWOUND: &str = " rewind_all=true";
+
+/// The rows in one read of the search for such an entry.
+const SEARCHED_EVENTS: usize = 1_000;
 
 /// Returns what awaits an administrator's review.
 pub fn review(view: &dyn View) -> Result<RestoreReview, Fault> {
@@ -46,8 +55,32 @@ pub fn fork_unix_ms(restored: &dyn View, later: &dyn View) -> Result<Option<u64>
     Ok(has_forked.then_some(0))
 }
 
+fn restore_call(event: &Event) -> Option<&AdminCall> {
+    let call = event.admin_call.as_ref();
+    call.filter(|call| call.method == RESTORE && call.error.is_empty())
+}
+
+/// Returns whether `later`, which continues from `restored`, does so through a restore that carried
+/// nothing forward. It then lacks the revocations that preceded that restore.
+pub fn was_rewound(restored: &dyn View, later: &dyn View) -> Result<bool, Fault> {
+    let mut position = events::bounds(restored)?.last;
+    loop {
+        let page = events::after(later, position, SEARCHED_EVENTS)?;
+        let mut restores = page.iter().filter_map(restore_call);
+        if restores.any(|call| call.arguments.ends_with(REWOUND)) {
+            return Ok(true);
+        }
+        match page.last() {
+            Some(event) => position = event.sequence,
+            None => return Ok(false),
+        }
+    }
+}
+
 /// Changes to a state that is being restored.
 pub struct Amendment<'a> {
+    /// The state without these changes.
+    original: &'a dyn View,
     state: Transaction<'a, dyn View + 'a>,
     moment: Moment,
     level: u64,
@@ -80,6 +113,7 @@ impl<'a> Amendment<'a> {
         let mut state = Transaction::new(view);
         state.user = "system:restore".to_owned();
         Ok(Self {
+            original: view,
             state,
             moment: Moment {
                 now_ms: read::now_ms(view)?,
@@ -95,7 +129,7 @@ impl<'a> Amendment<'a> {
     }
 
     /// Carries revocations, secrets, block lists, in-use sources and verdicts forward, and
-    /// describes them.
+    /// describes them. Call it for each later state, oldest first.
     pub fn carry_trust(&mut self, view: &dyn View) -> Result<Vec<String>, Fault> {
         let later = Later {
             view,
@@ -130,6 +164,28 @@ impl<'a> Amendment<'a> {
                 .put(&keys::restore::review(), &RestoreReview { items });
         }
         self.level >= level::RESTORE_REVIEW
+    }
+
+    /// Adds the restore to the audit log, if the feature level has one.
+    pub fn record_restore(
+        &mut self,
+        mut arguments: String,
+        rewinds_all: bool,
+    ) -> Result<(), Fault> {
+        if rewinds_all {
+            arguments.push_str(REWOUND);
+        }
+        let call = AdminCall {
+            method: RESTORE.to_owned(),
+            arguments,
+            error: String::new(),
+        };
+        events::record_admin_call(&mut self.state, &call);
+        let caller = Caller {
+            user: self.state.user.clone(),
+            ..Caller::default()
+        };
+        events::append(&mut self.state, self.moment, Some(&caller))
     }
 
     /// Sets or clears the damage mark of a blob.

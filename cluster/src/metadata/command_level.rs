@@ -7,6 +7,8 @@ use super::level;
 /// Returns the feature level that introduced a command.
 pub(crate) fn required_by(action: &Action) -> u64 {
     match action {
+        Action::ChangeResources(command) if super::resources::needs_level_5(command) => 5,
+
         Action::RenewTrash(_) | Action::AcceptRestore(_) => 4,
         Action::RecordPulls(pulls) if !pulls.blobs.is_empty() => level::BLOB_PULLS,
         Action::RecordPulls(pulls) if !pulls.origins.is_empty() => level::ORIGIN_TIMES,

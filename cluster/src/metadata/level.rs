@@ -4,7 +4,7 @@
 //! commands to levels, and `Table::feature_level` tables. This module imports nothing.
 
 /// The highest feature level that this release supports.
-pub const FEATURE_LEVEL: u64 = 4;
+pub const FEATURE_LEVEL: u64 = 5;
 
 /// Blobs, manifests, tags, uploads, members and garbage collection. Every release supports it.
 pub(crate) const BASE: u64 = 1;
@@ -83,3 +83,8 @@ pub(crate) const SHORT_STEPS: u64 = 4;
 pub const TEAMS: u64 = 4;
 /// A webhook resource can have a format.
 pub const WEBHOOK_FORMATS: u64 = 4;
+
+/// A user remembers the passwords that administrators have replaced.
+pub const FORMER_PASSWORDS: u64 = 5;
+/// A robot or webhook can belong to the platform's part of a delegated project.
+pub const PLATFORM_PARTS: u64 = 5;

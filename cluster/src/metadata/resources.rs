@@ -10,7 +10,7 @@ pub(super) mod policies;
 mod snapshot;
 
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{self as rpc, Entry, Kind, Resource};
+use roadstead_proto::rpc::resources::{self as rpc, Entry, Kind, Part, Resource};
 use roadstead_proto::rpc::state::Robot;
 
 pub use self::names::{KINDS, PROJECT_SEPARATOR, is_within, kind_name, kind_of, project_of};
@@ -80,7 +80,13 @@ pub fn robots_in<V: View + ?Sized>(view: &V, project: &str) -> Result<Vec<(Strin
 
 /// Presents a robot account as a resource.
 pub fn robot_entry(name: &str, row: &Robot) -> Entry {
+    let part = if row.belongs_to_platform {
+        Part::Platform
+    } else {
+        Part::Unspecified
+    };
     let spec = rpc::Robot {
+        part: part.into(),
         description: row.description.clone(),
         grants: row.grants.clone(),
         login: Some(row.login.clone()).filter(|it| !it.is_empty()),
@@ -157,5 +163,18 @@ pub fn needs_level_4(command: &rpc::ChangeResources) -> bool {
                     || imported::is_hash(&it.secret_hash)
             }),
         }
+    })
+}
+
+/// Returns whether a command has a field of [`super::level::PLATFORM_PARTS`] or
+/// [`super::level::FORMER_PASSWORDS`].
+pub(super) fn needs_level_5(command: &rpc::ChangeResources) -> bool {
+    let resources = command.changes.iter().flat_map(|change| &change.resource);
+    let mut specs = resources.flat_map(|resource| &resource.spec);
+    specs.any(|spec| match spec {
+        Spec::User(user) => !user.former_hashes.is_empty(),
+        Spec::Robot(robot) => robot.part() != Part::Unspecified,
+        Spec::Webhook(webhook) => webhook.part() != Part::Unspecified,
+        _ => false,
     })
 }

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use roadstead_cluster::resources::Snapshot;
+use roadstead_cluster::resources::{Snapshot, project_of};
 use roadstead_proto::RepositoryName;
+use roadstead_proto::rpc::resources::Kind;
 
 use super::AuthError;
 use super::accounts::Login;
 use super::credentials::is_user_name;
 use super::robots::Robot;
 use super::token::Claims;
-use crate::config::{Action, Grant, Role, Rules};
+use crate::config::{Action, Grant, ROBOT_PREFIX, Role, Rules};
 
 /// A person or machine that access rules can name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -221,6 +222,28 @@ impl Principal {
         let rules = self.rules.as_ref();
         rules.is_some_and(|rules| rules.allow(None, None, Action::Pull, repository))
             || (self.standing()).is_some_and(|it| it.anonymous().allows(Action::Pull, repository))
+    }
+
+    /// Whether the account may know the usage and quota of a prefix. It may not if that would reveal
+    /// figures of a project that it has no part in.
+    pub(crate) fn may_see_usage(&self, prefix: &str) -> bool {
+        let account = Self {
+            token: None,
+            limits: None,
+            ..self.clone()
+        };
+        let Some(standing) = account.standing().filter(|_| account.role().is_none()) else {
+            return true;
+        };
+        let Some((entry, project)) = standing.resources.projects_of(prefix).next() else {
+            let below = format!("{prefix}/");
+            let first = standing.resources.after(Kind::Project, &below).next();
+            return !first.is_some_and(|entry| entry.name().starts_with(&below));
+        };
+        let robot = self.name().and_then(|name| name.strip_prefix(ROBOT_PREFIX));
+        robot.and_then(|name| project_of(Kind::Robot, name)) == Some(entry.name())
+            || standing.sees(project)
+            || standing.memberships(project).next().is_some()
     }
 
     /// Whether a listing may show the repository's name.

@@ -58,7 +58,12 @@ pub(super) fn load(file: &Path) -> Result<Policy, CliError> {
     } else {
         file
     };
-    policy_document::load(file).map_err(|error| CliError::config(error.to_string()))
+    let loaded = policy_document::load_with_warnings(file);
+    let (policy, warnings) = loaded.map_err(|error| CliError::config(error.to_string()))?;
+    for warning in &warnings {
+        super::print_warning(warning);
+    }
+    Ok(policy)
 }
 
 /// Fails if the node would ignore fields of the document. Without its selector, a rule would apply

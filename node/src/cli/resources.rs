@@ -28,6 +28,9 @@ use crate::config::resources::{kind_names, parse_kind};
 use crate::maintenance::repository_policy::changes;
 use crate::manage::resources::limits::REQUEST_BYTES_MAX;
 
+/// Describes a document of which something was not carried out.
+const PARTIAL: &str = "not fully applied";
+
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
 pub(super) struct Apply {
@@ -49,6 +52,9 @@ pub(super) struct Apply {
     /// those and of delegated projects.
     #[arg(long)]
     prune_teams: bool,
+    /// Apply a team's files with only the rights of an owner of this project. Repeatable.
+    #[arg(long, value_name = "PROJECT", conflicts_with = "prune_teams")]
+    as_team: Vec<String>,
     /// Do not ask for confirmation on a terminal before deleting a project.
     #[arg(long, short)]
     yes: bool,
@@ -85,18 +91,12 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
     let request = ApplyResourcesRequest {
         documents: contents.documents,
         prune_teams: arguments.prune_teams,
+        as_team: arguments.as_team,
         dry_run: arguments.dry_run,
         prune: arguments.prune || arguments.prune_teams,
         prune_kinds: arguments.prune_kinds.into_iter().map(Into::into).collect(),
     };
-    if request.documents.is_empty() && request.prune_kinds.is_empty() && policy.is_none() {
-        return Err(CliError::config("the files contain no resources"));
-    }
-    if request.encoded_len() > REQUEST_BYTES_MAX {
-        return Err(CliError::config(format!(
-            "at most {REQUEST_BYTES_MAX} bytes of resources can be applied together"
-        )));
-    }
+    check(&request, policy.is_some())?;
     let node = Node::connect(&arguments.options).await?;
     let send = async |dry_run| {
         let applied = node
@@ -116,8 +116,14 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
     // The policy is a call of its own, so the resources are checked before it takes effect.
     let mut projects = BTreeMap::new();
     let mut previewed = None;
-    if arguments.dry_run || asks || policy.is_some() {
+    let is_as_team = !request.as_team.is_empty();
+    if arguments.dry_run || asks || policy.is_some() || is_as_team {
         let plan = send(true).await?;
+        if is_as_team && !plan.is_as_team {
+            return Err(CliError::general(
+                "this node is too old for --as-team, so nothing was changed; upgrade it",
+            ));
+        }
         if arguments.dry_run {
             projects = effects::changed_projects(&request, &plan);
             previewed = Some(plan);
@@ -139,6 +145,7 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
             print_warning("the policy was applied, but the other resources were not");
         }
     })?;
+    results.warnings.extend(contents.warnings);
     let mut effects = Effects::default();
     if let Some((result, change)) = policy {
         results.results.insert(0, result);
@@ -157,6 +164,23 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
         effects,
         arguments.dry_run,
     )
+}
+
+fn check(request: &ApplyResourcesRequest, has_policy: bool) -> Result<(), CliError> {
+    if request.documents.is_empty() && request.prune_kinds.is_empty() && !has_policy {
+        return Err(CliError::config("the files contain no resources"));
+    }
+    if request.encoded_len() > REQUEST_BYTES_MAX {
+        return Err(CliError::config(format!(
+            "at most {REQUEST_BYTES_MAX} bytes of resources can be applied together"
+        )));
+    }
+    if has_policy && !request.as_team.is_empty() {
+        return Err(CliError::config(
+            "a team cannot set the global policy; remove the document with `kind: Policy`",
+        ));
+    }
+    Ok(())
 }
 
 /// Replaces the global policy, and describes that as the change of a resource without a kind.
@@ -184,6 +208,7 @@ async fn apply_policy(
         effect: effect.into(),
         summary: summary.trim().to_owned(),
         version: change.response.revision,
+        is_partial: false,
     };
     Ok((result, change))
 }
@@ -241,13 +266,34 @@ pub(super) async fn delete(arguments: Delete) -> Result<(), CliError> {
     )
 }
 
+/// Counts the results by effect. A resource is "unchanged" only if it is as its document says.
+fn counts(results: &[ResourceResult]) -> String {
+    let is_held =
+        |result: &&ResourceResult| result.is_partial && result.effect() == Effect::Unchanged;
+    let (held, done): (Vec<_>, Vec<_>) = results.iter().partition(is_held);
+    let effects = [
+        Effect::Created,
+        Effect::Updated,
+        Effect::Deleted,
+        Effect::Unchanged,
+    ];
+    let mut counts = Vec::from(effects.map(|effect| {
+        let count = done.iter().filter(|it| it.effect() == effect).count();
+        format!("{count} {}", effect.as_str_name().to_lowercase())
+    }));
+    if !held.is_empty() {
+        counts.push(format!("{} {PARTIAL}", held.len()));
+    }
+    counts.join(", ")
+}
+
 fn report(
     output: Output,
     results: &ResourceResults,
     effects: Effects,
     is_dry_run: bool,
 ) -> Result<(), CliError> {
-    let ResourceResults { results, warnings } = results;
+    let (results, warnings) = (&results.results, &results.warnings);
     let effect = |result: &ResourceResult| result.effect().as_str_name().to_lowercase();
     if output == Output::Json {
         let results = results.iter().map(|result| {
@@ -255,6 +301,7 @@ fn report(
                 "kind": kind_of(result),
                 "name": result.name,
                 "effect": effect(result),
+                "is_partial": result.is_partial,
                 "summary": result.summary,
                 "version": result.version,
             })
@@ -266,8 +313,14 @@ fn report(
         return print_json(&document);
     }
     let mut text = String::new();
-    for result in results.iter().filter(|it| it.effect() != Effect::Unchanged) {
-        text += &format!("{} {} {}\n", kind_of(result), result.name, effect(result));
+    for result in results {
+        let outcome = match (result.effect(), result.is_partial) {
+            (Effect::Unchanged, false) => continue,
+            (Effect::Unchanged, true) => PARTIAL.to_owned(),
+            (_, false) => effect(result),
+            (_, true) => format!("{}, but {PARTIAL}", effect(result)),
+        };
+        text += &format!("{} {} {outcome}\n", kind_of(result), result.name);
         if result.effect() == Effect::Updated {
             text += &format!("  {}\n", result.summary);
         }
@@ -275,17 +328,7 @@ fn report(
     for effect in effects.lines {
         text += &format!("{effect}\n");
     }
-    let counts = [
-        Effect::Created,
-        Effect::Updated,
-        Effect::Deleted,
-        Effect::Unchanged,
-    ]
-    .map(|effect| {
-        let count = results.iter().filter(|it| it.effect() == effect).count();
-        format!("{count} {}", effect.as_str_name().to_lowercase())
-    });
-    text += &counts.join(", ");
+    text += &counts(results);
     if is_dry_run {
         text += " (dry run; nothing was changed)";
     }

@@ -17,9 +17,11 @@ use super::audit::or_dash;
 use super::format::time;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left};
-use super::write_line;
+use super::{prompt, write_line};
 use crate::auth::robots::parse_grant;
 use crate::manage::browse::present;
+use crate::manage::resources::expiry::overlap_warning;
+use crate::manage::resources::robots::account_name;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -59,6 +61,9 @@ enum Command {
         /// still used.
         #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
         overlap: Option<Duration>,
+        /// Do not ask for confirmation on a terminal before ending the overlap of an earlier rotation.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Give a robot a new lifetime, and keep its secret.
     Renew {
@@ -120,7 +125,9 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             name,
             expires,
             overlap,
+            yes,
         } => {
+            warn_of_overlap(&node, &name, yes).await?;
             let rotation = RotateRobotRequest {
                 name,
                 lifetime_ms: expires,
@@ -159,6 +166,18 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             )
         }
     }
+}
+
+/// Warns before a rotation ends the overlap of an earlier one, and asks on a terminal.
+async fn warn_of_overlap(node: &Node, name: &str, is_confirmed: bool) -> Result<(), CliError> {
+    // The rotation itself explains why the caller cannot see a robot.
+    let robots = list(node).await.unwrap_or_default();
+    let robot = robots.iter().find(|robot| robot.name == account_name(name));
+    let Some(warning) = robot.and_then(overlap_warning) else {
+        return Ok(());
+    };
+    super::print_warning(&warning);
+    prompt::require(is_confirmed || !prompt::is_interactive(), "Rotate again?")
 }
 
 pub(super) async fn list(node: &Node) -> Result<Vec<Robot>, CliError> {

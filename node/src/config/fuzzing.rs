@@ -110,7 +110,8 @@ pub(crate) const RESOURCES: Parser = Parser {
              policy: {retention: [{repositories: [a/b/**], keep: {last: 2}}]}\n",
             "kind: User\nname: u\npassword: 12345678\ndisabled: true\nversion: 3\n---\n\
              kind: Group\nname: g\nmembers: [u, 'oidc:v']\n",
-            "[{kind: Robot, name: a+ci, grants: [{repository: a/**, actions: [push]}]}]",
+            "{kind: Project, name: a, delegated: true, members: [{user: u, role: owner, part: team}]}",
+            "[{kind: Robot, name: a+ci, part: platform, grants: [{repository: a/**, actions: [push]}]}]",
             "kind: Robot\nname: ci\nlogin: robot$ci\ndisabled: true\nexpires: 2027-03-01T12:00:00Z\n\
              secrethash: pbkdf2:sha256:4096$salt$4b007901b765489abead49d926f721d0\n\
              grants: [{repository: a, actions: [pull]}]\n",
@@ -124,7 +125,8 @@ pub(crate) const RESOURCES: Parser = Parser {
         };
         for resource in documents.iter().flat_map(|it| &it.resource) {
             assert_eq!(resources::validate(resource), Ok(()));
-            let (yaml, json) = (resources::to_yaml(resource), resources::to_json(resource));
+            let yaml = resources::yaml_document(resource, &resources::fields(resource));
+            let json = resources::to_json(resource);
             let from_yaml = resources::parse("output", yaml.as_bytes(), None)
                 .expect(&yaml)
                 .documents;

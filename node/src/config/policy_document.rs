@@ -77,6 +77,11 @@ const QUOTA: &[Key] = &[
 
 /// Reads and validates a document. The error lists every problem with its line.
 pub(crate) fn load(path: &Path) -> Result<Policy, ConfigError> {
+    load_with_warnings(path).map(|(policy, _)| policy)
+}
+
+/// Like [`load`], and also returns what is valid but probably a mistake.
+pub(crate) fn load_with_warnings(path: &Path) -> Result<(Policy, Vec<String>), ConfigError> {
     let report = Report::new(Some(path.display().to_string()));
     let Some(tree) = parse(path, &report) else {
         return Err(report.into_error());
@@ -95,7 +100,7 @@ pub(crate) fn load(path: &Path) -> Result<Policy, ConfigError> {
         Some(directory),
         &report,
     );
-    report.close().map(|_| policy)
+    report.close().map(|warnings| (policy, warnings))
 }
 
 /// Returns the sections of a document that has `kind: Policy`. There is one policy, so any name is
@@ -153,6 +158,7 @@ fn rules<T>(
     key: &'static str,
     mut read: impl FnMut(&mut Section<'_>) -> T,
 ) -> Vec<T> {
+    warn_if_empty(root, key, "rules", "[]");
     let mut sections = root.sections(key);
     if let Some(excess) = sections.get(POLICY_RULES_MAX) {
         let message = format!("{key} has more than {POLICY_RULES_MAX} rules");
@@ -284,6 +290,22 @@ pub(super) fn require(section: &mut Section<'_>, key: &'static str, example: &'s
         .is_none_or(|node| node.value == Value::List(Vec::new()))
     {
         section.missing(key, expected("a value", example));
+    }
+}
+
+/// Points out a key without a value, which an unset template variable or a lost indent leaves.
+pub(super) fn warn_if_empty(
+    section: &mut Section<'_>,
+    key: &'static str,
+    items: &str,
+    empty: &str,
+) {
+    if let Some(entry) = section.entry(key).filter(|entry| entry.node.is_null()) {
+        let message = format!(
+            "{} has no value, so it removes all of its {items}; if you mean that, write `{key}: {empty}`",
+            section.name(key)
+        );
+        section.report().warn(&entry.origin, message);
     }
 }
 

@@ -16,7 +16,7 @@ use roadstead_cluster::metadata::limits::RESOURCE_BYTES_MAX;
 use roadstead_cluster::resources::{KINDS, kind_name, kind_of};
 use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{Document, Kind, Resource};
+use roadstead_proto::rpc::resources::{Document, Kind, Part, Resource};
 use serde_json::{Value as Json, json};
 
 pub(crate) use self::accounts::validate_owned_name;
@@ -50,6 +50,10 @@ const KIND: Key = Key::string("kind", "The kind of resource.");
 const NAME: Key = Key::string("name", "The name, which is unique within the kind.");
 const VERSION: Key = Key::integer("version", "The version that the resource must have.");
 const DESCRIPTION: Key = Key::string("description", "One line of text.");
+const PART: Key = Key::string(
+    "part",
+    "Who keeps it in a delegated project: `platform` or `team`.",
+);
 
 fn format(kind: Kind) -> Option<&'static Format> {
     Some(match kind {
@@ -94,6 +98,8 @@ pub(crate) struct Contents {
     pub(crate) documents: Vec<Document>,
     /// Each global policy, with where it is.
     pub(crate) policies: Vec<(String, Policy)>,
+    /// What is valid, but probably a mistake.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Reads all documents of a file. The error lists every problem with its line.
@@ -135,9 +141,10 @@ pub(crate) fn parse(
             documents.extend(document.map(|it| Document { origin, ..it }));
         }
     }
-    report.close().map(|_| Contents {
+    report.close().map(|warnings| Contents {
         documents,
         policies,
+        warnings,
     })
 }
 
@@ -149,8 +156,8 @@ pub(crate) fn from_json(value: &Json) -> Result<Document, ConfigError> {
     report.close().map(|_| document.unwrap_or_default())
 }
 
-/// Reads a project's policy from a request. It cannot name files.
-pub(crate) fn policy_from_text(text: &str) -> Result<Policy, ConfigError> {
+/// Reads a project's policy from a request, with its warnings. It cannot name files.
+pub(crate) fn policy_from_text(text: &str) -> Result<(Policy, Vec<String>), ConfigError> {
     let report = Report::new(Some("policy".to_owned()));
     let mut trees = trees(text.as_bytes(), &Origin::Line, &report);
     trees.retain(|tree| !tree.is_null());
@@ -161,7 +168,9 @@ pub(crate) fn policy_from_text(text: &str) -> Result<Policy, ConfigError> {
         let mut root = Section::root(tree, policy_document::KEYS, &report);
         policy_document::read(&mut root, None)
     });
-    report.close().map(|_| policy.unwrap_or_default())
+    report
+        .close()
+        .map(|warnings| (policy.unwrap_or_default(), warnings))
 }
 
 fn trees(bytes: &[u8], origin: &dyn Fn(usize) -> Origin, report: &Report) -> Vec<Node> {
@@ -238,7 +247,13 @@ fn read(node: &Node, directory: Option<&Path>, report: &Report) -> Option<Docume
             format!("{kind} {:.128}: {reason}", resource.name),
         );
     }
+    let declared = format.keys.iter().chain(settings::keys(kind_of(&resource)));
+    let has_value = |key: &&Key| match &node.value {
+        Value::Map(map) => map.get(key.name).is_some_and(|entry| !entry.node.is_null()),
+        _ => false,
+    };
     Some(Document {
+        keys: Vec::from_iter(declared.filter(has_value).map(|key| key.name.to_owned())),
         resource: Some(resource),
         version,
         origin: String::new(),
@@ -258,17 +273,39 @@ pub(crate) fn fields(resource: &Resource) -> Json {
 
 /// Returns a resource as a document in JSON.
 pub(crate) fn to_json(resource: &Resource) -> Json {
-    let mut document = fields(resource);
-    document["kind"] = kind_name(kind_of(resource)).into();
-    document["name"] = resource.name.as_str().into();
-    document
+    json_document(resource, fields(resource))
 }
 
-/// Returns a resource as a document in YAML.
-pub(crate) fn to_yaml(resource: &Resource) -> String {
+/// Returns a document in JSON that has a resource's kind and name, and these fields.
+pub(crate) fn json_document(resource: &Resource, mut fields: Json) -> Json {
+    fields["kind"] = kind_name(kind_of(resource)).into();
+    fields["name"] = resource.name.as_str().into();
+    fields
+}
+
+/// Like [`json_document`], in YAML.
+pub(crate) fn yaml_document(resource: &Resource, fields: &Json) -> String {
     let (kind, name) = (kind_name(kind_of(resource)), json!(resource.name));
-    let fields = policy_document::block(&fields(resource), 0);
+    let fields = policy_document::block(fields, 0);
     format!("kind: {kind}\nname: {name}\n{fields}")
+}
+
+fn part_name(part: Part) -> Option<&'static str> {
+    match part {
+        Part::Unspecified => None,
+        Part::Platform => Some("platform"),
+        Part::Team => Some("team"),
+    }
+}
+
+/// Reads [`PART`].
+fn part(section: &mut Section<'_>) -> Part {
+    let parse = |text: &str| {
+        let mut parts = [Part::Platform, Part::Team].into_iter();
+        parts.find(|part| part_name(*part) == Some(text))
+    };
+    let part = section.parsed("part", expected("platform or team", "team"), parse);
+    part.unwrap_or_default()
 }
 
 /// Reads the description, which may be empty.

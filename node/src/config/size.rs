@@ -71,11 +71,17 @@ pub(crate) fn bytes(text: &str) -> Option<u64> {
         .checked_add(part.try_into().ok()?)
 }
 
-/// Returns a warning if a quota is so small that its unit was probably forgotten.
+/// Returns a warning if a quota is so small that it is probably a mistake.
 pub(crate) fn quota_warning(prefix: &str, bytes: u64) -> Option<String> {
-    (1..=10_000).contains(&bytes).then(|| {
-        format!("the quota of {prefix} is only {bytes} bytes; write a unit, as in {bytes}GiB")
-    })
+    match bytes {
+        0 => Some(format!(
+            "the quota of {prefix} is 0, so every new layer is refused; for no limit, remove the quota"
+        )),
+        1..=10_000 => Some(format!(
+            "the quota of {prefix} is only {bytes} bytes; write a unit, as in {bytes}GiB"
+        )),
+        _ => None,
+    }
 }
 
 /// Formats a size exactly, in the largest unit that divides it.

@@ -31,6 +31,7 @@ use super::transport::streams::Streams;
 use super::v2::{base, blobs, cache, lists, manifests, negotiation, ollama, uploads};
 use super::{Shared, api, events, guard, scanner, token, trace, ui};
 use crate::base::error::RegistryError;
+use crate::base::error::policy::conceal_quota;
 use crate::base::net::traffic::Forwarded;
 use crate::base::telemetry::metrics::Handler;
 
@@ -280,7 +281,10 @@ async fn route(
         Box::pin(importing.confirm(endpoint, error)).await?;
     }
     let mut response = match response {
-        Err(denial @ RegistryError::Denied(_)) => {
+        Err(mut denial @ RegistryError::Denied(_)) => {
+            conceal_quota(&mut denial, |prefix| {
+                guard::principal(request).is_ok_and(|principal| principal.may_see_usage(prefix))
+            });
             return guard::challenge_or_deny(shared, request, endpoint, denial);
         }
         response => response?,

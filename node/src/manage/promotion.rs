@@ -25,6 +25,7 @@ use utoipa::ToSchema;
 
 use self::limits::COPIES_MAX;
 use crate::auth::Principal;
+use crate::base::error::policy::conceal_quota;
 use crate::base::error::{OperationError, RegistryError, with_causes};
 use crate::config::Action;
 use crate::content::image_deletion::{Target, Version};
@@ -131,7 +132,11 @@ impl Promoter {
             if !may(principal, Action::Pull, &source.repository) {
                 return Err(not_found(source).into());
             }
-            Ok(self.run(principal, (source, version), (name, tag)).await?)
+            let mut copied = self.run(principal, (source, version), (name, tag)).await;
+            if let Err(OperationError::Registry(error)) = &mut copied {
+                conceal_quota(error, |prefix| principal.may_see_usage(prefix));
+            }
+            Ok(copied?)
         })
     }
 

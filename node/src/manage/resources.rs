@@ -4,7 +4,10 @@
 //! the JSON API and the UI only translate requests and errors.
 
 mod accounts;
+mod context;
+mod delegation;
 mod difference;
+mod disabled;
 mod error;
 pub(crate) mod expiry;
 mod explain;
@@ -12,6 +15,7 @@ mod imported;
 pub(crate) mod limits;
 mod operation;
 mod ownership;
+mod parts;
 mod plan;
 mod prefixes;
 pub(crate) mod problems;
@@ -40,10 +44,12 @@ use roadstead_proto::rpc::resources::{
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
+pub(crate) use self::context::Context;
 pub(crate) use self::error::ResourceError;
 use self::limits::{ATTEMPTS_MAX, FIRST_CHANGE_TIMEOUT, RETRY_DELAY};
 pub(crate) use self::operation::{Operation, allows, require};
-pub(crate) use self::plan::Context;
+pub(crate) use self::ownership::mark_of;
+pub(crate) use self::parts::Parts;
 use self::plan::{Plan, Request};
 pub(crate) use self::problems::policy_warnings;
 pub(crate) use self::queries::Summary;
@@ -65,7 +71,8 @@ pub(crate) trait Handler: Send + Sync {
         Ok(())
     }
 
-    /// Removes the secrets of a resource, and returns them so that a change can be detected.
+    /// Turns a stored resource into what clients see. Returns the secrets that this removes, so that a
+    /// change can be detected.
     fn redact(&self, _resource: &mut Resource) -> Vec<u8> {
         Vec::new()
     }
@@ -152,6 +159,7 @@ impl Resources {
             prunes: request.prune || request.prune_teams || !request.prune_kinds.is_empty(),
             is_dry_run: request.dry_run,
             documents: request.documents,
+            as_team: request.as_team,
             ..Request::default()
         };
         self.change(principal, request).await
@@ -253,7 +261,7 @@ impl Request {
         let document = Document {
             resource: Some(resource),
             version,
-            origin: String::new(),
+            ..Document::default()
         };
         Self {
             documents: vec![document],

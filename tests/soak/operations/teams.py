@@ -15,6 +15,7 @@ from team import ALLOWED, FORBIDDEN, UNKNOWN, Team, basic, has_teams
 from world import CREATOR, DEVELOPER
 
 DAY = 86400
+PARTS_LEVEL = 5
 
 
 def team_operation(case):
@@ -61,6 +62,30 @@ def raise_delegated_quota(team):
     require(stored["quota"] == "2GiB", f"the quota was not raised: {stored}")
     team.expect("the team's guest", basic(DEVELOPER, credentials.PASSWORD), path, ALLOWED)
     team.push("/app", status=403)
+
+
+@team_operation
+def keep_two_documents(team):
+    """Each party changes its own file and applies an export. Neither undoes the other."""
+    if not team.world.is_at_least(0, 5):
+        return
+    site, name = team.site, team.name
+    has_parts = site.status()["feature_level"] >= PARTS_LEVEL
+    grants = [{"repository": f"{name}/**", "actions": ["pull"]}]
+    own, platforms = ({"kind": "Robot", "name": f"{name}+{it}", "grants": grants} for it in ("ci", "k8s"))
+    team.apply_as_administrator(team.project(delegated=True, quota="1Gi"), platforms)
+    team.apply(team.project(members=[{"user": DEVELOPER, "role": "owner"}]), own)
+    robot, path = team.robot("rotate"), team.push("/app")
+    team.apply_as_administrator(site.json("get", "project", name), {**own, "disabled": True})
+    yield
+    site.admin("apply", "-f", team.file(team.project(members=[]), own), "--prune", "--as-team", name)
+    team.expect("a removed owner", basic(DEVELOPER, credentials.PASSWORD), path, FORBIDDEN)
+    team.expect("a disabled robot", robot, path, UNKNOWN)
+    require(site.json("get", "project", name)["quota"] == "1GiB", "the team's document changed the quota")
+    robots = [it["name"] for it in site.json("get", "robots", "--project", name)]
+    require(not has_parts or platforms["name"] in robots, f"the team pruned the platform's robot: {robots}")
+    team.apply({**own, "disabled": False})
+    team.expect("an enabled robot", robot, path, ALLOWED)
 
 
 @team_operation
@@ -117,6 +142,10 @@ def change_own_password(team):
     team.apply_as_administrator(team.user)
     team.expect("the user's own password", basic(CREATOR, password), "/v2/", ALLOWED)
     team.expect("the former password", basic(CREATOR, credentials.PASSWORD), "/v2/", UNKNOWN)
+    if team.site.status()["feature_level"] >= PARTS_LEVEL:
+        team.apply_as_administrator({"kind": "User", "name": CREATOR, "password": f"not {password}"})
+        team.apply_as_administrator(team.user)
+        team.expect("a password that was reset", basic(CREATOR, f"not {password}"), "/v2/", ALLOWED)
 
 
 def check_usage(team: Team, used: int, pending: int) -> None:

@@ -122,11 +122,7 @@ fn each_side_of_a_delegated_project_applies_its_own_file() {
             platform("1Gi") + "visibility: private",
             "not applied: visibility private",
         ),
-        (
-            platform("1Gi").replace("olga", "mia"),
-            "olga stays an owner",
-        ),
-        (team, "ends the delegation"),
+        (team + "quota: 1Gi", "ends the delegation"),
     ] {
         let output = apply(&registry, &document, "--dry-run").expect_exit(0);
         assert!(output.stderr.contains(warning), "{output:?}");
@@ -154,7 +150,7 @@ fn each_side_of_a_delegated_project_applies_its_own_file() {
     .expect_exit(0);
     assert_eq!(
         admin_json(&registry, "get project shop")["members"],
-        json!([{ "user": "olga", "role": "owner" }])
+        json!([{ "user": "olga", "role": "owner", "part": "platform" }])
     );
 }
 

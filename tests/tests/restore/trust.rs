@@ -98,6 +98,16 @@ fn withdrawn_trust_stays_withdrawn_unless_everything_is_rewound() {
         &["undone: the revocation of robot old", "no longer blocks"],
     );
     assert_eq!(statuses(&registry, &old), [200; 6]);
+    assert_lists(
+        &admin_json(&registry, "audit list"),
+        &["system:restore", "rewind_all=true"],
+    );
+
+    restore(&mut registry, "backup", 0);
+    assert_eq!(
+        (statuses(&registry, &old), statuses(&registry, &current)),
+        ([401; 6], [200; 3])
+    );
 }
 
 #[test]

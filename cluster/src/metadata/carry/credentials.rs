@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::state::{Counter, Credential, Robot};
 
-use super::{Amendment, Later};
+use super::{Amendment, Later, restore_call};
 use crate::metadata::level;
 use crate::metadata::limits::{ACCOUNTS_MAX, ROBOTS_MAX};
 use crate::metadata::resources::project_of;
@@ -59,14 +59,19 @@ impl Amendment<'_> {
         for (name, own) in read::robots(&self.state, None, ROBOTS_MAX as usize)?.items {
             let (change, row) = match read::robot(later.view, &name)? {
                 Some(_) if changed_only_here.contains(&name) => continue,
+                Some(other) if self.is_replaced_original(&name, &own, &other)? => continue,
                 // Another robot of the same name must not gain the grants of this one.
                 Some(other) if other.created_at_unix_ms != own.created_at_unix_ms => {
                     ("replacement", Some(other))
                 }
-                Some(current) => {
-                    let is_same = (&current.credential_id, current.expires_at_unix_ms)
-                        == (&own.credential_id, own.expires_at_unix_ms);
+                Some(mut current) => {
                     let is_disabled = own.is_disabled || current.is_disabled;
+                    // The original secret must not replace one from an earlier of the later states.
+                    let original = read::robot(self.original, &name)?;
+                    if original.is_some_and(|original| has_same_secret(&original, &current)) {
+                        current.clone_from(&own);
+                    }
+                    let is_same = has_same_secret(&current, &own);
                     let change = if !is_same {
                         "current secret and expiry"
                     } else if is_disabled != own.is_disabled {
@@ -80,6 +85,7 @@ impl Amendment<'_> {
                             description: own.description,
                             grants: own.grants,
                             version: own.version,
+                            belongs_to_platform: own.belongs_to_platform,
                             is_disabled,
                             ..current
                         }),
@@ -104,6 +110,12 @@ impl Amendment<'_> {
             self.carried.push(format!("the {change} of robot {name}"));
         }
         Ok(())
+    }
+
+    /// Returns whether `other` is the restored robot, which an earlier state has replaced with `own`.
+    fn is_replaced_original(&self, name: &str, own: &Robot, other: &Robot) -> Result<bool, Fault> {
+        let created = read::robot(self.original, name)?.map(|row| row.created_at_unix_ms);
+        Ok(created == Some(other.created_at_unix_ms) && created != Some(own.created_at_unix_ms))
     }
 
     /// Adds the robot through which an in-use source reports, if it was created later.
@@ -133,6 +145,7 @@ impl Amendment<'_> {
             return imported::store_robot(&mut self.state, name, None);
         };
         row.previous.take_if(|_| self.level < level::TEAMS);
+        row.belongs_to_platform &= self.level >= level::PLATFORM_PARTS;
         if self.level < level::PROVENANCE {
             (row.version, row.last_used_unix_ms) = (0, 0);
             (row.created_by, row.rotated_by) = Default::default();
@@ -155,6 +168,10 @@ impl Amendment<'_> {
     }
 }
 
+fn has_same_secret(one: &Robot, other: &Robot) -> bool {
+    one.credential_id == other.credential_id && one.expires_at_unix_ms == other.expires_at_unix_ms
+}
+
 /// Returns whether a state has the project of a robot, or the robot belongs to none.
 fn has_owner(view: &dyn View, robot: &str) -> Result<bool, Fault> {
     project_of(Kind::Robot, robot).map_or(Ok(true), |it| {
@@ -175,6 +192,9 @@ fn named_since_fork(view: &dyn View, later: Later<'_>) -> Result<BTreeSet<String
         };
         if event.at_unix_ms <= fork {
             break;
+        }
+        if restore_call(&event).is_some() {
+            continue;
         }
         let arguments = event.admin_call.unwrap_or_default().arguments;
         words.extend(

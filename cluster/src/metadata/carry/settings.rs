@@ -22,6 +22,9 @@ impl Amendment<'_> {
             let mut resource = entry.resource.clone().unwrap_or_default();
             let (kind, name) = (resources::kind_of(&resource), entry.name());
             let current = later.view.row(&keys::resources::entry(kind, name))?;
+            let original = self.original.row(&keys::resources::entry(kind, name))?;
+            // The original secret must not replace one from an earlier of the later states.
+            let has_new_secret = current.as_ref().map(secret) != original.as_ref().map(secret);
             // After `--rewind-all`, the later state can hold the older secret.
             if !later.knew(entry.updated_at_unix_ms)
                 && entry.updated_by != self.state.user
@@ -34,7 +37,14 @@ impl Amendment<'_> {
             }
             let carried = match (&mut resource.spec, current.as_ref().and_then(Entry::spec)) {
                 (Some(Spec::User(_)), None) if !later.knew(entry.created_at_unix_ms) => continue,
-                (Some(Spec::User(own)), _) => user(own, &entry, current.as_ref(), self.level),
+                (Some(Spec::User(own)), theirs) => {
+                    let mut carried = Vec::new();
+                    if let Some(Spec::User(theirs)) = theirs.filter(|_| has_new_secret) {
+                        carried.extend(password(own, theirs, name, self.level));
+                    }
+                    carried.extend(ended_access(own, &entry, current.as_ref()));
+                    carried
+                }
                 (Some(Spec::Project(own)), Some(Spec::Project(current))) => {
                     let rules = current.policy.iter().flat_map(|it| it.blocklist.clone());
                     rules
@@ -45,7 +55,9 @@ impl Amendment<'_> {
                 (Some(Spec::Webhook(own)), Some(Spec::Webhook(current)))
                 | (Some(Spec::Upstream(own)), Some(Spec::Upstream(current)))
                 | (Some(Spec::ReplicationRule(own)), Some(Spec::ReplicationRule(current)))
-                    if own.json == current.json && own.sealed != current.sealed =>
+                    if has_new_secret
+                        && own.json == current.json
+                        && own.sealed != current.sealed =>
                 {
                     own.sealed.clone_from(&current.sealed);
                     vec![format!(
@@ -157,21 +169,39 @@ impl Amendment<'_> {
     }
 }
 
-fn user(own: &mut User, entry: &Entry, current: Option<&Entry>, level: u64) -> Vec<String> {
+/// Returns the password hash or the encrypted secrets of a resource.
+fn secret(entry: &Entry) -> &[u8] {
+    match entry.spec() {
+        Some(Spec::User(user)) => user.password_hash.as_bytes(),
+        Some(Spec::Webhook(keys) | Spec::Upstream(keys) | Spec::ReplicationRule(keys)) => {
+            &keys.sealed
+        }
+        _ => &[],
+    }
+}
+
+/// Gives a user the current password and describes that, unless the user has it.
+fn password(own: &mut User, current: &User, name: &str, level: u64) -> Option<String> {
+    if own.password_hash == current.password_hash {
+        return None;
+    }
+    own.password_hash.clone_from(&current.password_hash);
+    if level >= level::TEAMS {
+        own.superseded_hash.clone_from(&current.superseded_hash);
+    }
+    if level >= level::FORMER_PASSWORDS {
+        own.former_hashes.clone_from(&current.former_hashes);
+    }
+    Some(format!("the current password of user {name}"))
+}
+
+/// Disables a user who was disabled or deleted later, and describes that.
+fn ended_access(own: &mut User, entry: &Entry, current: Option<&Entry>) -> Vec<String> {
     let (name, mut carried) = (entry.name(), Vec::new());
     // Another user of the same name must not gain the memberships of this one.
     let is_deleted = current.is_none_or(|it| it.created_at_unix_ms != entry.created_at_unix_ms);
-    let mut is_disabled = is_deleted;
-    if let Some(Spec::User(current)) = current.and_then(Entry::spec) {
-        is_disabled |= current.is_disabled;
-        if own.password_hash != current.password_hash {
-            own.password_hash.clone_from(&current.password_hash);
-            if level >= level::TEAMS {
-                own.superseded_hash.clone_from(&current.superseded_hash);
-            }
-            carried.push(format!("the current password of user {name}"));
-        }
-    }
+    let is_disabled = is_deleted
+        || matches!(current.and_then(Entry::spec), Some(Spec::User(user)) if user.is_disabled);
     // The file that imported the hash would otherwise enable the user again, with that password.
     if current.is_none() && imported::is_hash(own.password_hash.as_bytes()) {
         own.password_hash.clear();

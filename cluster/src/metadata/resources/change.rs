@@ -8,7 +8,7 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{
-    Change, ChangeResources, ChangedResources, Entry, Kind, ResourceName,
+    Change, ChangeResources, ChangedResources, Entry, Kind, Part, ResourceName,
 };
 use roadstead_proto::rpc::state::{AdminCall, Counter, Credential, Event, Robot, event};
 
@@ -118,6 +118,7 @@ fn changed_robot(
         row.grants.clone_from(&spec.grants);
         row.login = spec.login.clone().unwrap_or_default();
         row.is_disabled = spec.is_disabled;
+        row.belongs_to_platform = spec.part() == Part::Platform;
         row.version = revision;
     }
     if let Some(secret) = &change.secret {

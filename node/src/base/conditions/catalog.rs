@@ -219,7 +219,7 @@ kinds! {
          with `--accept`";
     CREDENTIAL_EXPIRING: "credential_expiring", "access", Warning,
         "A robot or a personal token that is in use expires within 14 days, or has expired in the \
-         last 7. The project of a token is `user:NAME`.",
+         last 7. A secret in use after its rotation counts too. The project of a token is `user:NAME`.",
         "run `roadstead robot renew` or `roadstead user renew`, or revoke it";
     REGISTRY_OPEN: "registry_open", "access", Error,
         "Other machines can push without credentials. A warning with `auth: none`.",

@@ -5,6 +5,9 @@ use roadstead_proto::rpc::metadata::QuotaExcess;
 
 use super::RegistryError;
 
+/// Starts the message of every exceeded quota, before its prefix.
+pub(crate) const QUOTA_EXCEEDED: &str = "quota exceeded for `";
+
 /// Builds the error for `Reason::Immutable` from the refusal's `details`.
 pub(crate) fn immutable(details: &[String]) -> RegistryError {
     RegistryError::Denied(match details.first() {
@@ -47,12 +50,26 @@ pub(crate) fn quota_exceeded(excess: &QuotaExcess) -> RegistryError {
         None => ("", "delete images or ask for a larger quota".to_owned()),
     };
     RegistryError::Denied(format!(
-        "quota exceeded for `{prefix}`: {} of {} used{what} ({used} of {limit} bytes), and this push \
+        "{QUOTA_EXCEEDED}{prefix}`: {} of {} used{what} ({used} of {limit} bytes), and this push \
          needs {} more; {remedy}",
         HumanBytes(used),
         HumanBytes(limit),
         HumanBytes(excess.added_bytes)
     ))
+}
+
+/// Removes the figures from the error of an exceeded quota, unless the client may see those of its
+/// prefix. The released `Denied` has only a text, so the prefix is read from that.
+pub(crate) fn conceal_quota(error: &mut RegistryError, may_see: impl FnOnce(&str) -> bool) {
+    if let RegistryError::Denied(message) = error
+        && let Some(rest) = message.strip_prefix(QUOTA_EXCEEDED)
+        && let Some((prefix, _)) = rest.split_once('`')
+        && !may_see(prefix)
+    {
+        *message = format!(
+            "{QUOTA_EXCEEDED}{prefix}`; delete images, or ask an administrator for a larger quota"
+        );
+    }
 }
 
 /// Parses the text form of a quota's details, which is used below feature level 3.

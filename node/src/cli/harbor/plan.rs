@@ -181,7 +181,7 @@ async fn admit_webhooks(node: &Node, here: &Here, plan: &mut Plan) -> Result<(),
         if let Some(reason) = reason {
             let advice = match accepted {
                 Some(_) => {
-                    "These webhooks are disabled, because the registry refuses their destination. Allow it in `notifications.allow`, and remove `disabled` in rules/webhooks.yaml."
+                    "These webhooks are disabled, because the registry refuses their destination. Allow it in `notifications.allow`, and set `disabled: false` in rules/webhooks.yaml."
                 }
                 None => {
                     "These webhooks are left out, because the registry refuses them. Correct the cause, and plan again."

@@ -34,6 +34,7 @@ pub(in crate::cli) fn load(paths: &[PathBuf]) -> Result<Contents, CliError> {
             Ok(found) => {
                 all.documents.extend(found.documents);
                 all.policies.extend(found.policies);
+                all.warnings.extend(found.warnings);
             }
             Err(error) => problems.push(error.to_string()),
         }

@@ -2,14 +2,16 @@
 
 use clap::{Args, ValueEnum};
 use roadstead_cluster::resources::kind_name;
-use roadstead_proto::rpc::resources::{Entry, GetResourceRequest, Kind};
+use roadstead_proto::rpc::resources::resource::Spec;
+use roadstead_proto::rpc::resources::{Entry, GetResourceRequest, Kind, Part, Project, Resource};
 use serde_json::Value;
 
 use super::kind;
 use crate::cli::print_warning;
 use crate::cli::remote::{CliError, Connection, EXIT_CODES, Node, print, print_json};
 use crate::cli::table::{Table, left, right};
-use crate::config::resources::{fields, to_json, to_yaml};
+use crate::config::resources::{fields, json_document, yaml_document};
+use crate::manage::resources::{Parts, mark_of};
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -24,6 +26,9 @@ pub(in crate::cli) struct Get {
     /// List only what belongs to this project.
     #[arg(long, value_name = "NAME", conflicts_with = "name")]
     project: Option<String>,
+    /// Show only what one party keeps in its files, where projects are delegated.
+    #[arg(long, value_enum)]
+    part: Option<Party>,
     /// Output format. `apply` reads yaml and json.
     #[arg(short = 'o', long = "output", value_name = "OUTPUT", value_enum, default_value_t = Format::Table)]
     format: Format,
@@ -34,6 +39,77 @@ enum Format {
     Table,
     Yaml,
     Json,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Party {
+    Platform,
+    Team,
+}
+
+/// A resource, and the fields of it that are printed.
+struct Item<'a> {
+    entry: &'a Entry,
+    resource: &'a Resource,
+    fields: Value,
+}
+
+impl<'a> Item<'a> {
+    /// Returns `None` if the resource is only the other party's. Outside delegated projects,
+    /// everything is the platform's.
+    fn new(entry: &'a Entry, party: Option<Party>) -> Option<Self> {
+        let resource = entry.resource.as_ref()?;
+        let fields = match (party, &resource.spec) {
+            (None, _) => fields(resource),
+            (Some(party), Some(Spec::Project(project))) if project.is_delegated => {
+                project_part(project, party)
+            }
+            (Some(party), _) if (party == Party::Team) == (mark_of(resource) == Part::Team) => {
+                without(fields(resource), "part")
+            }
+            (Some(_), _) => return None,
+        };
+        Some(Self {
+            entry,
+            resource,
+            fields,
+        })
+    }
+}
+
+fn without(mut fields: Value, key: &str) -> Value {
+    if let Some(object) = fields.as_object_mut() {
+        object.retain(|other, _| other != key);
+    }
+    fields
+}
+
+/// Returns the fields of one party's document for a delegated project.
+fn project_part(project: &Project, party: Party) -> Value {
+    let parts = Parts::of(project);
+    let render = |project| {
+        fields(&Resource {
+            name: String::new(),
+            spec: Some(Spec::Project(project)),
+        })
+    };
+    match party {
+        Party::Platform => {
+            let part = render(Project {
+                is_delegated: true,
+                quota: project.quota,
+                members: parts.platform,
+                ..Project::default()
+            });
+            without(part, "visibility")
+        }
+        Party::Team => render(Project {
+            is_delegated: false,
+            quota: None,
+            members: parts.team,
+            ..project.clone()
+        }),
+    }
 }
 
 pub(in crate::cli) async fn get(arguments: Get) -> Result<(), CliError> {
@@ -53,14 +129,24 @@ pub(in crate::cli) async fn get(arguments: Get) -> Result<(), CliError> {
         .iter()
         .flat_map(|it| &it.problems)
         .for_each(|it| print_warning(it));
+    let items = Vec::from_iter(
+        entries
+            .iter()
+            .filter_map(|entry| Item::new(entry, arguments.part)),
+    );
+    if let (Some(name), []) = (&arguments.name, items.as_slice()) {
+        return Err(CliError::general(format!(
+            "{kind} {name} is not in that part; omit --part"
+        )));
+    }
     match arguments.format {
-        Format::Table => print(&table(&entries).to_string()),
-        Format::Yaml => print(&Vec::from_iter(entries.iter().map(yaml)).join("---\n")),
+        Format::Table => print(&table(&items).to_string()),
+        Format::Yaml => print(&Vec::from_iter(items.iter().map(yaml)).join("---\n")),
         Format::Json => {
-            let stored = entries
-                .iter()
-                .filter(|it| it.source.is_empty() || arguments.name.is_some());
-            let mut documents = stored.flat_map(|it| &it.resource).map(to_json);
+            let stored = items
+                .into_iter()
+                .filter(|item| item.entry.source.is_empty() || arguments.name.is_some());
+            let mut documents = stored.map(|item| json_document(item.resource, item.fields));
             match arguments.name {
                 Some(_) => print_json(&documents.next().unwrap_or_default()),
                 None => print_json(&documents.collect()),
@@ -83,8 +169,8 @@ async fn fetch(arguments: &Get) -> Result<Vec<Entry>, CliError> {
 }
 
 /// What the configuration defines becomes a comment, because applying it would be an error.
-fn yaml(entry: &Entry) -> String {
-    let document = entry.resource.as_ref().map(to_yaml).unwrap_or_default();
+fn yaml(item: &Item<'_>) -> String {
+    let (entry, document) = (item.entry, yaml_document(item.resource, &item.fields));
     if entry.source.is_empty() {
         return document;
     }
@@ -95,15 +181,14 @@ fn yaml(entry: &Entry) -> String {
     text.lines().flat_map(|line| ["# ", line, "\n"]).collect()
 }
 
-fn table(entries: &[Entry]) -> Table {
+fn table(items: &[Item<'_>]) -> Table {
     let mut table = Table::new(&[
         left("NAME"),
         right("VERSION"),
         left("SOURCE"),
         left("DETAILS"),
     ]);
-    for entry in entries {
-        let fields = entry.resource.as_ref().map(fields).unwrap_or_default();
+    for Item { entry, fields, .. } in items {
         let details = fields
             .as_object()
             .into_iter()

@@ -16,8 +16,8 @@ use serde_json::{Value as Json, json};
 use super::limits::{LOGIN_BYTES_MAX, MEMBER_BYTES_MAX, NAME_BYTES_MAX, PASSWORD_BYTES};
 use super::settings::secrets::STORED;
 use super::{
-    Checked, DESCRIPTION, Format, KIND, NAME, VERSION, checked, description, is_unprintable,
-    present, project, validate_description,
+    Checked, DESCRIPTION, Format, KIND, NAME, PART, VERSION, checked, description, is_unprintable,
+    part, part_name, present, project, validate_description,
 };
 use crate::config::access::names;
 use crate::config::limits::BCRYPT_COSTS;
@@ -45,7 +45,7 @@ pub(super) const USER: Format = Format {
             password_hash: secret(section, "passwordhash"),
             password: secret(section, "password"),
             is_disabled: section.boolean("disabled", false),
-            superseded_hash: String::new(),
+            ..User::default()
         })
     },
     render,
@@ -76,6 +76,7 @@ pub(super) const ROBOT: Format = Format {
         NAME,
         VERSION,
         DESCRIPTION,
+        PART,
         Key::list("grants", &Shape::Section(GRANT)),
         Key::boolean("disabled", "Refuse the secrets and tokens of the robot."),
         Key::string("login", "A second user name. An empty one removes it."),
@@ -120,6 +121,7 @@ fn robot(section: &mut Section<'_>, name: &str, _: Option<&Path>) -> Spec {
     let grants = grants.map(|mut it| checked(&mut it, grant, |it| validate_grant(name, it)));
     Spec::Robot(Robot {
         grants: grants.collect(),
+        part: part(section).into(),
         description: description(section),
         is_disabled: section.boolean("disabled", false),
         login: match section.node("login").map(|node| &node.value) {
@@ -160,6 +162,7 @@ fn render(spec: &Spec) -> Json {
             json!({
                 "description": present(&robot.description),
                 "grants": grants,
+                "part": part_name(robot.part()),
                 "login": robot.login.as_deref().and_then(present),
                 "disabled": robot.is_disabled.then_some(true),
             })

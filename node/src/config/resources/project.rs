@@ -8,7 +8,9 @@ use roadstead_cluster::resources::is_within;
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{Member, Project, ProjectPart, ProjectRole, Visibility};
+use roadstead_proto::rpc::resources::{
+    Member, Part, Project, ProjectPart, ProjectRole, Visibility,
+};
 use serde_json::{Value as Json, json};
 
 use super::accounts::validate_identity;
@@ -17,8 +19,8 @@ use super::limits::{
     PROJECT_QUOTAS_MAX, PULL_WINDOW_MIN,
 };
 use super::{
-    Checked, DESCRIPTION, Format, KIND, NAME, VERSION, checked, description, present,
-    validate_description,
+    Checked, DESCRIPTION, Format, KIND, NAME, PART, VERSION, checked, description, part, part_name,
+    present, validate_description,
 };
 use crate::config::policy_document::invalid;
 use crate::config::reader::{Section, expected};
@@ -56,6 +58,7 @@ const MEMBER: &[Key] = &[
     Key::string("group", "A group name."),
     Key::string("role", "`guest`, `developer`, `maintainer` or `owner`."),
     Key::strings("repositories", "Patterns that limit the role."),
+    PART,
 ];
 
 pub(crate) fn role_name(role: ProjectRole) -> &'static str {
@@ -118,6 +121,8 @@ fn read(section: &mut Section<'_>, name: &str, directory: Option<&Path>) -> Spec
     let members = section.sections("members").into_iter();
     let members = members.map(|mut it| checked(&mut it, member, check));
     let members = members.collect();
+    policy_document::warn_if_empty(section, "members", "members", "[]");
+    policy_document::warn_if_empty(section, "policy", "rules", "{}");
     let policy = checked(
         &mut section.section("policy"),
         |policy| policy_document::read(policy, directory),
@@ -131,12 +136,13 @@ fn read(section: &mut Section<'_>, name: &str, directory: Option<&Path>) -> Spec
     );
     let is_delegated = section.boolean("delegated", false);
     Spec::Project(Project {
-        only: part(section).into(),
+        only: only(section).into(),
         description: description(section),
         visibility: visibility.unwrap_or_default().into(),
         is_delegated,
         names_private: is_delegated && visibility == Some(Visibility::Private),
         required_owners: Vec::new(),
+        covered_members: Vec::new(),
         quota,
         members,
         policy: Some(policy).filter(|it| it.encoded_len() > 0),
@@ -144,14 +150,14 @@ fn read(section: &mut Section<'_>, name: &str, directory: Option<&Path>) -> Spec
 }
 
 /// Reads `only`, and refuses the keys that the document would then not replace.
-fn part(section: &mut Section<'_>) -> ProjectPart {
+fn only(section: &mut Section<'_>) -> ProjectPart {
     // An unset template variable must not make the document replace the whole project.
     if section.entry("only").is_some_and(|it| it.node.is_null()) {
         invalid(section, "only", "has no value; set one or remove the key");
     }
     let part = section.parsed("only", expected("access or rules", "rules"), |text| {
         let mut parts = [ProjectPart::Access, ProjectPart::Rules].into_iter();
-        parts.find(|part| part_name(*part) == Some(text))
+        parts.find(|part| only_name(*part) == Some(text))
     });
     let others: &[&'static str] = match part {
         Some(ProjectPart::Access) => &["delegated", "quota", "policy"],
@@ -166,7 +172,7 @@ fn part(section: &mut Section<'_>) -> ProjectPart {
     part.unwrap_or_default()
 }
 
-fn part_name(part: ProjectPart) -> Option<&'static str> {
+fn only_name(part: ProjectPart) -> Option<&'static str> {
     match part {
         ProjectPart::Whole => None,
         ProjectPart::Access => Some("access"),
@@ -187,12 +193,14 @@ fn member(section: &mut Section<'_>) -> Member {
     }
     let wanted = expected("guest, developer, maintainer or owner", "developer");
     let role = section.parsed("role", wanted, parse_role);
+    let part = part(section);
     let mut name = |key| {
         let name = section.string(key, expected("a name", "\"oidc:developers\""));
         Namespace::canonical(&name.unwrap_or_default())
     };
     Member {
         robot_unix_ms: 0,
+        part: part.into(),
         user: name("user"),
         group: name("group"),
         role: role.unwrap_or_default().into(),
@@ -213,11 +221,12 @@ fn render(spec: &Spec) -> Json {
             "group": present(&member.group),
             "role": role_name(member.role()),
             "repositories": member.repositories,
+            "part": part_name(member.part()),
         })
     });
     json!({
         "description": present(&project.description),
-        "only": part_name(project.only()),
+        "only": only_name(project.only()),
         "visibility": (project.only() != ProjectPart::Rules)
             .then(|| visibility_name(project.visibility())),
         "quota": project.quota.map(size::show),
@@ -279,6 +288,7 @@ fn validate_member(project: &str, member: &Member) -> Checked {
         (Some(name), None) | (None, Some(name)) => validate_identity(name)?,
         _ => return Err("a member needs either `user` or `group`".to_owned()),
     }
+    Part::try_from(member.part).map_err(|_| "the part is unknown")?;
     match (member.role(), member.repositories.len()) {
         (ProjectRole::Unspecified, _) => Err("the role is missing".to_owned()),
         (ProjectRole::Owner, 1..) => {

@@ -15,7 +15,7 @@ use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Kind, Settings};
 
 pub(crate) use self::declared::Declared;
-use super::{Format, KIND, NAME, VERSION, validate_owned_name};
+use super::{Format, KIND, NAME, PART, VERSION, part, part_name, validate_owned_name};
 use crate::config::error::Report;
 use crate::config::reader::Section;
 use crate::config::remote::{invalid, is_set};
@@ -65,10 +65,14 @@ const RULE: Setting = Setting {
 };
 
 pub(super) const WEBHOOK: Format = Format {
-    keys: &[KIND, NAME, VERSION],
+    keys: &[KIND, NAME, VERSION, PART],
     read: |section, name, _| {
+        let part = part(section).into();
         let (json, _) = ENDPOINT.read(section, name, |it| read_webhook(it, name));
-        Spec::Webhook(settings(json))
+        Spec::Webhook(Settings {
+            part,
+            ..settings(json)
+        })
     },
     render,
     validate: |name, spec| webhook(name, json_of(spec)).map(drop),
@@ -139,7 +143,11 @@ fn json_of(spec: &Spec) -> &str {
 }
 
 fn render(spec: &Spec) -> serde_json::Value {
-    serde_json::from_str(json_of(spec)).unwrap_or_else(|_| serde_json::json!({}))
+    let mut keys: serde_json::Map<_, _> = serde_json::from_str(json_of(spec)).unwrap_or_default();
+    if let Some(part) = of(spec).and_then(|settings| part_name(settings.part())) {
+        keys.insert(PART.name.to_owned(), part.into());
+    }
+    keys.into()
 }
 
 /// Returns the keys of a request in the form that is stored, with their secrets still in place.

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::CachedRepository;
 use super::limits::QUOTA_NOTICE_INTERVAL;
 use crate::base::error::RegistryError;
+use crate::base::error::policy::QUOTA_EXCEEDED;
 use crate::base::mutex::lock;
 
 impl CachedRepository {
@@ -47,7 +48,7 @@ impl CachedRepository {
                 };
                 Box::pin(self.report_quota(digest, &excess)).await;
                 Err(RegistryError::Denied(format!(
-                    "quota exceeded for `{prefix}`: {free} of {limit} bytes are free, and the cache \
+                    "{QUOTA_EXCEEDED}{prefix}`: {free} of {limit} bytes are free, and the cache \
                      needs {size} for this blob; raise the quota, or set `proxy.maxsize` below it"
                 )))
             }

@@ -139,7 +139,7 @@ pub(super) async fn preview_policy(call: &Call<'_>, body: &[u8]) -> Result<Reply
     let document = Value::Object(parse::<Map<_, _>>(body)?);
     let schema = &json_schema(Kind::Project)["properties"]["policy"];
     check_types(schema, &document, "policy").map_err(WebError::BadRequest)?;
-    let policy = Some(policy_from_text(&document.to_string())?);
+    let policy = Some(policy_from_text(&document.to_string())?.0);
     Reply::json(&call.web.preview(&call.principal, name, policy).await?)
 }
 

@@ -53,6 +53,8 @@ struct Change {
     name: String,
     /// `unchanged`, `created`, `updated` or `deleted`.
     effect: String,
+    /// Whether something in the document was not carried out. A warning says what.
+    is_partial: bool,
     /// What changed, as in the audit log.
     summary: String,
     /// The version after the call; 0 if the resource does not exist then.
@@ -126,6 +128,7 @@ pub(super) async fn delete(call: &Call<'_>, kind: Kind, name: &str) -> Result<Re
     ("dry_run" = Option<bool>, Query, description = "Only report what would change."),
     ("prune" = Option<bool>, Query, description = "Delete resources that have no document, as `roadstead apply --prune` does."),
     ("prune_teams" = Option<bool>, Query, description = "Also prune what teams manage."),
+    ("as_team" = Option<String>, Query, description = "Use only the rights of an owner of these projects, separated by commas."),
 ))]
 pub(super) async fn apply(call: &Call<'_>, body: &[u8]) -> Result<Reply, WebError> {
     let Apply { resources } = parse(body)?;
@@ -136,11 +139,14 @@ pub(super) async fn apply(call: &Call<'_>, body: &[u8]) -> Result<Reply, WebErro
             Err(error) => Err(WebError::BadRequest(format!("{origin}: {error}"))),
         }
     });
+    // An empty value names no project, and so leaves no rights.
+    let as_team = call.query.all("as_team").flat_map(|list| list.split(','));
     let request = ApplyResourcesRequest {
         documents: documents.collect::<Result<_, _>>()?,
         dry_run: call.flag("dry_run")?,
         prune: call.flag("prune")?,
         prune_teams: call.flag("prune_teams")?,
+        as_team: as_team.map(str::to_owned).collect(),
         ..ApplyResourcesRequest::default()
     };
     report(call.web.resources.apply(&call.principal, request).await?)
@@ -172,6 +178,7 @@ fn report(changes: ResourceResults) -> Result<Reply, WebError> {
     let results = changes.results.into_iter().map(|result| Change {
         kind: kind_name(result.kind()),
         effect: result.effect().as_str_name().to_lowercase(),
+        is_partial: result.is_partial,
         name: result.name,
         summary: result.summary,
         version: result.version,

@@ -123,7 +123,7 @@ impl Visit<'_> {
                 spec: Some(spec),
             }),
             version: Some(version),
-            origin: String::new(),
+            ..Document::default()
         };
         let request = ApplyResourcesRequest {
             documents: vec![document],

@@ -72,12 +72,19 @@ fn lifetime_ms(visit: &Visit<'_>) -> Result<u64, WebError> {
     Ok(u64::from(days.get()) * DAY_MS)
 }
 
-pub(super) fn rotation<'a>(name: &'a str, back: &'a str) -> Question<'a> {
-    Question {
+pub(super) async fn rotation<'a>(
+    visit: &Visit<'_>,
+    name: &'a str,
+    back: &'a str,
+) -> Result<Question<'a>, WebError> {
+    let (resources, principal) = (&visit.web.resources, visit.principal()?);
+    let warning = resources.rotation_warning(principal, name).await;
+    Ok(Question {
+        warnings: Vec::from_iter(warning.as_deref().map(super::format::sentence)),
         consequence: "The current secret and its tokens stop working after the overlap. With 0, they stop immediately.",
         number: Some(("overlap", "Overlap in hours", 0)),
         ..question("Rotate secret", name, back)
-    }
+    })
 }
 
 /// Reads the answer to [`rotation`].

@@ -1,13 +1,16 @@
 //! The rules for local users and groups.
 
-use std::mem::take;
+use std::iter::once;
+use std::mem::{replace, take};
 use std::sync::Arc;
 
+use roadstead_cluster::metadata::imported::is_hash;
+use roadstead_cluster::metadata::level;
 use roadstead_proto::rpc::admin::ChangePasswordRequest;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Group, Kind, Resource, User};
 
-use super::limits::{PASSWORD_COST, PASSWORDS_MAX};
+use super::limits::{FORMER_PASSWORDS_MAX, PASSWORD_COST, PASSWORDS_MAX};
 use super::plan::Request;
 use super::{Context, Handler, ResourceError, Resources, imported};
 use crate::auth::{Authenticator, ClientAddress, Principal};
@@ -29,54 +32,21 @@ impl Handler for Users {
         let Some(Spec::User(user)) = &mut wanted.spec else {
             return Ok(());
         };
-        let (previous, superseded) = match current.and_then(|it| it.spec.as_ref()) {
-            Some(Spec::User(user)) => (user.password_hash.as_str(), user.superseded_hash.as_str()),
-            _ => ("", ""),
+        let stored = match current.and_then(|it| it.spec.as_ref()) {
+            Some(Spec::User(stored)) => stored,
+            _ => &User::default(),
         };
-        let mut password = take(&mut user.password);
-        let is_stored = password == STORED || user.password_hash == STORED;
-        if is_stored && previous.is_empty() {
-            return Err(ResourceError::Invalid(format!(
-                "`{STORED}` keeps a password, but none is stored; write the password"
-            )));
-        }
-        // An unchanged file must not undo the user's own change.
-        let is_superseded = !superseded.is_empty()
-            && !context.is_edit(Kind::User, &wanted.name)
-            && (user.password_hash == superseded
-                || !password.is_empty() && bcrypt::verify(&password, superseded).unwrap_or(false));
-        if is_superseded {
-            context.warn(format!("user {} has changed their password, which stays; to reset it, write a different one", wanted.name));
-        }
-        let is_withdrawn = !is_superseded
-            && user.password_hash != previous
-            && imported::is_ignored(context, Kind::User, &wanted.name, &user.password_hash)?;
-        if is_stored || is_superseded || is_withdrawn {
-            password.clear();
-            user.password_hash.clear();
-        }
-        if !password.is_empty() && !bcrypt::verify(&password, previous).unwrap_or(false) {
-            let hashed = bcrypt::hash(&password, PASSWORD_COST);
-            user.password_hash = hashed.map_err(|it| RegistryError::Internal(it.into()))?;
-        } else if user.password_hash.is_empty() {
-            previous.clone_into(&mut user.password_hash);
-        }
-        user.superseded_hash = match (
-            user.password_hash != previous,
-            context.request.is_own_password,
-        ) {
-            (true, false) => "",
-            (true, true) if superseded.is_empty() => previous,
-            _ => superseded,
-        }
-        .to_owned();
-        if user.password_hash != previous {
+        let name = &wanted.name;
+        let replacement = new_hash(context, name, stored, user)?;
+        user.password.clear();
+        user.password_hash.clone_from(&stored.password_hash);
+        user.superseded_hash.clone_from(&stored.superseded_hash);
+        user.former_hashes.clone_from(&stored.former_hashes);
+        if let Some(hash) = replacement {
             refuse_token(context.principal)?;
-        } else if previous.is_empty() {
-            context.warn(format!(
-                "user {} has no password and cannot log in",
-                wanted.name
-            ));
+            replace_password(context, name, user, hash);
+        } else if user.password_hash.is_empty() {
+            context.warn(format!("user {name} has no password and cannot log in"));
         }
         Ok(())
     }
@@ -85,6 +55,7 @@ impl Handler for Users {
         match &mut resource.spec {
             Some(Spec::User(user)) => {
                 user.superseded_hash.clear();
+                user.former_hashes.clear();
                 take(&mut user.password_hash).into_bytes()
             }
             _ => Vec::new(),
@@ -100,6 +71,82 @@ impl Handler for Users {
         names
             .map(|name| (user(name), "auth.htpasswd".to_owned()))
             .collect()
+    }
+}
+
+/// Returns the hash of the password that a document sets, unless the stored one stays.
+fn new_hash(
+    context: &Context<'_>,
+    name: &str,
+    stored: &User,
+    document: &User,
+) -> Result<Option<String>, ResourceError> {
+    let (password, hash) = (&document.password, &document.password_hash);
+    if password == STORED || hash == STORED {
+        if stored.password_hash.is_empty() {
+            return Err(ResourceError::Invalid(format!(
+                "`{STORED}` keeps a password, but none is stored; write the password"
+            )));
+        }
+        return Ok(None);
+    }
+    let is_given = |known: &String| {
+        if password.is_empty() {
+            hash == known
+        } else {
+            bcrypt::verify(password, known).unwrap_or(false)
+        }
+    };
+    if password.is_empty() && hash.is_empty() || is_given(&stored.password_hash) {
+        return Ok(None);
+    }
+    // An unchanged file must not undo a later change of the password.
+    let mut earlier = once(&stored.superseded_hash).chain(&stored.former_hashes);
+    if !context.is_edit(Kind::User, name) && earlier.any(is_given) {
+        let reason = format!(
+            "user {name} has changed their password, or it was reset, so the newer one stays; \
+             remove the old one from the file, or write a different one"
+        );
+        context.skip(Kind::User, name, reason);
+        return Ok(None);
+    }
+    if imported::is_ignored(context, Kind::User, name, hash)? {
+        return Ok(None);
+    }
+    if password.is_empty() {
+        return Ok(Some(hash.clone()));
+    }
+    let hashed = bcrypt::hash(password, PASSWORD_COST);
+    Ok(Some(
+        hashed.map_err(|it| RegistryError::Internal(it.into()))?,
+    ))
+}
+
+/// Sets a new hash, and remembers the last one that an administrator had set, which a file may have.
+fn replace_password(context: &Context<'_>, name: &str, user: &mut User, hash: String) {
+    let previous = replace(&mut user.password_hash, hash);
+    if user.superseded_hash.is_empty() {
+        user.superseded_hash = previous;
+    }
+    if context.request.is_own_password {
+        return;
+    }
+    let former = take(&mut user.superseded_hash);
+    // The state remembers imported hashes in another place.
+    if former.is_empty() || is_hash(former.as_bytes()) || user.former_hashes.contains(&former) {
+        return;
+    }
+    if context.level >= level::FORMER_PASSWORDS {
+        user.former_hashes.push(former);
+    } else if context.is_edit(Kind::User, name) {
+        context.warn(format!(
+            "a file with the earlier password of {name} can bring it back, until the feature level is {}",
+            level::FORMER_PASSWORDS
+        ));
+    }
+    // The first is the most likely to be in a file.
+    if user.former_hashes.len() > FORMER_PASSWORDS_MAX {
+        user.former_hashes.remove(1);
     }
 }
 

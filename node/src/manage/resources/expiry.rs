@@ -7,13 +7,14 @@ use roadstead_cluster::metadata::limits::ROBOTS_MAX;
 use roadstead_cluster::metadata::{accounts, notices};
 use roadstead_cluster::resources::{project_of, robots_in};
 use roadstead_cluster::{Error, Metadata, milliseconds, read, unix_ms};
+use roadstead_proto::rpc::admin;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::resources::Kind;
-use roadstead_proto::rpc::state::{Account, Notice, Robot};
+use roadstead_proto::rpc::state::{Account, Credential, Notice, Robot};
 
 use super::limits::{
     COUNTED_ROWS, EXPIRED_WARNING, EXPIRY_INTERVAL, EXPIRY_INTERVAL_EACH, EXPIRY_REMINDER,
-    EXPIRY_WARNING, IN_USE_FOR,
+    EXPIRY_WARNING, IN_USE_FOR, PREVIOUS_IN_USE_FOR,
 };
 use crate::auth::robots::lacks_secret;
 use crate::base::conditions::catalog::CREDENTIAL_EXPIRING;
@@ -31,6 +32,28 @@ pub(crate) fn is_expiring(expires_at_unix_ms: u64, last_used_unix_ms: u64) -> bo
         && now.saturating_sub(last_used_unix_ms) < milliseconds(IN_USE_FOR)
 }
 
+/// Returns whether clients still use the secret that a rotation replaced, and its overlap ends soon.
+fn is_overlap_ending(previous: &Credential) -> bool {
+    let now = unix_ms();
+    (now..now + milliseconds(EXPIRY_WARNING)).contains(&previous.expires_at_unix_ms)
+        && now.saturating_sub(previous.last_used_unix_ms) < milliseconds(PREVIOUS_IN_USE_FOR)
+}
+
+/// Returns a warning if another rotation would cut short the overlap of the last one.
+pub(crate) fn overlap_warning(robot: &admin::Robot) -> Option<String> {
+    let used = match robot.previous_last_used_unix_ms {
+        0 => "has not been used since the last rotation".to_owned(),
+        at => format!("was last used at about {}", time(at)),
+    };
+    (robot.previous_expires_at_unix_ms > 0).then(|| {
+        format!(
+            "another rotation immediately ends the previous secret of {}, which is valid until {} and {used}",
+            robot.name,
+            time(robot.previous_expires_at_unix_ms)
+        )
+    })
+}
+
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Expiring {
     /// The robot, or the user who has the token.
@@ -38,17 +61,30 @@ struct Expiring {
     token: Option<String>,
     at_unix_ms: u64,
     lacks_secret: bool,
+    /// Whether it is the secret that a rotation has replaced.
+    is_previous: bool,
 }
 
 impl Expiring {
-    fn robot((name, row): (String, Robot)) -> Option<Self> {
-        let is_due = !row.is_disabled && is_expiring(row.expires_at_unix_ms, row.last_used_unix_ms);
-        is_due.then_some(Self {
+    fn secrets((name, row): (String, Robot)) -> impl Iterator<Item = Self> {
+        let current = Self {
             name,
             token: None,
             at_unix_ms: row.expires_at_unix_ms,
             lacks_secret: lacks_secret(&row),
-        })
+            is_previous: false,
+        };
+        let previous = row.previous.filter(is_overlap_ending).map(|previous| Self {
+            at_unix_ms: previous.expires_at_unix_ms,
+            is_previous: true,
+            ..current.clone()
+        });
+        let current = is_expiring(row.expires_at_unix_ms, row.last_used_unix_ms).then_some(current);
+        let is_enabled = !row.is_disabled;
+        current
+            .into_iter()
+            .chain(previous)
+            .filter(move |_| is_enabled)
     }
 
     fn tokens((name, account): (String, Account)) -> impl Iterator<Item = Self> {
@@ -61,6 +97,7 @@ impl Expiring {
             token: Some(it.id),
             at_unix_ms: it.expires_at_unix_ms,
             lacks_secret: false,
+            is_previous: false,
         })
     }
 
@@ -80,6 +117,12 @@ impl Expiring {
                 format!(
                     "{name} renews or revokes it on the Tokens page, or runs `roadstead user renew {id}`"
                 ),
+            ),
+            None if self.is_previous => (
+                format!("the previous secret of robot {name}"),
+                self.project().to_owned(),
+                "give its clients the current secret; `roadstead robot list` shows the last use"
+                    .to_owned(),
             ),
             None if self.lacks_secret => (
                 format!("robot {name}"),
@@ -110,9 +153,11 @@ impl Expiring {
     }
 
     fn notice(&self) -> Notice {
+        let name = self.name.as_str();
         let texts = match &self.token {
-            Some(id) => vec![("user", &self.name), ("token", id)],
-            None => vec![("robot", &self.name)],
+            Some(id) => vec![("user", name), ("token", id.as_str())],
+            None if self.is_previous => vec![("robot", name), ("secret", "previous")],
+            None => vec![("robot", name)],
         };
         Notice {
             action: notices::CREDENTIAL_EXPIRING.to_owned(),
@@ -120,7 +165,7 @@ impl Expiring {
             scope: self.project().to_owned(),
             texts: texts
                 .into_iter()
-                .map(|(key, text)| (key.to_owned(), text.clone()))
+                .map(|(key, text)| (key.to_owned(), text.to_owned()))
                 .collect(),
             numbers: [("expires_at_unix_ms".to_owned(), self.at_unix_ms)].into(),
             ..Notice::default()
@@ -135,7 +180,7 @@ pub(super) fn refresh(metadata: &Metadata, project: &str, found: &mut Found) -> 
     let robots = metadata.read_local(|view| robots_in(view, project))?;
     robots
         .into_iter()
-        .filter_map(Expiring::robot)
+        .flat_map(Expiring::secrets)
         .for_each(|it| it.add_to(found));
     Ok(())
 }
@@ -162,7 +207,7 @@ async fn report(
         .read_local(|view| read::robots(view, None, ROBOTS_MAX as usize))?
         .items;
     let (mut examined, mut next) = (robots.len(), Some(String::new()));
-    let mut all = Vec::from_iter(robots.into_iter().filter_map(Expiring::robot));
+    let mut all = Vec::from_iter(robots.into_iter().flat_map(Expiring::secrets));
     while let Some(last) = next {
         tokio::task::yield_now().await;
         let page = metadata

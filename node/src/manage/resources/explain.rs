@@ -96,7 +96,14 @@ impl Resources {
                 access.groups = groups.filter(is_member).map(str::to_owned).collect();
             }
             for (distance, (entry, project)) in projects {
-                let members = Vec::from_iter(standing.memberships(project));
+                let mut members = Vec::from_iter(standing.memberships(project));
+                // Both parts of a delegated project can name one owner.
+                let mut seen = Vec::new();
+                members.retain(|member| {
+                    let is_new = !seen.contains(member);
+                    seen.push(*member);
+                    is_new
+                });
                 let is_seen = standing.sees(project).then_some(distance == 0);
                 for (is_allowed, text) in reasons(project, members, is_seen, action, repository) {
                     let text = format!("project {} {text}", entry.name());

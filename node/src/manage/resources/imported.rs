@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use roadstead_cluster::metadata::imported::{is_hash, is_withdrawn};
 use roadstead_cluster::read;
-use roadstead_cluster::resources::kind_name;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::resource_result::Effect;
 use roadstead_proto::rpc::resources::{Kind, Resource, Robot, RobotSecret};
 use uuid::Uuid;
 
 use super::accounts::refuse_token;
-use super::operation::{Operation, require};
+use super::context::label;
+use super::operation::Operation;
 use super::plan::Plan;
 use super::{Context, ResourceError};
 
@@ -36,7 +36,7 @@ pub(super) fn prepare_robot(
     let login = wanted.login.as_deref().or(current);
     let login = login.filter(|it| !it.is_empty());
     if login != current {
-        require(context.principal, Operation::ImportCredentials, None)?;
+        context.require(Operation::ImportCredentials, None)?;
     }
     wanted.login = login.map(str::to_owned);
     wanted.secret_hash.clear();
@@ -68,7 +68,7 @@ pub(super) fn secret(
             .credential_id
             .ends_with(&format!(".{}", row.expires_at_unix_ms))
         {
-            context.warn(format!(
+            context.skip(Kind::Robot, name, format!(
                 "robot {name} was renewed here, and keeps its expiry; change that with `roadstead robot renew {name} --expires`"
             ));
             return Ok(None);
@@ -76,7 +76,7 @@ pub(super) fn secret(
     } else if is_ignored(context, Kind::Robot, name, hash)? {
         return Ok(None);
     }
-    require(context.principal, Operation::ImportCredentials, None)?;
+    context.require(Operation::ImportCredentials, None)?;
     refuse_token(context.principal)?;
     Ok(Some(RobotSecret {
         secret_hash: hash.clone().into(),
@@ -103,10 +103,11 @@ pub(super) fn is_ignored(
         && version != Some(0)
         && metadata.read_local(|view| is_withdrawn(view, hash))?;
     if is_ignored {
-        context.warn(format!(
-            "{} {name}: the hash is ignored, because its secret was replaced or revoked here; remove it from the file",
-            kind_name(kind).to_lowercase()
-        ));
+        let reason = format!(
+            "{}: the hash is ignored, because its secret was replaced or revoked here; remove it from the file",
+            label(kind, name)
+        );
+        context.skip(kind, name, reason);
     }
     Ok(is_ignored)
 }

@@ -14,6 +14,9 @@ pub(super) const PASSWORDS_MAX: usize = 100;
 /// The bcrypt cost of plain passwords.
 pub(super) const PASSWORD_COST: u32 = 10;
 
+/// Replaced passwords of one user that a file cannot bring back. A plain password is tried on each.
+pub(super) const FORMER_PASSWORDS_MAX: usize = 10;
+
 /// Resources in a cluster, without robots. Every node keeps them in memory.
 pub(super) const RESOURCES_MAX: usize = 100_000;
 
@@ -66,6 +69,9 @@ pub(super) const EXPIRED_WARNING: Duration = Duration::from_hours(7 * 24);
 
 /// A credential counts as in use for this long after its last use.
 pub(super) const IN_USE_FOR: Duration = Duration::from_hours(35 * 24);
+
+/// The same for a secret that a rotation has replaced. It covers a daily job.
+pub(super) const PREVIOUS_IN_USE_FOR: Duration = Duration::from_hours(26);
 
 /// Time between webhook events about one expiring credential.
 pub(super) const EXPIRY_REMINDER: Duration = Duration::from_hours(24);

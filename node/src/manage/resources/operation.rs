@@ -73,6 +73,15 @@ impl Operation {
         }
     }
 
+    /// Whether the owners of a project may perform it there.
+    pub(super) fn is_open_to_owners(self) -> bool {
+        matches!(self.row().1, Others::Audience | Others::Members(_))
+    }
+
+    pub(super) fn description(self) -> &'static str {
+        self.row().2
+    }
+
     /// The operation that reading a resource is.
     pub(super) fn to_read(kind: Kind) -> Self {
         match kind {

@@ -1,143 +1,107 @@
-//! Keeps the documents of the platform and of a team from undoing each other.
+//! Decides whether a resource is the platform's or a team's, so that neither undoes the other.
 
-use roadstead_cluster::metadata::accounts;
+use roadstead_cluster::metadata::{accounts, level};
+use roadstead_cluster::resources::{Snapshot, kind_of, project_of};
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{Entry, Kind, Member, Project, ProjectRole, Visibility};
+use roadstead_proto::rpc::resources::{Entry, Kind, Part, Resource};
 
+use super::context::label;
 use super::{Context, ResourceError};
 use crate::auth::User;
 use crate::config::Role;
-use crate::config::resources::{role_name, visibility_name};
 
-pub(super) fn is_owner(member: &Member) -> bool {
-    member.role() == ProjectRole::Owner
+/// Returns the part that a robot or webhook is marked with.
+pub(crate) fn mark_of(resource: &Resource) -> Part {
+    match &resource.spec {
+        Some(Spec::Robot(robot)) => robot.part(),
+        Some(Spec::Webhook(webhook)) => webhook.part(),
+        _ => Part::Unspecified,
+    }
 }
 
-/// Returns the required owners that a project lacks.
-fn missing_owners(project: &Project) -> Vec<Member> {
-    project
-        .required_owners
-        .iter()
-        .filter(|it| !project.members.contains(it))
-        .cloned()
-        .collect()
+pub(super) fn set_mark(resource: &mut Resource, part: Part) {
+    match &mut resource.spec {
+        Some(Spec::Robot(robot)) => robot.set_part(part),
+        Some(Spec::Webhook(webhook)) => webhook.set_part(part),
+        _ => {}
+    }
 }
 
-/// Turns an administrator's document into the whole project.
-pub(super) fn by_administrator(
+/// The project that a resource other than a project belongs to.
+pub(super) fn owner(kind: Kind, name: &str) -> Option<&str> {
+    project_of(kind, name).filter(|_| kind != Kind::Project)
+}
+
+/// Returns the part that a stored robot or webhook is in, if its project is delegated.
+pub(super) fn part_of(snapshot: &Snapshot, resource: &Resource) -> Part {
+    let project = owner(kind_of(resource), &resource.name).and_then(|name| snapshot.project(name));
+    match mark_of(resource) {
+        _ if !project.is_some_and(|project| project.is_delegated) => Part::Unspecified,
+        Part::Platform => Part::Platform,
+        Part::Team | Part::Unspecified => Part::Team,
+    }
+}
+
+/// Returns whether a stored resource is the platform's, and the caller acts for the team.
+pub(super) fn is_withheld(context: &Context<'_>, resource: &Resource) -> bool {
+    !context.is_admin() && part_of(context.snapshot, resource) == Part::Platform
+}
+
+pub(super) fn withheld(kind: Kind, name: &str) -> String {
+    format!(
+        "{} belongs to the platform, so only an administrator can change or delete it",
+        label(kind, name)
+    )
+}
+
+/// Returns whether a project is delegated once an administrator's request has been carried out.
+fn will_be_delegated(context: &Context<'_>, project: &str) -> bool {
+    let document = context.documents.get(&(Kind::Project, project));
+    match document.and_then(|it| it.resource.as_ref()?.spec.as_ref()) {
+        Some(Spec::Project(pending)) => pending.is_delegated,
+        _ => (context.snapshot.project(project)).is_some_and(|stored| stored.is_delegated),
+    }
+}
+
+/// Returns the mark to store for a resource whose document is `wanted`.
+pub(super) fn next_mark(
     context: &Context<'_>,
-    name: &str,
-    project: &mut Project,
-    names_private: bool,
-) -> Result<(), ResourceError> {
-    let owners = project
-        .members
-        .iter()
-        .filter(|it| project.is_delegated && is_owner(it));
-    project.required_owners = owners.cloned().collect();
-    let (Some(entry), Some(current)) = (
-        context.snapshot.get(Kind::Project, name),
-        context.snapshot.project(name),
-    ) else {
-        return Ok(());
-    };
-    if current.is_delegated && !project.is_delegated {
-        context.warn(format!("{name}: this ends the delegation and replaces the quota; to keep them, apply the team's document as a member, or add `delegated: true`"));
+    current: Option<&Resource>,
+    wanted: &Resource,
+) -> Part {
+    let (kind, name) = (kind_of(wanted), wanted.name.as_str());
+    let stored = current.map_or(Part::Unspecified, mark_of);
+    let is_shared = owner(kind, name).is_some_and(|project| will_be_delegated(context, project));
+    if !is_shared || !context.is_admin() {
+        return stored;
     }
-    if context.is_edit(Kind::Project, name) {
-        project
-            .required_owners
-            .retain(|it| !current.is_delegated || current.required_owners.contains(it));
-    } else if project.is_delegated {
-        let document = Project {
-            names_private,
-            ..std::mem::replace(project, current.clone())
-        };
-        for Member { user, group, .. } in current
-            .required_owners
-            .iter()
-            .filter(|it| !document.members.contains(it))
-        {
-            context.warn(format!(
-                "{name}: {user}{group} stays an owner until you or the team remove that member"
-            ));
+    match mark_of(wanted) {
+        Part::Team => return Part::Unspecified,
+        // An administrator who edits, disables or enables a team's resource does not take it over.
+        Part::Unspecified if current.is_some() && !context.omits(kind, name, "disabled") => {
+            return stored;
         }
-        (project.quota, project.is_delegated) = (document.quota, true);
-        project
-            .required_owners
-            .clone_from(&document.required_owners);
-        project.members.extend(missing_owners(project));
-        if project.description.is_empty() {
-            project.description.clone_from(&document.description);
-        }
-        if let Some(ignored) = only_in(&document, project) {
-            context.warn(format!("{name} is delegated, so its team decides this and it was not applied: {ignored}; to override the team, add `version: {}` to a complete document", entry.version));
-        }
-    } else if let Some(lost) = only_in(current, project)
-        && (has_team(context, name)? || is_member(context, &entry.updated_by)?)
-    {
-        context.warn(format!("{name}: this replaces what its team had set: {lost}; with `delegated: true`, a document sets only the quota and owners"));
+        Part::Unspecified | Part::Platform => {}
     }
-    Ok(())
-}
-
-/// Adds the administrator's part of a delegated project to a team's document.
-pub(super) fn by_team(
-    context: &Context<'_>,
-    name: &str,
-    current: &Project,
-    project: &mut Project,
-) -> Result<(), ResourceError> {
-    let (missing, is_edit) = (
-        missing_owners(project),
-        context.is_edit(Kind::Project, name),
-    );
-    if let Some(Member { user, group, .. }) = missing.first().filter(|_| is_edit) {
-        return Err(ResourceError::Forbidden(format!(
-            "an administrator has made {user}{group} an owner, and only an administrator can change that"
-        )));
+    if context.level < level::PLATFORM_PARTS {
+        context.warn(format!(
+            "the team can change or prune {}, until the feature level is {}",
+            label(kind, name),
+            level::PLATFORM_PARTS
+        ));
+        return Part::Unspecified;
     }
-    project.members.extend(missing);
-    if current.is_delegated && !is_edit {
-        if project.description.is_empty() {
-            project.description.clone_from(&current.description);
-        }
-        // The order depends on which of the two documents came first.
-        if project
-            .members
-            .iter()
-            .all(|it| current.members.contains(it))
-            && current
-                .members
-                .iter()
-                .all(|it| project.members.contains(it))
-        {
-            project.members.clone_from(&current.members);
-        }
+    if current.is_some_and(|it| part_of(context.snapshot, it) == Part::Team) {
+        context.warn(format!(
+            "{} was the team's, and now belongs to the platform; to give it back, apply it with `part: team`",
+            label(kind, name)
+        ));
     }
-    Ok(())
-}
-
-/// Names the members, visibility and policy that `one` sets and `other` does not.
-fn only_in(one: &Project, other: &Project) -> Option<String> {
-    let members = one.members.iter().filter(|it| !other.members.contains(it));
-    let mut parts = Vec::from_iter(
-        members.map(|it| format!("{} {}{}", role_name(it.role()), it.user, it.group)),
-    );
-
-    if one.visibility != other.visibility
-        && !(other.is_delegated && one.visibility() == Visibility::Private && !one.names_private)
-    {
-        parts.push(format!("visibility {}", visibility_name(one.visibility())));
-    }
-    if one.policy.is_some() && one.policy != other.policy {
-        parts.push("the policy".to_owned());
-    }
-    (!parts.is_empty()).then(|| parts.join(", "))
+    Part::Platform
 }
 
 /// Returns whether the author of an earlier change is not known to be an administrator.
-fn is_member(context: &Context<'_>, author: &str) -> Result<bool, ResourceError> {
+pub(super) fn is_member(context: &Context<'_>, author: &str) -> Result<bool, ResourceError> {
     let Ok(rules) = context.rules() else {
         return Ok(false);
     };
@@ -165,15 +129,10 @@ pub(super) fn is_self_created(context: &Context<'_>, entry: &Entry) -> Result<bo
 
 /// Returns whether a team manages the robots and webhooks of a project.
 pub(super) fn has_team(context: &Context<'_>, project: &str) -> Result<bool, ResourceError> {
-    let pending = context
-        .documents
-        .get(&(Kind::Project, project))
-        .and_then(|it| it.resource.as_ref()?.spec.as_ref());
     let Some(entry) = context.snapshot.get(Kind::Project, project) else {
         return Ok(false);
     };
-    let is_delegated = [pending, entry.spec()]
-        .iter()
-        .any(|it| matches!(it, Some(Spec::Project(it)) if it.is_delegated));
+    let was_delegated = matches!(entry.spec(), Some(Spec::Project(it)) if it.is_delegated);
+    let is_delegated = was_delegated || will_be_delegated(context, project);
     Ok(is_delegated || is_self_created(context, entry)?)
 }

@@ -1,24 +1,24 @@
 //! Turns a request into the changes of one command, checked against one revision of the store.
 
-use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use prost::Message;
-use roadstead_cluster::metadata::limits::{RESOURCE_BYTES_MAX, RESOURCE_CHANGES_MAX, ROBOTS_MAX};
-use roadstead_cluster::read;
-use roadstead_cluster::resources::{KINDS, Snapshot, kind_name, kind_of, project_of, robot_entry};
+use roadstead_cluster::metadata::limits::{RESOURCE_BYTES_MAX, RESOURCE_CHANGES_MAX};
+use roadstead_cluster::resources::{KINDS, Snapshot, kind_name, kind_of, project_of};
 use roadstead_proto::rpc::resources::resource_result::Effect;
 use roadstead_proto::rpc::resources::{
-    Change, DeleteResourceRequest, Document, Entry, Kind, Resource, ResourceResult,
+    Change, DeleteResourceRequest, Document, Entry, Kind, Part, Resource, ResourceResult,
     ResourceResults, RobotSecret,
 };
 
-use super::limits::{DOCUMENTS_MAX, REQUEST_BYTES_MAX, RESOURCES_MAX, WARNINGS_MAX};
-use super::operation::{Operation, allows, require};
-use super::{ResourceError, Resources, accounts, difference, imported, removal, robots};
+use super::context::label;
+use super::limits::{DOCUMENTS_MAX, REQUEST_BYTES_MAX, RESOURCES_MAX};
+use super::operation::{Operation, allows};
+use super::{
+    Context, ResourceError, Resources, accounts, difference, disabled, imported, ownership,
+    removal, robots,
+};
 use crate::auth::Principal;
-use crate::config::Rules;
 use crate::config::resources::validate;
 use crate::content::audit::field;
 
@@ -36,6 +36,8 @@ pub(super) struct Request {
     /// Whether the user in `documents` changes their own password.
     pub(super) is_own_password: bool,
     pub(super) prunes_teams: bool,
+    /// If not empty, the caller has at most the rights of an owner of these projects.
+    pub(super) as_team: Vec<String>,
 }
 
 #[derive(Default)]
@@ -44,117 +46,14 @@ pub(super) struct Plan {
     pub(super) results: ResourceResults,
 }
 
-/// What a request is planned against.
-pub(crate) struct Context<'a> {
-    pub(crate) principal: &'a Principal,
-    /// The resources before the request.
-    pub(crate) snapshot: &'a Snapshot,
-    pub(super) resources: &'a Resources,
-    pub(super) request: &'a Request,
-    pub(super) documents: BTreeMap<(Kind, &'a str), &'a Document>,
-    /// The keys of what the configuration defines.
-    pub(super) in_files: BTreeMap<(Kind, String), String>,
-    robots: OnceCell<Robots>,
-    warnings: RefCell<Vec<String>>,
-}
-
-/// Each robot with the ID of its credential, by name.
-type Robots = BTreeMap<String, (Arc<Entry>, String)>;
-
-impl Context<'_> {
-    /// Returns the resources of a kind that the request contains.
-    pub(crate) fn pending(&self, kind: Kind) -> impl Iterator<Item = &Resource> {
-        let documents = self.documents.range((kind, "")..);
-        let documents = documents.take_while(move |((other, _), _)| *other == kind);
-        documents.filter_map(|(_, document)| document.resource.as_ref())
-    }
-
-    /// Returns whether a document names the version that it edits, as forms do. Its author has then seen
-    /// all that it replaces.
-    pub(super) fn is_edit(&self, kind: Kind, name: &str) -> bool {
-        self.documents
-            .get(&(kind, name))
-            .is_some_and(|it| it.version.is_some())
-    }
-
-    /// Adds a remark to the response.
-    pub(crate) fn warn(&self, warning: String) {
-        let mut warnings = self.warnings.borrow_mut();
-        if warnings.len() < WARNINGS_MAX {
-            warnings.push(warning);
-        }
-    }
-
-    /// Returns the access rules, without which every user would have full access.
-    pub(super) fn rules(&self) -> Result<Arc<Rules>, ResourceError> {
-        let rules = self
-            .resources
-            .authenticator
-            .as_ref()
-            .and_then(|it| it.rules());
-        rules.ok_or_else(|| {
-            ResourceError::Conflict(
-                "projects, users and groups require an `access` section in the configuration"
-                    .to_owned(),
-            )
-        })
-    }
-
-    /// Returns whether the store, the request or the configuration has a resource.
-    pub(super) fn knows(&self, kind: Kind, name: &str) -> bool {
-        self.snapshot.get(kind, name).is_some()
-            || self.documents.contains_key(&(kind, name))
-            || self.in_files.contains_key(&(kind, name.to_owned()))
-    }
-
-    fn robots(&self) -> Result<&Robots, ResourceError> {
-        if let Some(robots) = self.robots.get() {
-            return Ok(robots);
-        }
-        let metadata = &self.resources.metadata;
-        let rows = metadata.read_local(|view| read::robots(view, None, ROBOTS_MAX as usize))?;
-        let robots = rows.items.into_iter().map(|(name, row)| {
-            let entry = Arc::new(robot_entry(&name, &row));
-            (name, (entry, row.credential_id))
-        });
-        Ok(self.robots.get_or_init(|| robots.collect()))
-    }
-
-    /// Returns a stored resource of any kind, including robots.
-    pub(super) fn stored(&self, kind: Kind, name: &str) -> Result<Option<&Entry>, ResourceError> {
-        let entry = match kind {
-            Kind::Robot => self.robots()?.get(name).map(|(entry, _)| entry),
-            _ => self.snapshot.get(kind, name),
-        };
-        Ok(entry.map(Arc::as_ref))
-    }
-
-    pub(super) fn all_stored(&self, kind: Kind) -> Result<Vec<&Entry>, ResourceError> {
-        Ok(match kind {
-            Kind::Robot => self.robots()?.values().map(|it| it.0.as_ref()).collect(),
-            _ => self.snapshot.all(kind).map(Arc::as_ref).collect(),
-        })
-    }
-}
-
 pub(super) fn make(
     resources: &Resources,
     principal: &Principal,
     snapshot: &Snapshot,
     request: &Request,
 ) -> Result<Plan, ResourceError> {
-    let in_files = resources.handlers.values().flat_map(|it| it.in_files());
-    let in_files = in_files.map(|(resource, key)| ((kind_of(&resource), resource.name), key));
-    let context = Context {
-        principal,
-        snapshot,
-        resources,
-        request,
-        documents: index(&request.documents)?,
-        in_files: in_files.collect(),
-        robots: OnceCell::new(),
-        warnings: RefCell::default(),
-    };
+    let documents = index(&request.documents)?;
+    let context = Context::new(resources, principal, snapshot, request, documents)?;
     accounts::check_password_count(&context)?;
     let mut plan = Plan::default();
     for kind in KINDS {
@@ -168,7 +67,8 @@ pub(super) fn make(
     robots::check_counts(&context, &plan)?;
     imported::check_logins(&context, &plan)?;
     plan.check_size(snapshot)?;
-    plan.results.warnings = context.warnings.take();
+    plan.results.is_as_team = !request.as_team.is_empty();
+    plan.results.warnings = context.into_warnings();
     Ok(plan)
 }
 
@@ -223,17 +123,49 @@ impl Plan {
             )));
         }
         check_version(current, expected)?;
+        let current = current.and_then(|it| it.resource.as_ref());
+        let name = wanted.name.clone();
+        if current.is_none() && !context.is_admin() && ownership::mark_of(&wanted) == Part::Platform
+        {
+            self.skip_creation(context, kind, name);
+            return Ok(());
+        }
+        let mark = ownership::next_mark(context, current, &wanted);
+        disabled::keep(context, current, &mut wanted);
         let handler = context.resources.handler(kind)?;
-        handler.prepare(
-            context,
-            current.and_then(|it| it.resource.as_ref()),
-            &mut wanted,
-        )?;
+        let prepared = handler.prepare(context, current, &mut wanted);
+        ownership::set_mark(&mut wanted, mark);
+        match current.filter(|current| ownership::is_withheld(context, current)) {
+            Some(current) if prepared.is_err() || wanted != *current => {
+                let reason = ownership::withheld(kind, &name);
+                if expected.is_some() {
+                    return Err(ResourceError::Forbidden(reason));
+                }
+                context.skip(kind, &name, reason);
+                wanted.clone_from(current);
+            }
+            _ => prepared?,
+        }
         if wanted.encoded_len() > RESOURCE_BYTES_MAX {
             let message = format!("it is larger than {RESOURCE_BYTES_MAX} bytes");
             return Err(ResourceError::Invalid(message));
         }
-        self.add(context, kind, &wanted.name.clone(), Some(wanted))
+        self.add(context, kind, &name, Some(wanted))
+    }
+
+    /// Passes over a team's copy of a resource that the platform has since deleted.
+    fn skip_creation(&mut self, context: &Context<'_>, kind: Kind, name: String) {
+        let reason = format!(
+            "the platform has no {}; to create it for the team, remove `part: platform`",
+            label(kind, &name)
+        );
+        context.skip(kind, &name, reason);
+        self.results.results.push(ResourceResult {
+            kind: kind.into(),
+            name,
+            is_partial: true,
+            ..ResourceResult::default()
+        });
     }
 
     /// Adds the change from the stored resource to `wanted`, which is `None` for a deletion.
@@ -262,7 +194,7 @@ impl Plan {
             name: name.to_owned(),
             summary: difference::describe(handler, current, wanted.as_ref()),
             requires_empty: (kind, effect) == (Kind::Project, Effect::Created)
-                && !allows(context.principal, Operation::Reassign, None),
+                && !context.is_admin(),
             keeps_cursor: context.in_files.contains_key(&(kind, name.to_owned())),
             resource: wanted,
             ..Change::default()
@@ -280,6 +212,7 @@ impl Plan {
             kind: kind.into(),
             name: name.to_owned(),
             effect: effect.into(),
+            is_partial: context.is_partial(kind, name),
             summary: change.summary.clone(),
             version: if context.request.is_dry_run {
                 kept
@@ -327,7 +260,7 @@ fn authorize(
     let is_missing = project.is_some_and(|it| context.snapshot.project(it).is_none());
     let is_hidden = !allows(principal, Operation::ViewProject, project);
     if kind == Kind::Project && (is_missing || is_hidden || expected == Some(0)) {
-        require(principal, Operation::CreateProject, None)?;
+        context.require(Operation::CreateProject, None)?;
         if is_missing {
             return Ok(());
         }
@@ -340,7 +273,7 @@ fn authorize(
     if is_missing && project.is_some_and(|it| context.knows(Kind::Project, it)) {
         return Ok(());
     }
-    require(principal, Operation::to_change(kind), project)?;
+    context.require(Operation::to_change(kind), project)?;
     match project.filter(|_| is_missing) {
         Some(project) => Err(ResourceError::not_found(Kind::Project, project)),
         None => Ok(()),

@@ -4,13 +4,15 @@ use prost::Message;
 use roadstead_cluster::resources::CREATED_NOW;
 use roadstead_proto::rpc::policy::Quota;
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{Kind, Member, Project, ProjectPart, ProjectRole, Resource};
+use roadstead_proto::rpc::resources::{
+    Kind, Member, Part, Project, ProjectPart, ProjectRole, Resource,
+};
 
 use super::accounts::warn_if_unknown;
-use super::operation::{Operation, allows, require};
-use super::ownership::{self, is_owner};
+use super::operation::Operation;
+use super::parts::{Parts, is_owner};
 use super::prefixes::{can_match_inside, is_in_use};
-use super::{Context, Handler, ResourceError};
+use super::{Context, Handler, ResourceError, delegation, ownership};
 use crate::config::sign_in::Namespace;
 use crate::config::{ROBOT_PREFIX, Rules};
 use crate::supply_chain::scan_queue::health;
@@ -30,59 +32,178 @@ impl Handler for Projects {
         let (rules, current) = (context.rules()?, context.snapshot.project(name));
         complete(current, project)?;
         project.policy.take_if(|it| it.encoded_len() == 0);
-        let names_private = std::mem::take(&mut project.names_private);
+        project.required_owners.clear();
+        project.covered_members.clear();
         for member in &mut project.members {
             member.user = Namespace::canonical(&member.user);
             member.group = Namespace::canonical(&member.group);
             member.robot_unix_ms = 0;
-            if let Some(robot) = member.user.strip_prefix(ROBOT_PREFIX) {
-                member.robot_unix_ms = bind_robot(context, name, robot, member)?;
-            } else if !current.is_some_and(|it| it.members.contains(member)) {
-                warn_if_unknown(context, name, Kind::User, &member.user);
-                warn_if_unknown(context, name, Kind::Group, &member.group);
-            }
         }
+        let document = project.clone();
+        if context.is_admin() {
+            by_administrator(context, name, current, project)?;
+        } else {
+            by_member(context, &rules, name, current, project)?;
+        }
+        project.names_private = false;
+        resolve_members(context, name, current, project)?;
         check_exclusions(name, current, project)?;
-        let metadata = &context.resources.metadata;
-        let policy = project.policy.as_ref();
-        let mut quotas = policy.map_or(Vec::new(), |policy| policy.quotas.clone());
-        let prefix = name.clone();
-        quotas.extend(project.quota.map(|size| Quota { prefix, size }));
-        for warning in super::problems::quota_warnings(metadata, &quotas)? {
-            context.warn(warning);
+        warn_of_rules(context, name, &document, project)?;
+        let Some(current) = current else {
+            return Ok(());
+        };
+        // An older release has stored the same parts in another order.
+        if project.is_delegated && Parts::of(project) == Parts::of(current) {
+            project.members.clone_from(&current.members);
+            project.required_owners.clone_from(&current.required_owners);
         }
-        if let Some(warning) = policy.and_then(|it| health::warning(metadata, it)) {
-            context.warn(format!("{name}: {warning}"));
+        let with_policy = Project {
+            policy: project.policy.clone(),
+            ..current.clone()
+        };
+        if *project != with_policy {
+            context.require(Operation::ChangeProject, Some(name))?;
         }
-        if !allows(context.principal, Operation::SetQuota, Some(name)) {
-            let quota = current.map_or(rules.projects.quota, |it| it.quota);
-            if project.quota.is_some() && project.quota != quota {
-                require(context.principal, Operation::SetQuota, Some(name))?;
-            }
-            project.quota = quota;
+        Ok(())
+    }
+
+    fn redact(&self, resource: &mut Resource) -> Vec<u8> {
+        if let Some(Spec::Project(project)) = &mut resource.spec
+            && project.is_delegated
+        {
+            Parts::of(project).show(project);
         }
-        if allows(context.principal, Operation::Reassign, None) {
-            return ownership::by_administrator(context, name, project, names_private);
-        }
-        let is_delegated = current.is_some_and(|it| it.is_delegated);
-        if project.is_delegated && !is_delegated {
-            return Err(ResourceError::Forbidden(
-                "setting `delegated` requires the admin role".to_owned(),
-            ));
-        }
-        project.is_delegated = is_delegated;
-        project.required_owners = current
-            .map(|it| it.required_owners.clone())
-            .unwrap_or_default();
-        match current {
-            Some(current) => change(context, name, current, project),
-            None => create(context, &rules, name, project),
-        }
+        Vec::new()
     }
 
     fn prefixes(&self, resource: &Resource) -> Vec<String> {
         vec![resource.name.clone()]
     }
+}
+
+/// Turns an administrator's document into the project to store.
+fn by_administrator(
+    context: &Context<'_>,
+    name: &str,
+    current: Option<&Project>,
+    project: &mut Project,
+) -> Result<(), ResourceError> {
+    let is_edit = context.is_edit(Kind::Project, name);
+    match (current, project.is_delegated) {
+        (Some(current), true) if !is_edit => {
+            delegation::set_platform_part(context, name, current, project);
+        }
+        (Some(current), true) if current.is_delegated => {
+            delegation::edit(context, name, current, project)?;
+        }
+        (_, true) => delegation::start(context, name, project),
+        (Some(current), false) if current.is_delegated => {
+            delegation::end(context, name, current, project)?;
+        }
+        (Some(current), false) if !is_edit => warn_of_replacement(context, name, current, project)?,
+        (_, false) => {}
+    }
+    Ok(())
+}
+
+/// Points out that a document removes what the members of an undelegated project have set.
+fn warn_of_replacement(
+    context: &Context<'_>,
+    name: &str,
+    current: &Project,
+    project: &Project,
+) -> Result<(), ResourceError> {
+    let before = Project {
+        names_private: true,
+        ..current.clone()
+    };
+    if let Some(lost) = delegation::only_in(&before, project)
+        && let Some(entry) = context.snapshot.get(Kind::Project, name)
+        && (ownership::has_team(context, name)?
+            || ownership::is_member(context, &entry.updated_by)?)
+    {
+        context.warn(format!(
+            "{name}: this replaces what its team had set: {lost}; with `delegated: true`, a document \
+             sets only the quota and owners"
+        ));
+    }
+    Ok(())
+}
+
+/// Turns the document of a member or creator into the project to store.
+fn by_member(
+    context: &Context<'_>,
+    rules: &Rules,
+    name: &str,
+    current: Option<&Project>,
+    project: &mut Project,
+) -> Result<(), ResourceError> {
+    let delegated = current.filter(|current| current.is_delegated);
+    if let Some(current) = delegated.filter(|_| !context.is_edit(Kind::Project, name)) {
+        delegation::set_team_part(context, name, current, project);
+        return Ok(());
+    }
+    let quota = current.map_or(rules.projects.quota, |current| current.quota);
+    if project.quota.is_some() && project.quota != quota {
+        context.require(Operation::SetQuota, Some(name))?;
+    }
+    project.quota = quota;
+    match current {
+        Some(current) if current.is_delegated => delegation::edit(context, name, current, project),
+        _ if project.is_delegated => Err(ResourceError::Forbidden(
+            "setting `delegated` requires the admin role".to_owned(),
+        )),
+        Some(current) => {
+            delegation::keep_owners(context, name, current, &mut project.members);
+            Ok(())
+        }
+        None => create(context, rules, name, project),
+    }
+}
+
+/// Ties the members from a document to their robots, and points out unknown names.
+fn resolve_members(
+    context: &Context<'_>,
+    name: &str,
+    current: Option<&Project>,
+    project: &mut Project,
+) -> Result<(), ResourceError> {
+    for member in &mut project.members {
+        member.set_part(Part::Unspecified);
+        if let Some(robot) = member.user.strip_prefix(ROBOT_PREFIX) {
+            if member.robot_unix_ms == 0 {
+                member.robot_unix_ms = bind_robot(context, name, robot, member)?;
+            }
+        } else if !current.is_some_and(|it| it.members.contains(member)) {
+            warn_if_unknown(context, name, Kind::User, &member.user);
+            warn_if_unknown(context, name, Kind::Group, &member.group);
+        }
+    }
+    Ok(())
+}
+
+/// Warns of the quota and the policy, as far as they come from `document`.
+fn warn_of_rules(
+    context: &Context<'_>,
+    name: &str,
+    document: &Project,
+    project: &Project,
+) -> Result<(), ResourceError> {
+    let metadata = &context.resources.metadata;
+    let policy = project.policy.as_ref();
+    let policy = policy.filter(|_| document.policy == project.policy);
+    let mut quotas = policy.map_or(Vec::new(), |policy| policy.quotas.clone());
+    if let Some(size) = project.quota.filter(|_| document.quota == project.quota) {
+        let prefix = name.to_owned();
+        quotas.push(Quota { prefix, size });
+    }
+    for warning in super::problems::quota_warnings(metadata, &quotas)? {
+        context.warn(warning);
+    }
+    if let Some(warning) = policy.and_then(|it| health::warning(metadata, it)) {
+        context.warn(format!("{name}: {warning}"));
+    }
+    Ok(())
 }
 
 /// Adds to a document with `only` the part of the stored project that it does not replace.
@@ -133,7 +254,11 @@ fn bind_robot(
         .flat_map(|it| &it.members);
     if let Some(known) = members.find(|it| it.user == member.user) {
         if created != Some(known.robot_unix_ms) {
-            context.warn(format!("{name}: robot {robot} was revoked and has no access; to admit a new robot of that name, remove the member and then add it again"));
+            let reason = format!(
+                "{name}: robot {robot} was revoked and has no access; to admit a new robot of that \
+                 name, remove the member and then add it again"
+            );
+            context.skip(Kind::Project, name, reason);
         }
         return Ok(known.robot_unix_ms);
     }
@@ -169,33 +294,6 @@ fn check_exclusions(
         ))),
         None => Ok(()),
     }
-}
-
-fn change(
-    context: &Context<'_>,
-    name: &str,
-    current: &Project,
-    project: &mut Project,
-) -> Result<(), ResourceError> {
-    // A team cannot lock itself out, and the document that created the project stays valid.
-    if !project.members.iter().any(is_owner) {
-        let owners = current.members.iter().filter(|it| is_owner(it));
-        project.members.extend(owners.cloned());
-        if project.members != current.members && !current.is_delegated {
-            context.warn(format!(
-                "{name}: the document names no owner, so the owners stay"
-            ));
-        }
-    }
-    ownership::by_team(context, name, current, project)?;
-    let with_policy = Project {
-        policy: project.policy.clone(),
-        ..current.clone()
-    };
-    if *project != with_policy {
-        require(context.principal, Operation::ChangeProject, Some(name))?;
-    }
-    Ok(())
 }
 
 fn create(

@@ -12,7 +12,7 @@ use roadstead_proto::rpc::state::PrefixUsage;
 
 use super::limits::{PAGE_BYTES_MAX, PAGE_MAX};
 use super::operation::{Operation, allows, require, require_visible};
-use super::{ResourceError, Resources};
+use super::{ResourceError, Resources, ownership};
 use crate::auth::Principal;
 
 /// What everyone who can see a project may know of it.
@@ -108,7 +108,7 @@ impl Resources {
         stored: impl IntoIterator<Item = Entry>,
         is_selected: impl Fn(&str) -> bool,
     ) -> Result<Vec<Entry>, ResourceError> {
-        let handler = self.handler(kind)?;
+        let (handler, snapshot) = (self.handler(kind)?, self.metadata.resources()?);
         let mut entries =
             BTreeMap::from_iter(stored.into_iter().map(|it| (it.name().to_owned(), it)));
         for (resource, key) in handler.in_files() {
@@ -119,6 +119,8 @@ impl Resources {
         }
         for resource in entries.values_mut().flat_map(|it| &mut it.resource) {
             handler.redact(resource);
+            let part = ownership::part_of(&snapshot, resource);
+            ownership::set_mark(resource, part);
         }
         for (name, entry) in entries.iter_mut().filter(|_| kind == Kind::Project) {
             entry.problems = super::problems::of_project(&self.metadata, name)?;

@@ -9,10 +9,11 @@ use roadstead_cluster::resources::{
     KINDS, Snapshot, has_content, has_repositories, is_within, kind_name, project_of,
 };
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{DeleteResourceRequest, Kind, Resource};
+use roadstead_proto::rpc::resources::{DeleteResourceRequest, Kind, Part, Resource};
 
 use super::limits::COUNTED_ROWS;
-use super::operation::{Operation, allows, require_visible};
+use super::operation::{Operation, require_visible};
+use super::ownership::owner;
 use super::plan::{Plan, check_version, place};
 use super::{Context, ResourceError, ownership};
 use crate::base::format::count;
@@ -89,11 +90,6 @@ pub(super) fn plan(context: &Context<'_>, plan: &mut Plan) -> Result<(), Resourc
     Ok(())
 }
 
-/// The project that a resource other than a project belongs to.
-fn owner(kind: Kind, name: &str) -> Option<&str> {
-    project_of(kind, name).filter(|_| kind != Kind::Project)
-}
-
 fn check_requested(
     context: &Context<'_>,
     request: &DeleteResourceRequest,
@@ -112,6 +108,11 @@ fn check_requested(
         (None, Some(key)) => Err(ResourceError::Conflict(format!(
             "{label} is read-only, because `{key}` in the node's configuration defines it"
         ))),
+        (Some(entry), _)
+            if (entry.resource.as_ref()).is_some_and(|it| ownership::is_withheld(context, it)) =>
+        {
+            Err(ResourceError::Forbidden(ownership::withheld(kind, name)))
+        }
         (entry, _) => check_version(entry, request.version).map_err(|error| error.at(&label)),
     }
 }
@@ -124,22 +125,26 @@ fn prune<'a>(context: &'a Context<'_>, deleted: &mut Names<'a>) -> Result<(), Re
     let projects = BTreeSet::from_iter(names().filter_map(|(kind, name)| project_of(kind, name)));
     let mut uncovered = Vec::new();
     let (spares_teams, mut spared) = (
-        context.principal.is_admin() && !context.request.prunes_teams,
+        context.is_admin() && !context.request.prunes_teams,
         Vec::new(),
     );
     for kind in KINDS.iter().copied() {
         let mut kept = 0;
         for entry in context.all_stored(kind)? {
             let (name, owner) = (entry.name(), owner(kind, entry.name()));
+            let resource = entry.resource.as_ref();
+            let is_platforms = resource
+                .is_some_and(|it| ownership::part_of(context.snapshot, it) == Part::Platform);
             if context.documents.contains_key(&(kind, name))
+                || is_platforms && !context.is_admin()
                 || owner.is_some_and(|it| !projects.contains(it))
-                || !allows(context.principal, Operation::to_delete(kind), owner)
+                || !context.allows(Operation::to_delete(kind), owner)
             {
                 continue;
             }
             let is_teams = spares_teams
                 && match owner {
-                    Some(project) => ownership::has_team(context, project)?,
+                    Some(project) => !is_platforms && ownership::has_team(context, project)?,
                     None => kind == Kind::Project && ownership::is_self_created(context, entry)?,
                 };
             let is_covered =
@@ -181,7 +186,7 @@ fn check_repositories(
         .snapshot
         .project(project)
         .is_some_and(|it| it.is_delegated)
-        && !allows(context.principal, Operation::Reassign, None)
+        && !context.is_admin()
     {
         return Err(ResourceError::Forbidden(
             "deleting a delegated project requires the admin role".to_owned(),
@@ -197,7 +202,7 @@ fn check_repositories(
         }
         return Ok(());
     }
-    if !allows(context.principal, Operation::Reassign, None) {
+    if !context.is_admin() {
         return Err(ResourceError::Conflict(format!(
             "project {project} still has repositories; delete them first, or ask an administrator"
         )));

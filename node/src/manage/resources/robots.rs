@@ -19,6 +19,7 @@ use roadstead_proto::rpc::resources::{
 use roadstead_proto::rpc::state;
 
 use super::accounts::refuse_token;
+use super::expiry::overlap_warning;
 use super::limits::{PROJECT_ROBOTS_MAX, ROBOT_PAGE_MAX};
 use super::operation::{Operation, allows, require_visible};
 use super::plan::{Plan, Request};
@@ -118,6 +119,17 @@ impl Resources {
         Ok(expires_at_unix_ms)
     }
 
+    /// Returns what else a rotation would end, for a robot that the principal manages.
+    pub(crate) async fn rotation_warning(
+        &self,
+        principal: &Principal,
+        name: &str,
+    ) -> Option<String> {
+        let name = account_name(name);
+        let row = self.managed(principal, name).await.ok()?;
+        overlap_warning(&describe((name.to_owned(), row)))
+    }
+
     /// Replaces a robot's secret, and returns the new one. The previous one works for `overlap_ms`.
     pub(crate) async fn rotate_robot(
         &self,
@@ -144,7 +156,7 @@ impl Resources {
                 "the previous secret expires before the overlap ends; see `robot list`";
         }
         if row.is_disabled {
-            issued.warning = "the robot is disabled; apply it without `disabled`".to_owned();
+            issued.warning = "the robot is disabled; apply it with `disabled: false`".to_owned();
         }
         Ok(issued)
     }
@@ -317,11 +329,8 @@ pub(super) fn check_counts(context: &Context<'_>, plan: &Plan) -> Result<(), Res
     for project in changed(Effect::Deleted) {
         counts.entry(project).and_modify(|count| *count -= 1);
     }
-    match counts
-        .into_iter()
-        .find(|(_, count)| *count > PROJECT_ROBOTS_MAX)
-    {
-        Some((project, _)) => Err(ResourceError::Conflict(format!(
+    match changed(Effect::Created).find(|project| counts[project] > PROJECT_ROBOTS_MAX) {
+        Some(project) => Err(ResourceError::Conflict(format!(
             "project {project} would have more than {PROJECT_ROBOTS_MAX} robots; revoke unused ones"
         ))),
         None => Ok(()),

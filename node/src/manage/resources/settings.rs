@@ -100,8 +100,9 @@ impl SettingsHandler {
         context: &Context<'_>,
         name: &str,
         wanted: &Settings,
-        is_new: bool,
+        current: Option<&Settings>,
     ) -> Result<(), ResourceError> {
+        let is_new = current.is_none();
         if has_stray_placeholder(serde_json::from_str(&wanted.json).unwrap_or_default()) {
             return Err(ResourceError::Conflict(format!(
                 "url contains {STORED}, but no secret of this format is stored there; give its \
@@ -120,9 +121,16 @@ impl SettingsHandler {
                 "this URL needs `format: {format}`, which also keeps its path secret"
             )));
         }
-        if project_of(self.kind, name).is_some() {
-            let allowed = self.guard.check(&webhook.url);
-            allowed.map_err(ResourceError::Forbidden)?;
+        if project_of(self.kind, name).is_some()
+            && let Err(reason) = self.guard.check(&webhook.url)
+        {
+            // A stored destination that is no longer allowed must not fail a request that keeps it.
+            // Each delivery is still refused.
+            let stored = current.and_then(|it| settings::webhook(name, &it.json).ok()?);
+            if stored.is_none_or(|stored| stored.url.origin() != webhook.url.origin()) {
+                return Err(ResourceError::Forbidden(reason));
+            }
+            context.warn(format!("webhook {name} receives no events: {reason}"));
         }
         if is_new && webhook.format != WebhookFormat::Distribution && !self.has_external_url {
             context.warn(format!(
@@ -243,7 +251,7 @@ impl Handler for SettingsHandler {
             self.check_count(context, name)?;
         }
         match kind {
-            Kind::Webhook => self.check_webhook(context, name, &keys, current.is_none())?,
+            Kind::Webhook => self.check_webhook(context, name, &keys, current.and_then(keys_of))?,
             Kind::Upstream => self.check_upstream(context, name, &keys)?,
             _ => keys.waits_if_unverified = keys.is_push && self.has_data_directory,
         }

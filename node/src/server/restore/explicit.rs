@@ -15,7 +15,7 @@ use super::preview::Preview;
 use super::{BlobCheck, Carried, Destination, Plan, RestoreError, install, read_marker};
 use crate::config::NodeConfig;
 use crate::exchange::replication::resume;
-use crate::maintenance::archive::{Catalog, Position, Rebuilt, Recovery, Span};
+use crate::maintenance::archive::{self, Catalog, Position, Rebuilt, Recovery, Span};
 use crate::maintenance::store_move::settings::{open_for_restore, open_main};
 use crate::maintenance::verify::{Event, Report};
 use crate::server::bootstrap;
@@ -208,6 +208,17 @@ impl<'a> Session<'a> {
         let held_rules = state
             .replay
             .read(|view| resume::rules_to_hold(view, &config.replication))
+            .map_err(local)?;
+        let arguments = format!(
+            "to={} carried={} widened={} rehearsal={}",
+            archive::timestamp(state.position.unix_ms),
+            preview.carried.len(),
+            preview.reversal.widened.len(),
+            self.request.is_rehearsal
+        );
+        state
+            .replay
+            .amend(|amendment| amendment.record_restore(arguments, self.request.rewinds_all))
             .map_err(local)?;
         let (head, pieces) = state.into_backup().await.map_err(local)?;
         let mut incarnation = None;

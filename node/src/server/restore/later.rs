@@ -16,8 +16,8 @@ use crate::manage::resources::reversal::Reversal;
 /// What is known of the time after a state.
 #[derive(Default)]
 pub(super) struct Later {
-    /// The latest state comes last. If an earlier restore has separated it from the restored one, the
-    /// ends of the incarnations since the restored one precede it.
+    /// The latest state comes last. If an earlier restore has separated it from the restored one, or
+    /// has rewound it, the ends of the incarnations since the restored one precede it.
     pub(super) states: Vec<Rebuilt>,
     /// Why some later changes are unknown.
     pub(super) gap: Option<String>,
@@ -80,12 +80,14 @@ impl Later {
         if !is_later(&last, state)? {
             return Ok(());
         }
-        let fork = state
-            .replay
-            .read(|own| read(&last, |other| carry::fork_unix_ms(own, other)))?;
+        let has_every_change = state.replay.read(|own| {
+            read(&last, |other| {
+                Ok(carry::fork_unix_ms(own, other)?.is_none() && !carry::was_rewound(own, other)?)
+            })
+        })?;
         let latest = last.position.incarnation;
         self.states.push(last);
-        if fork.is_none() {
+        if has_every_change {
             return Ok(());
         }
         let own = state.position.incarnation;
@@ -123,16 +125,20 @@ impl Later {
         state: &Replay,
         rewinds_all: bool,
     ) -> io::Result<(Vec<String>, Reversal)> {
-        let mut carried = BTreeSet::new();
-        for later in &self.states {
-            let carry = |it: &mut Amendment<'_>| read(later, |view| it.carry_trust(view));
-            carried.extend(match rewinds_all {
-                true => state.read(|view| carry(&mut Amendment::new(view, unix_ms())?))?,
-                false => state.amend(carry)?,
-            });
-        }
         let Some(latest) = self.states.last() else {
             return Ok(Default::default());
+        };
+        let carry = |amendment: &mut Amendment<'_>| {
+            let mut carried = BTreeSet::new();
+            for later in &self.states {
+                carried.extend(read(later, |view| amendment.carry_trust(view))?);
+            }
+            Ok(carried)
+        };
+        let mut carried = if rewinds_all {
+            state.read(|view| carry(&mut Amendment::new(view, unix_ms())?))?
+        } else {
+            state.amend(carry)?
         };
         let mut reversal = state.read(|own| read(latest, |it| Reversal::between(it, own)))?;
         let purged = state.read(|own| read(latest, |it| super::purges::undone(it, own)))?;

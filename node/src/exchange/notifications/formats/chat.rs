@@ -122,7 +122,11 @@ fn announce(line: &mut Line, report: &Report<'_>, notice: &Notice) {
             let end = number("expires_at_unix_ms").unwrap_or_default();
             let has_ended = end <= report.event.at_unix_ms;
             let verb = if has_ended { "expired" } else { "expires" };
-            line.quote("Robot ", text("robot"))
+            let robot = match text("secret") {
+                "" => "Robot ",
+                _ => "The previous secret of robot ",
+            };
+            line.quote(robot, text("robot"))
                 .quote("Token ", text("token"))
                 .quote(" of ", text("user"))
                 .say(format!(" {verb} at {}", time(end)));

@@ -65,7 +65,7 @@ async fn rotate(
     console: &Console<'_>,
     name: &str,
 ) -> Result<HttpResponse, WebError> {
-    let question = rotation(name, PATH);
+    let question = rotation(visit, name, PATH).await?;
     if !question.is_confirmed(visit) {
         return question.ask(visit);
     }

@@ -37,6 +37,8 @@ struct Row {
     is_group: bool,
     /// Whether it is a robot that no longer exists.
     is_revoked: bool,
+    /// Whether the platform names this owner of a delegated project.
+    is_platforms: bool,
     role: &'static str,
     repositories: Vec<String>,
 }
@@ -75,6 +77,8 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
     };
     let rows = project.members.into_iter().map(|member| Row {
         is_revoked: is_revoked(&member),
+        is_platforms: (project.required_owners.iter())
+            .any(|owner| owner.user == member.user && owner.group == member.group),
         is_group: !member.group.is_empty(),
         role: role_name(member.role()),
         name: member.user + &member.group,

@@ -6,7 +6,7 @@ use askama::Template;
 use super::Frame;
 use crate::config::policy_document::to_yaml;
 use crate::config::resources::policy_from_text;
-use crate::http::ui::feedback::Feedback;
+use crate::http::ui::feedback::{Changed, Feedback};
 use crate::http::ui::format::{DigestText, Number};
 use crate::http::ui::{Layout, WebError};
 use crate::http::web::projects::Preview;
@@ -44,12 +44,7 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
             Err(failure) => (Feedback::failed(visit, &failure), None),
         }
     } else {
-        let change = frame.change(|project| {
-            let missing = || WebError::BadRequest("the form has no policy".to_owned());
-            project.policy = Some(policy_from_text(entered.ok_or_else(missing)?)?);
-            Ok(())
-        });
-        (Feedback::of(visit, change).await?, None)
+        (Feedback::of(visit, save(frame, entered)).await?, None)
     };
     if feedback.is_done() && !is_preview {
         return Ok(frame.saved().await);
@@ -75,9 +70,23 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
     })
 }
 
+async fn save(frame: &Frame<'_>, text: Option<&str>) -> Changed {
+    let missing = || WebError::BadRequest("the form has no policy".to_owned());
+    let mut warnings = Vec::new();
+    let change = frame.change(|project| {
+        let policy;
+        (policy, warnings) = policy_from_text(text.ok_or_else(missing)?)?;
+        project.policy = Some(policy);
+        Ok(())
+    });
+    let of_change = change.await?;
+    Ok([warnings, of_change].concat())
+}
+
 async fn preview(frame: &Frame<'_>, text: Option<&str>) -> Result<Preview, WebError> {
     let Frame { visit, project, .. } = frame;
     let policy = text.map(policy_from_text).transpose()?;
+    let policy = policy.map(|(policy, _)| policy);
     let principal = visit.principal()?;
     visit.web.preview(principal, &project.name, policy).await
 }

@@ -35,7 +35,7 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
     let (resources, principal, back) = (&visit.web.resources, visit.principal()?, frame.path());
     if let Some(name) = visit.query.given("rotate") {
         let name = frame.qualify(name);
-        let question = rotation(&name, &back);
+        let question = rotation(visit, &name, &back).await?;
         if !question.is_confirmed(visit) {
             return question.ask(visit);
         }

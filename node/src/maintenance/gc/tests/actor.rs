@@ -58,8 +58,11 @@ fn with_collector(
             handle.clone(),
         );
         test(node, collector).await;
+        arbiter.stop();
+        arbiter.join().expect("the collector's thread ends");
     });
-    runtime.shutdown_background();
+    // A database that is still closing when the process exits would abort it.
+    runtime.shutdown_timeout(Duration::from_secs(10));
 }
 
 #[test]

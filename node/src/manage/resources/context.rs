@@ -1,0 +1,206 @@
+//! What a request is planned against: the caller, the documents and one revision of the store.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use roadstead_cluster::metadata::limits::ROBOTS_MAX;
+use roadstead_cluster::read;
+use roadstead_cluster::resources::{Snapshot, kind_name, kind_of, robot_entry};
+use roadstead_proto::rpc::resources::{Document, Entry, Kind, Resource};
+
+use super::limits::WARNINGS_MAX;
+use super::operation::{Operation, allows, require};
+use super::plan::Request;
+use super::{ResourceError, Resources};
+use crate::auth::Principal;
+use crate::config::Rules;
+
+/// Names a resource in a sentence.
+pub(super) fn label(kind: Kind, name: &str) -> String {
+    format!("{} {name}", kind_name(kind).to_lowercase())
+}
+
+/// What a request is planned against.
+pub(crate) struct Context<'a> {
+    pub(crate) principal: &'a Principal,
+    /// The resources before the request.
+    pub(crate) snapshot: &'a Snapshot,
+    pub(super) resources: &'a Resources,
+    pub(super) request: &'a Request,
+    pub(super) documents: BTreeMap<(Kind, &'a str), &'a Document>,
+    /// The keys of what the configuration defines.
+    pub(super) in_files: BTreeMap<(Kind, String), String>,
+    /// The cluster's feature level.
+    pub(super) level: u64,
+    robots: OnceCell<Robots>,
+    /// The resources whose documents are not carried out in full.
+    partial: RefCell<BTreeSet<(Kind, String)>>,
+    warnings: RefCell<Vec<String>>,
+}
+
+/// Each robot with the ID of its credential, by name.
+pub(super) type Robots = BTreeMap<String, (Arc<Entry>, String)>;
+
+impl<'a> Context<'a> {
+    pub(super) fn new(
+        resources: &'a Resources,
+        principal: &'a Principal,
+        snapshot: &'a Snapshot,
+        request: &'a Request,
+        documents: BTreeMap<(Kind, &'a str), &'a Document>,
+    ) -> Result<Self, ResourceError> {
+        let in_files = resources.handlers.values().flat_map(|it| it.in_files());
+        let in_files = in_files.map(|(resource, key)| ((kind_of(&resource), resource.name), key));
+        Ok(Self {
+            principal,
+            snapshot,
+            resources,
+            request,
+            documents,
+            in_files: in_files.collect(),
+            level: (resources.metadata).read_local(|view| read::feature_level(view))?,
+            robots: OnceCell::new(),
+            partial: RefCell::default(),
+            warnings: RefCell::default(),
+        })
+    }
+
+    /// Returns whether `--as-team` leaves the caller this right.
+    fn is_within_team(&self, operation: Operation, project: Option<&str>) -> bool {
+        let teams = &self.request.as_team;
+        teams.is_empty()
+            || operation.is_open_to_owners()
+                && project.is_some_and(|name| teams.iter().any(|team| team == name))
+    }
+
+    /// Returns whether the caller may perform an operation in this request.
+    pub(super) fn allows(&self, operation: Operation, project: Option<&str>) -> bool {
+        allows(self.principal, operation, project) && self.is_within_team(operation, project)
+    }
+
+    /// Like [`Self::allows`], with the reason.
+    pub(super) fn require(
+        &self,
+        operation: Operation,
+        project: Option<&str>,
+    ) -> Result<(), ResourceError> {
+        require(self.principal, operation, project)?;
+        if self.is_within_team(operation, project) {
+            return Ok(());
+        }
+        Err(ResourceError::Forbidden(format!(
+            "{} needs more than the rights of an owner of {:.256}, to which `--as-team` limits you",
+            operation.description(),
+            self.request.as_team.join(", ")
+        )))
+    }
+
+    /// Returns whether the caller acts for the platform.
+    pub(super) fn is_admin(&self) -> bool {
+        self.allows(Operation::Reassign, None)
+    }
+
+    /// Returns whether a document is known to have a top-level key.
+    pub(super) fn states(&self, kind: Kind, name: &str, key: &str) -> bool {
+        let document = self.documents.get(&(kind, name));
+        document.is_some_and(|document| document.keys.iter().any(|it| it == key))
+    }
+
+    /// Returns whether a document says nothing about a key. An edit does, by leaving it out, and so
+    /// does a client that sends every field.
+    pub(super) fn omits(&self, kind: Kind, name: &str, key: &str) -> bool {
+        let document = self.documents.get(&(kind, name));
+        document.is_some_and(|document| !document.keys.is_empty())
+            && !self.states(kind, name, key)
+            && !self.is_edit(kind, name)
+    }
+
+    /// Reports that something in a document is not carried out.
+    pub(super) fn skip(&self, kind: Kind, name: &str, reason: String) {
+        self.partial.borrow_mut().insert((kind, name.to_owned()));
+        self.warn(reason);
+    }
+
+    pub(super) fn is_partial(&self, kind: Kind, name: &str) -> bool {
+        self.partial.borrow().contains(&(kind, name.to_owned()))
+    }
+
+    pub(super) fn into_warnings(self) -> Vec<String> {
+        self.warnings.into_inner()
+    }
+
+    /// Returns the resources of a kind that the request contains.
+    pub(crate) fn pending(&self, kind: Kind) -> impl Iterator<Item = &Resource> {
+        let documents = self.documents.range((kind, "")..);
+        let documents = documents.take_while(move |((other, _), _)| *other == kind);
+        documents.filter_map(|(_, document)| document.resource.as_ref())
+    }
+
+    /// Returns whether a document names the version that it edits, as forms do. Its author has then seen
+    /// all that it replaces.
+    pub(super) fn is_edit(&self, kind: Kind, name: &str) -> bool {
+        self.documents
+            .get(&(kind, name))
+            .is_some_and(|it| it.version.is_some())
+    }
+
+    /// Adds a remark to the response.
+    pub(crate) fn warn(&self, warning: String) {
+        let mut warnings = self.warnings.borrow_mut();
+        if warnings.len() < WARNINGS_MAX {
+            warnings.push(warning);
+        }
+    }
+
+    /// Returns the access rules, without which every user would have full access.
+    pub(super) fn rules(&self) -> Result<Arc<Rules>, ResourceError> {
+        let rules = self
+            .resources
+            .authenticator
+            .as_ref()
+            .and_then(|it| it.rules());
+        rules.ok_or_else(|| {
+            ResourceError::Conflict(
+                "projects, users and groups require an `access` section in the configuration"
+                    .to_owned(),
+            )
+        })
+    }
+
+    /// Returns whether the store, the request or the configuration has a resource.
+    pub(super) fn knows(&self, kind: Kind, name: &str) -> bool {
+        self.snapshot.get(kind, name).is_some()
+            || self.documents.contains_key(&(kind, name))
+            || self.in_files.contains_key(&(kind, name.to_owned()))
+    }
+
+    pub(super) fn robots(&self) -> Result<&Robots, ResourceError> {
+        if let Some(robots) = self.robots.get() {
+            return Ok(robots);
+        }
+        let metadata = &self.resources.metadata;
+        let rows = metadata.read_local(|view| read::robots(view, None, ROBOTS_MAX as usize))?;
+        let robots = rows.items.into_iter().map(|(name, row)| {
+            let entry = Arc::new(robot_entry(&name, &row));
+            (name, (entry, row.credential_id))
+        });
+        Ok(self.robots.get_or_init(|| robots.collect()))
+    }
+
+    /// Returns a stored resource of any kind, including robots.
+    pub(super) fn stored(&self, kind: Kind, name: &str) -> Result<Option<&Entry>, ResourceError> {
+        let entry = match kind {
+            Kind::Robot => self.robots()?.get(name).map(|(entry, _)| entry),
+            _ => self.snapshot.get(kind, name),
+        };
+        Ok(entry.map(Arc::as_ref))
+    }
+
+    pub(super) fn all_stored(&self, kind: Kind) -> Result<Vec<&Entry>, ResourceError> {
+        Ok(match kind {
+            Kind::Robot => self.robots()?.values().map(|it| it.0.as_ref()).collect(),
+            _ => self.snapshot.all(kind).map(Arc::as_ref).collect(),
+        })
+    }
+}

@@ -1,0 +1,247 @@
+//! Turns the document of one party into the part of a delegated project that it sets.
+
+use roadstead_proto::rpc::resources::{Kind, Member, Part, Project, Visibility};
+
+use super::parts::{Parts, is_owner, names, who};
+use super::{Context, ResourceError};
+use crate::config::resources::{role_name, show_size, visibility_name};
+
+/// Separates the owners that an administrator's document claims from the other members.
+fn split_by_platform(document: &Project) -> Parts {
+    let members = document.members.iter().cloned();
+    let (platform, team): (Vec<_>, Vec<_>) =
+        members.partition(|member| is_owner(member) && member.part() != Part::Team);
+    Parts::new(platform, team)
+}
+
+/// Takes both parts from one document, because the project has none yet.
+pub(super) fn start(context: &Context<'_>, name: &str, project: &mut Project) {
+    let parts = split_by_platform(project);
+    let for_team = Project {
+        members: parts.team.clone(),
+        ..project.clone()
+    };
+    if let Some(settings) = only_in(&for_team, &Project::default()) {
+        context.warn(format!(
+            "{name}: its team starts with {settings}; from now on, only the team's document changes that"
+        ));
+    }
+    parts.store(project);
+}
+
+/// Replaces the quota and the platform's owners, and keeps the rest of `current`.
+pub(super) fn set_platform_part(
+    context: &Context<'_>,
+    name: &str,
+    current: &Project,
+    project: &mut Project,
+) {
+    let stated = split_by_platform(project);
+    let before = Parts::of(current);
+    let mut team = before.team;
+    if !current.is_delegated {
+        // These owners were in the administrator's document before, too.
+        team.retain(|member| !stated.platform.contains(member));
+    }
+    for former in &before.platform {
+        if !stated.platform.contains(former) && names(&team, former) {
+            context.warn(format!(
+                "{name}: {} stays a member, because the team names them too",
+                who(former)
+            ));
+        }
+    }
+    if stated.platform.is_empty() && !team.iter().any(is_owner) {
+        context.warn(format!("{name} has no owner, so its team cannot manage it"));
+    }
+    let whole = Project {
+        quota: project.quota,
+        is_delegated: true,
+        ..current.clone()
+    };
+    let for_team = Project {
+        members: stated.team,
+        ..std::mem::replace(project, whole)
+    };
+    Parts::new(stated.platform, team).store(project);
+    if let Some(ignored) = only_in(&for_team, project) {
+        let reason = format!(
+            "{name} is delegated, so its team decides this and it was not applied: {ignored}; \
+             remove it from this document, and apply the team's with `--as-team {name}`"
+        );
+        context.skip(Kind::Project, name, reason);
+    }
+}
+
+/// Replaces everything but the quota and the platform's owners.
+pub(super) fn set_team_part(
+    context: &Context<'_>,
+    name: &str,
+    current: &Project,
+    project: &mut Project,
+) {
+    let skip = |what: String| context.skip(Kind::Project, name, format!("{name}: {what}"));
+    if project.quota.is_some() && project.quota != current.quota {
+        skip(format!(
+            "the platform sets the quota, which stays {}; remove `quota` from the team's document",
+            current.quota.map_or("unlimited".to_owned(), show_size)
+        ));
+    }
+    if !project.is_delegated && context.states(Kind::Project, name, "delegated") {
+        skip("only an administrator can end the delegation".to_owned());
+    }
+    let before = Parts::of(current);
+    let members = project.members.iter().cloned();
+    let (repeated, mut team): (Vec<_>, Vec<_>) =
+        members.partition(|member| member.part() == Part::Platform);
+    for member in &repeated {
+        if !is_owner(member) || !names(&before.platform, member) {
+            skip(format!(
+                "the platform does not name {} as {}; to name them yourself, remove `part: platform`",
+                who(member),
+                role_name(member.role())
+            ));
+        }
+    }
+    for owner in &before.platform {
+        let is_demoted = names(&team, owner) && !has_as_owner(&team, owner);
+        let is_removed =
+            names(&before.team, owner) && !names(&team, owner) && !names(&repeated, owner);
+        let remark = format!(
+            "{} stays an owner, because the platform names them",
+            who(owner)
+        );
+        if is_demoted {
+            skip(remark);
+        } else if is_removed {
+            context.warn(format!("{name}: {remark}"));
+        }
+    }
+    // A line from the platform's part hides what the team had said about that member.
+    team.extend(
+        before
+            .covered_by(&repeated)
+            .filter(|member| !is_owner(member)),
+    );
+    if before.platform.is_empty() {
+        keep_owners(context, name, current, &mut team);
+    }
+    (project.quota, project.is_delegated) = (current.quota, true);
+    Parts::new(before.platform, team).store(project);
+}
+
+fn has_as_owner(members: &[Member], owner: &Member) -> bool {
+    let owners = Vec::from_iter(members.iter().filter(|member| is_owner(member)).cloned());
+    names(&owners, owner)
+}
+
+/// Keeps a team from locking itself out with a document that names no owner.
+pub(super) fn keep_owners(
+    context: &Context<'_>,
+    name: &str,
+    current: &Project,
+    members: &mut Vec<Member>,
+) {
+    if members.iter().any(is_owner) {
+        return;
+    }
+    let owners = Vec::from_iter(current.members.iter().filter(|it| is_owner(it)).cloned());
+    // The document that created the project needs no owner, and stays valid.
+    let is_creator = |owner: &Member| {
+        let entry = context.snapshot.get(Kind::Project, name);
+        entry.is_some_and(|entry| entry.created_by == owner.user) && !names(members, owner)
+    };
+    if !owners.iter().all(is_creator) {
+        let kept = Vec::from_iter(owners.iter().map(who)).join(", ");
+        let reason = format!("{name}: the document names no owner, so the owners stay: {kept}");
+        context.skip(Kind::Project, name, reason);
+    }
+    members.retain(|member| !names(&owners, member));
+    members.extend(owners);
+}
+
+/// Applies a whole project whose author has seen its version. Each owner stays in their part, and
+/// new members join the team's.
+pub(super) fn edit(
+    context: &Context<'_>,
+    name: &str,
+    current: &Project,
+    project: &mut Project,
+) -> Result<(), ResourceError> {
+    let before = Parts::of(current);
+    let is_platforms = |member: &Member| match member.part() {
+        _ if !is_owner(member) => false,
+        Part::Platform if context.is_admin() => true,
+        Part::Team if context.is_admin() => false,
+        _ => names(&before.platform, member),
+    };
+    let members = project.members.iter().cloned();
+    let (platform, mut team): (Vec<_>, Vec<_>) = members.partition(is_platforms);
+    if !context.is_admin() {
+        if let Some(lost) = before.platform.iter().find(|it| !names(&platform, it)) {
+            return Err(ResourceError::Forbidden(format!(
+                "an administrator has made {} an owner, and only an administrator can change that",
+                who(lost)
+            )));
+        }
+        if platform.is_empty() {
+            keep_owners(context, name, current, &mut team);
+        }
+    }
+    team.retain(|member| !names(&platform, member));
+    team.extend(before.covered_by(&platform));
+    project.is_delegated = true;
+    Parts::new(platform, team).store(project);
+    Ok(())
+}
+
+/// Lets an administrator's document replace the whole project, unless it looks like the team's.
+pub(super) fn end(
+    context: &Context<'_>,
+    name: &str,
+    current: &Project,
+    project: &Project,
+) -> Result<(), ResourceError> {
+    let drops_quota = current.quota.is_some() && project.quota.is_none();
+    if drops_quota && context.omits(Kind::Project, name, "delegated") {
+        return Err(ResourceError::Conflict(format!(
+            "the project is delegated, and this document would end that and remove its quota. If it \
+             is the team's document, apply it with `--as-team {name}`. To end the delegation, write \
+             `delegated: false` and the quota"
+        )));
+    }
+    context.warn(format!(
+        "{name}: this ends the delegation, and replaces both parts; to keep it, apply the platform's \
+         document, and the team's with `--as-team {name}`"
+    ));
+    Ok(())
+}
+
+/// Names the description, members, visibility and policy that `one` sets and `other` does not have.
+pub(super) fn only_in(one: &Project, other: &Project) -> Option<String> {
+    let is_missing = |member: &&Member| {
+        !other.members.iter().any(|it| {
+            (&it.user, &it.group, it.role, &it.repositories)
+                == (
+                    &member.user,
+                    &member.group,
+                    member.role,
+                    &member.repositories,
+                )
+        })
+    };
+    let members = one.members.iter().filter(is_missing);
+    let mut settings =
+        Vec::from_iter(members.map(|it| format!("{} {}", role_name(it.role()), who(it))));
+    let names_visibility = one.visibility() != Visibility::Private || one.names_private;
+    if names_visibility && one.visibility != other.visibility {
+        settings.push(format!("visibility {}", visibility_name(one.visibility())));
+    }
+    if one.policy.is_some() && one.policy != other.policy {
+        settings.push("the policy".to_owned());
+    }
+    if !one.description.is_empty() && one.description != other.description {
+        settings.push("the description".to_owned());
+    }
+    (!settings.is_empty()).then(|| settings.join(", "))
+}

@@ -1,0 +1,36 @@
+//! Keeps an unchanged file from enabling a user, robot or webhook that a person has disabled.
+
+use roadstead_cluster::resources::kind_of;
+use roadstead_proto::rpc::resources::Resource;
+use roadstead_proto::rpc::resources::resource::Spec;
+use serde_json::{Map, Value};
+
+use super::Context;
+use super::context::label;
+use crate::config::resources::fields;
+
+const KEY: &str = "disabled";
+
+/// Disables `wanted` if the stored resource is disabled and its document does not say otherwise.
+pub(super) fn keep(context: &Context<'_>, current: Option<&Resource>, wanted: &mut Resource) {
+    let (kind, name) = (kind_of(wanted), &wanted.name);
+    if !context.omits(kind, name, KEY) || current.is_none_or(|current| fields(current)[KEY] != true)
+    {
+        return;
+    }
+    match &mut wanted.spec {
+        Some(Spec::User(user)) => user.is_disabled = true,
+        Some(Spec::Robot(robot)) => robot.is_disabled = true,
+        Some(Spec::Webhook(webhook)) => {
+            let mut keys: Map<_, _> = serde_json::from_str(&webhook.json).unwrap_or_default();
+            keys.insert(KEY.to_owned(), true.into());
+            webhook.json = Value::Object(keys).to_string();
+        }
+        _ => return,
+    }
+    let reason = format!(
+        "{} stays disabled; to enable it, apply it once with `disabled: false`",
+        label(kind, name)
+    );
+    context.skip(kind, name, reason);
+}

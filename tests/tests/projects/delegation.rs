@@ -1,0 +1,345 @@
+//! A delegated project follows the latest documents of its platform and its team.
+
+use roadstead_tests::cli::CliOutput;
+use roadstead_tests::{Registry, Setup, fixture};
+use serde_json::{Value, json};
+
+use super::fixture::{
+    ACCESS, admin, admin_json, apply, apply_as, documents, login, names, project, start, user,
+};
+use crate::auth::fixture::{self as auth, PASSWORD, basic, client, robot, signed_in};
+use crate::policies::scenario::file;
+use crate::upkeep::scenario::{conditions, eventually};
+use crate::web::fixture::page;
+
+fn platform(owner: &str) -> String {
+    let members = format!("members: [{{user: {owner}, role: owner}}]");
+    project("lab", &format!("delegated: true\nquota: 1Gi\n{members}"))
+}
+
+fn team(members: &[(&str, &str)]) -> String {
+    let members = members.iter();
+    let members = members.map(|(user, role)| json!({ "user": user, "role": role }));
+    project("lab", &format!("members: {}", Value::from_iter(members)))
+}
+
+fn robot_document(name: &str, rest: &str) -> String {
+    let grants = "grants: [{repository: 'lab/**', actions: [pull]}]";
+    format!("---\nkind: Robot\nname: lab+{name}\n{grants}\n{rest}\n")
+}
+
+fn delegated(setup: Setup) -> Registry {
+    let registry = auth::start(setup.with("access", ACCESS));
+    apply(&registry, &(documents() + &platform("olga")), "").expect_exit(0);
+    registry
+}
+
+fn members(registry: &Registry) -> Vec<String> {
+    let project = admin_json(registry, "get project lab");
+    let members = project["members"].as_array().expect("members").iter();
+    Vec::from_iter(members.map(|it| format!("{} {}", it["user"], it["role"]).replace('"', "")))
+}
+
+#[track_caller]
+fn assert_unchanged(output: &CliOutput) {
+    assert!(
+        output.stdout.starts_with("0 created, 0 updated, 0 deleted")
+            && output.stdout.trim_end().ends_with("unchanged")
+            && output.stderr.is_empty(),
+        "{output:?}"
+    );
+}
+
+#[track_caller]
+fn assert_skipped(output: &CliOutput, reason: &str) {
+    assert!(
+        output.code == Some(0)
+            && output.stdout.contains("0 unchanged, 1 not fully applied")
+            && output.stderr.contains(reason),
+        "{output:?}"
+    );
+}
+
+#[test]
+fn each_member_has_the_role_that_the_files_give() {
+    for level in ["4", "5"] {
+        let registry = delegated(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", level));
+        let olga = login(&registry, "olga");
+        let set = |members: &[(&str, &str)]| apply_as(&olga, &team(members), "").expect_exit(0);
+        set(&[("mia", "owner"), ("gus", "developer")]);
+        let export = admin(&registry, "get project lab -o yaml").stdout;
+        assert_unchanged(&apply(&registry, &export, ""));
+        assert_unchanged(&apply_as(&olga, &export, ""));
+        set(&[("mia", "guest"), ("gus", "developer")]);
+        assert_eq!(
+            members(&registry),
+            ["gus developer", "mia guest", "olga owner"]
+        );
+        set(&[("gus", "developer"), ("olga", "guest")]);
+        assert_eq!(members(&registry), ["gus developer", "olga owner"]);
+        assert_skipped(
+            &set(&[("gus", "developer"), ("olga", "guest")]),
+            "olga stays an owner",
+        );
+
+        let replaced = apply(&registry, &platform("sid"), "").expect_exit(0);
+        assert!(replaced.stderr.contains("olga stays a member"));
+        assert_eq!(
+            members(&registry),
+            ["gus developer", "olga guest", "sid owner"]
+        );
+        let outdated = apply_as(
+            &login(&registry, "sid"),
+            &export.replace("1GiB", "9GiB"),
+            "",
+        );
+        for reason in ["does not name olga", "quota, which stays 1GiB"] {
+            assert!(outdated.stderr.contains(reason), "{outdated:?}");
+        }
+    }
+}
+
+#[test]
+fn a_team_keeps_its_owners_only_if_the_platform_has_none() {
+    let registry = delegated(Setup::default());
+    apply(&registry, &team(&[("mia", "owner")]), "--as-team lab").expect_exit(0);
+    apply(&registry, &project("lab", "delegated: true"), "").expect_exit(0);
+    assert_skipped(
+        &apply_as(&login(&registry, "mia"), &team(&[("mia", "guest")]), ""),
+        "the owners stay: mia",
+    );
+    assert_eq!(members(&registry), ["mia owner"]);
+}
+
+#[test]
+fn an_administrator_applies_a_teams_files_with_its_rights() {
+    let registry = delegated(Setup::default());
+    let files = team(&[("gus", "guest")]) + &robot_document("ci", "");
+    apply(&registry, &files, "").expect_failure(7, &["--as-team lab"]);
+    apply(&registry, &files, "--as-team lab").expect_exit(0);
+    assert_eq!(admin_json(&registry, "get project lab")["quota"], "1GiB");
+    assert_unchanged(&apply_as(&login(&registry, "olga"), &files, "--prune"));
+    for foreign in [
+        project("bank", "visibility: public"),
+        project("new", ""),
+        user("eve", PASSWORD),
+        robot_document("ci", "login: gus2"),
+        "kind: Robot\nname: all\ngrants: [{repository: '**', actions: [admin]}]".to_owned(),
+    ] {
+        apply(&registry, &foreign, "--as-team lab").expect_failure(7, &["an owner of lab"]);
+    }
+    apply(&registry, "kind: Policy\nretention: []", "--as-team lab").expect_exit(3);
+    apply(&registry, &files, "--as-team lab --prune --prune-kind user").expect_exit(0);
+    assert_eq!(
+        names(&admin_json(&registry, "get projects")),
+        ["bank", "lab", "shop"]
+    );
+    assert_eq!(members(&registry), ["gus guest", "olga owner"]);
+
+    apply(&registry, &project("lab", "delegated: false"), "").expect_exit(0);
+    assert!(admin_json(&registry, "get project lab")["delegated"].is_null());
+}
+
+#[test]
+fn each_part_is_exported_as_its_partys_files() {
+    let registry = delegated(Setup::default());
+    let olga = login(&registry, "olga");
+    let files = team(&[("olga", "developer")]) + "visibility: internal\n";
+    apply_as(&olga, &(files + &robot_document("ci", "")), "").expect_exit(0);
+    apply(&registry, &robot_document("k8s", ""), "").expect_exit(0);
+    assert_eq!(
+        admin_json(&registry, "get project lab --part platform"),
+        json!({
+            "kind": "Project", "name": "lab", "delegated": true, "quota": "1GiB",
+            "members": [{ "user": "olga", "role": "owner" }],
+        })
+    );
+    assert_eq!(
+        admin_json(&registry, "get projects --part team"),
+        json!([{
+            "kind": "Project", "name": "lab", "visibility": "internal",
+            "members": [{ "user": "olga", "role": "developer" }],
+        }])
+    );
+    for (part, robot) in [("platform", "lab+k8s"), ("team", "lab+ci")] {
+        let robots = admin_json(&registry, &format!("get robots --part {part}"));
+        assert_eq!(names(&robots), [robot]);
+    }
+}
+
+#[test]
+fn a_team_cannot_change_what_the_platform_keeps() {
+    let allowed = Setup::default().with("notifications", "allow: {networks: [127.0.0.1]}");
+    let registry = delegated(allowed);
+    let webhook = "---\nkind: Webhook\nname: lab+audit\nurl: http://127.0.0.1:1/\n";
+    apply(&registry, &(robot_document("k8s", "") + webhook), "").expect_exit(0);
+    let olga = login(&registry, "olga");
+    let secret = super::fixture::robot_header(&olga.json("robot rotate lab+k8s"));
+    let pruned = apply_as(&olga, &robot_document("ci", ""), "--prune-kind webhook");
+    assert!(pruned.stdout.contains("0 deleted"), "{pruned:?}");
+    assert_skipped(
+        &apply_as(&olga, &robot_document("k8s", "disabled: true"), ""),
+        "belongs to the platform",
+    );
+    assert_skipped(
+        &apply_as(&olga, &webhook.replace(":1/", ":2/"), ""),
+        "belongs to the platform",
+    );
+    for command in ["robot revoke lab+k8s", "delete webhook lab+audit"] {
+        olga.run(command).expect_failure(7, &["the platform"]);
+    }
+    client(&registry, &secret).get("/v2/").expect(200);
+
+    let export = olga.run("get robots -o yaml").stdout;
+    apply(&registry, webhook, "--prune-kind robot").expect_exit(0);
+    let outdated = apply_as(&olga, &export, "").expect_exit(0);
+    assert!(outdated.stderr.contains("has no robot lab+k8s"));
+    assert_eq!(names(&admin_json(&registry, "get robots")), ["lab+ci"]);
+}
+
+#[test]
+fn raising_the_level_leaves_robots_to_the_team_until_the_platform_applies_them() {
+    let mut registry = delegated(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "4"));
+    let k8s = robot_document("k8s", "");
+    let early = apply(&registry, &k8s, "").expect_exit(0);
+    assert!(early.stderr.contains("until the feature level is 5"));
+    registry.variable("ROADSTEAD_FEATURE_LEVEL", "5");
+    registry.restart();
+    admin(&registry, "cluster raise-feature-level 5").expect_exit(0);
+    assert_unchanged(&apply(&registry, &platform("olga"), ""));
+    let part = || admin_json(&registry, "get robot lab+k8s")["part"].take();
+    assert_eq!(part(), "team");
+    apply(&registry, &k8s, "").expect_exit(0);
+    assert_eq!(part(), "platform");
+    apply(&registry, &robot_document("k8s", "part: team"), "").expect_exit(0);
+    assert_eq!(part(), "team");
+}
+
+#[test]
+fn an_unchanged_file_enables_nothing() {
+    let allowed = Setup::default().with("notifications", "allow: {networks: [127.0.0.1]}");
+    let registry = delegated(allowed);
+    let webhook = "kind: Webhook\nname: lab+cd\nurl: http://127.0.0.1:1/\n".to_owned();
+    for (document, flags, name) in [
+        (robot_document("ci", ""), "--as-team lab", "robot lab+ci"),
+        (webhook, "--as-team lab", "webhook lab+cd"),
+        (user("eve", PASSWORD), "", "user eve"),
+    ] {
+        let is_disabled = || admin_json(&registry, &format!("get {name}"))["disabled"] == true;
+        apply(&registry, &document, flags).expect_exit(0);
+        apply(&registry, &format!("{document}disabled: true"), "").expect_exit(0);
+        assert_skipped(&apply(&registry, &document, flags), "stays disabled");
+        assert!(is_disabled(), "{name}");
+        apply(&registry, &format!("{document}disabled: false"), flags).expect_exit(0);
+        assert!(!is_disabled(), "{name}");
+    }
+}
+
+#[test]
+fn a_file_brings_back_no_earlier_password() {
+    let registry = start();
+    let plain = |password: &str| format!("kind: User\nname: eve\npassword: '{password}'");
+    let hashed = user("eve", PASSWORD);
+    let change = |current: &str, new: &str| {
+        let mut visitor = roadstead_tests::visitor::Visitor::of(&registry);
+        visitor.sign_in("eve", current).expect(303);
+        let fields = [("current", current), ("password", new), ("repeated", new)];
+        visitor.submit("/ui/password", &fields).expect(303);
+    };
+    apply(&registry, &hashed, "").expect_exit(0);
+    change(PASSWORD, "her first choice");
+    apply(&registry, &plain("a temporary one"), "").expect_exit(0);
+    assert_skipped(&apply(&registry, &hashed, ""), "the newer one stays");
+    change("a temporary one", "her second choice");
+    for file in [hashed, plain(PASSWORD), plain("a temporary one")] {
+        assert_skipped(&apply(&registry, &file, ""), "the newer one stays");
+    }
+    let statuses = [PASSWORD, "her second choice"].map(|password| {
+        client(&registry, &basic("eve", password))
+            .get("/v2/")
+            .status
+    });
+    assert_eq!(statuses, [401, 200]);
+}
+
+#[test]
+fn a_webhook_that_is_no_longer_allowed_fails_no_other_change() {
+    let allowed = Setup::default().with("notifications", "allow: {networks: [127.0.0.1]}");
+    let mut registry = delegated(allowed);
+    let webhook = "kind: Webhook\nname: lab+cd\nurl: http://127.0.0.1:1/\n";
+    apply(&registry, webhook, "--as-team lab").expect_exit(0);
+    registry.variable("REGISTRY_NOTIFICATIONS_ALLOW_PORTS", "[443]");
+    registry.restart();
+    let export = admin(&registry, "get webhooks -o yaml").stdout;
+    let output = apply(&registry, &export, "").expect_exit(0);
+    assert!(output.stderr.contains("receives no events"), "{output:?}");
+    apply(&registry, &export.replace(":1/", ":2/"), "").expect_exit(7);
+}
+
+#[test]
+fn values_that_are_probably_mistakes_are_pointed_out() {
+    let registry = start();
+    for (document, warning) in [
+        (project("lab", "quota: 0"), "every new layer is refused"),
+        (project("lab", "policy:"), "policy has no value"),
+        (project("lab", "members:"), "members has no value"),
+        (
+            project("lab", "policy:\n  immutability:"),
+            "policy.immutability has no value",
+        ),
+        ("kind: Policy\nretention:".into(), "retention has no value"),
+    ] {
+        let output = apply(&registry, &document, "--dry-run").expect_exit(0);
+        assert!(output.stderr.contains(warning), "{output:?}");
+    }
+    let command = format!("policy apply {}", file(&registry, "quotas:"));
+    let output = admin(&registry, &command).expect_exit(0);
+    assert!(output.stderr.contains("quotas has no value"), "{output:?}");
+}
+
+#[test]
+fn an_exceeded_quota_shows_no_figures_of_another_project() {
+    let registry = start();
+    let nested = project(
+        "bank",
+        "quota: 20000\nmembers: [{user: boris, role: owner}]",
+    ) + &project("bank/lab", "members: [{user: gus, role: developer}]");
+    apply(&registry, &nested, "").expect_exit(0);
+    let blob = fixture::random(1, 30_000);
+    for (name, has_figures) in [("gus", false), ("boris", true)] {
+        let repository = auth::user(&registry, name).repository("bank/lab/app");
+        let upload = repository.start_upload();
+        let refusal = upload.put(fixture::digest(&blob).as_str(), &blob);
+        let message = refusal.expect(403).json().to_string();
+        assert!(message.contains("quota exceeded for `bank`"), "{message}");
+        assert_eq!(message.contains("20000"), has_figures, "{message}");
+    }
+}
+
+#[test]
+fn the_end_of_an_overlap_is_announced_while_the_old_secret_is_used() {
+    let registry = start();
+    let old = robot(&registry, "create shop+ci --grant shop/**:pull");
+    robot(&registry, "rotate shop+ci --overlap 24h");
+    let olga = login(&registry, "olga");
+    assert_eq!(olga.run("get project shop").stderr, "");
+    client(&registry, &old).get("/v2/").expect(200);
+    eventually("the overlap is reported", || {
+        conditions(&registry, "credential_expiring").len() == 1
+    });
+    let problems = olga.run("get project shop").stderr;
+    assert!(problems.contains("the previous secret of robot shop+ci"));
+
+    let warning = "immediately ends the previous secret of shop+ci";
+    let question = signed_in(&registry, "olga").get("/ui/p/shop?tab=robots&rotate=ci");
+    assert!(roadstead_tests::visitor::text(&question.expect(200)).contains(warning));
+    let rotated = olga.run("robot rotate shop+ci").expect_exit(0);
+    assert!(rotated.stderr.contains(warning), "{rotated:?}");
+}
+
+#[test]
+fn the_members_page_shows_whom_the_team_cannot_remove() {
+    let registry = delegated(Setup::default());
+    let members = page(&auth::user(&registry, "olga"), "/ui/p/lab?tab=members");
+    assert!(members.contains("Set by an administrator"));
+}
