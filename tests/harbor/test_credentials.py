@@ -95,7 +95,7 @@ class Credentials(unittest.TestCase):
         self.assertIn(f"Also logs in as {LOGIN}", shown)
         self.assertNotIn(SALT, shown)
 
-        self.apply(plain_robot(disabled=True), plain_robot("shop+off"))
+        self.apply(plain_robot(disabled=True), plain_robot("shop+off", disabled=False))
         self.node.run("robot", "renew", "shop+late", "--expires=1h")
         self.assertIn("keeps its expiry", self.apply(documents[3]))
         self.assertEqual([self.status(it) for it in (LOGIN, *names[-2:])], [401, 200, 200])

@@ -7,7 +7,8 @@ use roadstead_proto::rpc::metadata::{self as rpc};
 use roadstead_proto::rpc::policy::{Policy, Quota};
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{
-    Change, ChangeResources, Group, Member, Project, Resource, Robot, RobotSecret, User,
+    Change, ChangeResources, Group, Member, Part, Project, Resource, Robot, RobotSecret, Settings,
+    User,
 };
 use roadstead_proto::rpc::state::Grant;
 
@@ -213,4 +214,54 @@ fn imported_credentials_keep_their_encoding() {
         c22a016cc82a01
         0a01722a07c22a016cc82a01"#]]
     .assert_eq(&lines);
+}
+
+#[test]
+fn the_fields_of_level_5_keep_their_encoding_and_need_that_level() {
+    let part = Part::Platform.into();
+    let robot = Robot {
+        part,
+        ..Robot::default()
+    };
+    let webhook = Settings {
+        part,
+        ..Settings::default()
+    };
+    let user = User {
+        former_hashes: vec!["h".into()],
+        ..User::default()
+    };
+    let row = roadstead_proto::rpc::state::Robot {
+        belongs_to_platform: true,
+        ..Default::default()
+    };
+    let lines = [
+        encoded(&robot),
+        encoded(&webhook),
+        encoded(&user),
+        encoded(&row),
+    ];
+    expect!["b02c01 b02c01 b22c0168 b02c01"].assert_eq(&lines.join(" "));
+
+    for spec in [Spec::Robot(robot), Spec::Webhook(webhook), Spec::User(user)] {
+        let found = Action::FoundCluster(rpc::FoundCluster {
+            cluster_id: "c".into(),
+            grace_ms: 1,
+            feature_level: 4,
+        });
+        let change = Action::ChangeResources(ChangeResources {
+            revision: 0,
+            changes: vec![put("n", spec)],
+        });
+        let refusal = rpc::Refusal {
+            reason: rpc::refusal::Reason::FeatureLevel.into(),
+            ..Default::default()
+        };
+        let outcome = Some(rpc::response::Outcome::Refusal(refusal));
+        let (_, responses) = replay([found, change]);
+        assert_eq!(
+            responses.lines().last(),
+            Some(encoded(&rpc::Response { outcome }).as_str())
+        );
+    }
 }

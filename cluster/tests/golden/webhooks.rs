@@ -89,6 +89,7 @@ fn settings_keep_their_encoding() {
         is_push: true,
         follows_events: true,
         waits_if_unverified: true,
+        ..Settings::default()
     };
     let mut lines = String::new();
     for spec in [Spec::Webhook, Spec::Upstream, Spec::ReplicationRule] {

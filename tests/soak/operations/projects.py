@@ -55,7 +55,7 @@ def apply_project(world, rng):
     apply(
         world,
         site,
-        {"kind": "User", "name": MEMBER, "passwordhash": credentials.HASH},
+        {"kind": "User", "name": MEMBER, "passwordhash": credentials.HASH, "disabled": False},
         {"kind": "Project", "name": name, "members": members, "policy": policy},
     )
     world.ledger.spread()

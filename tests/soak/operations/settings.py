@@ -76,7 +76,7 @@ def webhook(world, rng):
         push()
         if rng.random() < 0.5:
             kill_leader(world, site)
-        world.apply_settings(site, [hook])
+        world.apply_settings(site, [{**hook, "disabled": False}])
         push()
         until(f"the webhook of {site.name} receives {acknowledged}", lambda: acknowledged <= received)
         site.admin("delete", "webhook", "soak")

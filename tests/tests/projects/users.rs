@@ -64,7 +64,7 @@ fn a_disabled_user_has_no_access_and_a_recreated_one_inherits_nothing() {
     };
     apply(&registry, "kind: User\nname: dev\ndisabled: true", "").expect_exit(0);
     assert_eq!(statuses(), [401; 3]);
-    apply(&registry, "kind: User\nname: dev", "").expect_exit(0);
+    apply(&registry, "kind: User\nname: dev\ndisabled: false", "").expect_exit(0);
     assert_eq!(statuses(), [200; 3]);
 
     for name in ["user dev", "user mia"] {

@@ -208,9 +208,16 @@ impl Planner<'_> {
         &mut self,
         kind: Kind,
         name: &str,
-        fields: Value,
+        mut fields: Value,
         subject: &str,
     ) -> Option<Document> {
+        // Only a plan that has seen the disabled resource enables it, so an earlier one cannot.
+        let stored = self.inputs.here.get(kind, name);
+        if stored.is_some_and(|stored| resources::fields(stored)["disabled"] == true)
+            && fields["disabled"].is_null()
+        {
+            fields["disabled"] = false.into();
+        }
         let document = if self.plan.has(kind, name) {
             Err("the plan has another of this name".to_owned())
         } else {

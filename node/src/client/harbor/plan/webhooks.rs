@@ -102,11 +102,11 @@ impl Planner<'_> {
         let disabled = self.document(Kind::Webhook, name, fields, &subject)?;
         let (needs_header, differs) = (!target.auth_header.is_empty(), format == "cloudevents");
         if needs_header {
-            let advice = "These webhooks are disabled, because the plan omits their secret. In rules/webhooks.yaml, add `headers: { Authorization: [VALUE] }` with Harbor's auth header, and remove `disabled`.";
+            let advice = "These webhooks are disabled, because the plan omits their secret. In rules/webhooks.yaml, add `headers: { Authorization: [VALUE] }` with Harbor's auth header, and set `disabled: false`.";
             self.note(Topic::Action, advice, &subject);
         }
         if differs {
-            let advice = "These webhooks are disabled, because our CloudEvents have other types and data than Harbor's. Adapt the receiver, and remove `disabled`.";
+            let advice = "These webhooks are disabled, because our CloudEvents have other types and data than Harbor's. Adapt the receiver, and set `disabled: false`.";
             self.note(Topic::Action, advice, &subject);
         }
         if target.skip_cert_verify && url.scheme() == "https" {
