@@ -353,6 +353,14 @@ fn check(path: Option<PathBuf>) -> ExitCode {
     write_line(io::stdout(), &format!("{source}: configuration is valid"))
 }
 
+/// Says that a test uses settings from the environment, which a running node may not have loaded.
+fn note_implicit_file() {
+    print_error(
+        "note: this tests the configuration that the environment names, not a running node; to \
+         ask one, unset REGISTRY_CONFIGURATION_PATH",
+    );
+}
+
 fn config_error(error: &ConfigError) -> ExitCode {
     for warning in error.warnings() {
         write_line(io::stderr(), &format!("warning: {warning}"));

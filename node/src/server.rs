@@ -27,6 +27,7 @@ mod spare;
 mod stateless;
 mod store_outage;
 mod stores;
+mod unmounted;
 
 use std::io;
 use std::path::PathBuf;

@@ -143,6 +143,7 @@ impl<'a> Amendment<'a> {
             self.global_blocklist(view)?;
             self.sources(view)?;
             self.blocking_projects(view)?;
+            self.protected_users(view)?;
         }
         match scans::carry::newer_verdicts(&mut self.state, self.moment, view, later.fork_unix_ms)?
         {

@@ -16,7 +16,7 @@ use crate::base::error::RegistryError;
 use crate::config::policy_document;
 use crate::maintenance::repository_policy::retention::Pass;
 use crate::maintenance::repository_policy::{Policies, changes, usage};
-use crate::manage::resources::{Operation, Resources, policy_warnings};
+use crate::manage::resources::{Operation, Resources, allows, policy_warnings};
 use crate::supply_chain::gate::Preview;
 
 #[derive(Debug)]
@@ -157,12 +157,13 @@ impl policies_server::Policies for Service {
             policy_document::validate(document).map_err(Status::invalid_argument)?;
         }
         let own = projects.remove(&repository);
-        let pass = if let Some(member) = member {
+        let mut pass = if let Some(member) = member {
             let (principal, operation) = (&member.principal, Operation::PreviewRetention);
             let (project, is_part) = self
                 .resources
                 .enclosing(principal, operation, &repository)
                 .await?;
+            projects.retain(|name, _| allows(principal, operation, Some(name)));
             self.resources
                 .retention_pass(
                     principal,
@@ -176,11 +177,10 @@ impl policies_server::Policies for Service {
             if own.is_some() {
                 Pass::new(self.policies.clone(), document, None).within(&repository, own)
             } else {
-                let mut pass = Pass::new(self.policies.clone(), document, filter);
-                pass.replacements = projects;
-                pass
+                Pass::new(self.policies.clone(), document, filter)
             }
         };
+        pass.replacements.extend(projects);
         Ok(Response::new(events(&self.stopped, |client| async move {
             if let Err(error) = preview(pass, &client).await {
                 let _ = client.send(Err(status::of(&error))).await;

@@ -22,12 +22,16 @@ impl resources_server::Resources for Service {
         request: Request<ApplyResourcesRequest>,
     ) -> RpcResult<ResourceResults> {
         let (principal, request) = (principal(&request)?, request.into_inner());
-        audit::arguments(format!(
+        let mut arguments = format!(
             "documents={} dry_run={} prune={}",
             request.documents.len(),
             request.dry_run,
             request.prune || !request.prune_kinds.is_empty()
-        ));
+        );
+        if !request.as_team.is_empty() {
+            arguments += &format!(" as_team={:.256}", request.as_team.join(","));
+        }
+        audit::arguments(arguments);
         Ok(Response::new(self.0.apply(&principal, request).await?))
     }
 

@@ -27,8 +27,8 @@ impl Space for Service {
         request: Request<GetPendingGarbageRequest>,
     ) -> RpcResult<PendingGarbage> {
         let store = self.tools.verifier.tools.store.as_ref();
-        let store = request.get_ref().with_rest.then_some(store);
-        let pending = space::measure(&self.tools.metadata, store).await;
+        let pending =
+            space::measure(&self.tools.metadata, store, request.get_ref().with_rest).await;
         pending.map(Response::new).map_err(status::of_metadata)
     }
 

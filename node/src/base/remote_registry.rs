@@ -136,6 +136,8 @@ struct Memory {
     /// The end of the last `Retry-After`. Docker Hub limits manifests but keeps serving blobs.
     manifests_resume: Mutex<Instant>,
     others_resume: Mutex<Instant>,
+    /// When it last responded as only a registry does.
+    recognized_at: Mutex<Option<Instant>>,
     /// A tag that resolved to each manifest, for registries that serve manifests by tag only.
     resolved_tags: Mutex<LruCache<(RepositoryName, Digest), Tag>>,
     /// The chunk size for the next attempt at each blob whose upload was interrupted.
@@ -184,6 +186,7 @@ impl Client {
             memory: Arc::new(Memory {
                 manifests_resume: Mutex::new(Instant::now()),
                 others_resume: Mutex::new(Instant::now()),
+                recognized_at: Mutex::default(),
                 resolved_tags: Mutex::new(LruCache::sparse(RESOLVED_TAGS_MAX)),
                 chunk_sizes: Mutex::new(LruCache::sparse(INTERRUPTED_UPLOADS_MAX)),
             }),

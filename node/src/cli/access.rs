@@ -52,7 +52,12 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     let loaded =
         super::load(test.config.clone()).map_err(|error| CliError::config(error.to_string()))?;
     let answer = match loaded.config.access {
-        Some(access) => test.with_file(&access.rules, &options).await?,
+        Some(access) => {
+            if test.config.is_none() {
+                super::note_implicit_file();
+            }
+            test.with_file(&access.rules, &options).await?
+        }
         None if test.config.is_some() => {
             return Err(CliError::config(
                 "the configuration has no access section; omit --config to ask a node",

@@ -135,17 +135,21 @@ pub(super) async fn change(
         effects.extend(denied::lines(&images));
         document["denied_images"] = images.iter().map(denied::to_json).collect();
     }
-    if dry_run && !policy.retention.is_empty() {
+    if dry_run {
+        let has_rules = !policy.retention.is_empty();
         let request = ListExpiredTagsRequest {
             repository: String::new(),
             policy: Some(policy),
             projects,
         };
         let totals = retention::visit_expired(node, request, |_| Ok(())).await?;
-        effects.push(format!(
-            "{totals}; see `roadstead retention preview --policy FILE`"
-        ));
-        document["retention"] = json!(totals);
+        // The rules of projects remove what the former policy protected.
+        if has_rules || totals.removes_something() {
+            effects.push(format!(
+                "{totals}; see `roadstead retention preview --policy FILE`"
+            ));
+            document["retention"] = json!(totals);
+        }
     }
     Ok(Change {
         response,

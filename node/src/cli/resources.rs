@@ -153,9 +153,9 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
         effects.lines = change.effects;
         effects.document["policy"] = change.document;
     }
-    for (name, rules) in projects {
+    for name in projects.keys() {
         effects
-            .add_project(&node, global.clone(), name, rules)
+            .add_project(&node, global.clone(), name, &projects)
             .await?;
     }
     report(

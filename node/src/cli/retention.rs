@@ -113,6 +113,12 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     print_json(&document)
 }
 
+impl Totals {
+    pub(super) fn removes_something(&self) -> bool {
+        self.tags + self.manifests > 0
+    }
+}
+
 /// Requests a preview and passes each part of it to `visit`.
 pub(super) async fn visit_expired(
     node: &Node,

@@ -95,7 +95,12 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         rules: loaded.config.replication.rules,
     };
     let steps = match remotes.named(&name) {
-        Ok(remotes) => remotes.test(parsed).await.map_err(CliError::config)?,
+        Ok(remotes) => {
+            if !has_file {
+                super::note_implicit_file();
+            }
+            remotes.test(parsed).await.map_err(CliError::config)?
+        }
         Err(message) if has_file => {
             return Err(CliError::usage(format!(
                 "{message}; omit the file to test what a running node uses"

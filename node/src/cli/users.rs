@@ -237,11 +237,16 @@ async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), Cl
     )
 }
 
-/// Returns the robots that a matching user created or last rotated.
+/// Returns the robots that a matching user created or last rotated. It includes those whose previous
+/// secret is valid, because nothing records who received that one.
 async fn robots_of(node: &Node, matches: impl Fn(&str) -> bool) -> Result<Vec<String>, CliError> {
     let matches = |user: &str| !user.is_empty() && matches(user);
     let mut robots = robots::list(node).await?;
-    robots.retain(|robot| matches(&robot.created_by) || matches(&robot.rotated_by));
+    robots.retain(|robot| {
+        matches(&robot.created_by)
+            || matches(&robot.rotated_by)
+            || robot.previous_expires_at_unix_ms > 0
+    });
     Ok(robots.into_iter().map(|robot| robot.name).collect())
 }
 
@@ -254,7 +259,7 @@ fn print_with_robots(
     document["robots"] = json!(robots);
     if !robots.is_empty() {
         text += &format!(
-            "\nrobot accounts that they created or rotated are not affected: {}\n\
+            "\nrobot accounts whose secrets they may know are not affected: {}\n\
              use `roadstead robot rotate` or `roadstead robot revoke` for each",
             robots.join(", ")
         );

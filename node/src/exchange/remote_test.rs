@@ -80,9 +80,15 @@ async fn test(
         Direction::Pull => name.parse::<RepositoryName>().ok(),
         Direction::Push => rule?.target_of(name)?.parse().ok(),
     });
+    let others = names
+        .iter()
+        .skip(1)
+        .filter(|_| pull_rule.is_some() && image.is_none());
+    let others = others.filter_map(|name| name.parse().ok()).collect();
     let (repository, reference) = image.map_or((named, None), |it| (Some(it.0), it.1));
     let subject = Subject {
         repository,
+        others,
         reference,
         selects: &|name| pull_rule.is_none_or(|rule| rule.target_of(name).is_some()),
         needs_catalog: pull_rule.is_some() && !patterns.is_empty(),

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use roadstead_cluster::Metadata;
 
-use super::Stopped;
 use super::scratch::Scratch;
+use super::{Stopped, unmounted};
 use crate::base::integrity::disk_space::Disk;
 use crate::config::{DataDirectory, Driver, NodeConfig};
 
@@ -20,6 +20,11 @@ pub(super) struct Directories {
 
 impl Directories {
     pub(super) fn of(config: &NodeConfig) -> Result<Self, Stopped> {
+        let roots = [Some(&config.storage.driver), config.storage.next.as_ref()].map(root);
+        // During a move, the node may have left the first store for good.
+        let used = roots[1].or(roots[0].filter(|_| config.storage.next.is_none()));
+        used.map_or(Ok(()), |root| unmounted::check(root))
+            .map_err(Stopped::Start)?;
         let (metadata, temporary) = match &config.cluster.data {
             DataDirectory::At(path) => (path.clone(), None),
             DataDirectory::Temporary => {

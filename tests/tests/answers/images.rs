@@ -372,6 +372,30 @@ fn a_dry_run_of_a_project_lists_only_its_own_images() {
 }
 
 #[test]
+fn a_dry_run_counts_what_retention_then_removes() {
+    let access = "rules: [{repositories: ['**'], actions: [push], anonymous: true}]";
+    let registry = crate::auth::fixture::start(Setup::default().with("access", access));
+    let app = registry.repository("a/b/app");
+    for seed in 1..=3 {
+        app.push_image(&format!("v{seed}"), seed);
+    }
+    let keeping = |name: &str, last: u32| {
+        let rule = format!("{{repositories: ['{name}/**'], keep: {{last: {last}}}}}");
+        projects::project(name, &format!("policy: {{retention: [{rule}]}}"))
+    };
+    let previewed = |documents: &str| {
+        let output = projects::apply(&registry, documents, "--dry-run --output json");
+        let report: Value = serde_json::from_str(&output.expect_exit(0).stdout).unwrap();
+        report["projects"]["a/b"]["retention"]["tags"].clone()
+    };
+    assert_eq!(previewed(&keeping("a/b", 1)), 2, "the first resource");
+    projects::apply(&registry, &(keeping("a", 9) + &keeping("a/b", 9)), "").expect_exit(0);
+    assert_eq!(previewed(&(keeping("a", 1) + &keeping("a/b", 1))), 2);
+    projects::apply(&registry, &keeping("a", 1), "").expect_exit(0);
+    assert_eq!(previewed(&projects::project("a/b", "")), 2, "no rule left");
+}
+
+#[test]
 fn every_interface_names_a_deleted_platform() {
     let registry = site();
     let app = registry.repository("app");

@@ -153,3 +153,23 @@ fn the_categories_add_up_to_the_store_and_agree_on_when_space_returns() {
         0
     );
 }
+
+#[test]
+fn an_upload_that_was_cut_off_counts_with_what_it_has_stored() {
+    let (registry, _) = start();
+    let upload = registry.repository("app").start_upload();
+    let mut stream = std::net::TcpStream::connect(registry.address()).unwrap();
+    let head = format!(
+        "PATCH {} HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n",
+        upload.path(),
+        8 << 20
+    );
+    let request = [head.as_bytes(), &random(1, 4 << 20)].concat();
+    std::io::Write::write_all(&mut stream, &request).unwrap();
+    drop(stream);
+    eventually("its bytes are counted", || {
+        let report = admin(&registry, "gc run --dry-run").stdout;
+        let mut lines = report.lines();
+        lines.any(|line| line.contains("unfinished upload") && line.contains("MiB"))
+    });
+}

@@ -158,6 +158,12 @@ fn a_wrong_service_password_is_repeated_rarely_and_at_another_server() {
     let (stale, current) = (domain(), domain());
     stale.add_user("registry", "registry@corp.example", OTHER_PASSWORD);
     let registry = start(&[stale.url()], "0s");
+    std::thread::scope(|scope| {
+        for user in 0..12 {
+            let registry = &registry;
+            scope.spawn(move || exchange(registry, &format!("user{user}"), PASSWORD).status);
+        }
+    });
     for _ in 0..20 {
         exchange(&registry, "alice", PASSWORD).expect(503);
     }
@@ -182,6 +188,15 @@ fn a_name_that_resolves_does_not_hide_a_failing_group_search() {
         exchange(&registry, name, PASSWORD).expect(503);
     }
     assert!(findings(&registry, "services").contains("OU=Grups"));
+}
+
+#[test]
+fn settings_that_match_no_user_are_reported() {
+    let mut registry = start(&[domain().url()], "0s");
+    registry.variable("REGISTRY_AUTH_LDAP_USERNAMEATTRIBUTE", "uid");
+    registry.restart();
+    exchange(&registry, "alice", PASSWORD).expect(401);
+    assert!(findings(&registry, "services").contains("(uid=*)"));
 }
 
 #[test]

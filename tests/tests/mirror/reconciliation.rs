@@ -101,6 +101,35 @@ fn a_pull_rule_adds_to_local_signatures() {
     assert!(changes(&target).is_empty());
 }
 
+#[test]
+fn a_newer_list_gets_the_signatures_that_its_site_never_had() {
+    let (mut sites, image) = ([site(), site()], note("image"));
+    for (site, signers) in sites.iter().zip([&["east", "west"][..], &["west"]]) {
+        put(&site.repository("app"), "v1", image.clone());
+        sign(&site.repository("app"), &image, signers);
+    }
+    connect(&mut sites, "push", &json!({}));
+    settle(&sites);
+    for site in &sites {
+        assert!(changes(site).is_empty());
+        assert_eq!(signers(site, &image), ["east", "west"]);
+    }
+}
+
+#[test]
+fn a_pull_rule_keeps_the_signatures_that_another_site_pushed() {
+    let (vendor, image) = (site(), note("image"));
+    let target = replicating("pull", &url(&vendor), json!({ "manual": true }));
+    let signing = replicating("push", &url(&target), json!({}));
+    for (site, signer) in [(&signing, "us"), (&vendor, "vendor")] {
+        put(&site.repository("app"), "v1", image.clone());
+        sign(&site.repository("app"), &image, &[signer]);
+    }
+    caught_up(&signing);
+    changes(&target);
+    assert_eq!(signers(&target, &image), ["us", "vendor"]);
+}
+
 /// A source with 20 tags and a referrers API, which serves as many requests as `allowance` has left.
 fn limited_source(allowance: &Arc<AtomicUsize>) -> Scripted {
     let names: Vec<_> = (10..30).map(|it| it.to_string()).collect();

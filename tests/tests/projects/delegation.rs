@@ -117,6 +117,14 @@ fn an_administrator_applies_a_teams_files_with_its_rights() {
     let files = team(&[("gus", "guest")]) + &robot_document("ci", "");
     apply(&registry, &files, "").expect_failure(7, &["--as-team lab"]);
     apply(&registry, &files, "--as-team lab").expect_exit(0);
+    let export = admin(&registry, "get project lab -o yaml").stdout;
+    for ambiguous in [
+        team(&[("gus", "guest")]) + "quota: 1Gi",
+        platform("olga").replace("delegated: true\n", ""),
+        export.replace("quota:", "# quota:"),
+    ] {
+        apply(&registry, &ambiguous, "").expect_failure(7, &["--as-team lab"]);
+    }
     assert_eq!(admin_json(&registry, "get project lab")["quota"], "1GiB");
     assert_unchanged(&apply_as(&login(&registry, "olga"), &files, "--prune"));
     for foreign in [
@@ -209,7 +217,7 @@ fn raising_the_level_leaves_robots_to_the_team_until_the_platform_applies_them()
     assert_unchanged(&apply(&registry, &platform("olga"), ""));
     let part = || admin_json(&registry, "get robot lab+k8s")["part"].take();
     assert_eq!(part(), "team");
-    apply(&registry, &k8s, "").expect_exit(0);
+    apply(&registry, &robot_document("k8s", "disabled: false"), "").expect_exit(0);
     assert_eq!(part(), "platform");
     apply(&registry, &robot_document("k8s", "part: team"), "").expect_exit(0);
     assert_eq!(part(), "team");
@@ -273,7 +281,7 @@ fn a_webhook_that_is_no_longer_allowed_fails_no_other_change() {
     let export = admin(&registry, "get webhooks -o yaml").stdout;
     let output = apply(&registry, &export, "").expect_exit(0);
     assert!(output.stderr.contains("receives no events"), "{output:?}");
-    apply(&registry, &export.replace(":1/", ":2/"), "").expect_exit(7);
+    apply(&registry, &export.replace(":1/", ":2/"), "--as-team lab").expect_exit(7);
 }
 
 #[test]
@@ -342,4 +350,57 @@ fn the_members_page_shows_whom_the_team_cannot_remove() {
     let registry = delegated(Setup::default());
     let members = page(&auth::user(&registry, "olga"), "/ui/p/lab?tab=members");
     assert!(members.contains("Set by an administrator"));
+}
+
+#[test]
+fn an_export_that_cannot_be_carried_out_is_not_unchanged() {
+    let registry = delegated(Setup::default());
+    let olga = login(&registry, "olga");
+    let files = team(&[("mia", "owner")]) + &robot_document("ci", "description: first");
+    apply_as(&olga, &files, "").expect_exit(0);
+    let without = |user: &str| {
+        let mut export = admin_json(&registry, "get project lab");
+        let members = export["members"].as_array_mut().expect("members");
+        members.retain(|member| member["user"] != user);
+        export.to_string()
+    };
+    assert_skipped(
+        &apply(&registry, &without("mia"), ""),
+        "the removal of owner mia",
+    );
+    assert_skipped(
+        &apply_as(&olga, &without("olga"), ""),
+        "olga stays an owner",
+    );
+
+    let robots = admin(&registry, "get robots -o yaml").stdout;
+    apply_as(&olga, &files.replace("first", "second"), "").expect_exit(0);
+    assert_skipped(&apply(&registry, &robots, ""), "is the team's");
+}
+
+#[test]
+fn a_team_can_guard_its_own_document_with_a_version() {
+    let registry = delegated(Setup::default());
+    let stored = auth::user(&registry, "olga").get("/api/v1/projects/lab");
+    let version = stored.json()["version"].take();
+    let document = format!("{}version: {version}", team(&[("gus", "guest")]));
+    apply_as(&login(&registry, "olga"), &document, "").expect_exit(0);
+    assert_eq!(members(&registry), ["gus guest", "olga owner"]);
+}
+
+#[test]
+fn the_json_api_obeys_or_refuses_each_safeguard() {
+    let registry = delegated(Setup::default());
+    let secret = robot(&registry, "create lab+ci --grant lab/**:pull");
+    for (method, path, status) in [
+        ("POST", "robots/lab+ci/secret?dry_run=true", 400),
+        ("DELETE", "robots/lab+ci?as_team=lab", 400),
+        ("PUT", "users/eve?as_team=lab", 403),
+        ("PUT", "projects/lab?as_team=lab", 200),
+    ] {
+        let request = auth::user(&registry, "root").request(method, &format!("/api/v1/{path}"));
+        request.body("{}").send().expect(status);
+    }
+    client(&registry, &secret).get("/v2/").expect(200);
+    assert_eq!(admin_json(&registry, "get project lab")["quota"], "1GiB");
 }

@@ -122,7 +122,7 @@ fn each_side_of_a_delegated_project_applies_its_own_file() {
             platform("1Gi") + "visibility: private",
             "not applied: visibility private",
         ),
-        (team + "quota: 1Gi", "ends the delegation"),
+        (team + "delegated: false", "ends the delegation"),
     ] {
         let output = apply(&registry, &document, "--dry-run").expect_exit(0);
         assert!(output.stderr.contains(warning), "{output:?}");

@@ -103,7 +103,8 @@ fn withdrawn_trust_stays_withdrawn_unless_everything_is_rewound() {
         &["system:restore", "rewind_all=true"],
     );
 
-    restore(&mut registry, "backup", 0);
+    let report = restore(&mut registry, "backup", 0);
+    assert_lists(&report["widened"], &["if an intruder set them"]);
     assert_eq!(
         (statuses(&registry, &old), statuses(&registry, &current)),
         ([401; 6], [200; 3])
@@ -263,6 +264,23 @@ fn undoing_a_rewind_keeps_the_newer_secrets() {
     restore(&mut registry, &newer, 0);
     assert_eq!(statuses(&registry, &old), [401; 2]);
     assert_eq!(statuses(&registry, &new), [200; 2]);
+}
+
+#[test]
+fn a_file_does_not_undo_the_protection_of_a_later_user() {
+    let mut registry = start();
+    back_up(&registry);
+    let first = user("nina", PASSWORD);
+    for document in [&first, &user("nina", "another password")] {
+        apply(&registry, document, "").expect_exit(0);
+    }
+    let newer = format!("--from-store --at {}", now());
+    let headers = [PASSWORD, "another password"].map(|password| basic("nina", password));
+    restore(&mut registry, "backup", 0);
+    apply(&registry, &first, "").expect_exit(0);
+    assert_eq!(statuses(&registry, &headers), [401, 401]);
+    restore(&mut registry, &newer, 0);
+    assert_eq!(statuses(&registry, &headers), [401, 200]);
 }
 
 #[test]

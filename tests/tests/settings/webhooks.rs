@@ -88,7 +88,8 @@ fn a_backlog_survives_changes_and_a_killed_leader() {
         push(&group.client(survivor), "app", tag);
     }
     receiver.respond_with(200);
-    apply(&group.nodes[survivor], &hook);
+    let enabled = with(&hook, json!({ "disabled": false }));
+    apply(&group.nodes[survivor], enabled);
     assert_eq!(tags_until(&receiver, "24"), tags);
     assert!(
         receiver

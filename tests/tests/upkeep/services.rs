@@ -63,7 +63,9 @@ fn gateway(status: u16, declared_length: usize) -> String {
 fn a_gateway_in_place_of_the_upstream_is_reported() {
     for (status, length, kind) in [
         (407, 6, "manifests"),
+        (401, 6, "manifests"),
         (403, 6, "manifests"),
+        (404, 6, "manifests"),
         (200, 6, "manifests"),
         (200, 6, "blobs"),
         (200, 9, "blobs"),

@@ -23,6 +23,12 @@ impl Amendment<'_> {
             let (kind, name) = (resources::kind_of(&resource), entry.name());
             let current = later.view.row(&keys::resources::entry(kind, name))?;
             let original = self.original.row(&keys::resources::entry(kind, name))?;
+            // What `protected_users` has left says nothing about the user that this state has.
+            let is_placeholder =
+                |it: &Entry| it.created_by == self.state.user && it.updated_by == self.state.user;
+            if kind == Kind::User && current.as_ref().is_some_and(is_placeholder) {
+                continue;
+            }
             // The original secret must not replace one from an earlier of the later states.
             let has_new_secret = current.as_ref().map(secret) != original.as_ref().map(secret);
             // After `--rewind-all`, the later state can hold the older secret.
@@ -93,6 +99,34 @@ impl Amendment<'_> {
                 }));
                 self.put_resource(resource, carried)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Keeps a user whom the restored state lacks as a disabled one, if they were disabled or their
+    /// password has changed. A file would otherwise create them again with its own password.
+    pub(super) fn protected_users(&mut self, later: &dyn View) -> Result<(), Fault> {
+        for (_, entry) in later.rows(&keys::resources::entries(), &[], usize::MAX)? {
+            let (name, Some(Spec::User(current))) = (entry.name(), entry.spec()) else {
+                continue;
+            };
+            let is_protected = current.is_disabled
+                || !current.superseded_hash.is_empty()
+                || !current.former_hashes.is_empty();
+            if !is_protected || self.state.has(&keys::resources::entry(Kind::User, name))? {
+                continue;
+            }
+            let mut user = User {
+                is_disabled: true,
+                ..User::default()
+            };
+            password(&mut user, current, name, self.level);
+            let resource = Resource {
+                name: name.to_owned(),
+                spec: Some(Spec::User(user)),
+            };
+            let carried = format!("the later user {name}, as `disabled: true`");
+            self.put_resource(resource, vec![carried])?;
         }
         Ok(())
     }

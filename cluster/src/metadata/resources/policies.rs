@@ -45,9 +45,10 @@ impl Policies {
 
     /// Replaces the document of `project`, which must contain `repository`, for a preview.
     pub fn replace(&mut self, repository: &str, project: &str, policy: Policy) {
-        let index = prefixes_of(repository).position(|name| name == project);
-        if let Some(row) = index.and_then(|index| self.0.get_mut(index)) {
-            row.get_or_insert_default().policy = Some(policy);
+        if let Some(index) = prefixes_of(repository).position(|name| name == project) {
+            // There are no rows before the first resource.
+            self.0.resize(self.0.len().max(index + 1), None);
+            self.0[index].get_or_insert_default().policy = Some(policy);
         }
     }
 

@@ -74,9 +74,10 @@ impl Replicas {
 
     /// Returns the first connection that is bound as the service account.
     pub(super) async fn connect(&self) -> Result<(Replica, Ldap), Source> {
-        if let Some(account) = &self.bind {
-            account.admit()?;
-        }
+        let _turn = match &self.bind {
+            Some(account) => account.admit().await?,
+            None => None,
+        };
         let mut urls = Vec::from_iter(0..self.urls.len());
         self.reorder(&mut urls, |url, last| *url == last.url);
         race(urls.into_iter().map(|url| self.connect_url(url)).collect()).await

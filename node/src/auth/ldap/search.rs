@@ -1,6 +1,6 @@
 //! Searches, and the attributes of their results.
 
-use ldap3::{Ldap, LdapError, Scope, SearchEntry, SearchOptions};
+use ldap3::{Ldap, LdapError, Scope, SearchEntry, SearchOptions, SearchResult};
 
 use super::{primary_group, refusal};
 use crate::auth::limits::LDAP_ENTRIES_MAX;
@@ -39,6 +39,18 @@ pub(super) async fn search_in(
         .await;
     let (entries, _) = result.map_err(failed)?.success().map_err(failed)?;
     Ok(entries.into_iter().map(SearchEntry::construct).collect())
+}
+
+/// Returns whether the server confirms that nothing in a subtree matches.
+pub(super) async fn matches_nothing(connection: &mut Ldap, base: &str, filter: &str) -> bool {
+    // RFC 4511 reserves this name for a request without attributes.
+    let no_attributes = vec!["1.1"];
+    let result = connection
+        .with_search_options(SearchOptions::new().sizelimit(1))
+        .search(base, Scope::Subtree, filter, no_attributes)
+        .await;
+    let result = result.and_then(SearchResult::success);
+    result.is_ok_and(|(entries, _)| entries.is_empty())
 }
 
 /// The values of the name attribute, however the server spells it.

@@ -1,6 +1,7 @@
 //! The LDAP protocol: one connection per lookup, which searches and then binds as the user.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ldap3::{Ldap, SearchEntry};
@@ -10,7 +11,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use super::replicas::Replicas;
-use super::search::{account_attributes, search, values};
+use super::search::{account_attributes, matches_nothing, search, values};
 use super::service_account::Refused;
 use super::{aliases, primary_group, refusal};
 use crate::auth::limits::{LDAP_CONNECTIONS_MAX, SOURCE_TIMEOUT};
@@ -25,6 +26,10 @@ pub(super) struct Server {
     replicas: Replicas,
     lookups: Dependency,
     endings: Dependency,
+    user_names: Dependency,
+    group_names: Dependency,
+    /// Whether the user filter is known to match somebody.
+    has_users: AtomicBool,
     /// The last entry with a withheld attribute. Other entries may have other permissions.
     incomplete: Mutex<Option<String>>,
     slots: Semaphore,
@@ -46,6 +51,17 @@ impl Server {
                 "expired or disabled LDAP accounts may keep their sessions and tokens",
                 "let `auth.ldap.binddn` read the attribute, and use port 636 or 389 instead of the global catalog",
             ),
+            user_names: Dependency::new(
+                board,
+                "the directory has no users for these settings, so none can log in",
+                "check `auth.ldap.userbasedn`, `userfilter` and `usernameattribute`; Active Directory uses `sAMAccountName`",
+            ),
+            group_names: Dependency::new(
+                board,
+                "LDAP groups have no names, so they grant nothing",
+                "check `auth.ldap.groupnameattribute`",
+            ),
+            has_users: AtomicBool::new(false),
             incomplete: Mutex::default(),
             lookups: Dependency::new(
                 board,
@@ -125,7 +141,11 @@ impl Server {
         attributes.push(&config.username_attribute);
         let entries = search(connection, &config.user_base, &filter, &attributes).await?;
         let entry = match &entries[..] {
-            [] => return Ok(None),
+            [] => {
+                tracing::debug!(base = config.user_base, "no LDAP entry has this user name");
+                self.check_users(connection).await;
+                return Ok(None);
+            }
             [entry] => entry,
             [first, second, ..] => {
                 tracing::warn!(
@@ -136,6 +156,7 @@ impl Server {
                 return Ok(None);
             }
         };
+        self.found_users();
         // Servers also ignore spaces and Unicode forms. Each such spelling would be another
         // identity with its own allowance of guesses.
         let Some(spelling) = values(entry).find(|value| value.to_lowercase() == name) else {
@@ -171,6 +192,25 @@ impl Server {
             }),
             is_authenticated,
         }))
+    }
+
+    /// Tells an unknown name from settings that can match nobody.
+    async fn check_users(&self, connection: &mut Ldap) {
+        if self.has_users.load(Ordering::Relaxed) {
+            return;
+        }
+        let (base, filter) = (&self.config.user_base, self.config.filter_for_all_users());
+        if matches_nothing(connection, base, &filter).await {
+            self.user_names
+                .refused(0, format!("no entry below {base} matches {filter}"));
+        } else {
+            self.found_users();
+        }
+    }
+
+    fn found_users(&self) {
+        self.has_users.store(true, Ordering::Relaxed);
+        self.user_names.succeeded(0);
     }
 
     fn report_withheld(&self, entry: &SearchEntry) {
@@ -210,10 +250,19 @@ impl Server {
             }
             filters.push(filter);
         }
-        let mut names = BTreeSet::new();
+        let (mut names, mut last) = (BTreeSet::new(), None);
         for filter in &filters {
             let groups = search(connection, base, filter, &attribute).await?;
             names.extend(groups.iter().flat_map(values).map(|it| it.to_lowercase()));
+            last = groups.into_iter().next().or(last);
+        }
+        match last {
+            Some(group) if names.is_empty() => {
+                let reason = format!("{} has no {}", group.dn, config.group_name_attribute);
+                self.group_names.refused(0, reason);
+            }
+            Some(_) => self.group_names.succeeded(0),
+            None => {}
         }
         Ok(names)
     }

@@ -97,7 +97,8 @@ kinds! {
         "send SIGHUP to the node, such as with `systemctl reload roadstead`";
     RESTART_REQUIRED: "restart_required", "drift", Warning,
         "A changed setting takes effect only after a restart.",
-        "restart the node; in a cluster, wait until `roadstead cluster ok-to-stop` allows it";
+        "run `roadstead config check` on that node, and restart it if that passes; in a cluster, \
+         wait until `roadstead cluster ok-to-stop` allows it";
     SECRETS_KEY_DIFFERS: "secrets_key_differs", "drift", Warning,
         "The keys in `secrets.keyfile` differ between members. An error if one cannot decrypt \
          what another encrypts.",

@@ -8,6 +8,10 @@ use super::RegistryError;
 /// Starts the message of every exceeded quota, before its prefix.
 pub(crate) const QUOTA_EXCEEDED: &str = "quota exceeded for `";
 
+/// Say which allowance of a quota is exceeded.
+const BY_PENDING: &str = " by layers of unfinished or refused pushes";
+const BY_MANIFESTS: &str = " by manifests";
+
 /// Builds the error for `Reason::Immutable` from the refusal's `details`.
 pub(crate) fn immutable(details: &[String]) -> RegistryError {
     RegistryError::Denied(match details.first() {
@@ -37,14 +41,14 @@ pub(crate) fn quota_exceeded(excess: &QuotaExcess) -> RegistryError {
     let (prefix, used, limit) = (&excess.prefix, excess.used_bytes, excess.limit_bytes);
     let (what, remedy) = match excess.pending_for_ms {
         Some(ms) => (
-            " by layers of unfinished or refused pushes",
+            BY_PENDING,
             format!(
-                "they are freed in about {}, or when an administrator runs `roadstead gc run --older-than`",
+                "they are freed in about {}, or when an administrator runs `roadstead gc run --older-than 1h`",
                 crate::base::format::age(ms)
             ),
         ),
         None if excess.is_for_manifests => (
-            " by manifests",
+            BY_MANIFESTS,
             "deleted images count until they leave the trash".to_owned(),
         ),
         None => ("", "delete images or ask for a larger quota".to_owned()),
@@ -66,9 +70,12 @@ pub(crate) fn conceal_quota(error: &mut RegistryError, may_see: impl FnOnce(&str
         && let Some((prefix, _)) = rest.split_once('`')
         && !may_see(prefix)
     {
-        *message = format!(
-            "{QUOTA_EXCEEDED}{prefix}`; delete images, or ask an administrator for a larger quota"
-        );
+        let mut causes = [BY_PENDING, BY_MANIFESTS].into_iter();
+        let cause = causes
+            .find(|cause| rest.contains(cause))
+            .unwrap_or_default();
+        let remedy = rest.rsplit_once("; ").map_or("", |(_, remedy)| remedy);
+        *message = format!("{QUOTA_EXCEEDED}{prefix}`{cause}; {remedy}");
     }
 }
 

@@ -11,10 +11,15 @@ use super::auth::Scheme;
 use super::response::{is_denial, printable, successful};
 use super::{Client, Document, Error, optional};
 
+/// Platforms of one image, and repositories of one rule, that are tested.
+const TESTED_MAX: usize = 32;
+
 /// What to test at a registry.
 pub(crate) struct Subject<'a> {
     /// If absent, the first selected repository of the catalog.
     pub(crate) repository: Option<RepositoryName>,
+    /// Further repositories that must exist.
+    pub(crate) others: Vec<RepositoryName>,
     /// If absent, the first tag.
     pub(crate) reference: Option<Reference>,
     pub(crate) selects: &'a (dyn Fn(&str) -> bool + Sync),
@@ -54,6 +59,7 @@ fn advice(error: &Error) -> &'static str {
             "add the token server to `trustedrealms` if it may receive the credentials"
         }
         Error::Login(_) => "check `username` and `password`, or the output of `exec.command`",
+        Error::Refused { .. } => "the remote registry's pull gate stops it; ask its operator",
         _ if error.is_denied() => "check the name, and give the account access to it",
         _ if error.is_not_found() => "name an image that exists with --image",
         _ => "check that the URL is the root of a registry, and read that registry's log",
@@ -92,6 +98,17 @@ impl Client {
         let step = self.check_referrers(&name, &document.digest).await;
         steps.push(step.unwrap_or_else(|error| failure("referrers", &error)));
         steps.extend(self.check_blob(&name, document).await?);
+        for other in subject.others.iter().take(TESTED_MAX) {
+            if let Err(error) = self.tags(other).await {
+                let advice = "correct the name in `repositories`, or give the account access to it";
+                return Err(outcome(
+                    "tags",
+                    Verdict::Failed,
+                    &format!("{other}: {error}"),
+                    advice,
+                ));
+            }
+        }
         Ok(())
     }
 
@@ -203,12 +220,12 @@ impl Client {
         name: &RepositoryName,
         mut document: Document,
     ) -> Result<Option<Step>, Step> {
-        let platform = document.children().next().cloned().map(Reference::Digest);
-        if let Some(platform) = platform {
-            match optional(self.manifest(name, &platform).await) {
-                Ok(Some(image)) => document = image,
-                Ok(None) => return Ok(None),
-                Err(error) => return Err(failure("blob", &error)),
+        let platforms = Vec::from_iter(document.children().take(TESTED_MAX).cloned());
+        // In reverse, so that the first platform that exists provides the blob.
+        for platform in platforms.into_iter().rev() {
+            let image = optional(self.manifest(name, &Reference::Digest(platform)).await);
+            if let Some(image) = image.map_err(|error| failure("blob", &error))? {
+                document = image;
             }
         }
         let Some((digest, blob)) = document

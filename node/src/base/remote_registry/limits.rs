@@ -71,3 +71,6 @@ pub(super) const INTERRUPTED_UPLOADS_MAX: NonZeroUsize = NonZeroUsize::new(256).
 
 /// Manifests whose tag is remembered.
 pub(super) const RESOLVED_TAGS_MAX: NonZeroUsize = NonZeroUsize::new(1_024).expect("not zero");
+
+/// How long after a registry's own response a bare 404 is taken to come from it, too.
+pub(super) const RECOGNIZED_FOR: Duration = Duration::from_secs(10);

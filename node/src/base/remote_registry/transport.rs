@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue};
+use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use roadstead_proto::RepositoryName;
 use tokio::time::{Instant, sleep, timeout};
@@ -12,7 +12,8 @@ use url::Url;
 
 use super::auth::Scheme;
 use super::limits::{
-    PAUSE_AWAITED, REDIRECTS_MAX, RENEWALS_MAX, RESPONSE_TIMEOUT, RETRIES, retry_delay,
+    PAUSE_AWAITED, RECOGNIZED_FOR, REDIRECTS_MAX, RENEWALS_MAX, RESPONSE_TIMEOUT, RETRIES,
+    retry_delay,
 };
 use super::response::{is_denial, location, successful};
 use super::tokens::challenge;
@@ -127,6 +128,7 @@ impl Client {
             _ => 0,
         };
         let Some(error) = error else {
+            *lock(&self.memory.recognized_at) = Some(Instant::now());
             return dependency.succeeded(demand);
         };
         let has_failed = match error {
@@ -136,6 +138,7 @@ impl Client {
                 return dependency.refused(demand, error);
             }
             Error::Invalid(_) => demand == 2,
+            _ if error.has_status(&[401, 404]) && Box::pin(self.is_gateway(error)).await => true,
             _ if error.is_not_found() => return dependency.succeeded(0),
             // A registry forbids a repository, and a firewall every path.
             _ if error.is_forbidden() => {
@@ -146,6 +149,24 @@ impl Client {
         if has_failed {
             dependency.failed(demand, error);
         }
+    }
+
+    /// Whether a proxy without a route gave this response, as it does for every path.
+    async fn is_gateway(&self, error: &Error) -> bool {
+        let is_bare = matches!(error, Error::Status { detail, .. } if detail.is_empty());
+        let recognized_at = *lock(&self.memory.recognized_at);
+        if !is_bare || recognized_at.is_some_and(|at| at.elapsed() < RECOGNIZED_FOR) {
+            return false;
+        }
+        let Ok(ping) = self.ping(None).await else {
+            return false;
+        };
+        let has_challenge = ping.headers().contains_key(WWW_AUTHENTICATE);
+        let is_gateway = ping.status() == 404 || ping.status() == 401 && !has_challenge;
+        if !is_gateway {
+            *lock(&self.memory.recognized_at) = Some(Instant::now());
+        }
+        is_gateway
     }
 
     /// The response to `GET /v2/`, whatever its status.

@@ -2,8 +2,9 @@
 //!
 //! A ciphertext is a format byte, a random nonce, the padded text and the tag.
 
-use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::{fmt, fs};
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::{hmac, rand};
@@ -109,7 +110,10 @@ impl Keys {
 
 /// The keys in `secrets.keyfile`, which follow the file. There are none if it is not set.
 #[derive(Debug, Clone)]
-pub(crate) struct Keyring(Reloading<Keys>);
+pub(crate) struct Keyring {
+    keys: Reloading<Keys>,
+    file: Option<PathBuf>,
+}
 
 impl Keyring {
     pub(crate) fn load(board: &Board, config: &NodeConfig) -> Result<Self, String> {
@@ -120,11 +124,24 @@ impl Keyring {
             None => Ok(Keys::default()),
         };
         let keys = Reloading::watch_on(board, "secrets.keyfile", paths, parse);
-        keys.map(Self)
+        let file = config.secrets.key_file.clone();
+        keys.map(|keys| Self { keys, file })
             .map_err(|error| format!("secrets.keyfile: {error}"))
     }
 
     pub(crate) fn get(&self) -> Arc<Keys> {
-        self.0.get()
+        self.keys.get()
+    }
+
+    /// Like [`Self::get`], but does not wait for the next poll of the file. It blocks.
+    pub(crate) fn read_now(&self) -> Arc<Keys> {
+        let contents = self.file.as_ref().and_then(|file| fs::read(file).ok());
+        let keys = contents.and_then(|contents| Keys::parse(&contents).ok());
+        // A key that this node has not loaded yet could not decrypt what it encrypts.
+        let loaded = self.get();
+        match keys {
+            Some(keys) if loaded.fingerprints().contains(&keys.0[0].fingerprint) => Arc::new(keys),
+            _ => loaded,
+        }
     }
 }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use roadstead_cluster::resources::is_within;
 use roadstead_proto::rpc::policy::{ListExpiredTagsRequest, Policy};
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::resource_result::Effect;
-use roadstead_proto::rpc::resources::{ApplyResourcesRequest, Kind, ResourceResults};
+use roadstead_proto::rpc::resources::{ApplyResourcesRequest, Kind, ProjectPart, ResourceResults};
 use serde_json::{Value, json};
 
 use crate::cli::remote::{CliError, Node};
@@ -22,26 +23,25 @@ pub(super) fn changed_projects(
     request: &ApplyResourcesRequest,
     plan: &ResourceResults,
 ) -> BTreeMap<String, Policy> {
+    let documents = request.documents.iter();
+    let resources = documents.flat_map(|document| &document.resource);
+    let documents = BTreeMap::from_iter(resources.filter_map(|resource| match &resource.spec {
+        Some(Spec::Project(project)) => Some((&resource.name, project)),
+        _ => None,
+    }));
     let mut projects = BTreeMap::new();
     for result in &plan.results {
-        if result.kind() == Kind::Project && result.effect() != Effect::Unchanged {
-            projects.insert(result.name.clone(), Policy::default());
+        if result.kind() != Kind::Project || result.effect() == Effect::Unchanged {
+            continue;
         }
-    }
-    for resource in request
-        .documents
-        .iter()
-        .flat_map(|document| &document.resource)
-    {
-        if let Some(Spec::Project(project)) = &resource.spec
-            && let Some(next) = projects.get_mut(&resource.name)
-        {
-            match &project.policy {
-                Some(policy) => next.clone_from(policy),
-                // The team's policy stays.
-                None if project.is_delegated => drop(projects.remove(&resource.name)),
-                None => {}
-            }
+        let document = documents.get(&result.name);
+        // Such a document may leave the policy as it is.
+        let is_part =
+            document.is_some_and(|it| it.is_delegated || it.only() == ProjectPart::Access);
+        let is_kept = document.is_none() && result.effect() != Effect::Deleted;
+        if !is_kept && (!is_part || result.summary.contains("policy.")) {
+            let policy = document.and_then(|project| project.policy.clone());
+            projects.insert(result.name.clone(), policy.unwrap_or_default());
         }
     }
     projects
@@ -53,27 +53,29 @@ impl Effects {
         &mut self,
         node: &Node,
         global: Option<Policy>,
-        name: String,
-        policy: Policy,
+        name: &str,
+        projects: &BTreeMap<String, Policy>,
     ) -> Result<(), CliError> {
+        let policy = &projects[name];
         let mut lines = Vec::new();
-        if let Some(Some(images)) = if_member(denied::list(node, &policy, &name).await)? {
+        if let Some(Some(images)) = if_member(denied::list(node, policy, name).await)? {
             lines = denied::lines(&images);
-            self.document["projects"][&name]["denied_images"] =
+            self.document["projects"][name]["denied_images"] =
                 images.iter().map(denied::to_json).collect();
         }
-        if !policy.retention.is_empty() {
-            let request = ListExpiredTagsRequest {
-                repository: name.clone(),
-                policy: global,
-                projects: [(name.clone(), policy)].into(),
-            };
-            if let Some(totals) =
-                if_member(retention::visit_expired(node, request, |_| Ok(())).await)?
-            {
-                lines.push(totals.to_string());
-                self.document["projects"][&name]["retention"] = json!(totals);
-            }
+        let mut related = projects.clone();
+        related.retain(|other, _| is_within(name, other) || is_within(other, name));
+        let request = ListExpiredTagsRequest {
+            repository: name.to_owned(),
+            policy: global,
+            projects: related,
+        };
+        // Without its own rules, a project's tags can fall to the rules around it.
+        if let Some(totals) = if_member(retention::visit_expired(node, request, |_| Ok(())).await)?
+            && (!policy.retention.is_empty() || totals.removes_something())
+        {
+            lines.push(totals.to_string());
+            self.document["projects"][name]["retention"] = json!(totals);
         }
         if !lines.is_empty() {
             self.lines.push(format!("under the policy of {name}:"));

@@ -98,6 +98,10 @@ impl Ldap {
         format!("(&{}({attribute}={}))", self.user_filter, ldap_escape(name))
     }
 
+    pub(crate) fn filter_for_all_users(&self) -> String {
+        format!("(&{}({}=*))", self.user_filter, self.username_attribute)
+    }
+
     pub(crate) fn follows_nested_groups(&self) -> bool {
         self.group_filter.contains(IN_CHAIN)
     }

@@ -46,6 +46,8 @@ pub(crate) struct Rule {
 pub(super) struct History {
     pub(super) changed_at_unix_ms: Option<u64>,
     pub(super) digests: Vec<Digest>,
+    /// Whether the last change came over the network, as from a bundle or another site's rule.
+    pub(super) is_from_client: bool,
 }
 
 impl Rule {
@@ -129,7 +131,9 @@ impl Rule {
             .iter()
             .flat_map(|it| [&it.digest, &it.previous_digest])
             .filter_map(|it| it.parse().ok());
+        let caller = changes.first().and_then(|event| event.caller.as_ref());
         Ok(History {
+            is_from_client: caller.is_some_and(|caller| !caller.address.is_empty()),
             changed_at_unix_ms: changes.first().map(|it| it.at_unix_ms),
             digests: Vec::from_iter(digests.collect::<BTreeSet<Digest>>()),
         })

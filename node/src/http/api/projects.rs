@@ -173,6 +173,7 @@ pub(super) async fn issue_secret(
         lifetime_ms,
     };
     let resources = &call.web.resources;
+    let of_overlap = resources.rotation_warning(&call.principal, name).await;
     let credential = resources
         .rotate_robot(&call.principal, request, overlap_ms.unwrap_or(0))
         .await?;
@@ -180,7 +181,7 @@ pub(super) async fn issue_secret(
         username: credential.username,
         secret: credential.secret,
         expires_at_unix_ms: present(credential.expires_at_unix_ms),
-        warning: present(credential.warning),
+        warning: present(credential.warning).or(of_overlap),
     })
 }
 

@@ -98,6 +98,7 @@ pub(super) async fn put(
     let dry_run = call.flag("dry_run")?;
     let request = ApplyResourcesRequest {
         documents: vec![document],
+        as_team: as_team(call),
         dry_run,
         ..ApplyResourcesRequest::default()
     };
@@ -139,17 +140,21 @@ pub(super) async fn apply(call: &Call<'_>, body: &[u8]) -> Result<Reply, WebErro
             Err(error) => Err(WebError::BadRequest(format!("{origin}: {error}"))),
         }
     });
-    // An empty value names no project, and so leaves no rights.
-    let as_team = call.query.all("as_team").flat_map(|list| list.split(','));
     let request = ApplyResourcesRequest {
         documents: documents.collect::<Result<_, _>>()?,
         dry_run: call.flag("dry_run")?,
         prune: call.flag("prune")?,
         prune_teams: call.flag("prune_teams")?,
-        as_team: as_team.map(str::to_owned).collect(),
+        as_team: as_team(call),
         ..ApplyResourcesRequest::default()
     };
     report(call.web.resources.apply(&call.principal, request).await?)
+}
+
+/// An empty value names no project, and so leaves no rights.
+fn as_team(call: &Call<'_>) -> Vec<String> {
+    let projects = call.query.all("as_team").flat_map(|list| list.split(','));
+    projects.map(str::to_owned).collect()
 }
 
 fn read(mut fields: Object) -> Result<Document, WebError> {

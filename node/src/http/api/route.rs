@@ -131,12 +131,30 @@ impl<'a> Route<'a> {
         }
     }
 
+    /// Refuses a parameter that the client relies on to limit a write, if this route would ignore it.
+    fn check_safeguards(self, call: &Call<'_>) -> Result<(), WebError> {
+        let has_documents = matches!(self, Self::Apply | Self::Resource(..));
+        let has_dry_run = has_documents || matches!(self, Self::Image | Self::RetentionPreview);
+        let has_as_team = has_documents && call.request.method() != Method::DELETE;
+        let ignored = if !has_dry_run && call.flag("dry_run")? {
+            "dry_run"
+        } else if !has_as_team && call.query.get("as_team").is_some() {
+            "as_team"
+        } else {
+            return Ok(());
+        };
+        Err(WebError::BadRequest(format!(
+            "this request does not support `{ignored}`, so nothing was changed"
+        )))
+    }
+
     pub(super) async fn write(
         self,
         call: &Call<'_>,
         editor: &Editor<'_>,
         body: &[u8],
     ) -> Result<Reply, WebError> {
+        self.check_safeguards(call)?;
         match self {
             Self::Description => content::set_description(call, body).await,
             Self::Image => content::delete_image(call, editor).await,

@@ -6,3 +6,6 @@ use std::time::Duration;
 pub(super) const PAGE: usize = 256;
 /// Time for listing the archive.
 pub(super) const LISTING_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Unfinished uploads whose size is looked up in the store. The others count as recorded.
+pub(super) const UPLOADS_LISTED_MAX: usize = 200;

@@ -8,13 +8,14 @@ use roadstead_storage::BlobStore;
 use roadstead_storage::path::{ARCHIVE_INDEX_PREFIX, ARCHIVE_LOG_PREFIX};
 use tokio::time::timeout;
 
-use super::limits::{LISTING_TIMEOUT, PAGE};
+use super::limits::{LISTING_TIMEOUT, PAGE, UPLOADS_LISTED_MAX};
 use crate::maintenance::archive;
 
-/// Measures the garbage. With a `store`, it also measures the images and the archive.
+/// Measures the garbage. If `with_rest`, it also measures the images and the archive.
 pub(crate) async fn measure(
     metadata: &Metadata,
-    store: Option<&dyn BlobStore>,
+    store: &dyn BlobStore,
+    with_rest: bool,
 ) -> Result<PendingGarbage, Error> {
     let settings = metadata.settings().await?;
     let now_ms = metadata.cluster_time().await?;
@@ -41,11 +42,17 @@ pub(crate) async fn measure(
     .await?;
     let age_ms = settings.upload_age_ms.filter(|age_ms| *age_ms > 0);
     let unfinished = |view: &dyn View, from: &[u8]| garbage::uploads(view, from, PAGE);
+    let mut open = Vec::new();
     for_each(metadata, unfinished, |(_, upload)| {
         let expires_ms = age_ms.map(|age_ms| upload.updated_at_ms.saturating_add(age_ms));
         add(&mut uploads, upload.offset, expires_ms);
+        if open.len() < UPLOADS_LISTED_MAX {
+            open.push((upload.object_key, upload.offset));
+        }
     })
     .await?;
+    let unrecorded = timeout(LISTING_TIMEOUT, unrecorded_bytes(store, open)).await;
+    uploads.bytes += unrecorded.unwrap_or_default();
     for_each(metadata, untagged_counts, |count| {
         untagged_manifests += count
     })
@@ -68,7 +75,7 @@ pub(crate) async fn measure(
         untagged_manifests,
         ..PendingGarbage::default()
     };
-    if let Some(store) = store {
+    if with_rest {
         let images = measured.images.insert(Pending::default());
         let blobs = |view: &dyn View, from: &[u8]| garbage::blobs(view, from, PAGE);
         for_each(metadata, blobs, |(_, blob)| add(images, blob.size, None)).await?;
@@ -80,6 +87,18 @@ pub(crate) async fn measure(
         measured.archive = listed.ok().flatten();
     }
     Ok(measured)
+}
+
+/// Returns what the store holds of these uploads beyond their recorded offsets. A request that was
+/// cut off leaves such bytes.
+async fn unrecorded_bytes(store: &dyn BlobStore, uploads: Vec<(String, u64)>) -> u64 {
+    let mut bytes = 0;
+    for (key, offset) in uploads {
+        let listed = archive::list(store, &key).await.unwrap_or_default();
+        let stored = listed.iter().map(|object| object.size).max();
+        bytes += stored.unwrap_or_default().saturating_sub(offset);
+    }
+    bytes
 }
 
 async fn archive(store: &dyn BlobStore) -> Option<Pending> {

@@ -107,13 +107,15 @@ impl<'a> Context<'a> {
         document.is_some_and(|document| document.keys.iter().any(|it| it == key))
     }
 
-    /// Returns whether a document says nothing about a key. An edit does, by leaving it out, and so
-    /// does a client that sends every field.
-    pub(super) fn omits(&self, kind: Kind, name: &str, key: &str) -> bool {
+    /// Returns whether a document is known not to have a key. Some clients send every field.
+    pub(super) fn lacks(&self, kind: Kind, name: &str, key: &str) -> bool {
         let document = self.documents.get(&(kind, name));
-        document.is_some_and(|document| !document.keys.is_empty())
-            && !self.states(kind, name, key)
-            && !self.is_edit(kind, name)
+        document.is_some_and(|document| !document.keys.is_empty()) && !self.states(kind, name, key)
+    }
+
+    /// Returns whether a document says nothing about a key. An edit does, by leaving it out.
+    pub(super) fn omits(&self, kind: Kind, name: &str, key: &str) -> bool {
+        self.lacks(kind, name, key) && !self.is_edit(kind, name)
     }
 
     /// Reports that something in a document is not carried out.

@@ -29,13 +29,27 @@ pub(super) fn start(context: &Context<'_>, name: &str, project: &mut Project) {
     parts.store(project);
 }
 
+/// Returns whether a document with `delegated: true` began as an export of the whole project.
+fn is_export(document: &Project) -> bool {
+    let mut members = document.members.iter();
+    members.any(|member| member.part() != Part::Unspecified)
+}
+
 /// Replaces the quota and the platform's owners, and keeps the rest of `current`.
 pub(super) fn set_platform_part(
     context: &Context<'_>,
     name: &str,
     current: &Project,
     project: &mut Project,
-) {
+) -> Result<(), ResourceError> {
+    let is_export = is_export(project);
+    if is_export && current.quota.is_some() && project.quota.is_none() {
+        return Err(ResourceError::Conflict(format!(
+            "this document would remove the quota. If it is the team's, apply it with `--as-team \
+             {name}`. To remove the quota, apply the output of `get project {name} --part platform` \
+             without it"
+        )));
+    }
     let stated = split_by_platform(project);
     let before = Parts::of(current);
     let mut team = before.team;
@@ -59,18 +73,46 @@ pub(super) fn set_platform_part(
         is_delegated: true,
         ..current.clone()
     };
-    let for_team = Project {
-        members: stated.team,
-        ..std::mem::replace(project, whole)
+    let document = std::mem::replace(project, whole);
+    let of_team = Project {
+        members: team.clone(),
+        ..current.clone()
     };
     Parts::new(stated.platform, team).store(project);
-    if let Some(ignored) = only_in(&for_team, project) {
+    let for_team = Project {
+        members: stated.team,
+        ..document.clone()
+    };
+    let mut ignored = Vec::from_iter(only_in(&for_team, project));
+    // A document that lists the team's settings asks to remove those that it lacks.
+    if is_export || !for_team.members.is_empty() {
+        ignored.extend(removals(&of_team, &document));
+    }
+    if !ignored.is_empty() {
         let reason = format!(
-            "{name} is delegated, so its team decides this and it was not applied: {ignored}; \
-             remove it from this document, and apply the team's with `--as-team {name}`"
+            "{name} is delegated, so its team decides this and it was not applied: {}; change the \
+             team's document, and apply that with `--as-team {name}`",
+            ignored.join(", ")
         );
         context.skip(Kind::Project, name, reason);
     }
+    Ok(())
+}
+
+/// Describes what a whole document leaves out of the team's part.
+fn removals(of_team: &Project, document: &Project) -> Option<String> {
+    let mut lacking = of_team.clone();
+    lacking
+        .members
+        .retain(|member| !names(&document.members, member));
+    lacking.policy.take_if(|_| document.policy.is_some());
+    if !document.description.is_empty() {
+        lacking.description.clear();
+    }
+    if document.names_private || document.visibility() != Visibility::Private {
+        lacking.set_visibility(Visibility::Private);
+    }
+    only_in(&lacking, &Project::default()).map(|settings| format!("the removal of {settings}"))
 }
 
 /// Replaces everything but the quota and the platform's owners.
@@ -105,15 +147,15 @@ pub(super) fn set_team_part(
     }
     for owner in &before.platform {
         let is_demoted = names(&team, owner) && !has_as_owner(&team, owner);
-        let is_removed =
-            names(&before.team, owner) && !names(&team, owner) && !names(&repeated, owner);
+        let is_absent = !names(&project.members, owner);
         let remark = format!(
             "{} stays an owner, because the platform names them",
             who(owner)
         );
-        if is_demoted {
+        // Only a whole document has `delegated`, and so would list the platform's owners.
+        if is_demoted || is_absent && project.is_delegated {
             skip(remark);
-        } else if is_removed {
+        } else if is_absent && names(&before.team, owner) {
             context.warn(format!("{name}: {remark}"));
         }
     }
@@ -195,19 +237,27 @@ pub(super) fn edit(
     Ok(())
 }
 
-/// Lets an administrator's document replace the whole project, unless it looks like the team's.
+/// Lets an administrator's document replace the whole project. One that only omits `delegated` is
+/// probably the team's or incomplete, so it must not remove anything that the other party set.
 pub(super) fn end(
     context: &Context<'_>,
     name: &str,
     current: &Project,
     project: &Project,
 ) -> Result<(), ResourceError> {
-    let drops_quota = current.quota.is_some() && project.quota.is_none();
-    if drops_quota && context.omits(Kind::Project, name, "delegated") {
+    let is_edit = context.is_edit(Kind::Project, name);
+    let mut owners = current.required_owners.iter();
+    let loses_something = if is_edit {
+        current.quota.is_some() && project.quota.is_none()
+            || owners.any(|owner| !has_as_owner(&project.members, owner))
+    } else {
+        current.quota != project.quota || removals(current, project).is_some()
+    };
+    if loses_something && context.lacks(Kind::Project, name, "delegated") {
         return Err(ResourceError::Conflict(format!(
-            "the project is delegated, and this document would end that and remove its quota. If it \
-             is the team's document, apply it with `--as-team {name}`. To end the delegation, write \
-             `delegated: false` and the quota"
+            "the project is delegated, and this document would replace both of its parts. If it is \
+             the team's, apply it with `--as-team {name}`. If it is the platform's, add \
+             `delegated: true`. To end the delegation, write `delegated: false`"
         )));
     }
     context.warn(format!(

@@ -9,13 +9,16 @@ use super::Context;
 use super::context::label;
 use crate::config::resources::fields;
 
-const KEY: &str = "disabled";
+pub(super) const KEY: &str = "disabled";
+
+pub(super) fn is_disabled(resource: &Resource) -> bool {
+    fields(resource)[KEY] == true
+}
 
 /// Disables `wanted` if the stored resource is disabled and its document does not say otherwise.
 pub(super) fn keep(context: &Context<'_>, current: Option<&Resource>, wanted: &mut Resource) {
     let (kind, name) = (kind_of(wanted), &wanted.name);
-    if !context.omits(kind, name, KEY) || current.is_none_or(|current| fields(current)[KEY] != true)
-    {
+    if !context.omits(kind, name, KEY) || !current.is_some_and(is_disabled) {
         return;
     }
     match &mut wanted.spec {

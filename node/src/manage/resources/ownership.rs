@@ -6,9 +6,10 @@ use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Entry, Kind, Part, Resource};
 
 use super::context::label;
-use super::{Context, ResourceError};
+use super::{Context, ResourceError, disabled};
 use crate::auth::User;
 use crate::config::Role;
+use crate::config::resources::fields;
 
 /// Returns the part that a robot or webhook is marked with.
 pub(crate) fn mark_of(resource: &Resource) -> Part {
@@ -63,6 +64,36 @@ fn will_be_delegated(context: &Context<'_>, project: &str) -> bool {
     }
 }
 
+/// An administrator who edits, disables or enables a team's resource does not take it over.
+fn takes_over(context: &Context<'_>, current: &Resource, wanted: &Resource) -> bool {
+    let (kind, name) = (kind_of(wanted), wanted.name.as_str());
+    context.omits(kind, name, disabled::KEY)
+        || context.states(kind, name, disabled::KEY)
+            && !context.is_edit(kind, name)
+            && !disabled::is_disabled(current)
+            && !disabled::is_disabled(wanted)
+}
+
+/// Returns whether an administrator's document is an export of a team's resource that the team has
+/// changed since. It may still disable the resource, and encrypt its secrets again.
+pub(super) fn is_outdated_export(
+    context: &Context<'_>,
+    current: &Resource,
+    wanted: &Resource,
+) -> bool {
+    let settings = |resource| {
+        let mut fields = fields(resource);
+        if let Some(fields) = fields.as_object_mut() {
+            fields.retain(|key, _| !["part", disabled::KEY].contains(&key.as_str()));
+        }
+        fields
+    };
+    context.is_admin()
+        && !context.is_edit(kind_of(wanted), &wanted.name)
+        && part_of(context.snapshot, current) == Part::Team
+        && settings(current) != settings(wanted)
+}
+
 /// Returns the mark to store for a resource whose document is `wanted`.
 pub(super) fn next_mark(
     context: &Context<'_>,
@@ -77,8 +108,7 @@ pub(super) fn next_mark(
     }
     match mark_of(wanted) {
         Part::Team => return Part::Unspecified,
-        // An administrator who edits, disables or enables a team's resource does not take it over.
-        Part::Unspecified if current.is_some() && !context.omits(kind, name, "disabled") => {
+        Part::Unspecified if current.is_some_and(|it| !takes_over(context, it, wanted)) => {
             return stored;
         }
         Part::Unspecified | Part::Platform => {}

@@ -130,22 +130,7 @@ impl Plan {
             self.skip_creation(context, kind, name);
             return Ok(());
         }
-        let mark = ownership::next_mark(context, current, &wanted);
-        disabled::keep(context, current, &mut wanted);
-        let handler = context.resources.handler(kind)?;
-        let prepared = handler.prepare(context, current, &mut wanted);
-        ownership::set_mark(&mut wanted, mark);
-        match current.filter(|current| ownership::is_withheld(context, current)) {
-            Some(current) if prepared.is_err() || wanted != *current => {
-                let reason = ownership::withheld(kind, &name);
-                if expected.is_some() {
-                    return Err(ResourceError::Forbidden(reason));
-                }
-                context.skip(kind, &name, reason);
-                wanted.clone_from(current);
-            }
-            _ => prepared?,
-        }
+        prepare(context, current, &mut wanted)?;
         if wanted.encoded_len() > RESOURCE_BYTES_MAX {
             let message = format!("it is larger than {RESOURCE_BYTES_MAX} bytes");
             return Err(ResourceError::Invalid(message));
@@ -247,6 +232,40 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+/// Turns a document into the resource to store. That is `current` if the other party keeps it.
+fn prepare(
+    context: &Context<'_>,
+    current: Option<&Resource>,
+    wanted: &mut Resource,
+) -> Result<(), ResourceError> {
+    let (kind, name) = (kind_of(wanted), wanted.name.clone());
+    let is_for_team = ownership::mark_of(wanted) == Part::Team;
+    let mark = ownership::next_mark(context, current, wanted);
+    disabled::keep(context, current, wanted);
+    let handler = context.resources.handler(kind)?;
+    let prepared = handler.prepare(context, current, wanted);
+    ownership::set_mark(wanted, mark);
+    let Some(current) = current.filter(|current| prepared.is_err() || *current != &*wanted) else {
+        return prepared;
+    };
+    let reason = if ownership::is_withheld(context, current) {
+        ownership::withheld(kind, &name)
+    } else if is_for_team && ownership::is_outdated_export(context, current, wanted) {
+        format!(
+            "{} is the team's, which has other settings for it; to replace them, use `--as-team`",
+            label(kind, &name)
+        )
+    } else {
+        return prepared;
+    };
+    if context.is_edit(kind, &name) {
+        return Err(ResourceError::Forbidden(reason));
+    }
+    context.skip(kind, &name, reason);
+    wanted.clone_from(current);
+    Ok(())
 }
 
 /// Checks the role that creating or replacing a resource needs.

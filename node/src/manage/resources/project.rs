@@ -91,7 +91,7 @@ fn by_administrator(
     let is_edit = context.is_edit(Kind::Project, name);
     match (current, project.is_delegated) {
         (Some(current), true) if !is_edit => {
-            delegation::set_platform_part(context, name, current, project);
+            delegation::set_platform_part(context, name, current, project)?;
         }
         (Some(current), true) if current.is_delegated => {
             delegation::edit(context, name, current, project)?;
@@ -139,7 +139,9 @@ fn by_member(
     project: &mut Project,
 ) -> Result<(), ResourceError> {
     let delegated = current.filter(|current| current.is_delegated);
-    if let Some(current) = delegated.filter(|_| !context.is_edit(Kind::Project, name)) {
+    // The team's own document may have a version too.
+    let is_whole_edit = project.is_delegated && context.is_edit(Kind::Project, name);
+    if let Some(current) = delegated.filter(|_| !is_whole_edit) {
         delegation::set_team_part(context, name, current, project);
         return Ok(());
     }

@@ -29,7 +29,7 @@ pub(super) fn check(prefix: &str, project: &str, usage: Usage, found: &mut Found
     let (what, used, limit, remedy) = if usage.limit.is_none() {
         return;
     } else if usage.free_for_pending() < usage.free() {
-        let remedy = "wait until they expire, or ask an administrator to run `roadstead gc run --older-than`";
+        let remedy = "wait until they expire, or ask an administrator to run `roadstead gc run --older-than 1h`";
         (
             "the blobs of unfinished or refused pushes",
             usage.pending,

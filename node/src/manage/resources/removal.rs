@@ -122,7 +122,9 @@ fn check_requested(
 fn prune<'a>(context: &'a Context<'_>, deleted: &mut Names<'a>) -> Result<(), ResourceError> {
     let names = || context.documents.keys().copied();
     let scopes = BTreeSet::from_iter(names().map(|(kind, name)| (kind, owner(kind, name))));
-    let projects = BTreeSet::from_iter(names().filter_map(|(kind, name)| project_of(kind, name)));
+    let mut projects =
+        BTreeSet::from_iter(names().filter_map(|(kind, name)| project_of(kind, name)));
+    projects.extend(context.request.as_team.iter().map(String::as_str));
     let mut uncovered = Vec::new();
     let (spares_teams, mut spared) = (
         context.is_admin() && !context.request.prunes_teams,

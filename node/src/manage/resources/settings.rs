@@ -11,6 +11,7 @@ use roadstead_proto::rpc::resources::{Change, Kind, Resource, Settings};
 use serde_json::Value;
 use url::Url;
 
+use super::context::label;
 use super::limits::{PROJECT_WEBHOOKS_MAX, SCAN_ROWS, WEBHOOKS_MAX};
 use super::prefixes::is_specific;
 use super::{Context, Handler, ResourceError};
@@ -259,8 +260,11 @@ impl Handler for SettingsHandler {
             self.check_prefix(context, name)?;
         }
         let (owner, current) = (Owner { kind, name }, current.and_then(keys_of));
-        secrets::seal(&self.keyring.get(), owner, current, &mut keys)
-            .map_err(ResourceError::Conflict)?;
+        let keyring = self.keyring.read_now();
+        secrets::seal(&keyring, owner, current, &mut keys).map_err(ResourceError::Conflict)?;
+        if let Err(reason) = secrets::open(&keyring, owner, &keys) {
+            context.skip(kind, name, format!("{}: {reason}", label(kind, name)));
+        }
         if let Some(wanted) = settings::of_mut(spec) {
             *wanted = keys;
         }

@@ -21,6 +21,8 @@ pub(super) struct Later {
     pub(super) states: Vec<Rebuilt>,
     /// Why some later changes are unknown.
     pub(super) gap: Option<String>,
+    /// Whether a restore with `--rewind-all` has undone some of the later changes.
+    was_rewound: bool,
 }
 
 /// Runs a query on another state from within a query.
@@ -80,14 +82,18 @@ impl Later {
         if !is_later(&last, state)? {
             return Ok(());
         }
-        let has_every_change = state.replay.read(|own| {
+        let (fork, was_rewound) = state.replay.read(|own| {
             read(&last, |other| {
-                Ok(carry::fork_unix_ms(own, other)?.is_none() && !carry::was_rewound(own, other)?)
+                Ok((
+                    carry::fork_unix_ms(own, other)?,
+                    carry::was_rewound(own, other)?,
+                ))
             })
         })?;
+        self.was_rewound = was_rewound;
         let latest = last.position.incarnation;
         self.states.push(last);
-        if has_every_change {
+        if fork.is_none() && !was_rewound {
             return Ok(());
         }
         let own = state.position.incarnation;
@@ -148,6 +154,12 @@ impl Later {
                 std::mem::take(&mut carried)
                     .iter()
                     .map(|it| format!("undone: {it}")),
+            );
+        } else if self.was_rewound && !carried.is_empty() {
+            reversal.widened.push(
+                "the passwords and secrets that an earlier `--rewind-all` had undone are carried \
+                 forward again; if an intruder set them, repeat this restore with `--rewind-all`"
+                    .to_owned(),
             );
         }
         Ok((carried.into_iter().collect(), reversal))

@@ -181,6 +181,12 @@ impl Gate {
                 image::missing_platforms(view, repository, subject.digest)?,
             ))
         })?;
+        for breach in &mut violations {
+            if is_cached && breach.check == Check::Signatures.as_str() {
+                breach.remedy = "If the upstream has a trusted signature, the next pull fetches it \
+                                 and succeeds. Otherwise use an image that is signed.";
+            }
+        }
         let result = match violations.iter().map(|breach| breach.result).max() {
             Some(Outcome::Denied) => Admission::Refused,
             Some(Outcome::Waiting) => Admission::Waiting,

@@ -63,8 +63,10 @@ impl ImageCopy<'_> {
         if !is_list || copier.rule.is_some_and(|it| it.config.forces) || is_outdated {
             return Ok(false);
         }
-        let follows_source =
-            copier.rule_that(Direction::Pull).is_some() || copier.conflict == Conflict::KeepPushed;
+        let follows_source = match copier.rule_that(Direction::Pull) {
+            Some(rule) => !rule.history(&pair.target, tag)?.is_from_client,
+            None => copier.conflict == Conflict::KeepPushed,
+        };
         let earlier = match copier.rule_that(Direction::Push) {
             Some(rule) => rule.history(&pair.source, tag)?.digests,
             None if follows_source && is_replica(target) == Some(true) => return Ok(false),
@@ -81,6 +83,10 @@ impl ImageCopy<'_> {
         };
         let earlier = copier.source.signatures(&pair.source, &earlier).await?;
         let merged = match Update::of(&theirs, &ours, &earlier)? {
+            // A newer list lacks a signature on purpose only if its site has had that signature.
+            Update::Replace if is_target_newer && !self.target_has(&source.digest).await? => {
+                Signatures::of(&ours.body).rewrite(&ours)?
+            }
             Update::Either | Update::Replace => return Ok(false),
             Update::Keep => return Ok(true),
             Update::Merge(merged) => merged,
