@@ -322,6 +322,21 @@ fn an_exceeded_quota_shows_no_figures_of_another_project() {
         assert!(message.contains("quota exceeded for `bank`"), "{message}");
         assert_eq!(message.contains("20000"), has_figures, "{message}");
     }
+
+    let repository = auth::user(&registry, "gus").repository("bank/lab/app");
+    for seed in [2, 3] {
+        repository.push_blob(&fixture::random(seed, 15_000));
+    }
+    let blob = fixture::random(4, 15_000);
+    let upload = repository.start_upload();
+    let refusal = upload.put(fixture::digest(&blob).as_str(), &blob);
+    let message = refusal.expect(403).json().to_string();
+    assert!(
+        message.contains("`bank` by layers of unfinished"),
+        "{message}"
+    );
+    let problems = login(&registry, "gus").run("get project bank/lab").stderr;
+    assert!(problems.contains("an allowance of the quota of bank"));
 }
 
 #[test]

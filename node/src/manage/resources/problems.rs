@@ -43,6 +43,11 @@ pub(super) fn of_project(metadata: &Metadata, project: &str) -> Result<Vec<Strin
                 "the quota of {whose}, which includes this project, is at least \
                  {QUOTA_WARNING_PERCENT}% used; delete images, or ask an administrator to raise it"
             ));
+        } else if quotas::has_full_allowance(usage) {
+            problems.push(format!(
+                "an allowance of the quota of {prefix}, which includes this project, is full, so \
+                 pushes can fail; ask an administrator to run `roadstead doctor`"
+            ));
         }
     }
     Ok(problems)

@@ -24,6 +24,13 @@ pub(crate) fn check_all(metadata: &Metadata, found: &mut Found) -> Result<(), Er
     Ok(())
 }
 
+/// Returns whether [`check`] would add a condition.
+pub(super) fn has_full_allowance(usage: Usage) -> bool {
+    let mut found = Found::default();
+    check("", "", usage, &mut found);
+    !found.0.is_empty()
+}
+
 /// Adds a condition if an allowance refuses images that would fit into the quota.
 pub(super) fn check(prefix: &str, project: &str, usage: Usage, found: &mut Found) {
     let (what, used, limit, remedy) = if usage.limit.is_none() {
