@@ -117,6 +117,27 @@ fn a_newer_list_gets_the_signatures_that_its_site_never_had() {
 }
 
 #[test]
+fn an_interrupted_merge_loses_no_signature() {
+    let (mut source, image) = (site(), note("image"));
+    let target = Registry::start(Setup::default().with("http", "relativeurls: true"));
+    for (site, signers) in [(&source, &["east", "west"][..]), (&target, &["west"])] {
+        put(&site.repository("app"), "v1", image.clone());
+        sign(&site.repository("app"), &image, signers);
+    }
+    let link = Proxy::in_front_of(&target.address());
+    link.inject(|it| (it.method == "PUT" && it.path.contains("/sha256-")).then_some(Fault::Reset));
+    let address = format!("http://{}", link.address());
+    source.variable(RULES, &rules("push", &address, json!({})));
+    source.restart();
+    eventually("the merge fails", || {
+        link.count(|it| it.fault.is_some()) > 0
+    });
+    link.heal();
+    caught_up(&source);
+    assert_eq!(signers(&target, &image), ["east", "west"]);
+}
+
+#[test]
 fn a_pull_rule_keeps_the_signatures_that_another_site_pushed() {
     let (vendor, image) = (site(), note("image"));
     let target = replicating("pull", &url(&vendor), json!({ "manual": true }));

@@ -160,7 +160,7 @@ impl ImageCopy<'_> {
         Ok(())
     }
 
-    async fn blobs(&self, blobs: &BTreeMap<&Digest, Blob>) -> Result<u64, Error> {
+    pub(super) async fn blobs(&self, blobs: &BTreeMap<&Digest, Blob>) -> Result<u64, Error> {
         let (mut running, mut bytes) = (FuturesUnordered::new(), 0_u64);
         for (digest, declared) in blobs {
             running.push(self.blob(digest, *declared));

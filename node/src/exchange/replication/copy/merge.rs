@@ -91,12 +91,15 @@ impl ImageCopy<'_> {
             Update::Keep => return Ok(true),
             Update::Merge(merged) => merged,
         };
-        self.required(&source.digest, depth).await?;
         self.has_changes = true;
         if !copier.is_dry_run {
+            let bytes = self.blobs(&ours.blobs().collect()).await?;
+            self.bytes = self.bytes.saturating_add(bytes);
             let stored = copier.target.put_signatures(&pair.target, tag, merged);
             stored.await?;
         }
+        // This comes last: after an interruption, the target must not seem to have had the list.
+        self.required(&source.digest, depth).await?;
         Ok(true)
     }
 }
