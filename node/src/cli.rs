@@ -381,6 +381,11 @@ fn print_error(message: &str) {
     write_line(io::stderr(), &format!("roadstead: {message}"));
 }
 
+/// Says what a command is doing, apart from its output.
+fn print_note(message: &str) {
+    write_line(io::stderr(), message);
+}
+
 fn print_warning(message: &str) {
     write_line(io::stderr(), &format!("warning: {message}"));
 }

@@ -15,7 +15,7 @@ class Link:
         # Bytes per second that each connection receives from the store, if limited.
         self.rate = None
         self._target = port
-        self._received = 0
+        self._received = self._sent = 0
         self._lock = threading.Lock()
         self._sockets = set()
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=1024)
@@ -33,6 +33,11 @@ class Link:
         """The bytes that the store has sent so far."""
         with self._lock:
             return self._received
+
+    def sent(self):
+        """The bytes that clients have sent so far."""
+        with self._lock:
+            return self._sent
 
     def cut(self):
         """Ends all connections and refuses new ones."""
@@ -64,6 +69,8 @@ class Link:
             while count := source.recv_into(buffer):
                 sink.sendall(buffer[:count])
                 if not is_response:
+                    with self._lock:
+                        self._sent += count
                     continue
                 with self._lock:
                     self._received += count

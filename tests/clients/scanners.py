@@ -4,10 +4,12 @@ The database formats are internal to the scanners, so their versions are pinned 
 """
 
 import contextlib
+import io
 import json
 import sqlite3
 import struct
 import subprocess
+import zipfile
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -27,12 +29,51 @@ class Advisory:
     severity: str = "high"
 
 
-def debian(*packages: str, release: str = "12") -> dict[str, bytes]:
-    entry = "Package: {}\nStatus: install ok installed\nArchitecture: amd64\nVersion: 1.0-1\n\n"
+def debian(*packages: str, release: str = "12", source: str = "") -> dict[str, bytes]:
+    entry = "Package: {}\nStatus: install ok installed\nArchitecture: amd64\nVersion: 1.0-1\n"
+    entry += f"Source: {source}\n\n" if source else "\n"
     return {
         "etc/os-release": f'ID=debian\nVERSION_ID="{release}"\n'.encode(),
         "etc/debian_version": f"{release}.0\n".encode(),
         "var/lib/dpkg/status": "".join(map(entry.format, packages)).encode(),
+    }
+
+
+def rpm(package: str, source: str) -> dict[str, bytes]:
+    """Returns an RPM database with one header: a count, a length, an entry for each tag, and the values."""
+    texts = {1000: package, 1001: "1.0", 1002: "1", 1011: "Amazon Linux", 1022: "x86_64", 1044: f"{source}-1.0-1.src.rpm"}
+    entries = values = b""
+    for tag, text in texts.items():
+        entries += struct.pack(">4I", tag, 6, len(values), 1)
+        values += text.encode() + b"\0"
+    with contextlib.closing(sqlite3.connect(":memory:")) as database:
+        database.execute("create table Packages (hnum integer primary key, blob blob)")
+        database.execute("insert into Packages values (1, ?)", (struct.pack(">2I", len(texts), len(values)) + entries + values,))
+        database.commit()
+        return {"var/lib/rpm/rpmdb.sqlite": database.serialize()}
+
+
+AMAZON = {"etc/os-release": b'ID=amzn\nVERSION_ID="2"\n', "etc/system-release": b"Amazon Linux release 2 (Karoo)\n"}
+SUSE = {"etc/os-release": b'ID=sles\nVERSION_ID="15.6"\n'}
+
+
+def jar(group: str, artifact: str) -> dict[str, bytes]:
+    content = io.BytesIO()
+    with zipfile.ZipFile(content, "w") as archive:
+        archive.writestr("META-INF/MANIFEST.MF", "Manifest-Version: 1.0\n")
+        properties = f"groupId={group}\nartifactId={artifact}\nversion=1.0.0\n"
+        archive.writestr(f"META-INF/maven/{group}/{artifact}/pom.properties", properties)
+    return {f"app/{artifact}-1.0.0.jar": content.getvalue()}
+
+
+def system_npm(package: str) -> dict[str, bytes]:
+    """A library that a Debian package has installed. Scanners leave it to Debian's advisories."""
+    path = f"usr/share/nodejs/node_modules/{package}/package.json"
+    return {
+        **debian(f"node-{package}"),
+        path: json.dumps({"name": package, "version": "1.0.0"}).encode(),
+        f"var/lib/dpkg/info/node-{package}.list": f"/{path}\n".encode(),
+        f"var/lib/dpkg/info/node-{package}.md5sums": f"{'0' * 32}  {path}\n".encode(),
     }
 
 
@@ -45,11 +86,13 @@ def amazon(package: str) -> dict[str, bytes]:
     }
 
 
-def alpine(package: str, files: list[str]) -> dict[str, bytes]:
+def alpine(package: str, files: list[str], source: str = "") -> dict[str, bytes]:
     listed = "".join(f"R:{name}\n" for name in files)
+    origin = f"o:{source}\n" if source else ""
     return {
         "etc/os-release": b"ID=alpine\nVERSION_ID=3.22.0\n",
-        "lib/apk/db/installed": f"P:{package}\nV:1.0-r1\nA:x86_64\nF:usr\n{listed}\n".encode(),
+        "etc/alpine-release": b"3.22.0\n",
+        "lib/apk/db/installed": f"P:{package}\nV:1.0-r1\nA:x86_64\n{origin}F:usr\n{listed}\n".encode(),
     }
 
 
@@ -87,6 +130,11 @@ def bolt_database(buckets: dict) -> bytes:
 TRIVY_BUCKETS = {
     "debian": ("debian 12", {"FixedVersion": "1.1-1"}),
     "github": ("npm::GitHub Security Advisory npm", {"VulnerableVersions": ["<1.1.0"], "PatchedVersions": ["1.1.0"]}),
+    "alpine": ("alpine 3.22", {"FixedVersion": "1.1-r1"}),
+    "amazon": ("amazon linux 2", {"FixedVersion": "1.1-1"}),
+    "suse": ("SUSE Linux Enterprise 15.6", {"FixedVersion": "1.1-1"}),
+    "go": ("go::GitHub Security Advisory Go", {"VulnerableVersions": ["<99.0.0"], "PatchedVersions": ["99.0.0"]}),
+    "maven": ("maven::GitHub Security Advisory Maven", {"VulnerableVersions": ["<1.1.0"], "PatchedVersions": ["1.1.0"]}),
 }
 
 
@@ -96,12 +144,26 @@ def trivy(built: str, advisories: tuple[Advisory, ...]) -> dict[str, bytes]:
     buckets = {"vulnerability": {}}
     for advisory in advisories:
         bucket, versions = TRIVY_BUCKETS[advisory.provider]
-        entry = json.dumps({**versions, "VendorIDs": [advisory.id] if advisory.id else []})
-        details = json.dumps({"Title": "An invented vulnerability", "Severity": advisory.severity.upper()})
-        for cve in advisory.cves:
-            buckets.setdefault(bucket, {}).setdefault(advisory.package, {})[cve] = entry
-            buckets["vulnerability"][cve] = details
+        entry = {**versions, "VendorIDs": [advisory.id] if advisory.id else []}
+        details = {"Title": "An invented vulnerability", "Severity": advisory.severity.upper()}
+        names = advisory.cves
+        if advisory.provider == "suse":
+            # The record is the advisory, and only its links name the CVEs.
+            entry, names = versions, (advisory.id,)
+            details["References"] = [f"https://www.suse.com/security/cve/{cve}/" for cve in advisory.cves]
+        for name in names:
+            buckets.setdefault(bucket, {}).setdefault(advisory.package, {})[name] = json.dumps(entry)
+            buckets["vulnerability"][name] = json.dumps(details)
     return {"metadata.json": json.dumps(metadata).encode(), "trivy.db": bolt_database(buckets)}
+
+
+def trivy_java(built: str) -> dict[str, bytes]:
+    """Returns the files of a Java database that knows no archive."""
+    with contextlib.closing(sqlite3.connect(":memory:")) as database:
+        database.execute("create table artifacts (id integer primary key, group_id text, artifact_id text)")
+        database.execute("create table indices (artifact_id integer, version text, sha1 blob, archive_type text)")
+        metadata = {"Version": 1, "UpdatedAt": built, "NextUpdate": "2099-01-01T00:00:00Z"}
+        return {"metadata.json": json.dumps(metadata).encode(), "trivy-java.db": database.serialize()}
 
 
 GRYPE_METADATA = """
@@ -110,7 +172,7 @@ create table db_metadata (build_timestamp datetime not null, model integer not n
 insert into db_metadata values ('BUILT', 6, 1, 4);
 """
 GRYPE_SYSTEMS = """
-insert into providers (id) values ('debian'), ('amazon'), ('alpine'), ('github');
+insert into providers (id) values ('debian'), ('amazon'), ('alpine'), ('github'), ('go'), ('maven');
 insert into operating_systems (id, name, release_id, major_version, minor_version, channel, eol_date) values
   (1, 'debian', 'debian', '12', '', '', null),
   (2, 'amazonlinux', 'amzn', '2', '', '', null),
@@ -123,6 +185,8 @@ GRYPE_PROVIDERS = {
     "amazon": (2, "rpm", "rpm", "0:1.1-1"),
     "alpine": (3, "apk", "apk", "1.1-r1"),
     "github": (None, "npm", "semver", "1.1.0"),
+    "go": (None, "go-module", "go", "99.0.0"),
+    "maven": (None, "java-archive", "maven", "1.1.0"),
 }
 
 
@@ -135,7 +199,7 @@ def add_to_grype(database: sqlite3.Connection, advisory: Advisory) -> None:
 
     system, ecosystem, version_format, fixed = GRYPE_PROVIDERS[advisory.provider]
     fix = {"version": fixed, "state": "fixed"}
-    if advisory.provider in ("github", "amazon"):
+    if advisory.id and advisory.provider in ("github", "amazon"):
         records = {advisory.id: advisory.cves}
     else:
         records = dict.fromkeys(advisory.cves, ())

@@ -15,7 +15,7 @@ from kit.waiting import Failure, until
 from policy_case import REPOSITORY, PolicyCase
 from scanners import Advisory
 
-DATABASES = {"trivy": "mirror/trivy:latest", "grype": "mirror/grype:latest"}
+DATABASES = {"trivy": "mirror/trivy:latest", "grype": "mirror/grype:latest", "java": "mirror/java:latest"}
 
 
 class ScanningCase(PolicyCase):
@@ -35,6 +35,8 @@ class ScanningCase(PolicyCase):
         built = f"2026-01-{day:02}T00:00:00Z"
         if scanner == "trivy":
             files, media_type = scanners.trivy(built, advisories), "application/vnd.aquasec.trivy.db.layer.v1.tar+gzip"
+        elif scanner == "java":
+            files, media_type = scanners.trivy_java(built), "application/vnd.aquasec.trivy.javadb.layer.v1.tar+gzip"
         else:
             directory, media_type = self.directory / f"database-{day}", "application/gzip"
             files = scanners.grype(directory, condatools.installed("grype"), built, advisories)

@@ -18,19 +18,19 @@ TRIVY, GRYPE = "trivy", "grype"
 DAY = 86_400
 # The report of an image without a base layer, such as the worker's test image.
 CLEAN = "clean"
-# Prints the report in the file that is named after the image's base layer. Other files cause faults.
+# Prints the report in the file that is named after the base layer of an image or an SBOM. Other files cause faults.
 PROGRAM = f"""#!/bin/sh
-sbom='{{"metadata":{{"component":{{"bom-ref":"image"}}}}}}'
+layer=$(grep -rahos 'base layer [0-9]' ./image | head -n 1)
+sbom='{{"metadata":{{"component":{{"bom-ref":"image"}}}},"components":[{{"name":"'$layer'"}}]}}'
 case $1 in
 --version) exit ;;
 version | db) exec cat "$DATABASE/status" ;;
 convert) exec echo "$sbom" ;;
 oci-dir:*) echo "$sbom" >sbom.json ;;
 esac
-for name in broken $(ls image/blobs/sha256); do
+for name in broken $(ls image/blobs/sha256 2>/dev/null); do
     [ ! -e "$DATABASE/$name" ] || {{ cat "$DATABASE/$name" >&2; exit 1; }}
 done
-layer=$(grep -ah '^base layer' image/blobs/*/*)
 # The worker's test image is not held. The limit ends a scan whose worker was killed.
 for _ in $(seq 1200); do
     [ -n "$layer" ] && [ -e "$DATABASE/held" ] || break
@@ -50,6 +50,10 @@ def advisory(layer: bytes) -> str:
 
 def package(layer: bytes) -> str:
     return f"libsoak{BASE_LAYERS.index(layer)}-common"
+
+
+def source(layer: bytes) -> str:
+    return f"source{BASE_LAYERS.index(layer)}"
 
 
 def is_fixable(layer: bytes) -> bool:
@@ -73,7 +77,8 @@ def trivy_report(layers: list[bytes], is_unsupported: bool) -> dict[str, object]
         for it in layers
     ]
     metadata = {"OS": {"Family": "debian", "Name": "9", "EOSL": is_unsupported}}
-    return {"SchemaVersion": 2, "ArtifactName": "image", "Metadata": metadata, "Results": [{"Vulnerabilities": findings}]}
+    result = {"Packages": [{"Name": package(it), "SrcName": source(it)} for it in layers], "Vulnerabilities": findings}
+    return {"SchemaVersion": 2, "ArtifactName": "image", "Metadata": metadata, "Results": [result]}
 
 
 def grype_report(layers: list[bytes], is_unsupported: bool) -> dict[str, object]:
@@ -81,7 +86,7 @@ def grype_report(layers: list[bytes], is_unsupported: bool) -> dict[str, object]
         {
             "vulnerability": {"id": advisory(it), "severity": "High", "fix": {"versions": ["2"] * is_fixable(it)}},
             "relatedVulnerabilities": [{"id": vulnerability(it), "severity": "High"}],
-            "artifact": {"name": package(it), "version": "1"},
+            "artifact": {"name": package(it), "version": "1", "upstreams": [{"name": source(it)}]},
         }
         for it in layers
     ]
@@ -137,7 +142,7 @@ class Database:
         return self._file("broken", message)
 
     def failing(self, image: Image, message: str) -> contextlib.AbstractContextManager[None]:
-        """Within the block, the scans of one image fail."""
+        """Within the block, the scans that read the layers of one image fail."""
         return self._file(sha256(image.blobs[-1]).partition(":")[2], message)
 
 

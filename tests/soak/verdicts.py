@@ -13,6 +13,9 @@ from world import World
 
 # The feature level from which a verdict belongs to a digest and a scanner, and has aliases and packages.
 SHARED_LEVEL = 4
+# The level from which each scanner rescans from its own SBOM, and a verdict has source packages.
+INVENTORY_LEVEL = 5
+SBOM = "application/vnd.cyclonedx+json"
 PAGE_MAX = 500
 
 
@@ -31,6 +34,11 @@ def read(site: Site, path: str, **query: object) -> dict[str, Any]:
     return json.loads(response.body)
 
 
+def counted(answer: dict[str, int]) -> dict[str, int]:
+    """Returns the part of a coverage that every release has."""
+    return {name: answer[name] for name in coverage(0)}
+
+
 def overview(site: Site, **query: object) -> dict[str, Any]:
     return read(site, "vulnerabilities/overview", **query)
 
@@ -46,7 +54,7 @@ def coverage(images: int, unscanned: int = 0, outdated: int = 0, unsupported: in
 def expect_coverage(site: Site, repository: str, expected: dict[str, int]) -> None:
     answers = overview(site, repository=repository), search(site, vulnerability(BASE_LAYERS[0]), repository=repository)
     for answer in answers:
-        require(answer["coverage"] == expected, f"{site.name} {repository} must cover {expected}: {answer}")
+        require(counted(answer["coverage"]) == expected, f"{site.name} {repository} must cover {expected}: {answer}")
 
 
 def scan_of(site: Site, repository: str, image: Image) -> dict[str, Any]:
@@ -117,7 +125,9 @@ def check_image(site: Site, repository: str, image: Image, listed: set[bytes]) -
     require(scan["status"] == "scanned" and not scan.get("is_outdated"), f"{name} has no current verdict: {scan}")
     require(scan["counts"]["high"] == (base(image) in listed), f"{name} has a wrong verdict: {scan}")
     files = own_referrers(site, repository, image.digest)
-    require(len(files) == len({it["artifactType"] for it in files}), f"{name} keeps earlier reports: {files}")
+    types = [it["artifactType"] for it in files]
+    # Each of the two scanners can have an SBOM.
+    require(all(types.count(it) <= 1 + (it == SBOM) for it in types), f"{name} keeps earlier reports: {files}")
     for file in files:
         site.client.pull(repository, file["digest"], set())
 
@@ -147,11 +157,13 @@ def check_answers(world: World, site: Site, repository: str, workers: tuple[Work
             found = {it["digest"] for it in answer["images"]["items"]}
             require(found == (affected[layer] if is_known else set()), f"{name}: wrong search for {text}: {answer}")
             expected = covered if is_known else {**covered, "outdated": len(images)}
-            require(not summary or answer["coverage"] == expected, f"{name}: {text} must cover {expected}: {answer}")
+            is_covered = not summary or counted(answer["coverage"]) == expected
+            require(is_covered, f"{name}: {text} must cover {expected}: {answer}")
     if summary:
         counts = {vulnerability(it): (len(found), len(found) * is_fixable(it)) for it, found in affected.items() if found}
         shown = {it["id"]: (it["images"], it["images_fixable"]) for it in summary["findings"]}
-        require(shown == counts and summary["coverage"] == covered, f"{name} must show {counts}, {covered}: {summary}")
+        is_right = shown == counts and counted(summary["coverage"]) == covered
+        require(is_right, f"{name} must show {counts}, {covered}: {summary}")
         oldest = min(it.built_unix_ms for it in databases)
         require(summary["database_unix_ms"] == oldest, f"{name} must show the database of {oldest}: {summary}")
     return True

@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
+use std::time::Instant;
 
 use serde_json::Value;
 
@@ -23,6 +24,8 @@ pub struct Delivery {
     pub event: Value,
     /// The status that the receiver returned.
     pub status: u16,
+    /// When the request arrived.
+    pub at: Instant,
 }
 
 impl Delivery {
@@ -40,6 +43,7 @@ struct State {
     status: u16,
     check: Check,
     location: String,
+    retry_after: String,
     deliveries: Vec<Delivery>,
     is_stopped: bool,
 }
@@ -80,6 +84,7 @@ impl Receiver {
             check: |_| Ok(()),
             location: "/".to_owned(),
             deliveries: Vec::new(),
+            retry_after: String::new(),
             is_stopped: false,
         }));
         let shared = Arc::clone(&state);
@@ -106,6 +111,11 @@ impl Receiver {
     /// Changes the `Location` header of later responses.
     pub fn redirect_to(&self, url: String) {
         lock(&self.state).location = url;
+    }
+
+    /// Changes the `Retry-After` header of later responses.
+    pub fn ask_to_wait(&self, seconds: u64) {
+        lock(&self.state).retry_after = seconds.to_string();
     }
 
     /// Returns all requests received so far.
@@ -165,12 +175,15 @@ fn serve(stream: impl Read + Write, state: &Mutex<State>) -> io::Result<()> {
             body,
             event,
             status: state.status,
+            at: Instant::now(),
         };
         let answer = (state.check)(&delivery).inspect_err(|_| delivery.status = 400);
         let answer = answer.err().unwrap_or_default();
         let (status, location, length) = (delivery.status, &state.location, answer.len());
         let response = format!(
-            "HTTP/1.1 {status} \r\nlocation: {location}\r\ncontent-length: {length}\r\n\r\n{answer}"
+            "HTTP/1.1 {status} \r\nlocation: {location}\r\nretry-after: {}\r\n\
+             content-length: {length}\r\n\r\n{answer}",
+            state.retry_after
         );
         state.deliveries.push(delivery);
         stream.get_mut().write_all(response.as_bytes())?;

@@ -8,6 +8,9 @@ use super::level;
 pub(crate) fn required_by(action: &Action) -> u64 {
     match action {
         Action::ChangeResources(command) if super::resources::needs_level_5(command) => 5,
+        Action::FinishScan(finish) if super::scans::commands::has_coverage(finish) => {
+            level::INVENTORIES
+        }
 
         Action::RenewTrash(_) | Action::AcceptRestore(_) => 4,
         Action::RecordPulls(pulls) if !pulls.blobs.is_empty() => level::BLOB_PULLS,

@@ -86,5 +86,7 @@ pub const WEBHOOK_FORMATS: u64 = 4;
 
 /// A user remembers the passwords that administrators have replaced.
 pub const FORMER_PASSWORDS: u64 = 5;
+/// Each scanner keeps its own SBOM to rescan from, and a verdict says which packages it covers.
+pub const INVENTORIES: u64 = 5;
 /// A robot or webhook can belong to the platform's part of a delegated project.
 pub const PLATFORM_PARTS: u64 = 5;

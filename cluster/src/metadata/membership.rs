@@ -261,7 +261,8 @@ pub(super) fn raise_feature_level<V: View + ?Sized>(
     }
     let former = std::mem::replace(&mut settings.feature_level, raise.level);
     transaction.put(&keys::settings(), &settings);
-    if former < level::SHARED_SCANS && raise.level >= level::SHARED_SCANS {
+    let is_reached = |level| former < level && raise.level >= level;
+    if is_reached(level::SHARED_SCANS) || is_reached(level::INVENTORIES) {
         super::scans::queue::raised(transaction, moment)?;
     }
     Ok(done())

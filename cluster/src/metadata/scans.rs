@@ -26,11 +26,12 @@ use roadstead_proto::rpc::state::InUseImage;
 pub use self::attachments::{ANNOTATION, is_own};
 pub use self::commands::{Offer, offer};
 pub use self::findings::{
-    Details, Finding, Id, Match, Query, aliases, encode, findings, for_each_finding,
+    Details, Finding, Id, Match, Query, aliases, count_once, encode, findings, for_each_finding,
 };
 pub use self::queue::{running, waiting};
 use self::scannable::is_index;
 pub use self::scannable::{Class, classify, is_layer_type};
+pub use self::sharing::inventory;
 pub use self::verdicts::{SCANNERS, is_outdated, job_scanner, newest_unix_ms, union, verdicts};
 use super::keys::{self as all, scans as keys};
 pub use super::level::{SCANS as LEVEL, SHARED_SCANS as SHARED_LEVEL};

@@ -19,6 +19,17 @@ pub fn recorded<V: View + ?Sized>(view: &V, digest: &str) -> Result<Option<Sight
     view.row(&keys::sighting(digest))
 }
 
+/// Returns whether a cached tag serves the manifest in place of one that the pull gate refuses.
+pub fn is_kept<V: View + ?Sized>(
+    view: &V,
+    repository: &str,
+    digest: &str,
+    now_unix_ms: u64,
+) -> Result<bool, Fault> {
+    let is_held = recorded(view, digest)?.is_some_and(|it| now_unix_ms < it.kept_until_unix_ms);
+    Ok(is_held && view.any(&all::tags_of(repository, digest))?)
+}
+
 /// Returns the wall-clock time at which any repository first received a manifest, or `None` if
 /// `repository` does not contain it.
 pub fn first_seen<V: View + ?Sized>(

@@ -62,6 +62,10 @@ impl Vulnerabilities for Service {
             searched: Some(found.coverage.images),
             outdated: found.coverage.outdated,
             unsupported: found.coverage.unsupported,
+            without_packages: found.coverage.without_packages,
+            not_stored: found.coverage.not_stored,
+            old_database: found.coverage.old_database,
+            unsearchable: found.coverage.unsearchable,
             database_unix_ms: found.database_unix_ms,
         }))
     }

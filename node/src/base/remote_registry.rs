@@ -31,6 +31,7 @@ use self::auth::Authorizer;
 pub(crate) use self::diagnosis::Subject;
 use self::limits::{INTERRUPTED_UPLOADS_MAX, RESOLVED_TAGS_MAX};
 pub(crate) use self::manifests::{Blob, Document, Head, declared_sizes};
+pub(crate) use self::response::retry_after;
 use crate::base::conditions::Dependency;
 use crate::base::error::with_causes;
 use crate::base::net::outbound;

@@ -41,7 +41,8 @@ enum Command {
     Overview(overview::Arguments),
     /// List the scanned images that have a vulnerability, and where they run.
     Search {
-        /// ID of a vulnerability or an advisory, such as CVE-2021-44228, or part of a package name.
+        /// ID of a vulnerability or an advisory, such as CVE-2021-44228, or part of the name of a
+        /// package or its source package.
         id: String,
         /// Search only the repositories that match this pattern.
         #[arg(long, value_name = "PATTERN")]
@@ -58,12 +59,12 @@ enum Command {
         /// REPOSITORY:TAG or REPOSITORY@DIGEST.
         image: Option<String>,
     },
-    /// Scan an image ahead of all routine scans, or queue every image.
+    /// Scan the layers of an image ahead of all routine scans, or queue every image.
     Scan {
         /// REPOSITORY:TAG or REPOSITORY@DIGEST.
         #[arg(required_unless_present = "all")]
         image: Option<String>,
-        /// Queue every image, as a new vulnerability database does.
+        /// Queue every image. Unlike a new vulnerability database, this downloads all layers again.
         #[arg(long, conflicts_with_all = ["image", "wait"])]
         all: bool,
         /// Wait for the result. Exits with status 1 if the scan fails.
@@ -160,7 +161,16 @@ async fn search(
 async fn scan(client: &mut Client, image: String, wait: bool) -> Result<Vec<ImageScan>, Status> {
     let ImageScans { digest, mut scans } =
         client.scan_image(ImageName { image }).await?.into_inner();
+    let mut announced = None;
     while wait && let Some(pending) = scans.iter().find(|it| it.is_pending) {
+        let awaited = pending.awaited_scanners.join(" or ");
+        if announced.as_ref() != Some(&awaited) {
+            super::print_note(&match awaited.as_str() {
+                "" => "waiting for a scanner to connect; start `roadstead scanner`".to_owned(),
+                names => format!("waiting for {names}"),
+            });
+            announced = Some(awaited);
+        }
         // The tag may move meanwhile.
         let image = format!("{}@{digest}", pending.repository);
         tokio::time::sleep(SCAN_POLL_INTERVAL).await;
@@ -215,10 +225,14 @@ fn show_affected(page: &AffectedPage) -> (Value, String) {
         unscanned: page.unscanned,
         outdated: page.outdated,
         unsupported: page.unsupported,
-        ..Coverage::default()
+        without_packages: page.without_packages,
+        not_stored: page.not_stored,
+        old_database: page.old_database,
+        unsearchable: page.unsearchable,
+        images: page.searched.unwrap_or_default(),
     };
     let mut text = match page.total {
-        0 if page.searched == Some(0) => NO_IMAGES.to_owned(),
+        0 if page.searched.is_some() && coverage.is_empty() => NO_IMAGES.to_owned(),
         0 if coverage.doubts().is_empty() => "no scanned image is affected".to_owned(),
         0 => "none found so far".to_owned(),
         _ => table.to_string().trim_end().to_owned(),
@@ -235,6 +249,10 @@ fn show_affected(page: &AffectedPage) -> (Value, String) {
         "unscanned": page.unscanned,
         "outdated": page.outdated,
         "unsupported": page.unsupported,
+        "without_packages": page.without_packages,
+        "not_stored": page.not_stored,
+        "old_database": page.old_database,
+        "unsearchable": page.unsearchable,
         "database_unix_ms": page.database_unix_ms,
     });
     (document, text)
@@ -254,7 +272,10 @@ fn scan_json(scan: &ImageScan) -> Value {
         "digest": scan.digest,
         "status": scan.status,
         "is_pending": scan.is_pending,
+        "awaited_scanners": scan.awaited_scanners,
         "is_outdated": scan.is_outdated,
+        "has_old_database": scan.has_old_database,
+        "lacks_packages": summary.map(|it| it.lacks_packages),
         "unsupported_os": summary.and_then(|it| present(it.unsupported_os.as_str())),
         "error": present(scan.error.as_str()),
         "counts": summary.map(Counts::from),
@@ -278,6 +299,7 @@ fn show_scans(scans: &[ImageScan]) -> (Value, String) {
             let counts = counts.map(|(severity, count)| format!("{count} {}", severity.as_str()));
             let system = present(summary.unsupported_os.as_str());
             let counts = counts.chain(system.map(|it| format!("unsupported system ({it})")));
+            let counts = counts.chain(summary.lacks_packages.then(|| "no package database".into()));
             present(Vec::from_iter(counts).join(", ")).unwrap_or_else(|| "none".to_owned())
         });
         let is_queued = scan.is_pending && scan.status != "waiting";
@@ -285,6 +307,11 @@ fn show_scans(scans: &[ImageScan]) -> (Value, String) {
             format!("{}@{}", scan.repository, short_digest(&scan.digest)),
             scan.status.replace('_', " ")
                 + if scan.is_outdated { ", outdated" } else { "" }
+                + if scan.has_old_database {
+                    ", old database"
+                } else {
+                    ""
+                }
                 + if is_queued { ", queued" } else { "" },
             or_dash(&findings.unwrap_or_default()),
             time(summary.map_or(0, |it| it.scanned_unix_ms)),

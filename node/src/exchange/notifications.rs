@@ -14,6 +14,7 @@ mod envelope;
 mod formats;
 mod limits;
 pub(crate) mod metrics;
+mod pace;
 
 use std::sync::Arc;
 

@@ -12,6 +12,7 @@ mod manifests;
 pub(crate) mod metrics;
 mod quota;
 mod referrers;
+mod running;
 mod spool;
 mod tags;
 mod unreferenced;
@@ -37,6 +38,7 @@ use self::limits::{
 pub(crate) use self::manifests::{Lookup, Resolution};
 use self::metrics::Counters;
 use self::referrers::EmptyLists;
+pub(crate) use self::running::{TagRules, Upgrade};
 use self::spool::Spools;
 use self::tags::{PendingTags, TagList};
 use crate::base::agent::CACHE_AGENT;
@@ -175,6 +177,7 @@ struct State {
     counters: Counters,
     spools: Spools,
     empty_lists: EmptyLists,
+    tag_rules: TagRules,
 }
 
 impl State {
@@ -204,6 +207,7 @@ impl Cache {
         (clients, source): (&[Arc<Client>], Option<Source>),
         mut transfers: Transfers,
         directory: PathBuf,
+        tag_rules: TagRules,
         runtime: &Handle,
     ) -> Self {
         let context = transfers.context(CACHE_AGENT);
@@ -241,6 +245,7 @@ impl Cache {
             empty_lists: EmptyLists::new(&directory),
             spools: Spools::new(directory, config.spool_bytes),
             counters: Counters::default(),
+            tag_rules,
             config,
             transfers,
         });

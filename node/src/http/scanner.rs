@@ -1,7 +1,7 @@
 //! `/api/v1/scanner/`: the requests of [scanners](crate::supply_chain::scan_queue::protocol).
 //!
-//! A scanner's secret gives no access to the registry API. Here it reads only the blobs of a job
-//! that it has leased and of the mirrored databases. These reads are not pulls.
+//! A scanner's secret gives no access to the registry API. Here it reads only the blobs and the
+//! inventory of a job that it has leased, and the mirrored databases. These reads are not pulls.
 
 use std::time::Duration;
 
@@ -107,11 +107,9 @@ impl Call<'_> {
             }
             ("GET", "blob") => {
                 let (lease, blob) = (self.lease()?, self.parsed("blob")?);
-                jobs.check_blob(&lease, &blob).await?;
+                let holder = jobs.check_blob(&lease, &blob).await?;
                 self.request.extensions_mut().insert(blobs::Leased);
-                return Ok(
-                    self::blob(shared, self.request, lease.repository.parse()?, blob).await?,
-                );
+                return Ok(self::blob(shared, self.request, holder.parse()?, blob).await?);
             }
             ("PUT", "lease") => {
                 let renew = RenewScan {
@@ -169,7 +167,8 @@ impl Call<'_> {
             return Err(invalid("report_bytes"));
         }
         let report = sbom.split_to(length);
-        Ok(Box::pin(self.jobs.submit(lease, report, sbom)).await?)
+        let lacks_packages = self.query.text("lacks_packages") == "true";
+        Ok(Box::pin(self.jobs.submit(lease, report, sbom, lacks_packages)).await?)
     }
 }
 

@@ -131,9 +131,15 @@ async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
         ("", "") => lists::repositories(visit).await,
         ("search", "") => lists::search(visit).await,
         ("vulnerabilities", "") => vulnerabilities::search(visit).await,
-        ("sbom", target) => match parse_target(target)? {
-            (name, Some(sbom)) => {
-                Box::pin(vulnerabilities::download_sbom(visit, name, &sbom)).await
+        (kind @ ("sbom" | "report"), target) => match parse_target(target)? {
+            (name, Some(file)) => {
+                Box::pin(vulnerabilities::download(
+                    visit,
+                    kind == "sbom",
+                    name,
+                    &file,
+                ))
+                .await
             }
             (_, None) => Err(WebError::NotFound),
         },

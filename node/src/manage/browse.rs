@@ -8,6 +8,7 @@
 //! replicated one would cost every push a write and need a backfill, and one in memory would grow
 //! with the registry.
 
+mod affected;
 mod artifact;
 mod attachments;
 mod chart;
@@ -21,6 +22,7 @@ mod overview;
 mod paging;
 mod queries;
 mod repositories;
+mod running;
 mod sboms;
 mod scans;
 mod scope;
@@ -38,6 +40,7 @@ use roadstead_cluster::metadata::{Fault, Reach, Table, View, keys};
 use roadstead_proto::RepositoryName;
 use tokio::sync::{Mutex, Semaphore};
 
+pub(crate) use self::affected::{Affected, AffectedImage};
 pub(crate) use self::artifact::{Artifact, Child, Layer};
 pub(crate) use self::chart::{ChartFile, ChartText};
 pub(crate) use self::history::TagChange;
@@ -54,7 +57,7 @@ pub(crate) use self::scope::Coverage;
 pub(crate) use self::search::Hit;
 pub(crate) use self::summary::Summary;
 pub(crate) use self::text::{Pair, present, short_digest};
-pub(crate) use self::verdicts::{Affected, AffectedImage, Verdict};
+pub(crate) use self::verdicts::Verdict;
 use crate::auth::Principal;
 use crate::base::error::RegistryError;
 use crate::config::Action;

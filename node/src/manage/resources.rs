@@ -11,6 +11,7 @@ mod disabled;
 mod error;
 pub(crate) mod expiry;
 mod explain;
+mod idle_rules;
 mod imported;
 pub(crate) mod limits;
 mod operation;

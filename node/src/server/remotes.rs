@@ -74,6 +74,7 @@ pub(super) fn start(
         (&remotes.upstreams, source.clone()),
         transfers.clone(),
         directories.metadata.clone(),
+        crate::supply_chain::gate::judge_upgrade,
         runtime.handle(),
     );
     cache.export_metrics(metrics);

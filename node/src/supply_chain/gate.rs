@@ -10,6 +10,7 @@ mod image;
 mod limits;
 mod preview;
 mod results;
+mod upgrade;
 mod vulnerabilities;
 
 use std::sync::Arc;
@@ -23,6 +24,7 @@ pub(crate) use self::exemptions::Pull;
 use self::limits::SIGHTINGS_IN_FLIGHT_MAX;
 pub(crate) use self::preview::Preview;
 use self::results::{Proof, Results, Subject};
+pub(crate) use self::upgrade::judge_upgrade;
 use crate::base::error::{RegistryError, with_causes};
 use crate::base::telemetry::Metrics;
 use crate::content::gate_rules::metrics::{Counters, Outcome};

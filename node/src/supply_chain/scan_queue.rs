@@ -3,6 +3,7 @@
 //! `roadstead_cluster::scans` keeps the queue and the verdicts. [`crate::supply_chain::scan_worker`] is the worker.
 
 pub(crate) mod health;
+mod inventory;
 mod jobs;
 pub(crate) mod limits;
 pub(crate) mod metrics;
@@ -156,19 +157,31 @@ fn describe_one(view: &dyn View, repository: &str, digest: &str) -> Result<Image
         let scanner = scans::job_scanner(&job).and_then(|it| queue.databases.get(it));
         job.priority() != Priority::Retry && scanner.is_none_or(health::is_active)
     });
+    let assignee = row.job.as_ref().and_then(scans::job_scanner);
+    let is_pending = is_queued || status == Stage::Waiting && row.error.is_empty();
+    let active = queue.databases.iter().filter(|it| health::is_active(it.1));
+    let awaited = active.map(|(name, _)| name);
+    let awaited = awaited.filter(|it| is_pending && assignee.is_none_or(|name| name == *it));
     Ok(ImageScan {
         repository: repository.to_owned(),
         digest: digest.to_owned(),
         status: word(status),
-        is_pending: is_queued || status == Stage::Waiting && row.error.is_empty(),
+        is_pending,
+        awaited_scanners: awaited.cloned().collect(),
+        has_old_database: summary
+            .as_ref()
+            .is_some_and(|it| it.database_unix_ms < health::oldest_trusted_unix_ms()),
         is_outdated: scans::is_outdated(&queue, &row),
         error,
-        summary: summary.map(|summary| Summary {
-            cves: Default::default(),
-            others: Default::default(),
-            aliases: Default::default(),
-            packages: Default::default(),
-            ..summary
+        summary: summary.map(|mut summary| {
+            scans::count_once(&mut summary);
+            Summary {
+                cves: Default::default(),
+                others: Default::default(),
+                aliases: Default::default(),
+                packages: Default::default(),
+                ..summary
+            }
         }),
     })
 }

@@ -6,10 +6,12 @@
 mod client;
 mod database;
 mod image;
+mod inventory;
 pub(crate) mod limits;
 mod process;
 mod program;
 mod reduce;
+mod scan;
 mod workspace;
 
 use std::cell::{Cell, RefCell};
@@ -19,7 +21,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use roadstead_storage::Backoff;
 use tokio::sync::{Mutex, Notify, watch};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
@@ -133,7 +135,7 @@ impl Worker {
         let written = image::write_test_image(&directory.path().join(image::NAME)).await;
         written.map_err(workspace::failed)?;
         let limit = SELF_TEST_TIMEOUT.min(self.settings.timeout);
-        let scanned = timeout(limit, self.program.scan(directory.path(), None)).await;
+        let scanned = timeout(limit, self.program.scan(directory.path(), false)).await;
         scanned
             .map_err(|_| "the scanner does not respond")?
             .map(drop)
@@ -251,30 +253,15 @@ impl Worker {
                 tracing::warn!(repository, digest, reason, "scan postponed");
             }
             (Ok(()), Outcome::NotImage) => tracing::info!(repository, digest, "not an image"),
-            (Ok(()), Outcome::Report { .. }) => tracing::info!(repository, digest, "image scanned"),
-        }
-    }
-
-    /// Returns the report, or the outcome of a job that has none.
-    async fn scan(&self, job: &Job) -> Result<Outcome, Outcome> {
-        let deadline = Instant::now() + self.settings.timeout;
-        let limit = humantime::format_duration(self.settings.timeout);
-        let late = |step: &str| format!("the {step} did not finish within {limit}");
-        let directory = self.workspace.directory().map_err(Outcome::Postponed)?;
-        let layout = directory.path().join(image::NAME);
-        let downloaded = timeout_at(deadline, image::download(&self.client, job, &layout)).await;
-        downloaded.map_err(|_| Outcome::Postponed(late("download")))??;
-        let sbom_of = job
-            .needs_sbom
-            .then(|| format!("{}@{}", job.repository, job.digest));
-        let scanned = timeout_at(deadline, self.program.scan(directory.path(), sbom_of)).await;
-        match scanned.unwrap_or_else(|_| Err(late("scan"))) {
-            Ok((report, sbom)) => Ok(Outcome::Report {
-                report_bytes: report.len(),
-                body: [report, sbom].concat().into(),
-            }),
-            Err(reason) if program::lacks_database(&reason) => Err(Outcome::Postponed(reason)),
-            Err(reason) => Err(Outcome::Failed(reason)),
+            (
+                Ok(()),
+                Outcome::Report {
+                    has_read_layers, ..
+                },
+            ) => {
+                let from = if has_read_layers { "layers" } else { "sbom" };
+                tracing::info!(repository, digest, from, "image scanned");
+            }
         }
     }
 }

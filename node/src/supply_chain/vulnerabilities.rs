@@ -2,6 +2,7 @@
 //!
 //! Anyone who can push can attach a report, so its size and every field are untrusted.
 
+mod folding;
 mod formats;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
@@ -16,12 +17,13 @@ use bytes::Bytes;
 use roadstead_proto::{Digest, Manifest, Reference, RepositoryName};
 use tokio::sync::Semaphore;
 
+pub(crate) use self::formats::SUSE_ADVISORY;
 use self::formats::parse;
 pub(crate) use self::limits::REPORT_BYTES_MAX;
 use self::limits::{CONCURRENT_REPORTS_MAX, MANIFEST_BYTES_MAX};
 pub(crate) use self::report::*;
 pub(crate) use self::sbom::Packages;
-pub(crate) use self::summary::summarize;
+pub(crate) use self::summary::{Recording, summarize};
 use crate::base::error::{RegistryError, with_causes};
 use crate::content::registry::Registry;
 
@@ -62,7 +64,8 @@ pub(crate) async fn load(
     referrer: &Digest,
 ) -> Result<Report, Notice> {
     let mut report = load_with(registry, repository, referrer, parse).await?;
-    (report.distinct, report.details) = Default::default();
+    report.count_once();
+    (report.distinct, report.details, report.sources) = Default::default();
     Ok(report)
 }
 

@@ -395,7 +395,8 @@ def exempt_started_image(world: World, rng: random.Random) -> str | None:
         expect(world, site, old="allowed", new="refused")
         shown = verdicts.overview(site, repository=REPOSITORY)
         counts = [(it["id"], it["images"], it["images_in_use"]) for it in shown["findings"]]
-        require(counts == [(vulnerability(layer), 2, 1)] and shown["in_use"] == coverage(1), f"{site.name} shows {shown}")
+        in_use = verdicts.counted(shown["in_use"])
+        require(counts == [(vulnerability(layer), 2, 1)] and in_use == coverage(1), f"{site.name} shows {shown}")
         # The pod has moved to a node that must pull the image again.
         report_pod(world, site, LIVE, old, has_started=False)
         maybe_kill(world, rng, site)

@@ -20,12 +20,22 @@ PATH_SECRET = "soak-secret-in-the-path"
 
 @contextlib.contextmanager
 def receiver(world: World, rejected: str) -> Iterator[tuple[str, list[str]]]:
-    """Yields a URL, and the bodies that it has accepted. A rejection repeats the path of the URL."""
+    """Yields a URL, and the bodies that it has accepted. A rejection repeats the path of the URL.
+
+    The first request is asked to wait.
+    """
     accepted: list[str] = []
+    has_asked = threading.Event()
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers["Content-Length"])).decode()
+            if not has_asked.is_set():
+                has_asked.set()
+                self.send_response(429)
+                self.send_header("Retry-After", "1")
+                self.end_headers()
+                return
             if rejected not in body:
                 accepted.append(body)
             self.send_response(400 if rejected in body else 200)

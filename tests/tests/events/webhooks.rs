@@ -1,10 +1,12 @@
 //! Delivery from a single node.
 
 use std::net::TcpListener;
+use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::receiver::Receiver;
+use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, fixture};
 use serde_json::json;
 
@@ -238,4 +240,39 @@ fn an_empty_secret_does_not_turn_signing_off() {
         let ended = registry.run_until_exit();
         ended.expect_failure(&["[0].secret is empty"]);
     }
+}
+
+/// Waits for `count` requests, and returns the times between them.
+fn gaps(receiver: &Receiver, count: usize) -> Vec<Duration> {
+    let deliveries = until("the requests arrive", LONG, || {
+        Some(receiver.deliveries()).filter(|it| it.len() >= count)
+    });
+    Vec::from_iter(deliveries.windows(2).map(|pair| pair[1].at - pair[0].at))
+}
+
+#[test]
+fn a_receiver_gets_the_pause_that_it_asks_for_and_loses_no_event() {
+    let [busy, gone, chat] = [429, 410, 200].map(Receiver::start);
+    busy.ask_to_wait(2);
+    let registry = Registry::start(setup(json!([
+        { "name": "busy", "url": busy.url(), "format": "harbor", "backoff": "10ms" },
+        { "name": "gone", "url": gone.url(), "format": "harbor", "backoff": "10ms" },
+        { "name": "chat", "url": chat.url(), "format": "slack" },
+    ])));
+    push(&registry, "app", &["a", "b", "c"]);
+    for (receiver, least) in [(&busy, [2, 2]), (&gone, [1, 2]), (&chat, [1, 1])] {
+        let gaps = gaps(receiver, 3);
+        let mut pairs = gaps.iter().zip(least);
+        assert!(pairs.all(|(gap, least)| gap.as_secs() >= least), "{gaps:?}");
+    }
+    status(&registry, "busy", |it| {
+        it["backlog"] == 3
+            && it["last_error"]
+                .as_str()
+                .is_some_and(|it| it.contains("429"))
+    });
+    busy.respond_with(200);
+    status(&registry, "busy", |it| it["backlog"] == 0);
+    let accepted = busy.deliveries().into_iter().filter(|it| it.status == 200);
+    assert_eq!(accepted.count(), 3);
 }

@@ -1,6 +1,7 @@
 //! Vulnerability rules, with a worker that runs a stand-in for Trivy.
 
 use roadstead_tests::fixture::{self, CONFIG};
+use roadstead_tests::visitor::text;
 use roadstead_tests::{Registry, Repository};
 use serde_json::{Value, json};
 
@@ -264,4 +265,48 @@ fn a_waiting_image_delays_no_other_at_a_replica_or_a_cache() {
     assert!(!is_copied("a"));
     apply(&source, &json!({}));
     eventually("the image is copied", || is_copied("a"));
+}
+
+#[test]
+fn a_cached_tag_stays_on_the_image_that_runs_until_a_newer_one_passes() {
+    for unscanned in ["deny", "allow"] {
+        let (lab, upstream) = (Lab::new(), site());
+        let publish = |package: &str| {
+            let origin = upstream.repository("app");
+            let platform = push(&origin, package);
+            let index = put(&origin, "stable", fixture::index(&[platform.descriptor()]));
+            (index, platform)
+        };
+        lab.publish(1, "rebuilt");
+        let proxy = format!("remoteurl: {}\nttl: 0", url(&upstream));
+        let cache = Registry::start(lab.setup().with("proxy", &proxy));
+        let (app, _worker) = (cache.repository("app"), lab.worker(&cache, &[]));
+        let is_explained = |image: &str| {
+            let page = cache.client().get(&format!("/ui/r/app:{image}"));
+            text(&page).contains("The upstream has moved a tag")
+        };
+        let (running, platform) = publish("vulnerable");
+        has(&app, "stable", &running);
+        has(&app, platform.digest(), &platform);
+        settled(&cache, "app:stable");
+        report_in_use(&cache, &running);
+        let rule = json!({"inuse": "allow", "unscanned": unscanned});
+        apply(&cache, &denying(rule));
+
+        let (_, rebuilt) = publish("rebuilt");
+        has(&app, "stable", &running);
+        settled(&cache, &format!("app@{}", rebuilt.digest()));
+        has(&app, "stable", &running);
+        has(&app, platform.digest(), &platform);
+        denied(&app, rebuilt.digest(), CVE);
+        assert!(is_explained("stable"));
+
+        let (fixed, platform) = publish("fixed");
+        eventually("the tag moves", || {
+            let served = app.get_manifest("stable").expect(200);
+            fixture::digest(&served.body) == fixed.digest()
+        });
+        has(&app, platform.digest(), &platform);
+        assert!(!is_explained("stable"));
+    }
 }

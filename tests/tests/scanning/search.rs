@@ -113,7 +113,6 @@ fn pages_show_the_verdict_and_the_sbom_and_mark_attached_reports() {
             "artifactType",
             json!("application/vnd.aquasec.trivy.report+json"),
         )
-        .with("annotations", json!({ "io.roadstead.scan": "true" }))
         .with("subject", image.descriptor());
     app.put_manifest(forged.digest(), &forged).expect(201);
 
@@ -135,6 +134,9 @@ fn pages_show_the_verdict_and_the_sbom_and_mark_attached_reports() {
     shows("app", "1 critical");
     shows("app:vulnerable?tab=vulnerabilities", "Unverified");
     shows("app:vulnerable?tab=vulnerabilities", CVE);
+
+    let report = format!("/ui/report/app@{}", scan["report"].as_str().unwrap());
+    assert_eq!(client.get(&report).expect(200).json()["SchemaVersion"], 2);
 
     let sbom = scan["sbom"].as_str().unwrap();
     assert_eq!(

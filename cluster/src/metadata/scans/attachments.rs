@@ -20,15 +20,15 @@ pub fn is_own(row: &Manifest) -> bool {
 }
 
 /// Stores `new` in place of `former` and of marked referrers of the same type, such as those that
-/// were restored with the image. Returns its digest, or `None` if it is absent or was refused, for
-/// example by a quota.
+/// were restored with the image, except for those in `kept`. Returns its digest, or `None` if it is
+/// absent or was refused, for example by a quota.
 ///
 /// This is not a push: it emits no events, and the repository's push time stays the same.
 pub(super) fn replace<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
     (repository, subject): (&str, &str),
-    former: &str,
+    (former, kept): (&str, &[&str]),
     new: Option<&PutManifest>,
 ) -> Result<Option<String>, Fault> {
     let (Some(new), Some(image), Some(before)) = (
@@ -54,7 +54,9 @@ pub(super) fn replace<V: View + ?Sized>(
     let referrers = referrers.iter().map(|key| keys::last_part(key));
     for digest in referrers.chain([former.to_owned()]) {
         let is_replaced = |row: &Manifest| {
-            digest != new.digest && (digest == former || row.artifact_type == new.artifact_type)
+            digest != new.digest
+                && !kept.contains(&digest.as_str())
+                && (digest == former || row.artifact_type == new.artifact_type)
         };
         remove(transaction, moment, repository, &digest, is_replaced)?;
     }

@@ -113,13 +113,16 @@ impl<V: View + ?Sized> Change<'_, '_, V> {
         let Some(mut row) = row.filter(|it| !it.is_unscannable) else {
             return Ok(false);
         };
-        let sbom = row.summary.as_ref().map(|it| it.sbom.clone());
         for mut verdict in news {
             if is_copy {
                 // A copy names no time of the repository in which the scan ran.
                 verdict.scanned_unix_ms = self.moment.unix_ms;
             }
-            verdict.sbom = sbom.clone().unwrap_or_default();
+            let owner = match self.has_inventories() {
+                true => verdicts::of(&row, verdicts::kind(&verdict)),
+                false => row.summary.as_ref(),
+            };
+            verdict.sbom = owner.map(|it| it.sbom.clone()).unwrap_or_default();
             self.adopt(later, &mut row, verdict);
         }
         if self.is_shared() {
@@ -193,6 +196,9 @@ impl<V: View + ?Sized> Change<'_, '_, V> {
                 self.queue.databases.insert(scanner.to_owned(), database);
                 begin_generation(&mut self.queue);
             }
+        }
+        if !self.has_inventories() {
+            (verdict.has_sources, verdict.lacks_packages) = (false, false);
         }
         (verdict.generation, verdict.report) = (0, String::new());
         verdicts::set(row, verdict);

@@ -10,14 +10,14 @@ use roadstead_proto::rpc::scans::{
 };
 
 use super::queue::{Change, LEASED, begin_generation, first, lane_of};
-use super::{attachments, leased, newest_unix_ms, notice, scan, status, verdicts};
+use super::{attachments, findings, leased, newest_unix_ms, notice, scan, status, verdicts};
 use crate::metadata::limits::{
     SCAN_EXPIRIES_PER_LEASE, SCAN_LOST_LEASES_MAX, SCAN_PLATFORMS_MAX, SCAN_POSTPONED_MAX_MS,
     SCAN_RETRY_MAX_MS, SCAN_RETRY_MIN_MS, SCANNER_SEEN_MS, SCANNERS_MAX,
 };
 use crate::metadata::moment::Moment;
 use crate::metadata::refusal::{done, refuse, respond};
-use crate::metadata::{Fault, Transaction, View};
+use crate::metadata::{Fault, Transaction, View, level, read};
 
 /// What a request for a job would achieve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,10 +67,15 @@ fn lanes(request: &LeaseScan, priorities: usize) -> impl Iterator<Item = usize> 
         .flat_map(move |priority| [lane_of(0, priority), lane_of(own, priority)])
 }
 
-/// Returns whether a result has fields of [`crate::metadata::level::SHARED_SCANS`].
+/// Returns whether a result has fields of [`level::SHARED_SCANS`].
 pub(in crate::metadata) fn has_details(finish: &FinishScan) -> bool {
     finish.is_postponed
         || matches!(&finish.verdict, Some(Verdict::Summary(it)) if !it.kind.is_empty())
+}
+
+/// Returns whether a result has fields of [`level::INVENTORIES`].
+pub(in crate::metadata) fn has_coverage(finish: &FinishScan) -> bool {
+    matches!(&finish.verdict, Some(Verdict::Summary(it)) if it.has_sources || it.lacks_packages)
 }
 
 pub(in crate::metadata) fn lease<V: View + ?Sized>(
@@ -194,10 +199,11 @@ pub(in crate::metadata) fn finish<V: View + ?Sized>(
         change.save();
         return Ok(done());
     }
+    let has_inventories = read::feature_level(transaction)? >= level::INVENTORIES;
     let report = former.map(|it| it.report.clone()).unwrap_or_default();
-    let mut sboms = row.summary.iter().chain(&row.further).map(|it| &it.sbom);
-    let sbom = sboms.find(|it| !it.is_empty()).cloned().unwrap_or_default();
+    let (sbom, other_sboms) = sboms(&row, scanner.filter(|_| has_inventories));
     let mut replace = |former: &str, new| {
+        let former = (former, &other_sboms[..]);
         attachments::replace(transaction, moment, (repository, digest), former, new)
     };
     let report = match replace(&report, finish.report.as_ref())? {
@@ -214,13 +220,17 @@ pub(in crate::metadata) fn finish<V: View + ?Sized>(
         sbom: replace(&sbom, finish.sbom.as_ref())?.unwrap_or(sbom),
         ..summary.clone()
     };
-    let is_news = !is_same
+    // The fingerprint also changes with the scanner's version and its descriptions.
+    let has_same_findings =
+        is_same || has_inventories && former.is_some_and(|it| findings::are_same(it, summary));
+    let has_new_database = former.is_none_or(|it| it.database_unix_ms != job.database_unix_ms);
+    let is_news = !has_same_findings
         || is_first
         || !row.error.is_empty() && !row.is_postponed
         || job.priority() == Priority::Requested;
     let mut change = Change::create(transaction, moment)?;
     if change.is_shared() && !verdict.is_not_image {
-        if !is_same {
+        if !is_same || has_inventories && has_new_database {
             change.share(repository, digest, &verdict)?;
         }
         verdicts::set(&mut row, verdict);
@@ -234,6 +244,16 @@ pub(in crate::metadata) fn finish<V: View + ?Sized>(
     }
     change.save();
     Ok(done())
+}
+
+/// Returns the SBOM that a new one replaces, and those of the other scanners. Without `scanner`,
+/// the image has one SBOM for all of them.
+fn sboms<'a>(row: &'a Scan, scanner: Option<&str>) -> (String, Vec<&'a str>) {
+    let all = row.summary.iter().chain(&row.further);
+    let is_own = |it: &&Summary| scanner.is_none_or(|name| verdicts::kind(it) == name);
+    let (own, others): (Vec<_>, Vec<_>) = all.filter(|it| !it.sbom.is_empty()).partition(is_own);
+    let own = own.first().map(|it| it.sbom.clone()).unwrap_or_default();
+    (own, others.iter().map(|it| it.sbom.as_str()).collect())
 }
 
 pub(in crate::metadata) fn request<V: View + ?Sized>(

@@ -141,6 +141,14 @@ impl Details {
         }
     }
 
+    /// Makes the findings of a package searchable by another name, such as that of its source.
+    pub fn add_name(&mut self, package: &str, name: &str) {
+        if let Some(flags) = self.packages.get(package).copied() {
+            let known = self.packages.entry(name.to_owned()).or_default();
+            *known = merge(*known, flags);
+        }
+    }
+
     /// Adds everything in `other`.
     pub fn extend(&mut self, other: Self) {
         for (package, flags) in other.packages {
@@ -242,6 +250,30 @@ pub fn for_each_finding<'a>(summary: &'a Summary, mut visit: impl FnMut(Id<'a>, 
     step(None);
 }
 
+/// Sets the counts of a summary so that each vulnerability counts once, at its highest severity.
+pub fn count_once(summary: &mut Summary) {
+    let (mut counts, mut fixable) = (vec![0; Severity::Critical as usize + 1], 0);
+    for_each_finding(summary, |_, severity, is_fixable| {
+        counts[severity as usize] += 1;
+        fixable += u32::from(is_fixable);
+    });
+    (summary.counts, summary.fixable) = (counts, fixable);
+}
+
+/// Returns whether two verdicts differ at most in what the gate and a notice ignore.
+pub(super) fn are_same(a: &Summary, b: &Summary) -> bool {
+    (&a.cves, &a.others, &a.unsupported_os) == (&b.cves, &b.others, &b.unsupported_os)
+}
+
+/// Python's tools treat the two separators alike, and scanners report either.
+fn is_same_name(a: &[u8], b: &[u8]) -> bool {
+    let fold = |byte: &u8| match byte {
+        b'_' => b'-',
+        _ => byte.to_ascii_lowercase(),
+    };
+    a.iter().map(fold).eq(b.iter().map(fold))
+}
+
 /// What a search has found in a summary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -303,7 +335,7 @@ impl Query {
             let text = self.id.as_bytes();
             for (name, flags) in entries(&summary.packages) {
                 let mut parts = name.windows(text.len());
-                if parts.any(|it| it.eq_ignore_ascii_case(text)) {
+                if parts.any(|it| is_same_name(it, text)) {
                     packages.insert(String::from_utf8_lossy(name).into_owned());
                     found.push(flags);
                 }

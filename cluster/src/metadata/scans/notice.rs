@@ -6,7 +6,7 @@ use roadstead_proto::rpc::metadata::PutManifest;
 use roadstead_proto::rpc::scans::Scan;
 use roadstead_proto::rpc::state::Notice;
 
-use super::{platforms, scan, status, union, verdicts, with_indexes};
+use super::{count_once, platforms, scan, status, union, verdicts, with_indexes};
 use crate::metadata::level;
 use crate::metadata::limits::SCAN_NOTICE_ITEMS_MAX;
 use crate::metadata::view::ViewExt;
@@ -19,8 +19,9 @@ pub(super) fn finished<V: View + ?Sized>(
     digest: &str,
     row: &Scan,
 ) -> Result<(), Fault> {
-    let mut notice = describe(repository, digest, row);
-    if read::feature_level(transaction)? >= level::SHARED_SCANS {
+    let level = read::feature_level(transaction)?;
+    let mut notice = describe(level, repository, digest, row);
+    if level >= level::SHARED_SCANS {
         let (manifests, mut tags) = (with_indexes(transaction, repository, digest)?, Vec::new());
         for manifest in manifests.iter().take(SCAN_NOTICE_ITEMS_MAX) {
             let prefix = keys::tags_of(repository, manifest);
@@ -46,7 +47,11 @@ pub(in crate::metadata) fn pushed<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     put: &PutManifest,
 ) -> Result<(), Fault> {
-    if status(transaction)?.is_none() || read::feature_level(transaction)? < level::SHARED_SCANS {
+    if status(transaction)?.is_none() {
+        return Ok(());
+    }
+    let level = read::feature_level(transaction)?;
+    if level < level::SHARED_SCANS {
         return Ok(());
     }
     let platforms = platforms(transaction, &put.repository, &put.digest)?;
@@ -54,7 +59,7 @@ pub(in crate::metadata) fn pushed<V: View + ?Sized>(
         let row = scan(transaction, &put.repository, platform)?.unwrap_or_default();
         let has_failed = !row.error.is_empty() && !row.is_postponed;
         if has_failed || verdicts(&row).any(|it| it.generation != 0) {
-            let mut notice = describe(&put.repository, platform, &row);
+            let mut notice = describe(level, &put.repository, platform, &row);
             let index = (*platform != put.digest).then_some(put.digest.as_str());
             let tags = &put.tags[..put.tags.len().min(SCAN_NOTICE_ITEMS_MAX)];
             name(&mut notice, tags, index);
@@ -64,7 +69,7 @@ pub(in crate::metadata) fn pushed<V: View + ?Sized>(
     Ok(())
 }
 
-fn describe(repository: &str, digest: &str, row: &Scan) -> Notice {
+fn describe(level: u64, repository: &str, digest: &str, row: &Scan) -> Notice {
     let mut notice = Notice {
         action: notices::SCAN_FINISHED.to_owned(),
         repository: repository.to_owned(),
@@ -72,7 +77,10 @@ fn describe(repository: &str, digest: &str, row: &Scan) -> Notice {
         scope: repository.to_owned(),
         ..Notice::default()
     };
-    let summary = union(row).filter(|_| row.error.is_empty() || row.is_postponed);
+    let mut summary = union(row).filter(|_| row.error.is_empty() || row.is_postponed);
+    if let Some(summary) = summary.as_mut().filter(|_| level >= level::INVENTORIES) {
+        count_once(summary.to_mut());
+    }
     let texts = match &summary {
         Some(summary) => {
             let names = ["fixable", "unknown", "low", "medium", "high", "critical"];
@@ -84,6 +92,12 @@ fn describe(repository: &str, digest: &str, row: &Scan) -> Notice {
         None => [("status", "failed"), ("error", &row.error)],
     };
     notice.texts = texts.map(|(name, it)| (name.into(), it.into())).into();
+    if summary.as_ref().is_some_and(|it| it.lacks_packages) {
+        let lacks_packages = true.to_string();
+        notice
+            .texts
+            .insert("lacks_packages".to_owned(), lacks_packages);
+    }
     if let Some(summary) = summary.filter(|it| !it.unsupported_os.is_empty()) {
         let system = summary.unsupported_os.clone();
         notice.texts.insert("unsupported_os".to_owned(), system);

@@ -142,6 +142,11 @@ impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
         self.level >= level::SHARED_SCANS
     }
 
+    /// Returns whether the cluster has reached [`level::INVENTORIES`].
+    pub(super) fn has_inventories(&self) -> bool {
+        self.level >= level::INVENTORIES
+    }
+
     /// Makes every image due, whatever the database of its verdict.
     pub(super) fn rescan_all(&mut self) {
         begin_generation(&mut self.queue);
@@ -339,7 +344,7 @@ impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
     }
 }
 
-/// Has every image scanned again, because its verdict lacks what [`level::SHARED_SCANS`] records.
+/// Has every image scanned again, because its verdict lacks what the new feature level records.
 pub(in crate::metadata) fn raised<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,

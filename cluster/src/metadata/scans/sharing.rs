@@ -1,29 +1,63 @@
 //! Gives the verdicts on a digest to each repository that contains it, or receives it later.
 //!
 //! Each row has its own copy, so that the gate reads one row and a search one range. A copy names
-//! no file and no time of the repository in which the scan ran. Each repository still gets a scan
-//! of its own, which stores the report and the SBOM there.
+//! no file and no time of the repository in which the scan ran. A repository gets a job of its own
+//! when it needs a new report, and that job can use the [`inventory`] of any other.
 
 use prost::Message;
 use roadstead_proto::rpc::scans::{KeptSlot, KeptVerdicts, Priority, Scan, Summary};
 use roadstead_proto::rpc::state::Counter;
 
 use super::queue::Change;
-use super::{scan, verdicts};
+use super::{findings, scan, status, verdicts};
 use crate::metadata::keys::{self as all, scans as keys};
 use crate::metadata::limits::{
     SCAN_COPIES_BYTES_MAX, SCAN_COPIES_MAX, SCAN_DONORS_MAX, SCAN_KEPT_MAX,
 };
 use crate::metadata::view::ViewExt;
-use crate::metadata::{Fault, View};
+use crate::metadata::{Fault, View, read};
+
+/// Returns at most `limit` of the other repositories that contain a manifest.
+fn holders<V: View + ?Sized>(
+    view: &V,
+    repository: &str,
+    digest: &str,
+    limit: usize,
+) -> Result<Vec<String>, Fault> {
+    let keys = view.keys(&all::holders_of_manifest(digest), &[], limit + 1)?;
+    let names = keys.iter().map(|key| all::last_part(key));
+    Ok(names.filter(|it| it != repository).take(limit).collect())
+}
+
+/// Returns the repository and digest of the SBOM from which a scanner may rescan an image. Only a
+/// verdict names one, so a pusher cannot choose it.
+pub fn inventory<V: View + ?Sized>(
+    view: &V,
+    repository: &str,
+    digest: &str,
+    scanner: &str,
+) -> Result<Option<(String, String)>, Fault> {
+    let required = status(view)?.unwrap_or_default().required_generation.max(1);
+    let mut candidates = vec![repository.to_owned()];
+    candidates.extend(holders(view, repository, digest, SCAN_DONORS_MAX)?);
+    let mut found = Vec::new();
+    for holder in candidates {
+        let row = scan(view, &holder, digest)?.unwrap_or_default();
+        let verdict = verdicts::of(&row, scanner).filter(|it| it.generation >= required);
+        if let Some(verdict) = verdict
+            && let Some(sbom) = read::manifest(view, &holder, &verdict.sbom)?
+        {
+            found.push((sbom.pushed_at_unix_ms, holder, verdict.sbom.clone()));
+        }
+    }
+    // After an upgrade of the scanner, only the newest one is of use.
+    let newest = found.into_iter().max();
+    Ok(newest.map(|(_, holder, sbom)| (holder, sbom)))
+}
 
 impl<V: View + ?Sized> Change<'_, '_, V> {
-    /// Returns at most `limit` of the other repositories that contain a manifest.
     fn holders(&self, repository: &str, digest: &str, limit: usize) -> Result<Vec<String>, Fault> {
-        let holders = all::holders_of_manifest(digest);
-        let keys = self.transaction.keys(&holders, &[], limit + 1)?;
-        let names = keys.iter().map(|key| all::last_part(key));
-        Ok(names.filter(|it| it != repository).take(limit).collect())
+        holders(self.transaction, repository, digest, limit)
     }
 
     fn copy(&self, verdict: &Summary) -> Summary {
@@ -56,7 +90,7 @@ impl<V: View + ?Sized> Change<'_, '_, V> {
         Ok(row)
     }
 
-    /// Copies a changed verdict to the other repositories of its digest.
+    /// Gives a new verdict to the other repositories of its digest.
     pub(super) fn share(
         &mut self,
         repository: &str,
@@ -69,6 +103,10 @@ impl<V: View + ?Sized> Change<'_, '_, V> {
                 continue;
             };
             let former = verdicts::of(&row, verdicts::kind(verdict));
+            if self.has_inventories() && former.is_some_and(|it| findings::are_same(it, verdict)) {
+                self.confirm(&holder, digest, row, verdict)?;
+                continue;
+            }
             let is_news = former.is_none_or(|it| {
                 it.fingerprint != verdict.fingerprint
                     && verdicts::is_replaceable(&self.queue, it, verdict.database_unix_ms)
@@ -85,6 +123,39 @@ impl<V: View + ?Sized> Change<'_, '_, V> {
             }
         }
         Ok(())
+    }
+
+    /// Spares a repository the rescan that would only repeat its stored report.
+    fn confirm(
+        &mut self,
+        repository: &str,
+        digest: &str,
+        mut row: Scan,
+        verdict: &Summary,
+    ) -> Result<(), Fault> {
+        let is_confirmed = |it: &&Summary| {
+            it.fingerprint == verdict.fingerprint
+                && it.database_unix_ms < verdict.database_unix_ms
+                && it.generation >= self.queue.required_generation.max(1)
+                && !it.report.is_empty()
+        };
+        let is_idle = row.error.is_empty() && row.job.is_none_or(|job| job.lease == 0);
+        let former = verdicts::of(&row, verdicts::kind(verdict));
+        let Some(former) = former.filter(is_confirmed).filter(|_| is_idle) else {
+            return Ok(());
+        };
+        let confirmed = Summary {
+            database_unix_ms: verdict.database_unix_ms,
+            scanned_unix_ms: self.moment.unix_ms,
+            ..former.clone()
+        };
+        verdicts::set(&mut row, confirmed);
+        if verdicts::due(&self.queue, &row).next().is_some() {
+            let priority = self.priority(repository, digest, Priority::Rescan)?;
+            return self.enqueue(repository, digest, row, priority);
+        }
+        (row.job, row.failures) = (None, 0);
+        self.write(repository, digest, Some(&row))
     }
 
     /// Keeps the verdicts of a row that is being removed, unless another repository has them.

@@ -80,7 +80,8 @@ pub(super) fn printable(text: &str) -> String {
         .collect()
 }
 
-fn retry_after(text: &str, now: DateTime<Utc>) -> Option<Duration> {
+/// Parses the value of a `Retry-After` header.
+pub(crate) fn retry_after(text: &str, now: DateTime<Utc>) -> Option<Duration> {
     let pause = match text.parse() {
         Ok(seconds) => Duration::from_secs(seconds),
         Err(_) => (DateTime::parse_from_rfc2822(text).ok()?.to_utc() - now)

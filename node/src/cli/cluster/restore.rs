@@ -45,7 +45,7 @@ pub(super) struct Arguments {
     /// List the restore points in the archive, and restore nothing.
     #[arg(long, conflicts_with_all = ["file", "at", "take_over", "dry_run", "rehearsal"])]
     list: bool,
-    /// Show which tags and settings would go back, and change nothing.
+    /// Show which tags and settings would go back, without restoring them.
     #[arg(long)]
     dry_run: bool,
     /// Turn off replication, webhooks, retention, cache eviction and garbage collection

@@ -78,7 +78,7 @@ fn show(overview: &Overview) -> String {
         table.row(names.into_iter().chain(numbers));
     }
     sections.push(match overview.findings.len() {
-        0 if coverage.images == 0 => NO_IMAGES.to_owned(),
+        0 if coverage.is_empty() => NO_IMAGES.to_owned(),
         0 if coverage.doubts().is_empty() => "no findings".to_owned(),
         0 => "none found so far".to_owned(),
         listed => table.to_string() + &omitted(listed, overview.total_findings),

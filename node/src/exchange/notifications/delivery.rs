@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use reqwest::StatusCode;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::DELIVERIES_MAX;
@@ -183,7 +184,7 @@ impl LeaderWorker for LogDelivery {
             .metadata
             .read_local(|view| events::after(view, position, BATCH_EVENTS))?;
         self.metadata.confirm_registry().await?;
-        let (started, mut sent) = (Instant::now(), Vec::new());
+        let (started, mut sent, mut wait) = (Instant::now(), Vec::new(), None);
         for event in &batch {
             let version = self.endpoint.version.as_ref();
             if version.is_some_and(|it| !it.is_current(&self.metadata)) {
@@ -191,6 +192,13 @@ impl LeaderWorker for LogDelivery {
                 return Ok(PAUSE);
             }
             if self.endpoint.wants(event) && !self.is_repetition(event) {
+                // A successful test ends a long pause, so it is checked again in between.
+                wait = self.endpoint.wait().map(|it| it.min(BATCH_TIME));
+                match wait {
+                    Some(wait) if sent.is_empty() => return Ok(wait),
+                    Some(_) => break,
+                    None => {}
+                }
                 let delivery = self.deliver(event).await?;
                 answer::omit(&delivery).clone_into(&mut error);
                 sent.push(delivery);
@@ -205,7 +213,7 @@ impl LeaderWorker for LogDelivery {
         let delay = if !error.is_empty() {
             self.endpoint.retry_delay(self.failures)
         } else if position < last {
-            Duration::ZERO
+            wait.unwrap_or_default()
         } else {
             PAUSE
         };
@@ -234,11 +242,18 @@ async fn deliver_pulls(metadata: &Metadata, endpoint: &Endpoint, encoder: &Encod
         ownership::wait(metadata).await;
         let body = encoder.encode(endpoint, &event);
         loop {
-            if let Ok(body) = &body
-                && endpoint.send(&event, body.clone()).await.error.is_empty()
-            {
-                failures = 0;
-                break;
+            while let Some(wait) = endpoint.wait() {
+                sleep(wait.min(BATCH_TIME)).await;
+            }
+            if let Ok(body) = &body {
+                let delivery = endpoint.send(&event, body.clone()).await;
+                if delivery.error.is_empty() {
+                    failures = 0;
+                    break;
+                }
+                if delivery.status == u32::from(StatusCode::TOO_MANY_REQUESTS.as_u16()) {
+                    continue;
+                }
             }
             failures = failures.saturating_add(1);
             sleep(endpoint.retry_delay(failures)).await;

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use bytes::Bytes;
+use chrono::Utc;
 use data_encoding::HEXLOWER;
-use reqwest::header::{CONTENT_TYPE, HeaderMap};
+use reqwest::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
 use reqwest::{Client, Response};
 use roadstead_cluster::resources::{PROJECT_SEPARATOR, is_within, project_of};
 use roadstead_cluster::unix_ms;
@@ -20,12 +21,14 @@ use tokio::time::Instant;
 use super::backlog::Tally;
 use super::clients::Clients;
 use super::metrics::Counts;
+use super::pace::Pace;
 use super::{PULL_QUEUE, answer, envelope, formats};
 use crate::base::error::with_causes;
 use crate::base::live_settings::{Opened, Version};
 use crate::base::mutex::lock;
 use crate::base::net::egress::Guard;
 use crate::base::net::outbound;
+use crate::base::remote_registry::retry_after;
 use crate::config::resources::settings;
 use crate::config::{Destinations, Webhook, WebhookFormat};
 use crate::content::audit::field;
@@ -53,6 +56,7 @@ pub(super) struct Endpoint {
     client: Result<Client, String>,
     headers: HeaderMap,
     counts: Mutex<Counts>,
+    pace: Mutex<Pace>,
     pub(super) pulls: mpsc::Sender<Arc<Event>>,
     /// The other end of `pulls`, until a worker takes it.
     pub(super) queue: Mutex<Option<mpsc::Receiver<Arc<Event>>>>,
@@ -111,6 +115,7 @@ impl Endpoint {
         let (pulls, queue) = mpsc::channel(PULL_QUEUE);
         Ok(Self {
             headers: outbound::headers(&config.headers)?,
+            pace: Mutex::new(Pace::of(config.format)),
             config,
             version: None,
             project: None,
@@ -199,6 +204,11 @@ impl Endpoint {
         }
     }
 
+    /// Returns how long the receiver is not ready for another request.
+    pub(super) fn wait(&self) -> Option<Duration> {
+        lock(&self.pace).wait(Instant::now())
+    }
+
     /// Sends one request about `event`. An error in the result contains neither the URL nor a
     /// secret, so it is safe to replicate. It may end with the receiver's [`answer`].
     pub(super) async fn send(&self, event: &Event, body: Bytes) -> Delivery {
@@ -246,6 +256,9 @@ impl Endpoint {
             outbound::describe(error)
         })?;
         *self.counts().statuses.entry(response.status()).or_default() += 1;
+        let asked = response.headers().get(RETRY_AFTER);
+        let asked = asked.and_then(|it| retry_after(it.to_str().ok()?, Utc::now()));
+        lock(&self.pace).record(Instant::now(), response.status(), asked);
         Ok(response)
     }
 

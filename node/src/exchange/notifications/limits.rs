@@ -1,5 +1,9 @@
 //! Bounds of webhook messages and responses.
 
+use std::time::Duration;
+
+use super::pace::Rate;
+
 /// Bytes that are read of a response that rejects an event.
 pub(super) const ANSWER_BYTES_READ: usize = 2 << 10;
 
@@ -22,3 +26,15 @@ pub(super) const TALLY_READS_MAX: usize = 8;
 
 /// How long a chat gets no further message about the same quota, in milliseconds.
 pub(super) const CHAT_QUOTA_QUIET_MS: u64 = 10 * 60 * 1_000;
+
+/// The messages that Slack accepts from one webhook.
+pub(super) const SLACK_RATE: Rate = (1, Duration::from_secs(1));
+
+/// The requests that a Teams workflow accepts, and the messages that it may post.
+pub(super) const TEAMS_RATES: [Rate; 2] =
+    [(4, Duration::from_secs(1)), (25, Duration::from_mins(5))];
+
+/// The first pause after a 410, or a 429 without `Retry-After`. It doubles up to the limit of each.
+pub(super) const REFUSAL_DELAY_MIN: Duration = Duration::from_secs(1);
+pub(super) const BUSY_DELAY_MAX: Duration = Duration::from_mins(1);
+pub(super) const GONE_DELAY_MAX: Duration = Duration::from_mins(10);

@@ -64,11 +64,20 @@ impl CachedRepository {
         if recorded.is_some_and(|it| it.kept_until_unix_ms >= kept_until_unix_ms) {
             return Ok(());
         }
+        self.mark(digest, kept_until_unix_ms).await
+    }
+
+    /// Records until when a tag serves a manifest in place of a newer one.
+    pub(super) async fn mark(
+        &self,
+        digest: &str,
+        kept_until_unix_ms: u64,
+    ) -> Result<(), RegistryError> {
         let action = Action::RecordSighting(RecordSighting {
             repository: self.name.to_string(),
             digest: digest.to_owned(),
             kept_until_unix_ms,
         });
-        Ok(registry.metadata().execute(action).await?)
+        Ok(self.registry().metadata().execute(action).await?)
     }
 }

@@ -44,13 +44,6 @@ struct Candidate {
     is_blob: bool,
 }
 
-/// Returns whether a tag serves the manifest in place of one that a `minimumage` rule denies.
-fn is_kept(view: &dyn View, name: &str, digest: &str) -> Result<bool, Fault> {
-    let sighting = sightings::recorded(view, digest)?;
-    Ok(sighting.is_some_and(|it| unix_ms() < it.kept_until_unix_ms)
-        && view.any(&keys::tags_of(name, digest))?)
-}
-
 /// The manifests of one repository.
 #[derive(Default)]
 struct Graph {
@@ -94,7 +87,10 @@ impl Graph {
             let image = image::find(view, name, &digest)?;
             let is_in_use = image.as_ref().is_some_and(|it| it.holds.by_use);
             let pulled = image.map_or(0, |it| it.needed.pulled_at_unix_ms);
-            let used = if row.is_cached && !is_in_use && !is_kept(view, name, &digest)? {
+            let used = if row.is_cached
+                && !is_in_use
+                && !sightings::is_kept(view, name, &digest, unix_ms())?
+            {
                 pulled.max(row.pushed_at_unix_ms)
             } else {
                 PINNED
@@ -259,7 +255,7 @@ impl LeaderWorker for Evictor {
                 .read(|view| {
                     Ok((
                         image::find(view, name, digest)?,
-                        is_kept(view, name, digest)?,
+                        sightings::is_kept(view, name, digest, unix_ms())?,
                     ))
                 })
                 .await?;

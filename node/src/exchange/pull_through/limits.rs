@@ -60,3 +60,6 @@ pub(super) const EVICTIONS_MAX: usize = 10_000;
 
 /// How long an unused blob without a manifest is kept if `ttl` sets no shorter limit.
 pub(super) const BLOB_KEPT_MAX: Duration = Duration::from_hours(10 * 365 * 24);
+
+/// How long an image's page says that a tag is held on it, unless a pull finds that it has moved.
+pub(super) const HOLD_TIME: Duration = Duration::from_hours(7 * 24);

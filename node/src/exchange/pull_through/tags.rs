@@ -146,7 +146,7 @@ impl CachedRepository {
             }
             (Ok(head), Some(_)) => {
                 let lookup = self.fetch_manifest(&head.digest, &[]).await?;
-                if self.holds_back(tag, &head.digest).await? {
+                if self.stays(tag, &head.digest).await? {
                     lock(&tags.digests).pop(&self.tag_key(tag));
                     return Ok(lookup.into());
                 }
@@ -161,6 +161,33 @@ impl CachedRepository {
             }
             (Err(error), _) => Err(error.into()),
         }
+    }
+
+    /// Returns whether a rule of the pull gate keeps a stored tag from moving to `newer`.
+    async fn stays(&self, tag: &Tag, newer: &Digest) -> Result<bool, CacheError> {
+        Ok(self.holds_back(tag, newer).await? || Box::pin(self.keeps_running(tag, newer)).await?)
+    }
+
+    /// Returns the manifests of `newer` for the platforms that clients have pulled with a tag.
+    pub(super) async fn successors(
+        &self,
+        tag: &Tag,
+        newer: &Digest,
+    ) -> Result<Vec<Digest>, RegistryError> {
+        let mut pulled = BTreeSet::new();
+        let old = self.variants(&Reference::Tag(tag.clone())).await?;
+        for Variant {
+            digest, platform, ..
+        } in old.unwrap_or_default()
+        {
+            let stored = self.stored(&Reference::Digest(digest), 0).await?;
+            pulled.extend(stored.map(|_| platform));
+        }
+        let new = self.variants(&Reference::Digest(newer.clone())).await?;
+        // An image that was no index does not say which platform it was for.
+        let is_wanted = |it: &Variant| pulled.contains(&None) || pulled.contains(&it.platform);
+        let wanted = new.into_iter().flatten().filter(is_wanted);
+        Ok(wanted.map(|it| it.digest).collect())
     }
 
     /// Moves the pending tags of this repository whose new image has become complete.
@@ -211,7 +238,7 @@ impl CachedRepository {
     async fn move_tag(&self, tag: &Tag, digest: &Digest) -> Result<bool, CacheError> {
         let tags = &self.link().pending_tags;
         let _turn = tags.turn.lock().await;
-        if self.pending(tag).as_ref() != Some(digest) || self.holds_back(tag, digest).await? {
+        if self.pending(tag).as_ref() != Some(digest) || self.stays(tag, digest).await? {
             return Ok(false);
         }
         lock(&tags.digests).pop(&self.tag_key(tag));

@@ -129,6 +129,11 @@ impl ArtifactPage<'_> {
             .collect()
     }
 
+    fn is_clean(&self) -> bool {
+        let verdict = self.artifact.summary.scan.as_ref();
+        verdict.is_some_and(|it| it.is_conclusive() && it.worst().is_none())
+    }
+
     fn shown(&self) -> Option<&Sbom> {
         self.sboms.get(self.shown_sbom)
     }

@@ -1,4 +1,4 @@
-//! The overview of vulnerabilities, the search for one, and the download of an SBOM.
+//! The overview of vulnerabilities, the search for one, and the download of an SBOM or a report.
 
 use actix_web::HttpResponse;
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, HeaderValue};
@@ -53,26 +53,36 @@ pub(super) async fn search(visit: &Visit<'_>) -> Result<HttpResponse, WebError> 
     render(&page)
 }
 
-/// Serves the file of the SBOM whose manifest is `reference`.
-pub(super) async fn download_sbom(
+/// Serves the file of the SBOM or the report whose manifest is `reference`.
+pub(super) async fn download(
     visit: &Visit<'_>,
+    is_sbom: bool,
     name: RepositoryName,
     reference: &Reference,
 ) -> Result<HttpResponse, WebError> {
-    let sboms = visit
-        .web
-        .browser
-        .sboms(visit.principal()?, &name, reference);
+    let (browser, principal) = (&visit.web.browser, visit.principal()?);
     let wanted = reference.to_string();
-    let sbom = sboms.await?.into_iter().find(|it| it.digest == wanted);
-    let sbom = sbom.ok_or(WebError::NotFound)?;
-    let blob: Digest = sbom.blob.parse().map_err(RegistryError::from)?;
-    let mut response = scanner::blob(visit.shared, visit.request, name, blob).await?;
-    let file = if sbom.artifact_type.ends_with("json") {
-        "attachment; filename=\"sbom.json\""
+    let found = if is_sbom {
+        let mut sboms = browser
+            .sboms(principal, &name, reference)
+            .await?
+            .into_iter();
+        let sbom = sboms.find(|it| it.digest == wanted);
+        sbom.map(|it| match it.artifact_type.ends_with("json") {
+            true => (it.blob, "attachment; filename=\"sbom.json\""),
+            false => (it.blob, "attachment; filename=\"sbom.txt\""),
+        })
     } else {
-        "attachment; filename=\"sbom.txt\""
+        let mut scans = browser
+            .scans(principal, &name, reference)
+            .await?
+            .into_iter();
+        let blob = scans.find(|it| it.digest == wanted).and_then(|it| it.blob);
+        blob.map(|it| (it, "attachment; filename=\"report.json\""))
     };
+    let (blob, file) = found.ok_or(WebError::NotFound)?;
+    let blob: Digest = blob.parse().map_err(RegistryError::from)?;
+    let mut response = scanner::blob(visit.shared, visit.request, name, blob).await?;
     let headers = response.headers_mut();
     headers.insert(CONTENT_DISPOSITION, HeaderValue::from_static(file));
     headers.remove(CACHE_CONTROL);

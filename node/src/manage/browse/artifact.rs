@@ -1,8 +1,8 @@
 //! The details of an image, index, chart or other artifact.
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, keys};
-use roadstead_cluster::read;
+use roadstead_cluster::metadata::{Fault, View, keys, sightings};
+use roadstead_cluster::{read, unix_ms};
 use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Serialize;
 use serde_json::Value;
@@ -158,6 +158,12 @@ fn load(
     };
     let tags = names("tags", keys::tags_of(repository, digest))?;
     let indexes = names("indexes", keys::references(repository, digest))?;
+    if row.is_cached && sightings::is_kept(view, repository, digest, unix_ms())? {
+        notices.add(
+            "The upstream has moved a tag of this image to a newer one, which the pull gate does not \
+             admit yet. The cache serves this image for that tag until it does.",
+        );
+    }
     let children = document
         .manifests()
         .iter()

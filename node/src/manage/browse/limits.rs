@@ -23,6 +23,9 @@ pub(super) const SCAN_ROWS: usize = 1_024;
 /// Images of one query about vulnerabilities whose use is looked up one by one.
 pub(super) const USE_LOOKUPS_MAX: usize = 1_000;
 
+/// Distinct sets of findings that an overview collects before it counts their findings.
+pub(super) const FINDING_SETS_MAX: usize = 8_192;
+
 /// Tags that can be sorted by size or last pull, which takes several reads per tag.
 pub(crate) const COMPUTED_SORT_MAX: u64 = 1_000;
 

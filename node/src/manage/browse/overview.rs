@@ -1,20 +1,23 @@
 //! The overview of vulnerabilities: the most widespread findings and the worst repositories.
 //!
 //! It is computed from the verdicts on each request. Stored totals could not be limited to what a
-//! viewer may see. Memory grows with the distinct findings and repositories, not with the images.
+//! viewer may see. Memory grows with the distinct findings, the repositories and the images in use.
 
 mod csv;
+mod totals;
 
 use std::cmp::Reverse;
 
 use roadstead_cluster::metadata::{Fault, View};
-use roadstead_cluster::scans::{self, Id};
+use roadstead_cluster::scans::Id;
 use roadstead_proto::rpc::scans as rpc;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use self::totals::{Tally, Totals};
 use super::limits::{OVERVIEW_DEFAULT, OVERVIEW_MAX};
-use super::scope::{HashMap, Image, Scope};
+use super::running::not_stored;
+use super::scope::Scope;
 use super::{Browser, Coverage, Error};
 use crate::auth::Principal;
 use crate::supply_chain::vulnerabilities::{Counts, Severity};
@@ -24,7 +27,7 @@ use crate::supply_chain::vulnerabilities::{Counts, Severity};
 #[schema(as = VulnerabilityOverview)]
 pub(crate) struct Overview {
     pub(crate) coverage: Coverage,
-    /// The same, for the images in use.
+    /// The same, for the images in use. All platforms and copies of one count as one.
     pub(crate) in_use: Coverage,
     /// When the oldest of the scanners' current databases was built.
     pub(crate) database_unix_ms: Option<u64>,
@@ -90,66 +93,15 @@ impl Browser {
     }
 }
 
-#[derive(Default)]
-struct Tally {
-    /// The highest `rpc::Severity`, as a number, which compares without a branch.
-    severity: i32,
-    images: u32,
-    in_use: u32,
-    fixable: u32,
-}
-
-#[derive(Default)]
-struct Totals {
-    overview: Overview,
-    cves: HashMap<u64, Tally>,
-    others: HashMap<String, Tally>,
-    repositories: HashMap<String, RepositoryRisk>,
-}
-
-impl Totals {
-    fn add(&mut self, image: &Image<'_>, lowest: rpc::Severity) {
-        self.overview.coverage.add(image);
-        let risk = entry(&mut self.repositories, image.repository);
-        risk.coverage.add(image);
-        if image.is_in_use {
-            self.overview.in_use.add(image);
-            risk.images_in_use += 1;
-        }
-        let Some(verdict) = image.verdict else {
-            return;
-        };
-        risk.counts.raise_to(&Counts::from(verdict));
-        scans::for_each_finding(verdict, |id, severity, is_fixable| {
-            let tally = match id {
-                _ if severity < lowest => return,
-                Id::Cve(number) => self.cves.entry(number).or_default(),
-                Id::Other(id) => entry(&mut self.others, id),
-            };
-            tally.severity = tally.severity.max(severity as i32);
-            tally.images += 1;
-            tally.in_use += u32::from(image.is_in_use);
-            tally.fixable += u32::from(is_fixable);
-        });
-    }
-}
-
-/// Like `HashMap::entry`, but allocates only for a new key.
-fn entry<'a, V: Default>(map: &'a mut HashMap<String, V>, key: &str) -> &'a mut V {
-    if !map.contains_key(key) {
-        map.insert(key.to_owned(), V::default());
-    }
-    map.get_mut(key).expect("the key was just inserted")
-}
-
 fn compute(
     view: &dyn View,
     scope: &Scope,
     lowest: rpc::Severity,
     limit: usize,
 ) -> Result<Overview, Fault> {
-    let mut totals = Totals::default();
-    let database_unix_ms = scope.for_each(view, true, |image| totals.add(&image, lowest))?;
+    let mut totals = Totals::new(lowest);
+    let database_unix_ms = scope.for_each(view, true, |image| totals.add(&image))?;
+    totals.finish(not_stored(view, scope)?);
 
     let cves = totals
         .cves
@@ -188,6 +140,7 @@ fn compute(
         total_findings: findings.len() as u64,
         repositories,
         total_repositories,
-        ..totals.overview
+        coverage: totals.coverage,
+        in_use: totals.in_use,
     })
 }

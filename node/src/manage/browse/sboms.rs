@@ -31,7 +31,7 @@ pub(crate) struct Sbom {
 }
 
 impl Browser {
-    /// Lists SBOMs, the verified one of each platform first.
+    /// Lists SBOMs, the verified ones of each platform first.
     pub(crate) async fn sboms(
         &self,
         principal: &Principal,
@@ -65,11 +65,12 @@ fn find(view: &dyn View, repository: &str, summary: Summary) -> Result<Vec<Sbom>
         .chain(children)
     {
         let row = scans::scan(view, repository, subject)?.unwrap_or_default();
-        let verified = scans::verdicts(&row).find_map(|it| present(it.sbom.clone()));
+        let verified = scans::verdicts(&row).filter_map(|it| present(it.sbom.clone()));
+        let verified = BTreeSet::from_iter(verified);
         let found = attachments.of(subject, 0, BTreeSet::new())?.into_iter();
         let found = found.filter(|it| it.kind == Kind::Sbom).map(|it| it.digest);
         let own = Some(subject.to_owned()).filter(|_| summary.kind == Kind::Sbom);
-        let others = found.chain(own).filter(|it| Some(it) != verified.as_ref());
+        let others = found.chain(own).filter(|it| !verified.contains(it));
         let digests = verified.iter().cloned().chain(others);
         for digest in digests.take(REPORTS_MAX - sboms.len()) {
             let document = Document::brief(view, repository, &digest)?;
@@ -78,7 +79,7 @@ fn find(view: &dyn View, repository: &str, summary: Summary) -> Result<Vec<Sbom>
                     blob: file.digest.to_string(),
                     artifact_type: super::text::short_name(file.media_type()),
                     platform: platform.clone(),
-                    is_verified: Some(&digest) == verified.as_ref(),
+                    is_verified: verified.contains(&digest),
                     digest,
                 });
             }

@@ -16,11 +16,13 @@ use super::{Browser, Error, Kind, Summary};
 use crate::auth::Principal;
 use crate::supply_chain::vulnerabilities::{self, Report};
 
-/// The verified report of a manifest, or the newest attached report of one scanner.
+/// The verdict of a scanner on a manifest, or the newest attached report of one scanner.
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(crate) struct Scan {
-    /// The digest of the report's own manifest.
+    /// The digest of the report's own manifest. Empty if only the verdict is stored.
     pub(crate) digest: String,
+    /// The digest of its file, which the registry API serves as a blob.
+    pub(crate) blob: Option<String>,
     /// Set if the report is about one image of the requested index.
     pub(crate) platform: Option<String>,
     pub(crate) pushed_at_unix_ms: u64,
@@ -40,7 +42,8 @@ impl Browser {
     ) -> Result<Vec<Scan>, Error> {
         let mut scans = self.read_manifest(principal, name, reference, find).await?;
         let deadline = Instant::now() + STORE_TIMEOUT;
-        for scan in &mut scans {
+        // If a report cannot be read, the findings of its verdict remain.
+        for scan in scans.iter_mut().filter(|it| !it.digest.is_empty()) {
             match timeout_at(deadline, self.report(name, &scan.digest)).await {
                 Ok(Ok(report)) => scan.report = Some(report),
                 Ok(Err(notice)) => scan.notice = Some(notice),
@@ -65,23 +68,35 @@ impl Browser {
     }
 }
 
-/// Returns the stored reports of a manifest's verdicts.
+/// Returns the findings of a manifest's verdicts, with their reports if those are stored.
 fn verified(view: &dyn View, repository: &str, subject: &str) -> Result<Vec<Scan>, Fault> {
     let (row, mut reports) = (
         scans::scan(view, repository, subject)?.unwrap_or_default(),
         Vec::new(),
     );
     for verdict in scans::verdicts(&row) {
-        reports.extend(
-            read::manifest(view, repository, &verdict.report)?.map(|row| Scan {
-                digest: verdict.report.clone(),
-                pushed_at_unix_ms: row.pushed_at_unix_ms,
-                is_verified: true,
-                ..Scan::default()
-            }),
-        );
+        let stored = read::manifest(view, repository, &verdict.report)?;
+        reports.push(Scan {
+            digest: stored.as_ref().map_or("", |_| &verdict.report).to_owned(),
+            pushed_at_unix_ms: stored.map_or(verdict.scanned_unix_ms, |it| it.pushed_at_unix_ms),
+            is_verified: true,
+            report: Some(Report::of_verdict(verdict)),
+            ..Scan::default()
+        });
     }
     Ok(reports)
+}
+
+/// Returns whether an attachment is the report of an earlier verdict, which could not be replaced.
+fn is_superseded(view: &dyn View, repository: &str, digest: &str) -> Result<bool, Fault> {
+    Ok(read::manifest(view, repository, digest)?.is_some_and(|it| scans::is_own(&it)))
+}
+
+fn file(view: &dyn View, repository: &str, digest: &str) -> Result<Option<String>, Fault> {
+    Ok(match Document::brief(view, repository, digest)?.layers() {
+        [file] => Some(file.digest.to_string()),
+        _ => None,
+    })
 }
 
 fn find(view: &dyn View, repository: &str, summary: Summary) -> Result<Vec<Scan>, Fault> {
@@ -99,6 +114,7 @@ fn find(view: &dyn View, repository: &str, summary: Summary) -> Result<Vec<Scan>
             is_verified: verified(view, repository, &subject)?
                 .iter()
                 .any(|it| it.digest == digest),
+            blob: file(view, repository, &digest)?,
             digest,
             pushed_at_unix_ms,
             ..Scan::default()
@@ -120,6 +136,7 @@ fn find(view: &dyn View, repository: &str, summary: Summary) -> Result<Vec<Scan>
         for attachment in attachments.of(subject, 0, BTreeSet::new())? {
             if attachment.kind == Kind::Report
                 && !own.contains(&attachment.digest)
+                && (own.is_empty() || !is_superseded(view, repository, &attachment.digest)?)
                 && scanners.insert(attachment.artifact_type)
             {
                 scans.push(Scan {
@@ -134,6 +151,9 @@ fn find(view: &dyn View, repository: &str, summary: Summary) -> Result<Vec<Scan>
     let is_incomplete = attachments.is_incomplete || scans.len() > REPORTS_MAX;
     scans.sort_by_key(|scan| !scan.is_verified);
     scans.truncate(REPORTS_MAX);
+    for scan in scans.iter_mut().filter(|it| !it.digest.is_empty()) {
+        scan.blob = file(view, repository, &scan.digest)?;
+    }
     if let Some(first) = scans.first_mut().filter(|_| is_incomplete) {
         first.notice =
             Some("There are too many attachments; other or newer reports may exist.".to_owned());

@@ -1,24 +1,22 @@
 //! The images that a question about vulnerabilities covers, and how far their verdicts can be
 //! trusted. No answer is given without the latter.
 
-use std::collections::BTreeSet;
-
 use foldhash::fast::RandomState;
 use roadstead_cluster::metadata::level;
-use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, Table, View, keys};
+use roadstead_cluster::metadata::{Fault, Table, View};
 use roadstead_cluster::scans::State;
-use roadstead_cluster::{in_use, read, scans};
+use roadstead_cluster::{read, scans};
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::scans::Summary;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::limits::USE_LOOKUPS_MAX;
+use super::running::{Reported, Running};
 use super::{Error, present, walk_within};
 use crate::auth::Principal;
 use crate::base::format::count;
 use crate::config::Action;
+use crate::supply_chain::scan_queue::health::oldest_trusted_unix_ms;
 
 pub(super) type HashMap<K, V> = std::collections::HashMap<K, V, RandomState>;
 
@@ -33,26 +31,76 @@ pub(crate) struct Coverage {
     pub(crate) outdated: u64,
     /// Images whose operating system is past its end of life, or unknown to the scanner.
     pub(crate) unsupported: u64,
+    /// Images in which the scanner recognized no package, or none of their operating system.
+    #[serde(default)]
+    pub(crate) without_packages: u64,
+    /// Images that run, but are not stored in the selected repositories. `images` excludes them.
+    #[serde(default)]
+    pub(crate) not_stored: u64,
+    /// Images whose verdict is from the current database, if that is more than 14 days old.
+    #[serde(default)]
+    pub(crate) old_database: u64,
+    /// Images whose verdict lacks the source packages or the CVEs that a search would need.
+    #[serde(default)]
+    pub(crate) unsearchable: u64,
 }
 
 impl Coverage {
-    pub(super) fn add(&mut self, image: &Image<'_>) {
-        self.images += 1;
-        self.unscanned += u64::from(image.verdict.is_none());
-        self.outdated += u64::from(image.is_outdated);
-        self.unsupported += u64::from(
-            image
-                .verdict
-                .is_some_and(|it| !it.unsupported_os.is_empty()),
-        );
+    fn counters(&mut self) -> [&mut u64; 8] {
+        [
+            &mut self.images,
+            &mut self.unscanned,
+            &mut self.outdated,
+            &mut self.unsupported,
+            &mut self.without_packages,
+            &mut self.not_stored,
+            &mut self.old_database,
+            &mut self.unsearchable,
+        ]
+    }
+
+    pub(super) fn add(&mut self, mut other: Self) {
+        for (own, added) in self.counters().into_iter().zip(other.counters()) {
+            *own += *added;
+        }
+    }
+
+    /// Adds another platform or copy of the one image that this describes.
+    pub(super) fn merge(&mut self, mut other: Self) {
+        for (own, other) in self.counters().into_iter().zip(other.counters()) {
+            *own = (*own).max(*other);
+        }
+    }
+
+    /// Returns whether the request selected nothing.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.images == 0 && self.not_stored == 0
+    }
+
+    /// Like [`Self::doubts`], without the three groups that a page shows as figures.
+    pub(crate) fn further_doubts(&self) -> Vec<String> {
+        let further = Self {
+            unscanned: 0,
+            outdated: 0,
+            unsupported: 0,
+            ..self.clone()
+        };
+        further.doubts()
     }
 
     /// Names each group of images that may have more findings than the answer shows.
     pub(crate) fn doubts(&self) -> Vec<String> {
         let groups = [
             (self.unscanned, "not scanned"),
+            (self.not_stored, "running but not stored here"),
             (self.outdated, "not checked against the current database"),
+            (self.old_database, "checked against an old database"),
             (self.unsupported, "on an unsupported operating system"),
+            (self.without_packages, "without a package database"),
+            (
+                self.unsearchable,
+                "scanned without recording source packages or an advisory's CVEs",
+            ),
         ];
         let groups = groups.into_iter().filter(|it| it.0 > 0);
         let describe =
@@ -67,7 +115,23 @@ pub(super) struct Image<'a> {
     /// The union of its verdicts.
     pub(super) verdict: Option<&'a Summary>,
     pub(super) is_outdated: bool,
-    pub(super) is_in_use: bool,
+    has_old_database: bool,
+    pub(super) running_as: Option<Reported>,
+}
+
+impl Image<'_> {
+    pub(super) fn coverage(&self) -> Coverage {
+        let has = |holds: fn(&Summary) -> bool| u64::from(self.verdict.is_some_and(holds));
+        Coverage {
+            images: 1,
+            unscanned: self.verdict.is_none().into(),
+            outdated: self.is_outdated.into(),
+            unsupported: has(|it| !it.unsupported_os.is_empty()),
+            without_packages: has(|it| it.lacks_packages),
+            old_database: (self.has_old_database && !self.is_outdated).into(),
+            ..Coverage::default()
+        }
+    }
 }
 
 /// The images that a principal can pull, narrowed by a request.
@@ -94,31 +158,11 @@ impl Scope {
         })
     }
 
-    fn selects(&self, repository: &str) -> bool {
+    pub(super) fn selects(&self, repository: &str) -> bool {
         self.pattern
             .as_ref()
             .is_none_or(|it| it.matches(repository))
             && self.principal.may(Action::Pull, repository)
-    }
-
-    /// Returns the digests of the running images of each repository. There are far fewer reported
-    /// digests than images, so it starts from those.
-    fn running(&self, view: &dyn View) -> Result<HashMap<String, BTreeSet<String>>, Fault> {
-        let mut running = HashMap::<_, BTreeSet<_>>::default();
-        for (name, source) in in_use::sources(view)? {
-            let mut digests = Vec::new();
-            in_use::for_each_image(view, &name, |digest, _| digests.push(digest))?;
-            for digest in digests {
-                for key in view.keys(&keys::holders_of_manifest(&digest), &[], usize::MAX)? {
-                    let repository = keys::last_part(&key);
-                    if in_use::covers(&source, &repository) && self.selects(&repository) {
-                        let platforms = scans::platforms(view, &repository, &digest)?;
-                        running.entry(repository).or_default().extend(platforms);
-                    }
-                }
-            }
-        }
-        Ok(running)
     }
 
     /// Visits each image, and returns when the oldest of the current databases was built. Running
@@ -131,11 +175,10 @@ impl Scope {
     ) -> Result<Option<u64>, Fault> {
         let pattern = self.pattern.as_ref().map_or("**", RepositoryGlob::as_str);
         let reach = self.principal.reach(Action::Pull).within(pattern);
-        let mut running = (!marks_running && !self.only_in_use).then(HashMap::default);
-        let mut lookups = 0;
+        let mut running = (marks_running || self.only_in_use).then(Running::default);
         let (mut current, mut is_visible) = (String::new(), false);
-        // Returns whether a selected image is in use.
-        let mut select = |repository: &str, digest: &str| -> Result<Option<bool>, Fault> {
+        // Returns what a selected image runs as.
+        let mut select = |repository: &str, digest: &str| -> Result<Option<_>, Fault> {
             if repository != current {
                 repository.clone_into(&mut current);
                 is_visible =
@@ -144,23 +187,18 @@ impl Scope {
             if !is_visible {
                 return Ok(None);
             }
-            // The reports of all sources are read only for an answer that covers many images.
-            lookups += 1;
-            if running.is_none() && lookups > USE_LOOKUPS_MAX {
-                running = Some(self.running(view)?);
-            }
-            let is_in_use = match &running {
-                Some(running) => (running.get(repository)).is_some_and(|it| it.contains(digest)),
-                None => !scans::workloads(view, repository, digest)?.is_empty(),
+            let running_as = match &mut running {
+                Some(running) => running.find(view, repository, digest)?,
+                None => None,
             };
-            Ok((is_in_use || !self.only_in_use).then_some(is_in_use))
+            Ok((running_as.is_some() || !self.only_in_use).then_some(running_as))
         };
         let queue = scans::status(view)?;
         let is_complete = queue.as_ref().is_some_and(|it| it.sweep.is_none())
             && read::feature_level(view)? >= level::SHARED_SCANS;
-        let queue = queue.unwrap_or_default();
+        let (queue, oldest) = (queue.unwrap_or_default(), oldest_trusted_unix_ms());
         scans::for_each_scan_in(view, &reach, |repository, digest, row| {
-            let Some(is_in_use) = select(repository, digest)? else {
+            let Some(running_as) = select(repository, digest)? else {
                 return Ok(());
             };
             let verdict = scans::union(&row);
@@ -170,7 +208,10 @@ impl Scope {
                     digest,
                     verdict: verdict.as_deref(),
                     is_outdated: scans::is_outdated(&queue, &row),
-                    is_in_use,
+                    has_old_database: verdict
+                        .as_ref()
+                        .is_some_and(|it| it.database_unix_ms < oldest),
+                    running_as,
                 });
             }
             Ok(())
@@ -182,7 +223,7 @@ impl Scope {
                 &reach,
                 (Table::Manifests, &[]),
                 |[repository, digest], _| {
-                    if let Some(is_in_use) = select(repository, digest)?
+                    if let Some(running_as) = select(repository, digest)?
                         && scans::scan(view, repository, digest)?.is_none()
                         && scans::state(view, repository, digest)? != State::NotScannable
                     {
@@ -191,7 +232,8 @@ impl Scope {
                             digest,
                             verdict: None,
                             is_outdated: false,
-                            is_in_use,
+                            has_old_database: false,
+                            running_as,
                         });
                     }
                     Ok(())

@@ -6,7 +6,7 @@ use roadstead_proto::rpc::policy::{Policy, Quota};
 use roadstead_proto::rpc::resources::Kind;
 
 use super::limits::QUOTA_WARNING_PERCENT;
-use super::{expiry, quotas};
+use super::{expiry, idle_rules, quotas};
 use crate::base::conditions::Found;
 use crate::base::conditions::catalog::ALLOWANCE_FULL;
 use crate::base::format::size;
@@ -55,8 +55,14 @@ pub(super) fn of_project(metadata: &Metadata, project: &str) -> Result<Vec<Strin
 
 /// Returns why rules of a policy may not work as intended.
 pub(crate) fn policy_warnings(metadata: &Metadata, policy: &Policy) -> Result<Vec<String>, Error> {
-    let mut warnings = Vec::from_iter(health::warning(metadata, policy));
+    let mut warnings = rule_warnings(metadata, policy)?;
     warnings.extend(quota_warnings(metadata, &policy.quotas)?);
+    Ok(warnings)
+}
+
+pub(super) fn rule_warnings(metadata: &Metadata, policy: &Policy) -> Result<Vec<String>, Error> {
+    let mut warnings = Vec::from_iter(health::warning(metadata, policy));
+    warnings.extend(idle_rules::warnings(metadata, policy)?);
     Ok(warnings)
 }
 

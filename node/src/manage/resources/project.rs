@@ -15,7 +15,6 @@ use super::prefixes::{can_match_inside, is_in_use};
 use super::{Context, Handler, ResourceError, delegation, ownership};
 use crate::config::sign_in::Namespace;
 use crate::config::{ROBOT_PREFIX, Rules};
-use crate::supply_chain::scan_queue::health;
 
 pub(super) struct Projects;
 
@@ -202,8 +201,10 @@ fn warn_of_rules(
     for warning in super::problems::quota_warnings(metadata, &quotas)? {
         context.warn(warning);
     }
-    if let Some(warning) = policy.and_then(|it| health::warning(metadata, it)) {
-        context.warn(format!("{name}: {warning}"));
+    if let Some(policy) = policy {
+        for warning in super::problems::rule_warnings(metadata, policy)? {
+            context.warn(format!("{name}: {warning}"));
+        }
     }
     Ok(())
 }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::{image, read, scans};
 use roadstead_proto::{Reference, RepositoryName};
 
@@ -138,13 +139,11 @@ impl Gate {
         violation: &Violation,
     ) -> Result<Option<Outcome>, RegistryError> {
         let (registry, repository) = (&self.registry, subject.repository);
-        if let Some(sources) = &rule.in_use_sources {
-            let counts = |(source, has_started): (String, bool)| {
-                has_started && (sources.is_empty() || sources.contains(&source))
-            };
-            if self.users(subject)?.into_iter().any(counts) {
-                return Ok(Some(Outcome::Exempt));
-            }
+        if rule.in_use_sources.is_some()
+            && registry
+                .read_local(|view| is_running(view, rule, repository.as_str(), subject.digest))?
+        {
+            return Ok(Some(Outcome::Exempt));
         }
         let may_be_documents = match rule.check() {
             Check::Blocklist => false,
@@ -172,14 +171,33 @@ impl Gate {
         subject: &Subject<'_>,
     ) -> Result<BTreeMap<String, bool>, RegistryError> {
         let (repository, digest) = (subject.repository.as_str(), subject.digest);
-        self.registry.read_local(|view| {
-            let mut users = scans::workloads(view, repository, digest)?;
-            users.extend(image::users(view, repository, digest)?);
-            let mut sources = BTreeMap::new();
-            for (source, image) in users {
-                *sources.entry(source).or_default() |= !image.is_pending;
-            }
-            Ok(sources)
-        })
+        self.registry
+            .read_local(|view| users(view, repository, digest))
     }
+}
+
+fn users(view: &dyn View, repository: &str, digest: &str) -> Result<BTreeMap<String, bool>, Fault> {
+    let mut users = scans::workloads(view, repository, digest)?;
+    users.extend(image::users(view, repository, digest)?);
+    let mut sources = BTreeMap::new();
+    for (source, image) in users {
+        *sources.entry(source).or_default() |= !image.is_pending;
+    }
+    Ok(sources)
+}
+
+/// Returns whether a rule exempts a manifest because it is in use.
+pub(super) fn is_running(
+    view: &dyn View,
+    rule: &Rule,
+    repository: &str,
+    digest: &str,
+) -> Result<bool, Fault> {
+    let Some(sources) = &rule.in_use_sources else {
+        return Ok(false);
+    };
+    let counts = |(source, has_started): (String, bool)| {
+        has_started && (sources.is_empty() || sources.contains(&source))
+    };
+    Ok(users(view, repository, digest)?.into_iter().any(counts))
 }

@@ -19,8 +19,14 @@ fn silence_ms(database: &Database) -> u64 {
 }
 
 /// Returns whether a scanner has a worker.
-pub(super) fn is_active(database: &Database) -> bool {
+pub(crate) fn is_active(database: &Database) -> bool {
     silence_ms(database) < SCANNER_SEEN_MS
+}
+
+/// Returns when a database must have been built for its verdicts to count as current.
+pub(crate) fn oldest_trusted_unix_ms() -> u64 {
+    let age_ms = milliseconds(DATABASE_AGE_MAX);
+    unix_ms().saturating_sub(bound("ROADSTEAD_SCAN_DATABASE_AGE_MS", age_ms))
 }
 
 fn queue(metadata: &Metadata) -> Queue {
@@ -101,12 +107,7 @@ fn check_scanner(queue: &Queue, scanner: &str, database: &Database, found: &mut 
     let built = format!("the database of {scanner} was built {} ago", age(age_ms));
     let cause = if scans::newest_unix_ms(database) > database.built_unix_ms {
         format!("{built}, and the workers that had a newer one are gone")
-    } else if age_ms
-        > bound(
-            "ROADSTEAD_SCAN_DATABASE_AGE_MS",
-            milliseconds(DATABASE_AGE_MAX),
-        )
-    {
+    } else if database.built_unix_ms < oldest_trusted_unix_ms() {
         built
     } else {
         return;

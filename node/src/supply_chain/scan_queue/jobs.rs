@@ -21,12 +21,12 @@ use tokio::time::{Instant, sleep};
 
 use super::limits::{IDLE_CHECK, IDLE_WAIT, SUBMISSIONS_MAX};
 use super::protocol::{self, Database, Job, Offer};
-use super::{referrers, secret};
+use super::{inventory, referrers, secret};
 use crate::base::error::{OperationError, RegistryError, with_causes};
 use crate::config::Scanning;
 use crate::content::registry::Transfers;
 use crate::exchange::pull_through::Cache;
-use crate::supply_chain::vulnerabilities;
+use crate::supply_chain::vulnerabilities::{self, Recording};
 
 /// The media types of the config of a container image.
 const IMAGE_CONFIGS: [&str; 2] = [
@@ -138,14 +138,12 @@ impl Jobs {
             let (Some(row), Some(stored)) = (row, read::manifest(view, repository, digest)?) else {
                 return Ok(None);
             };
-            let mut sboms = scans::verdicts(&row).map(|it| it.sbom.as_str());
-            let sbom = sboms.find(|it| !it.is_empty()).unwrap_or_default();
-            let needs_sbom = is_requested(&row) || !view.has(&keys::manifest(repository, sbom))?;
+            let needs = inventory::needs(view, &lease, &row)?;
             let body = read::manifest_body(view, repository, digest)?;
             let class = scans::classify(&stored.media_type, &body);
-            Ok(Some((!row.error.is_empty(), needs_sbom, class, body)))
+            Ok(Some((!row.error.is_empty(), needs, class, body)))
         });
-        let Some((is_retry, needs_sbom, class, body)) = found.await? else {
+        let Some((is_retry, needs, class, body)) = found.await? else {
             return Ok(None);
         };
         // Earlier releases stored manifests in which runtimes can find other layers than these.
@@ -168,7 +166,9 @@ impl Jobs {
             layers: manifest.layers().to_vec(),
             foreign_config: config.filter(|it| !IMAGE_CONFIGS.contains(&it.media_type.as_str())),
             is_ambiguous: class == Class::Ambiguous,
-            needs_sbom,
+            needs_sbom: needs.sbom,
+            keeps_inventory: needs.keeps_inventory,
+            inventory: needs.inventory.map(|it| it.blob),
             is_retry,
         }))
     }
@@ -178,18 +178,24 @@ impl Jobs {
         row.await?.ok_or_else(lease_ended)
     }
 
-    /// Checks that a blob belongs to the image of a lease that has not ended.
+    /// Checks that a blob is part of the image of a lease that has not ended, or is its inventory.
+    /// Returns the repository that has it.
     pub(crate) async fn check_blob(
         &self,
         lease: &Lease,
         blob: &Digest,
-    ) -> Result<(), OperationError> {
-        self.leased(lease).await?;
+    ) -> Result<String, OperationError> {
+        let row = self.leased(lease).await?;
         let reference = keys::reference(&lease.repository, blob.as_str(), &lease.digest);
         if self.metadata().read_rows(|view| view.has(&reference))? {
-            return Ok(());
+            return Ok(lease.repository.clone());
         }
-        Err(RegistryError::BlobUnknown(blob.clone()).into())
+        let needs = self
+            .metadata()
+            .read_local(|view| inventory::needs(view, lease, &row))?;
+        let inventory = needs.inventory.filter(|it| it.blob == *blob);
+        let inventory = inventory.ok_or_else(|| RegistryError::BlobUnknown(blob.clone()))?;
+        Ok(inventory.repository)
     }
 
     pub(crate) async fn renew(&self, renew: RenewScan) -> Result<(), OperationError> {
@@ -240,11 +246,17 @@ impl Jobs {
         lease: Lease,
         report: Bytes,
         sbom: Bytes,
+        lacks_packages: bool,
     ) -> Result<(), OperationError> {
         let (row, content) = (self.leased(&lease).await?, report.clone());
-        let scanner = row.job.as_ref().and_then(scans::job_scanner);
+        let has_inventories = self.metadata().feature_level()? >= level::INVENTORIES;
+        let recording = Recording {
+            scanner: row.job.as_ref().and_then(scans::job_scanner),
+            has_sources: has_inventories,
+            lacks_packages: has_inventories && lacks_packages,
+        };
         let summary =
-            tokio::task::spawn_blocking(move || vulnerabilities::summarize(&content, scanner));
+            tokio::task::spawn_blocking(move || vulnerabilities::summarize(&content, recording));
         let summary = match summary.await? {
             Ok(summary) => summary,
             Err(reason) => {
@@ -321,7 +333,7 @@ impl Jobs {
     }
 }
 
-fn is_requested(row: &Scan) -> bool {
+pub(super) fn is_requested(row: &Scan) -> bool {
     row.job
         .is_some_and(|job| job.priority() == Priority::Requested)
 }

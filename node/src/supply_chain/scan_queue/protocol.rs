@@ -14,9 +14,9 @@
 //!
 //! | Request | Arguments | Effect |
 //! |---|---|---|
-//! | `GET blob` | `blob` | Returns a blob of the image |
+//! | `GET blob` | `blob` | Returns a blob of the image, or its inventory |
 //! | `PUT lease` | `scanner`, `lease_ms` | Renews the lease, or releases it if `lease_ms` is 0 |
-//! | `PUT report` | `report_bytes` | Finishes the job. The body is the report, then the SBOM |
+//! | `PUT report` | `report_bytes`, `lacks_packages` | Finishes the job. The body is the report, then the SBOM |
 //! | `PUT failure` | `reason`, `postponed` | Fails the job, or postpones it if the image is not at fault |
 //! | `PUT not-image` | | Finishes the job of a manifest that cannot run |
 
@@ -50,6 +50,12 @@ pub(crate) struct Job {
     #[serde(default)]
     pub(crate) is_ambiguous: bool,
     pub(crate) needs_sbom: bool,
+    /// Whether the SBOM of a full scan is kept for this scanner's rescans.
+    #[serde(default)]
+    pub(crate) keeps_inventory: bool,
+    /// The blob of such an SBOM. Absent if the image must be scanned in full.
+    #[serde(default)]
+    pub(crate) inventory: Option<Digest>,
     /// Whether the previous attempt failed.
     pub(crate) is_retry: bool,
 }

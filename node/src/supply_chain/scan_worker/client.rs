@@ -53,6 +53,8 @@ pub(super) enum Outcome {
     Report {
         body: Bytes,
         report_bytes: usize,
+        lacks_packages: bool,
+        has_read_layers: bool,
     },
     NotImage,
     Failed(String),
@@ -162,8 +164,14 @@ impl Client {
             request.query(&[("postponed", is_postponed)])
         };
         let request = || match outcome {
-            Outcome::Report { body, report_bytes } => put("report")
+            Outcome::Report {
+                body,
+                report_bytes,
+                lacks_packages,
+                ..
+            } => put("report")
                 .query(&[("report_bytes", report_bytes)])
+                .query(&[("lacks_packages", lacks_packages)])
                 .body(body.clone()),
             Outcome::NotImage => put("not-image"),
             Outcome::Failed(reason) => failure(reason, false),

@@ -8,15 +8,16 @@ use chrono::DateTime;
 use clap::ValueEnum;
 use roadstead_cluster::scans::SCANNERS;
 use roadstead_crash::bound;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::fs;
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use super::inventory::{Inventory, Origin};
 use super::limits::{OUTPUT_BYTES_MAX, VERSION_TIMEOUT};
 use super::workspace::failed;
 use super::{Settings, image, process, reduce};
-use crate::supply_chain::vulnerabilities::{REPORT_BYTES_MAX, summarize};
+use crate::supply_chain::vulnerabilities::{REPORT_BYTES_MAX, Recording, summarize};
 
 const TRIVY_DATABASE: &str = "application/vnd.aquasec.trivy.db.layer.v1.tar+gzip";
 const TRIVY_JAVA_DATABASE: &str = "application/vnd.aquasec.trivy.javadb.layer.v1.tar+gzip";
@@ -35,6 +36,17 @@ impl Kind {
     pub(super) fn name(self) -> &'static str {
         SCANNERS[self as usize]
     }
+}
+
+/// The output of one scan.
+pub(super) struct Scanned {
+    /// A valid report.
+    pub(super) report: Vec<u8>,
+    /// Equal for two reports with the same findings.
+    pub(super) fingerprint: u64,
+    pub(super) sbom: Option<Inventory>,
+    pub(super) is_sbom_reduced: bool,
+    pub(super) has_read_layers: bool,
 }
 
 pub(super) struct Program {
@@ -130,11 +142,37 @@ impl Program {
         };
         let output = self.run(&self.workspace, arguments).await?;
         let status: Value = serde_json::from_slice(&output).unwrap_or_default();
-        let built = status.pointer(field).and_then(Value::as_str);
-        built
-            .and_then(|text| DateTime::parse_from_rfc3339(text).ok())
-            .and_then(|time| time.timestamp_millis().try_into().ok())
+        unix_ms(&status, field)
             .ok_or_else(|| format!("{} has no vulnerability database", self.kind.name()))
+    }
+
+    /// Asks each time, because the program can be replaced, and Trivy downloads its Java database
+    /// when it first needs it.
+    pub(super) async fn origin(&self) -> Result<Origin, String> {
+        let (arguments, field) = match self.kind {
+            Kind::Trivy => (["version", "--format=json"], "Version"),
+            Kind::Grype => (["version", "--output=json"], "version"),
+        };
+        let output = timeout(VERSION_TIMEOUT, self.run(&self.workspace, &arguments)).await;
+        let output = output.map_err(|error| error.to_string())??;
+        let status: Value = serde_json::from_slice(&output).unwrap_or_default();
+        let version = status[field].as_str().unwrap_or_default();
+        let mut scanner = format!("{} {version}", self.kind.name());
+        // Some distributions build every release of Trivy as `dev`.
+        if !version.contains(|it: char| it.is_ascii_digit()) {
+            scanner += &format!(" of {} bytes", self.size().unwrap_or_default());
+        }
+        Ok(Origin {
+            scanner,
+            java_unix_ms: unix_ms(&status, "/JavaDB/UpdatedAt").unwrap_or_default(),
+        })
+    }
+
+    /// Returns the size of the program's file.
+    fn size(&self) -> Option<u64> {
+        let directories = std::env::var_os("PATH").unwrap_or_default();
+        let mut files = std::env::split_paths(&directories).map(|it| it.join(&self.path));
+        files.find_map(|it| Some(it.metadata().ok()?.len()))
     }
 
     /// Lets the program download its database, if a newer one is due or `is_outdated`.
@@ -184,35 +222,67 @@ impl Program {
         Ok(())
     }
 
-    /// Scans the image layout in `directory`. Returns a valid report, and an SBOM if `sbom_of`
-    /// names the image and the scanner could write one.
-    pub(super) async fn scan(
-        &self,
-        directory: &Path,
-        sbom_of: Option<String>,
-    ) -> Result<(Vec<u8>, Vec<u8>), String> {
+    /// Scans the image layout in `directory`. With `needs_sbom`, the scanner also writes an SBOM if
+    /// it can.
+    pub(super) async fn scan(&self, directory: &Path, needs_sbom: bool) -> Result<Scanned, String> {
         match self.kind {
-            Kind::Trivy => self.trivy(directory, sbom_of.is_some()).await?,
-            Kind::Grype => self.grype(directory, sbom_of.is_some()).await?,
+            Kind::Trivy => {
+                let input = format!("--input={}", image::NAME);
+                self.trivy(directory, ["image", &input], needs_sbom).await?;
+                if needs_sbom {
+                    let arguments = ["convert", "--format=cyclonedx", REPORT_FILE];
+                    // The verdict does not depend on the SBOM.
+                    let _ = self.write(directory, &arguments, SBOM_FILE).await;
+                }
+            }
+            Kind::Grype => self.grype(directory, "oci-dir", needs_sbom).await?,
         }
-        let directory = directory.to_owned();
+        self.read(directory, true).await
+    }
+
+    /// Scans an SBOM in an empty directory. Its file has the layout's name, which appears in reports.
+    pub(super) async fn rescan(&self, directory: &Path, sbom: Vec<u8>) -> Result<Scanned, String> {
+        let written = fs::write(directory.join(image::NAME), sbom).await;
+        written.map_err(failed)?;
+        match self.kind {
+            Kind::Trivy => self.trivy(directory, ["sbom", image::NAME], true).await?,
+            Kind::Grype => self.grype(directory, "sbom", false).await?,
+        }
+        self.read(directory, false).await
+    }
+
+    async fn read(&self, directory: &Path, has_read_layers: bool) -> Result<Scanned, String> {
+        let (report, sbom) = (directory.join(REPORT_FILE), directory.join(SBOM_FILE));
+        let recording = Recording {
+            scanner: Some(self.kind.name()),
+            ..Recording::default()
+        };
         let read = tokio::task::spawn_blocking(move || {
-            let report = reduce::read(&directory.join(REPORT_FILE))?;
-            summarize(&report, None)?;
-            let sbom =
-                |name: String| name_sbom(&reduce::read(&directory.join(SBOM_FILE)).ok()?, &name);
-            Ok((report, sbom_of.and_then(sbom).unwrap_or_default()))
+            let report = reduce::read(&report)?;
+            Ok(Scanned {
+                fingerprint: summarize(&report, recording)?.fingerprint,
+                report,
+                is_sbom_reduced: sbom.metadata().is_ok_and(|it| it.len() > REPORT_BYTES_MAX),
+                sbom: reduce::read(&sbom)
+                    .ok()
+                    .and_then(|it| Inventory::parse(&it)),
+                has_read_layers,
+            })
         });
         read.await.map_err(|error| error.to_string())?
     }
 
-    async fn trivy(&self, directory: &Path, needs_sbom: bool) -> Result<(), String> {
-        let input = format!("--input={}", image::NAME);
-        let packages = format!("--list-all-pkgs={needs_sbom}");
+    async fn trivy(
+        &self,
+        directory: &Path,
+        [command, input]: [&str; 2],
+        lists_packages: bool,
+    ) -> Result<(), String> {
+        let packages = format!("--list-all-pkgs={lists_packages}");
         let timeout = format!("--timeout={}s", self.timeout.as_secs() + 1);
         let arguments = [
-            "image",
-            &input,
+            command,
+            input,
             "--format=json",
             "--scanners=vuln",
             "--skip-db-update",
@@ -223,17 +293,11 @@ impl Program {
             &packages,
             &timeout,
         ];
-        self.write(directory, &arguments, REPORT_FILE).await?;
-        if needs_sbom {
-            let arguments = ["convert", "--format=cyclonedx", REPORT_FILE];
-            // The verdict does not depend on the SBOM.
-            let _ = self.write(directory, &arguments, SBOM_FILE).await;
-        }
-        Ok(())
+        self.write(directory, &arguments, REPORT_FILE).await
     }
 
-    async fn grype(&self, directory: &Path, needs_sbom: bool) -> Result<(), String> {
-        let input = format!("oci-dir:{}", image::NAME);
+    async fn grype(&self, directory: &Path, scheme: &str, needs_sbom: bool) -> Result<(), String> {
+        let input = format!("{scheme}:{}", image::NAME);
         let sbom = format!("--output=cyclonedx-json={SBOM_FILE}");
         let mut arguments = vec![input.as_str(), "--output=json"];
         arguments.extend(needs_sbom.then_some(sbom.as_str()));
@@ -255,15 +319,8 @@ async fn grype_file_name(file: &Path) -> std::io::Result<&'static str> {
     })
 }
 
-/// Names the image in a CycloneDX document, and removes the findings, which become outdated.
-fn name_sbom(content: &[u8], name: &str) -> Option<Vec<u8>> {
-    let mut document: Value = serde_json::from_slice(content).ok()?;
-    let fields = document.as_object_mut()?;
-    fields.remove("vulnerabilities");
-    fields.entry("components").or_insert_with(|| json!([]));
-    let image = document.pointer_mut("/metadata/component")?;
-    let reference = image.get("bom-ref")?.clone();
-    *image = json!({ "bom-ref": reference, "type": "container", "name": name });
-    let content = serde_json::to_vec(&document).ok()?;
-    Some(content).filter(|it| it.len() as u64 <= REPORT_BYTES_MAX)
+/// Returns the time at a JSON pointer.
+fn unix_ms(document: &Value, pointer: &str) -> Option<u64> {
+    let time = DateTime::parse_from_rfc3339(document.pointer(pointer)?.as_str()?).ok()?;
+    time.timestamp_millis().try_into().ok()
 }

@@ -15,12 +15,11 @@ use super::workspace::failed;
 use crate::supply_chain::vulnerabilities::REPORT_BYTES_MAX;
 
 /// The fields that each attempt drops, in addition to those of the attempts before it.
-const DROPPED: [&[&str]; 2] = [
+const DROPPED: [&[&str]; 3] = [
     &["InstalledFiles", "files"],
     &[
         "CVSS",
         "Description",
-        "Packages",
         "References",
         "VendorSeverity",
         "cpes",
@@ -31,6 +30,7 @@ const DROPPED: [&[&str]; 2] = [
         "urls",
         "vulnerabilities",
     ],
+    &["Packages"],
 ];
 
 /// Returns the content of a file, which is unchanged if it is small enough.
@@ -170,7 +170,11 @@ mod tests {
             json!({"Packages": [{"Name": "demo"}], "Vulnerabilities": [finding]})
         );
         assert_eq!(
-            reduced(&report, 100).unwrap(),
+            reduced(&report, 100).unwrap()["Packages"],
+            json!([{"Name": "demo"}])
+        );
+        assert_eq!(
+            reduced(&report, 70).unwrap(),
             json!({"Vulnerabilities": [{"VulnerabilityID": "CVE-2099-0001"}]})
         );
         assert!(reduced(&report, 10).unwrap_err().contains("larger than"));

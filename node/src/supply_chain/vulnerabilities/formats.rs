@@ -2,16 +2,15 @@
 //!
 //! Lists are folded while they are parsed, so memory does not grow with their length.
 
-use std::collections::BTreeMap;
-use std::fmt;
-use std::marker::PhantomData;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::{DateTime, SecondsFormat};
-use serde::de::{SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer};
+use roadstead_cluster::scans;
+use serde::Deserialize;
 use url::Url;
 
-use super::limits::{ALIASES_MAX, FIELD_CHARS_MAX, URL_BYTES_MAX};
+use super::folding::{Fold, Folded, Text, shorten};
+use super::limits::{ALIASES_MAX, DISTINCT_FINDINGS_MAX, URL_BYTES_MAX};
 use super::{Finding, Notice, Report, Severity};
 use crate::config::text::decode;
 
@@ -24,6 +23,9 @@ const TRIVY_UNSUPPORTED: [&str; 6] = [
     "none",
     "opensuse",
 ];
+
+/// Occurs in the ID of each advisory of SUSE and openSUSE.
+pub(crate) const SUSE_ADVISORY: &str = "SUSE-";
 
 /// Parses a report of either scanner.
 pub(super) fn parse(bytes: &[u8]) -> Result<Report, Notice> {
@@ -141,7 +143,27 @@ struct Tool {
 #[serde(default, rename_all = "PascalCase")]
 struct TrivyResult {
     target: Text,
+    class: Text,
+    packages: Option<Folded<TrivyPackage>>,
     vulnerabilities: Folded<TrivyVulnerability>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct TrivyPackage {
+    name: Text,
+    src_name: Text,
+}
+
+impl Fold for TrivyPackage {
+    type Total = BTreeSet<(String, String)>;
+
+    fn add_to(self, sources: &mut Self::Total) {
+        let (name, source) = (self.name.0, self.src_name.0);
+        if !source.is_empty() && source != name && sources.len() < DISTINCT_FINDINGS_MAX {
+            sources.insert((name, source));
+        }
+    }
 }
 
 impl Fold for TrivyResult {
@@ -152,6 +174,9 @@ impl Fold for TrivyResult {
         for finding in &mut report.findings {
             finding.target.clone_from(&self.target.0);
         }
+        let is_listed = self.packages.is_some() || report.findings.is_empty();
+        report.omits_sources = self.class.0 == "os-pkgs" && !is_listed;
+        report.sources = self.packages.unwrap_or_default().0;
         total.merge(report);
     }
 }
@@ -170,6 +195,31 @@ struct TrivyVulnerability {
     url: Option<String>,
     #[serde(rename = "VendorIDs", default)]
     aliases: Folded<Alias>,
+    description: Option<String>,
+    #[serde(default)]
+    references: Folded<Link>,
+}
+
+/// The total of a list of links is the CVEs that they name.
+#[derive(Deserialize)]
+struct Link(String);
+
+impl Fold for Link {
+    type Total = BTreeSet<String>;
+
+    fn add_to(self, cves: &mut Self::Total) {
+        let room = DISTINCT_FINDINGS_MAX.saturating_sub(cves.len());
+        cves.extend(cves_in(&self.0).take(room));
+    }
+}
+
+fn cves_in(text: &str) -> impl Iterator<Item = String> {
+    text.split("CVE-").skip(1).filter_map(|rest| {
+        let (year, rest) = rest.split_once('-')?;
+        let sequence = rest.split(|it: char| !it.is_ascii_digit()).next()?;
+        let id = shorten(&format!("CVE-{year:.5}-{sequence:.10}"));
+        scans::Query::new(&id).is_cve().then_some(id)
+    })
 }
 
 /// Another ID of a vulnerability. Trivy writes only the ID, and Grype an object.
@@ -202,8 +252,9 @@ fn is_cve(id: &str) -> bool {
 impl Fold for TrivyVulnerability {
     type Total = Report;
 
+    /// For SUSE, Trivy reports the advisory, and only its links or its description name the CVEs.
     fn add_to(self, total: &mut Report) {
-        total.merge(Report::from(Finding {
+        let mut finding = Finding {
             severity: Severity::parse(&self.severity.0),
             id: shorten(&self.id),
             package: self.pkg_name.0,
@@ -213,7 +264,22 @@ impl Fold for TrivyVulnerability {
             target: String::new(),
             url: link(self.url),
             aliases: self.aliases.0.into_keys().take(ALIASES_MAX).collect(),
-        }));
+        };
+        let mut cves = self.references.0;
+        let is_advisory = finding.id.contains(SUSE_ADVISORY);
+        if is_advisory && cves.is_empty() {
+            Link(self.description.unwrap_or_default()).add_to(&mut cves);
+        }
+        if !is_advisory || cves.is_empty() {
+            return total.merge(finding.into());
+        }
+        finding.aliases.push(finding.id.clone());
+        for id in cves {
+            total.merge(Report::from(Finding {
+                id,
+                ..finding.clone()
+            }));
+        }
     }
 }
 
@@ -249,6 +315,30 @@ struct GrypePackage {
     version: Text,
     #[serde(default)]
     locations: Folded<GrypeLocation>,
+    #[serde(default)]
+    upstreams: Folded<GrypeUpstream>,
+    purl: Text,
+}
+
+#[derive(Deserialize)]
+struct GrypeUpstream {
+    name: Text,
+}
+
+impl Fold for GrypeUpstream {
+    type Total = Vec<String>;
+
+    fn add_to(self, names: &mut Vec<String>) {
+        if !self.name.0.is_empty() && names.len() < ALIASES_MAX {
+            names.push(self.name.0);
+        }
+    }
+}
+
+/// Returns `GROUP:ARTIFACT`, by which advisories and Trivy name a Java package.
+fn maven_name(purl: &str) -> Option<String> {
+    let path = purl.strip_prefix("pkg:maven/")?.split(['@', '?']).next()?;
+    Some(path.replace('/', ":"))
 }
 
 #[derive(Deserialize)]
@@ -294,6 +384,12 @@ impl Fold for GrypeMatch {
             url: link(vulnerability.data_source),
             aliases: aliases.into_iter().map(|it| it.0).collect(),
         };
+        let sources = artifact.upstreams.0.into_iter();
+        let sources = sources.chain(maven_name(&artifact.purl.0));
+        total.merge(Report {
+            sources: sources.map(|it| (finding.package.clone(), it)).collect(),
+            ..Report::default()
+        });
         for (id, own) in found {
             total.merge(Report::from(Finding {
                 severity: severity.min(own),
@@ -307,81 +403,4 @@ impl Fold for GrypeMatch {
 fn link(text: Option<String>) -> Option<String> {
     let url = Url::parse(&text.filter(|text| text.len() <= URL_BYTES_MAX)?).ok()?;
     matches!(url.scheme(), "http" | "https").then(|| url.into())
-}
-
-/// One line of bounded length.
-fn shorten(text: &str) -> String {
-    let mut characters = text.chars().map(|c| if c.is_control() { ' ' } else { c });
-    let mut short: String = characters.by_ref().take(FIELD_CHARS_MAX).collect();
-    if characters.next().is_some() {
-        short.push('…');
-    }
-    short
-}
-
-/// A shortened string, which is empty if the field is missing or null.
-#[derive(Default, Deserialize)]
-#[serde(from = "Option<String>")]
-pub(super) struct Text(pub(super) String);
-
-impl From<Option<String>> for Text {
-    fn from(text: Option<String>) -> Self {
-        Self(shorten(&text.unwrap_or_default()))
-    }
-}
-
-impl Fold for Text {
-    type Total = String;
-
-    fn add_to(self, list: &mut String) {
-        if list.is_empty() {
-            *list = self.0;
-        } else if list.len() <= FIELD_CHARS_MAX {
-            list.extend([", ", self.0.as_str()]);
-        }
-    }
-}
-
-/// An item of a list that is summarized instead of stored.
-pub(super) trait Fold {
-    type Total: Default;
-
-    fn add_to(self, total: &mut Self::Total);
-}
-
-/// The summary of a list of `T`. Go encodes an empty list as null.
-pub(super) struct Folded<T: Fold>(pub(super) T::Total);
-
-impl<T: Fold> Default for Folded<T> {
-    fn default() -> Self {
-        Self(T::Total::default())
-    }
-}
-
-impl<'de, T: Fold + Deserialize<'de>> Deserialize<'de> for Folded<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Folder(PhantomData))
-    }
-}
-
-struct Folder<T>(PhantomData<T>);
-
-impl<'de, T: Fold + Deserialize<'de>> Visitor<'de> for Folder<T> {
-    type Value = Folded<T>;
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("a list")
-    }
-
-    fn visit_unit<E>(self) -> Result<Self::Value, E> {
-        Ok(Folded::default())
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
-        let mut total = T::Total::default();
-        while let Some(item) = items.next_element::<T>()? {
-            item.add_to(&mut total);
-        }
-        Ok(Folded(total))
-    }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use roadstead_cluster::scans;
+use roadstead_proto::rpc::scans::Summary;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -30,6 +31,12 @@ pub(crate) struct Report {
     pub(super) distinct: BTreeSet<scans::Finding>,
     #[serde(skip)]
     pub(super) details: scans::Details,
+    /// Packages with findings, each with the name of its source.
+    #[serde(skip)]
+    pub(super) sources: BTreeSet<(String, String)>,
+    /// Whether the report does not list the packages of the operating system, and so their sources.
+    #[serde(skip)]
+    pub(super) omits_sources: bool,
 }
 
 /// The number of findings of each severity.
@@ -75,6 +82,37 @@ pub(crate) struct Finding {
 }
 
 impl Report {
+    /// Returns what a verdict knows, for an image whose report is not stored.
+    pub(crate) fn of_verdict(verdict: &Summary) -> Self {
+        let mut report = Self::default();
+        scans::for_each_finding(verdict, |id, severity, is_fixable| {
+            report.counts.add(severity.into(), 1);
+            report.findings.push(Finding {
+                severity: severity.into(),
+                id: id.to_string(),
+                package: String::new(),
+                installed: String::new(),
+                fixed: if is_fixable { "a later version" } else { "" }.to_owned(),
+                title: String::new(),
+                target: String::new(),
+                url: None,
+                aliases: Vec::new(),
+            });
+        });
+        report.keep_most_severe();
+        report.scanner.clone_from(&verdict.scanner);
+        report.unsupported_os = Some(verdict.unsupported_os.clone()).filter(|it| !it.is_empty());
+        report
+    }
+
+    /// Counts each vulnerability once, as a verdict does, although it is listed for each package.
+    pub(super) fn count_once(&mut self) {
+        let summary = scans::encode(&self.distinct);
+        if let Some(summary) = summary.filter(|_| self.distinct.len() < DISTINCT_FINDINGS_MAX) {
+            self.counts = Counts::of(&summary);
+        }
+    }
+
     /// Adds the findings of `other`, keeping memory bounded.
     pub(super) fn merge(&mut self, other: Self) {
         for (severity, count) in other.counts.by_severity() {
@@ -85,6 +123,12 @@ impl Report {
             self.distinct.extend(other.distinct);
             self.details.extend(other.details);
         }
+        if self.sources.len() < DISTINCT_FINDINGS_MAX {
+            self.sources.extend(other.sources);
+        } else {
+            self.omits_sources |= !other.sources.is_empty();
+        }
+        self.omits_sources |= other.omits_sources;
         self.findings.extend(other.findings);
         if self.findings.len() >= 2 * FINDINGS_MAX {
             self.keep_most_severe();
@@ -119,6 +163,13 @@ impl From<Finding> for Report {
 }
 
 impl Counts {
+    /// Counts each vulnerability of a verdict once, at its highest severity.
+    pub(crate) fn of(verdict: &Summary) -> Self {
+        let mut counts = Self::default();
+        scans::for_each_finding(verdict, |_, severity, _| counts.add(severity.into(), 1));
+        counts
+    }
+
     pub(crate) fn total(&self) -> u64 {
         self.by_severity().iter().map(|(_, count)| count).sum()
     }
@@ -142,7 +193,7 @@ impl Counts {
         }
     }
 
-    fn add(&mut self, severity: Severity, count: u64) {
+    pub(crate) fn add(&mut self, severity: Severity, count: u64) {
         match severity {
             Severity::Critical => self.critical += count,
             Severity::High => self.high += count,

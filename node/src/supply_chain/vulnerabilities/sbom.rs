@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::formats::{Fold, Folded, Text};
+use super::folding::{Fold, Folded, Text};
 use super::limits::PACKAGES_MAX;
 use crate::config::text::decode;
 

@@ -7,23 +7,38 @@ use sha2::{Digest, Sha256};
 use super::limits::DISTINCT_FINDINGS_MAX;
 use super::{Counts, Notice, Severity, parse};
 
+/// What a verdict can record, which depends on the feature level.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Recording<'a> {
+    /// The scanner of the lease. Leases name it from the level that can store aliases and packages.
+    pub(crate) scanner: Option<&'a str>,
+    pub(crate) has_sources: bool,
+    /// What the worker has found in the image's SBOM.
+    pub(crate) lacks_packages: bool,
+}
+
 /// Returns the summary of a report, or why the report is unusable. A summary omits no finding.
-///
-/// `scanner` is that of the lease. Leases name it from the feature level that can store details.
-pub(crate) fn summarize(content: &[u8], scanner: Option<&str>) -> Result<Summary, String> {
-    let report = parse(content).map_err(|notice| match notice {
+pub(crate) fn summarize(content: &[u8], recording: Recording<'_>) -> Result<Summary, String> {
+    let mut report = parse(content).map_err(|notice| match notice {
         Notice::Malformed { line, column } => {
             format!("the scanner's report is malformed at line {line}, column {column}")
         }
         _ => "the scanner's output is not a Trivy or Grype report".to_owned(),
     })?;
+    if recording.has_sources {
+        for (package, source) in &report.sources {
+            report.details.add_name(package, source);
+        }
+    }
     let encoded = scans::encode(&report.distinct)
         .filter(|_| report.distinct.len() < DISTINCT_FINDINGS_MAX)
-        .and_then(|summary| match scanner {
+        .and_then(|summary| match recording.scanner {
             None => Some(summary),
             Some(scanner) => report.details.encode(Summary {
                 kind: scanner.to_owned(),
                 unsupported_os: report.unsupported_os.clone().unwrap_or_default(),
+                has_sources: recording.has_sources && !report.omits_sources,
+                lacks_packages: recording.lacks_packages,
                 ..summary
             }),
         })
@@ -37,6 +52,8 @@ pub(crate) fn summarize(content: &[u8], scanner: Option<&str>) -> Result<Summary
         .chain_update(&encoded.aliases)
         .chain_update(&encoded.packages)
         .chain_update(&encoded.unsupported_os)
+        .chain_update(if encoded.has_sources { "sources" } else { "" })
+        .chain_update(if encoded.lacks_packages { "empty" } else { "" })
         .finalize();
     let narrow = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
     let counts = report.counts.by_severity().into_iter().rev();
@@ -49,6 +66,7 @@ pub(crate) fn summarize(content: &[u8], scanner: Option<&str>) -> Result<Summary
     })
 }
 
+/// Reads the counts of a response, whose summary has no findings.
 impl From<&Summary> for Counts {
     fn from(summary: &Summary) -> Self {
         let count = |severity: rpc::Severity| {
@@ -79,6 +97,12 @@ impl From<Severity> for rpc::Severity {
 
 impl From<rpc::Severity> for Severity {
     fn from(severity: rpc::Severity) -> Self {
-        Self::parse(severity.as_str_name())
+        match severity {
+            rpc::Severity::Critical => Self::Critical,
+            rpc::Severity::High => Self::High,
+            rpc::Severity::Medium => Self::Medium,
+            rpc::Severity::Low => Self::Low,
+            rpc::Severity::Unknown => Self::Unknown,
+        }
     }
 }

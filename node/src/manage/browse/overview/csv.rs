@@ -4,7 +4,8 @@ use super::Overview;
 use crate::manage::browse::Coverage;
 
 const HEADER: &str = "type,name,severity,images,images_in_use,images_fixable,\
-    unscanned,outdated,unsupported,critical,high,medium,low,unknown";
+    unscanned,outdated,unsupported,critical,high,medium,low,unknown,\
+    without_packages,not_stored,old_database";
 
 const MONTHS: &str =
     "january february march april may june july august september october november december";
@@ -18,16 +19,25 @@ impl Overview {
                 it.images
             )
         };
-        let in_use = self.in_use.images;
+        let more = |it: &Coverage| {
+            format!(
+                "{},{},{}",
+                it.without_packages, it.not_stored, it.old_database
+            )
+        };
+        let total = |name: &str, it: &Coverage| {
+            let images = coverage(it, self.in_use.images);
+            format!("total,{name},,{images},,,,,,{}", more(it))
+        };
         let mut rows = vec![
             HEADER.to_owned(),
-            format!("total,all,,{},,,,,", coverage(&self.coverage, in_use)),
-            format!("total,in use,,{},,,,,", coverage(&self.in_use, in_use)),
+            total("all", &self.coverage),
+            total("in use", &self.in_use),
         ];
         rows.extend(self.findings.iter().map(|it| {
             let (id, severity) = (text(&it.id), it.severity.as_str());
             let (images, in_use, fixable) = (it.images, it.images_in_use, it.images_fixable);
-            format!("finding,{id},{severity},{images},{in_use},{fixable},,,,,,,,")
+            format!("finding,{id},{severity},{images},{in_use},{fixable},,,,,,,,,,,")
         }));
         rows.extend(self.repositories.iter().map(|it| {
             let (name, images) = (
@@ -35,7 +45,8 @@ impl Overview {
                 coverage(&it.coverage, it.images_in_use),
             );
             let counts = it.counts.by_severity().map(|(_, count)| count.to_string());
-            format!("repository,{name},,{images},{}", counts.join(","))
+            let (counts, more) = (counts.join(","), more(&it.coverage));
+            format!("repository,{name},,{images},{counts},{more}")
         }));
         rows.join("\r\n") + "\r\n"
     }

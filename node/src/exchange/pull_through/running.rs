@@ -1,0 +1,61 @@
+//! Keeps a tag on the image that runs, while a `vulnerabilities` rule stops the upstream's newer one.
+
+use roadstead_cluster::metadata::sightings;
+use roadstead_cluster::{milliseconds, unix_ms};
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
+
+use super::limits::HOLD_TIME;
+use super::{CacheError, CachedRepository};
+use crate::base::error::RegistryError;
+use crate::content::registry::Registry;
+
+/// What the pull gate says about moving a tag from one stored image to another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Upgrade {
+    /// No rule exempts the current image for being in use.
+    Unguarded,
+    /// One does, and admits the stored platforms of the newer image.
+    Admitted,
+    Stopped,
+}
+
+/// Takes the digests of the current and the newer image. The gate is in a higher layer.
+pub(crate) type TagRules =
+    fn(&Registry, &RepositoryName, &str, &str) -> Result<Upgrade, RegistryError>;
+
+impl CachedRepository {
+    /// Returns whether the tag must not name `newer` yet, which is stored.
+    pub(super) async fn keeps_running(
+        &self,
+        tag: &Tag,
+        newer: &Digest,
+    ) -> Result<bool, CacheError> {
+        let Some(current) = self.stored(&Reference::Tag(tag.clone()), 0).await? else {
+            return Ok(false);
+        };
+        let judge =
+            || (self.state.tag_rules)(self.registry(), &self.name, &current.digest, newer.as_str());
+        if judge()? == Upgrade::Unguarded {
+            return Ok(false);
+        }
+        // No client asks for these while it gets the current image, and only a stored one is scanned.
+        for platform in self.successors(tag, newer).await? {
+            self.check_fetch(&platform)?;
+            self.fetch_manifest(&platform, &[]).await?;
+        }
+        let is_held = judge()? == Upgrade::Stopped;
+        let is_marked = self.registry().read_local(|view| {
+            sightings::is_kept(view, self.name.as_str(), &current.digest, unix_ms())
+        })?;
+        // The mark tells the image's page, and must outlast the time between two pulls.
+        match (is_held, is_marked) {
+            (true, false) => {
+                let until = unix_ms() + milliseconds(HOLD_TIME);
+                self.mark(&current.digest, until).await?;
+            }
+            (false, true) => self.mark(&current.digest, unix_ms()).await?,
+            _ => {}
+        }
+        Ok(is_held)
+    }
+}

@@ -1,0 +1,168 @@
+//! The search for the images that have a vulnerability.
+
+mod text;
+
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::scans;
+use roadstead_proto::rpc::scans::Summary;
+use roadstead_proto::rpc::state::InUseImage;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::limits::IMAGE_TAGS_MAX;
+use super::running::not_stored;
+use super::scope::Scope;
+use super::{Browser, Coverage, Error, Listing, Page, Selection};
+use crate::auth::Principal;
+use crate::config::Action;
+use crate::supply_chain::vulnerabilities::{SUSE_ADVISORY, Severity};
+
+/// The images that have a vulnerability.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Affected {
+    pub(crate) images: Page<AffectedImage>,
+    /// The number of images that have no verdict, and may be affected too.
+    pub(crate) unscanned: u64,
+    /// All searched images, and those for which the answer may be wrong.
+    pub(crate) coverage: Coverage,
+    /// When the oldest of the scanners' current databases was built.
+    pub(crate) database_unix_ms: Option<u64>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct AffectedImage {
+    pub(crate) repository: String,
+    pub(crate) digest: String,
+    /// The first tags of the manifest and of the indexes that contain it.
+    pub(crate) tags: Vec<String>,
+    pub(crate) severity: Severity,
+    pub(crate) is_fixable: bool,
+    /// The packages with findings whose names contain the text of the search.
+    pub(crate) packages: Vec<String>,
+    pub(crate) scanned_at_unix_ms: u64,
+    pub(crate) is_in_use: bool,
+    /// Empty unless the caller may push to or delete from the repository.
+    pub(crate) used_by: Vec<Usage>,
+}
+
+/// An in-use source that runs an image.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Usage {
+    pub(crate) source: String,
+    pub(crate) workloads: Vec<String>,
+}
+
+struct Search {
+    scope: Scope,
+    query: scans::Query,
+}
+
+impl Browser {
+    /// Lists the images that have the vulnerability, advisory or vulnerable package `listing.text`,
+    /// in the repositories that match `pattern`, or in all if it is empty.
+    pub(crate) async fn affected(
+        &self,
+        principal: &Principal,
+        listing: Listing,
+        pattern: &str,
+        only_in_use: bool,
+    ) -> Result<Affected, Error> {
+        let text = text::normalize(&listing.text)?;
+        let search = Search {
+            query: scans::Query::new(&text),
+            scope: Scope::new(principal, pattern, only_in_use)?,
+        };
+        let affected = self.read(move |view| search.run(view, &listing)).await?;
+        if affected.images.total == 0 {
+            text::check_unmatched(&text)?;
+        }
+        Ok(affected)
+    }
+}
+
+impl Search {
+    fn run(&self, view: &dyn View, listing: &Listing) -> Result<Affected, Fault> {
+        let (mut selection, mut coverage) = (Selection::new(listing), Coverage::default());
+        let database_unix_ms = self.scope.for_each(view, false, |image| {
+            let mut own = image.coverage();
+            if let Some(verdict) = image.verdict {
+                let is_affected = self.query.search(verdict).is_some();
+                if is_affected {
+                    selection.offer(0, &[image.repository, image.digest].join(" "));
+                }
+                // Verdicts from below feature level 4 know neither aliases nor packages.
+                if verdict.kind.is_empty() && !self.query.is_cve() {
+                    own.outdated = 1;
+                } else {
+                    own.unsearchable = (!is_affected && self.lacks_names(verdict)).into();
+                }
+            }
+            coverage.add(own);
+        })?;
+        coverage.not_stored = not_stored(view, &self.scope)?;
+        let images = selection.finish(|_, name| {
+            let (repository, digest) = name.split_once(' ').unwrap_or_default();
+            self.load(view, repository, digest)
+        })?;
+        Ok(Affected {
+            images,
+            unscanned: coverage.unscanned,
+            coverage,
+            database_unix_ms,
+        })
+    }
+
+    /// Returns whether a finding of the verdict could be what is searched for, under another name.
+    fn lacks_names(&self, verdict: &Summary) -> bool {
+        if self.query.is_cve() {
+            let mut parts = verdict.others.windows(SUSE_ADVISORY.len());
+            return parts.any(|it| it == SUSE_ADVISORY.as_bytes());
+        }
+        !verdict.has_sources && !verdict.packages.is_empty()
+    }
+
+    fn load(
+        &self,
+        view: &dyn View,
+        repository: &str,
+        digest: &str,
+    ) -> Result<Option<AffectedImage>, Fault> {
+        let row = scans::scan(view, repository, digest)?.unwrap_or_default();
+        let (summary, principal) = (
+            scans::union(&row).unwrap_or_default(),
+            &self.scope.principal,
+        );
+        let Some(finding) = self.query.search(&summary) else {
+            return Ok(None);
+        };
+        let mut tags = Vec::new();
+        for digest in scans::with_indexes(view, repository, digest)? {
+            let prefix = keys::tags_of(repository, &digest);
+            let found = view.keys(&prefix, &[], IMAGE_TAGS_MAX - tags.len())?;
+            tags.extend(found.iter().map(|key| keys::last_part(key)));
+            if tags.len() == IMAGE_TAGS_MAX {
+                break;
+            }
+        }
+        let users = scans::workloads(view, repository, digest)?;
+        let users = crate::content::in_use::visible(principal, repository, users);
+        let may = |action| principal.may(action, repository);
+        let is_shown = may(Action::Push) || may(Action::Delete);
+        let usage = |(source, image): (String, InUseImage)| Usage {
+            source,
+            workloads: image.workloads,
+        };
+        Ok(Some(AffectedImage {
+            repository: repository.to_owned(),
+            digest: digest.to_owned(),
+            tags,
+            severity: finding.severity.into(),
+            is_fixable: finding.is_fixable,
+            packages: finding.packages.into_iter().collect(),
+            scanned_at_unix_ms: summary.scanned_unix_ms,
+            is_in_use: !users.is_empty(),
+            used_by: users.into_iter().filter(|_| is_shown).map(usage).collect(),
+        }))
+    }
+}

@@ -1,0 +1,120 @@
+//! Which of the images that a question about vulnerabilities covers are running.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::{in_use, scans};
+use roadstead_proto::rpc::state::{InUseImage, InUseSource};
+
+use super::limits::USE_LOOKUPS_MAX;
+use super::scope::{HashMap, Scope};
+use crate::config::Action;
+
+/// The digest that a source reports. All platforms and copies of one image have the same.
+pub(super) type Reported = Rc<str>;
+
+/// The repositories in which a manifest runs, and as what.
+type Uses = HashMap<String, (Reported, BTreeSet<String>)>;
+
+/// Looks up images one by one, and reads all reports only for an answer that covers many images.
+#[derive(Default)]
+pub(super) struct Running {
+    lookups: usize,
+    all: Option<Uses>,
+}
+
+impl Running {
+    /// Returns the outermost reported digest that leads to a manifest.
+    pub(super) fn find(
+        &mut self,
+        view: &dyn View,
+        repository: &str,
+        digest: &str,
+    ) -> Result<Option<Reported>, Fault> {
+        self.lookups += 1;
+        if self.all.is_none() && self.lookups > USE_LOOKUPS_MAX {
+            self.all = Some(uses(view)?);
+        }
+        if let Some(all) = &self.all {
+            let found = all.get(digest).filter(|it| it.1.contains(repository));
+            return Ok(found.map(|it| Rc::clone(&it.0)));
+        }
+        for digest in scans::with_indexes(view, repository, digest)?.iter().rev() {
+            if !in_use::users(view, repository, digest)?.is_empty() {
+                return Ok(Some(digest.as_str().into()));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Returns the repositories that have a manifest, and to which a source's reports apply.
+fn holders(view: &dyn View, source: &InUseSource, digest: &str) -> Result<Vec<String>, Fault> {
+    let keys = view.keys(&keys::holders_of_manifest(digest), &[], usize::MAX)?;
+    let names = keys.iter().map(|key| keys::last_part(key));
+    Ok(names.filter(|it| in_use::covers(source, it)).collect())
+}
+
+fn uses(view: &dyn View) -> Result<Uses, Fault> {
+    let mut uses = Uses::default();
+    for (name, source) in in_use::sources(view)? {
+        let mut digests = Vec::new();
+        in_use::for_each_image(view, &name, |digest, _| digests.push(digest))?;
+        for digest in digests {
+            let (reported, mut platforms) = (Reported::from(digest.as_str()), Vec::new());
+            for repository in holders(view, &source, &digest)? {
+                // Only an index can lead to other manifests in another repository.
+                if platforms != [digest.as_str()] {
+                    platforms = scans::platforms(view, &repository, &digest)?;
+                }
+                for platform in &platforms {
+                    let known = uses.entry(platform.clone()).or_default();
+                    if known.0.is_empty() || *platform != digest {
+                        known.0 = Rc::clone(&reported);
+                    }
+                    known.1.insert(repository.clone());
+                }
+            }
+        }
+    }
+    Ok(uses)
+}
+
+/// Counts the images that run, but of which the scope has nothing that could be scanned.
+pub(super) fn not_stored(view: &dyn View, scope: &Scope) -> Result<u64, Fault> {
+    let (mut absent, principal) = (BTreeSet::new(), &scope.principal);
+    for (name, source) in in_use::sources(view)? {
+        // An image that names no repository here could be anyone's.
+        let mut patterns = source.repositories.iter();
+        let sees_all = principal.reach(Action::Pull).is_everything()
+            || patterns.all(|it| principal.may(Action::Pull, it));
+        let mut candidates = Vec::new();
+        in_use::for_each_image(view, &name, |digest, image| {
+            let is_named = repositories(&image).any(|it| scope.selects(it));
+            let is_unnamed = sees_all && repositories(&image).next().is_none();
+            if !image.is_pending && (is_named || is_unnamed) {
+                candidates.push((digest, is_named));
+            }
+        })?;
+        for (digest, is_named) in candidates {
+            let mut is_stored = false;
+            for holder in holders(view, &source, &digest)? {
+                is_stored = is_stored
+                    || (!is_named || scope.selects(&holder))
+                        && !scans::platforms(view, &holder, &digest)?.is_empty();
+            }
+            if !is_stored {
+                absent.insert(digest);
+            }
+        }
+    }
+    Ok(absent.len() as u64)
+}
+
+/// Returns the repositories that had an image when it was reported.
+fn repositories(image: &InUseImage) -> impl Iterator<Item = &str> {
+    let tagged = image.tags.iter().filter_map(|it| it.split(':').next());
+    image.by_repository.keys().map(String::as_str).chain(tagged)
+}

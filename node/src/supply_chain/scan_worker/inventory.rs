@@ -1,0 +1,210 @@
+//! The CycloneDX document that a full scan writes, and from which later databases rescan the image.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::supply_chain::vulnerabilities::REPORT_BYTES_MAX;
+
+/// The property of the document's metadata that holds its [`Stamp`].
+const PROPERTY: &str = "roadstead:inventory";
+
+/// The types of the URLs of an operating system's packages.
+const SYSTEM_TYPES: [&str; 5] = ["alpm", "apk", "deb", "ebuild", "rpm"];
+
+/// Where an operating system's packages install files, and the exceptions.
+const SYSTEM_PATHS: [&str; 4] = ["/bin/", "/lib", "/sbin/", "/usr/"];
+const LOCAL_PATHS: [&str; 2] = ["/usr/local/", "/usr/src/"];
+
+/// What decides which packages a full scan finds.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Origin {
+    /// The scanner and its version.
+    pub(super) scanner: String,
+    /// When Trivy's Java database was built, by which it identifies archives.
+    pub(super) java_unix_ms: u64,
+}
+
+/// What the worker that wrote the document knew about it.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Stamp {
+    #[serde(flatten)]
+    pub(super) origin: Origin,
+    /// Whether a scan of the document finds what a scan of the layers finds.
+    pub(super) is_complete: bool,
+    /// The URLs of the packages that the scanner lists, but does not check.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) unchecked: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Inventory(Value);
+
+impl Inventory {
+    /// Removes the findings, which become outdated.
+    pub(super) fn parse(content: &[u8]) -> Option<Self> {
+        let mut document: Value = serde_json::from_slice(content).ok()?;
+        document.pointer("/metadata/component/bom-ref")?;
+        let fields = document.as_object_mut()?;
+        fields.remove("vulnerabilities");
+        fields.entry("components").or_insert_with(|| json!([]));
+        Some(Self(document))
+    }
+
+    /// Returns the document as the SBOM of an image, or nothing if it is too large.
+    pub(super) fn named(mut self, name: &str) -> Vec<u8> {
+        let image = &mut self.0["metadata"]["component"];
+        *image = json!({ "bom-ref": image["bom-ref"], "type": "container", "name": name });
+        let content = Some(self.0.to_string().into_bytes());
+        let content = content.filter(|it| it.len() as u64 <= REPORT_BYTES_MAX);
+        content.unwrap_or_default()
+    }
+
+    /// Removes what tells when another repository received the image.
+    pub(super) fn undated(mut self) -> Self {
+        for (object, field) in [("", "serialNumber"), ("/metadata", "timestamp")] {
+            if let Some(Value::Object(fields)) = self.0.pointer_mut(object) {
+                fields.remove(field);
+            }
+        }
+        self
+    }
+
+    /// Returns the stamp, unless a full scan by `current` could find other packages.
+    pub(super) fn stamp(&self, current: &Origin) -> Option<Stamp> {
+        let text = property(&self.0["metadata"], PROPERTY)?;
+        let stamp: Stamp = serde_json::from_str(text).ok()?;
+        let has_java = self.packages().any(|it| url_type(it) == "maven");
+        let is_current = stamp.origin.scanner == current.scanner
+            && (!has_java || stamp.origin.java_unix_ms >= current.java_unix_ms);
+        is_current.then_some(stamp)
+    }
+
+    pub(super) fn set_stamp(&mut self, stamp: &Stamp) {
+        let value = json!(stamp).to_string();
+        self.0["metadata"]["properties"] = json!([{ "name": PROPERTY, "value": value }]);
+    }
+
+    /// Returns the document that the scanner reads.
+    pub(super) fn input(&self, stamp: &Stamp) -> Vec<u8> {
+        let mut input = self.clone();
+        if let Value::Array(components) = &mut input.0["components"] {
+            components.retain(|it| !stamp.unchecked.contains(text(it, "purl")));
+        }
+        input.named(super::image::NAME)
+    }
+
+    fn components(&self) -> impl Iterator<Item = &Value> {
+        self.0["components"].as_array().into_iter().flatten()
+    }
+
+    fn packages(&self) -> impl Iterator<Item = &Value> {
+        self.components().filter(|it| match text(it, "type") {
+            "file" | "operating-system" => false,
+            // Trivy lists each program and lock file as the parent of its packages.
+            "application" => it["purl"].is_string(),
+            _ => true,
+        })
+    }
+
+    /// Returns whether there is no package, or an operating system without any.
+    pub(super) fn lacks_packages(&self) -> bool {
+        let has_system = self.components().any(|it| it["type"] == "operating-system");
+        !self.packages().any(|it| !has_system || is_of_system(it))
+    }
+
+    /// Returns whether Grype has listed a library that a system package may have installed. It leaves
+    /// those to the distribution's advisories, but its document does not say which they are.
+    pub(super) fn may_have_owned_libraries(&self) -> bool {
+        let is_below = |path: &str, all: &[&str]| all.iter().any(|it| path.starts_with(it));
+        let libraries = self.packages().filter(|it| !is_of_system(it));
+        let mut paths = libraries.filter_map(|it| property(it, "syft:location:0:path"));
+        self.packages().any(is_of_system)
+            && paths.any(|it| is_below(it, &SYSTEM_PATHS) && !is_below(it, &LOCAL_PATHS))
+    }
+}
+
+/// Returns the packages that Trivy does not check, because they are not the distribution's own. Only
+/// its report says so.
+pub(super) fn unchecked(report: &[u8]) -> BTreeSet<String> {
+    let report: Value = serde_json::from_slice(report).unwrap_or_default();
+    let results = report["Results"].as_array().into_iter().flatten();
+    let packages = results.filter_map(|it| it["Packages"].as_array()).flatten();
+    let foreign = packages.filter(|it| it["Repository"]["Class"] == "third-party");
+    let urls = foreign.filter_map(|it| it["Identifier"]["PURL"].as_str());
+    urls.map(str::to_owned).collect()
+}
+
+fn text<'a>(object: &'a Value, field: &str) -> &'a str {
+    object[field].as_str().unwrap_or_default()
+}
+
+fn property<'a>(object: &'a Value, name: &str) -> Option<&'a str> {
+    let mut properties = object["properties"].as_array()?.iter();
+    properties.find(|it| it["name"] == name)?["value"].as_str()
+}
+
+fn url_type(package: &Value) -> &str {
+    let url = text(package, "purl").trim_start_matches("pkg:");
+    url.split('/').next().unwrap_or_default()
+}
+
+fn is_of_system(package: &Value) -> bool {
+    SYSTEM_TYPES.contains(&url_type(package))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(components: &Value) -> Inventory {
+        let document =
+            json!({ "metadata": { "component": { "bom-ref": "r" } }, "components": components });
+        Inventory::parse(document.to_string().as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn a_system_needs_its_own_packages() {
+        let system = json!({ "type": "operating-system" });
+        let [deb, npm] = ["pkg:deb/a", "pkg:npm/a"].map(|it| json!({ "purl": it }));
+        for (components, lacks_packages) in [
+            (json!([]), true),
+            (json!([{ "type": "file" }, { "type": "application" }]), true),
+            (json!([system, npm]), true),
+            (json!([system, deb]), false),
+            (json!([npm]), false),
+        ] {
+            assert_eq!(
+                of(&components).lacks_packages(),
+                lacks_packages,
+                "{components}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_stamp_ends_with_its_scanner_or_a_java_database_that_matters() {
+        let origin = |scanner: &str, java_unix_ms| Origin {
+            scanner: scanner.to_owned(),
+            java_unix_ms,
+        };
+        for (url, current, is_valid) in [
+            ("pkg:maven/a", origin("1", 5), true),
+            ("pkg:maven/a", origin("1", 4), true),
+            ("pkg:maven/a", origin("1", 6), false),
+            ("pkg:npm/a", origin("1", 6), true),
+            ("pkg:npm/a", origin("2", 5), false),
+        ] {
+            let mut inventory = of(&json!([{ "purl": url }]));
+            assert!(inventory.stamp(&current).is_none());
+            inventory.set_stamp(&Stamp {
+                origin: origin("1", 5),
+                ..Stamp::default()
+            });
+            assert_eq!(inventory.stamp(&current).is_some(), is_valid, "{url}");
+        }
+    }
+}

@@ -1,0 +1,93 @@
+"""A rescan from the recorded SBOM finds what a scan of the layers finds, with the real Trivy and Grype."""
+
+import json
+import re
+from dataclasses import replace
+
+import condatools
+import content
+import scanners
+from kit.waiting import until
+from policy_case import REPOSITORY
+from scanners import Advisory
+from scanning_case import ScanningCase
+
+# A package from Docker's repository. Trivy does not check it against Debian's advisories.
+FOREIGN = {
+    name: data.replace(b"Status:", b"Maintainer: Docker <support@docker.com>\nStatus:")
+    for name, data in scanners.debian("foreign").items()
+}
+# The files of each image, the advisory for them, and a name by which its news would be searched for.
+IMAGES = {
+    "debian": (scanners.debian("libssl3", source="openssl"), Advisory("openssl"), "openssl"),
+    "alpine": (scanners.alpine("libxz", ["xz"], "lzma"), Advisory("lzma", provider="alpine"), "lzma"),
+    "rpm": ({**scanners.AMAZON, **scanners.rpm("libz", "zlib")}, Advisory("libz", provider="amazon"), "zlib"),
+    "go": ({}, Advisory("stdlib", provider="go"), "stdlib"),
+    "jar": (scanners.jar("org.demo", "core"), Advisory("org.demo:core", provider="maven"), "org.demo:core"),
+    "owned": (scanners.system_npm("left"), Advisory("left", provider="github"), ""),
+    "foreign": (FOREIGN, Advisory("foreign"), ""),
+}
+ADVISORIES = [replace(it[1], cves=(f"CVE-2099-{1000 + number}",)) for number, it in enumerate(IMAGES.values())]
+
+
+class Rescans(ScanningCase):
+    def findings(self, digest: str) -> list[dict]:
+        status, body = self.registry.get(f"/api/v1/vulnerabilities?repository={REPOSITORY}&reference={digest}")
+        self.assertEqual(status, 200)
+        (scan,) = json.loads(body)
+        return scan["report"]["findings"]
+
+    def rescanned(self, scanner: str, images: dict[str, str], day: int, rounds: int) -> set[str]:
+        """Waits for the scans with the database of a day, and returns the images whose last scan read the layers."""
+        built = (1_767_225_600 + (day - 1) * 86_400) * 1000
+        for digest in images.values():
+            self.scans(digest, lambda scan: scan["database_unix_ms"] == built and not scan["is_pending"])
+        log = self.directory / f"worker-{scanner}.log"
+
+        def sources() -> list[tuple[str, str]]:
+            return re.findall(r"image scanned .*digest=\W?(sha256:\w+).* from=\W?(\w+)", log.read_text())
+
+        until("the worker logs its scans", lambda: len(sources()) >= len(images) * rounds, 60)
+        last = dict(sources())
+        return {name for name, digest in images.items() if last[digest] == "layers"}
+
+    def check(self, scanner: str, *always_in_full: str) -> dict[str, str]:
+        files = {name: it[0] for name, it in IMAGES.items()}
+        files["go"] = {"app/actionlint": condatools.installed("actionlint").read_bytes()}
+        images = {name: self.push(layer=content.layer(it)) for name, it in files.items()}
+        self.start_worker(scanner, Advisory("another"))
+        self.assertEqual(self.rescanned(scanner, images, 1, rounds=1), set(images))
+
+        self.publish(scanner, *ADVISORIES, day=2)
+        self.assertEqual(self.rescanned(scanner, images, 2, rounds=2), set(always_in_full))
+        for name, digest in images.items():
+            with self.subTest(name):
+                if text := IMAGES[name][2]:
+                    found = self.registry.json("vulnerabilities", "search", text)
+                    self.assertEqual([it["digest"] for it in found["images"]], [digest])
+                from_sbom = self.findings(digest)
+                self.registry.json("vulnerabilities", "scan", f"{REPOSITORY}@{digest}", "--wait")
+                self.assertEqual(from_sbom, self.findings(digest))
+        return images
+
+    def test_trivy(self) -> None:
+        self.serve("trivy", "java")
+        self.publish("java")
+        images = self.check("trivy")
+        self.publish("java", day=3)
+        self.publish("trivy", *ADVISORIES, day=3)
+        self.assertEqual(self.rescanned("trivy", images, 3, rounds=4), {"jar"})
+
+    def test_grype(self) -> None:
+        self.serve("grype")
+        self.check("grype", "owned")
+
+    def test_trivy_names_the_cves_of_suse_and_what_has_no_packages(self) -> None:
+        self.serve("trivy")
+        suse = self.push(layer=content.layer({**scanners.SUSE, **scanners.rpm("libopenssl3", "openssl-3")}))
+        bare = self.push(layer=content.layer({**scanners.debian(), "app/server": b"binary"}))
+        self.start_worker("trivy", Advisory("libopenssl3", id="SUSE-SU-2099:1-1", provider="suse"))
+        self.assertEqual([self.scans(it)[0]["lacks_packages"] for it in (suse, bare)], [False, True])
+        for text in (scanners.VULNERABILITY, "SUSE-SU-2099:1-1", "openssl-3"):
+            found = self.registry.json("vulnerabilities", "search", text)
+            self.assertEqual(([it["digest"] for it in found["images"]], found["without_packages"]), ([suse], 1))

@@ -1,0 +1,258 @@
+//! No answer reads as an all-clear for what was not checked.
+
+use roadstead_tests::visitor::text;
+use roadstead_tests::{Registry, fixture};
+use serde_json::json;
+
+use super::scenario::{CVE, Lab, cli, json, push, put, scan_when, settled};
+
+/// Checks that each format of the search and the overview counts one image in `field`.
+#[track_caller]
+fn doubts(registry: &Registry, field: &str, words: &str) {
+    let (client, words) = (
+        registry.client(),
+        format!("{words}, and possibly affected: 1 image"),
+    );
+    let search = "vulnerabilities search CVE-2099-9999";
+    assert_eq!(json(registry, search)[field], 1);
+    assert_eq!(
+        json(registry, "vulnerabilities overview")["coverage"][field],
+        1
+    );
+    assert!(
+        cli(registry, search)
+            .stdout
+            .starts_with("none found so far")
+    );
+    for command in [search, "vulnerabilities overview"] {
+        assert!(cli(registry, command).stdout.contains(&words), "{command}");
+    }
+    for query in ["", "?q=CVE-2099-9999"] {
+        let page = client.get(&format!("/ui/vulnerabilities{query}"));
+        assert!(text(&page).to_lowercase().contains(&words), "{query}");
+    }
+    let csv = cli(registry, "vulnerabilities overview --csv").stdout;
+    let rows = Vec::from_iter(csv.lines().map(|it| it.split(',')));
+    let mut columns = rows[0].clone().zip(rows[1].clone());
+    assert_eq!(columns.find(|it| it.0 == field), Some((field, "1")));
+}
+
+/// Checks that both pages of an image say this, and neither says that it is clean.
+#[track_caller]
+fn pages_say(registry: &Registry, image: &str, words: &str) {
+    for tab in ["overview", "vulnerabilities"] {
+        let page = registry.client().get(&format!("/ui/r/{image}?tab={tab}"));
+        let page = text(&page);
+        assert!(page.contains(words), "{page}");
+        assert!(
+            !page.contains("None found") && !page.contains("found no known"),
+            "{page}"
+        );
+    }
+}
+
+fn report_running(lab: &Lab, registry: &Registry, image: &str) {
+    let report = lab.write("in-use", image);
+    cli(registry, &format!("in-use report --source prod {report}")).expect_exit(0);
+}
+
+#[test]
+fn a_search_knows_source_packages_and_the_cves_of_an_advisory() {
+    let lab = Lab::new();
+    let finding = |id: &str, package: &str| json!({"VulnerabilityID": id, "PkgName": package});
+    let mut linked = finding("SUSE-SU-2099:1-1", "typing_extensions");
+    linked["References"] = json!(["https://www.suse.com/security/cve/CVE-2099-0002/"]);
+    let mut described = finding("openSUSE-SU-2099:2-1", "other");
+    described["Description"] = json!("Fixes:\n- CVE-2099-0003: An overflow (bsc#1).");
+    let findings = json!([finding(CVE, "liblzma5"), linked, described]);
+    lab.write("web.json", &findings.to_string());
+    let unnamed = json!([finding("SUSE-SU-2099:3-1", "other")]);
+    lab.write("unnamed.json", &unnamed.to_string());
+    let packages = json!([
+        {"Name": "liblzma5", "SrcName": "xz-utils"}, {"Name": "libssl3", "SrcName": "openssl"},
+    ]);
+    lab.write("packages", &packages.to_string());
+    let registry = lab.registry();
+    let _worker = lab.worker(&registry, &[]);
+    push(&registry.repository("app"), "web");
+    settled(&registry, "app:web");
+
+    let search = |text: &str| json(&registry, &format!("vulnerabilities search {text}"));
+    for text in [
+        "xz",
+        "CVE-2099-0002",
+        "CVE-2099-0003",
+        "suse-su-2099:1-1",
+        "typing-extensions",
+    ] {
+        assert_eq!(search(text)["total"], 1, "{text}");
+    }
+    let absent = search("openssl");
+    assert_eq!([&absent["total"], &absent["unsearchable"]], [0, 0]);
+    for (text, words) in [
+        ("liblzma5@5.6.1", "without a version"),
+        ("xz-5.6.1", "without a version"),
+        ("USN-6854-1", "search for its CVEs"),
+    ] {
+        let refused = cli(&registry, &format!("vulnerabilities search {text}"));
+        assert!(refused.stderr.contains(words), "{text}");
+        let path = format!("/api/v1/vulnerabilities/search?q={text}");
+        registry.client().get(&path).expect(400);
+    }
+
+    push(&registry.repository("app"), "unnamed");
+    settled(&registry, "app:unnamed");
+    assert_eq!(search("CVE-2099-0004")["unsearchable"], 1);
+}
+
+#[test]
+fn a_deleted_image_that_runs_is_in_doubt() {
+    let lab = Lab::new();
+    let registry = lab.registry();
+    let _worker = lab.worker(&registry, &[]);
+    push(&registry.repository("team/app"), "vulnerable");
+    settled(&registry, "team/app:vulnerable");
+    report_running(&lab, &registry, "team/app:vulnerable");
+    cli(&registry, "image delete team/app:vulnerable --force --yes").expect_exit(0);
+    doubts(&registry, "not_stored", "running but not stored here");
+    for (options, count) in [
+        ("--in-use", 1),
+        ("--repository team/**", 1),
+        ("--repository x/**", 0),
+    ] {
+        let found = json(
+            &registry,
+            &format!("vulnerabilities search {CVE} {options}"),
+        );
+        assert_eq!(found["not_stored"], count, "{options}");
+    }
+}
+
+#[test]
+fn an_image_without_packages_is_in_doubt() {
+    let lab = Lab::new();
+    let registry = lab.registry();
+    let _worker = lab.worker(&registry, &[]);
+    push(&registry.repository("app"), "bare");
+    assert_eq!(settled(&registry, "app:bare")["lacks_packages"], true);
+    doubts(&registry, "without_packages", "without a package database");
+    pages_say(&registry, "app:bare", "found no package database");
+}
+
+#[test]
+fn an_old_database_is_in_doubt() {
+    let lab = Lab::new();
+    let registry = Registry::start(lab.setup().variable("ROADSTEAD_SCAN_DATABASE_AGE_MS", "1"));
+    let _worker = lab.worker(&registry, &[]);
+    push(&registry.repository("app"), "clean");
+    assert_eq!(settled(&registry, "app:clean")["has_old_database"], true);
+    doubts(&registry, "old_database", "checked against an old database");
+    pages_say(&registry, "app:clean", "more than 14 days old");
+}
+
+#[test]
+fn pages_name_the_platform_whose_scan_failed() {
+    let lab = Lab::new();
+    let registry = lab.registry();
+    let _worker = lab.worker(&registry, &[]);
+    let app = registry.repository("app");
+    let platforms = [("clean", "amd64"), ("crash", "arm64")].map(|(package, architecture)| {
+        let mut entry = push(&app, package).descriptor();
+        entry["platform"] = json!({ "os": "linux", "architecture": architecture });
+        settled(&registry, &format!("app:{package}"));
+        entry
+    });
+    put(&app, "v1", fixture::index(&platforms));
+    pages_say(
+        &registry,
+        "app:v1",
+        "Not scanned, and possibly affected: <bdi>linux/arm64",
+    );
+}
+
+#[test]
+fn pages_show_the_verdict_when_a_quota_keeps_the_old_report() {
+    let lab = Lab::new();
+    let registry = lab.registry();
+    let _worker = lab.worker(&registry, &[]);
+    push(&registry.repository("app"), "web");
+    settled(&registry, "app:web");
+    let policy = lab.write("policy.yml", "quotas: [{prefix: app, size: 30B}]");
+    cli(&registry, &format!("policy apply {policy}")).expect_exit(0);
+    lab.publish(2, "web");
+    let scan = scan_when(&registry, "app:web", |it| it["counts"]["critical"] == 1);
+    assert!(scan["report"].is_null());
+    pages_say(&registry, "app:web", "1 critical");
+    let page = registry.client().get("/ui/r/app:web?tab=vulnerabilities");
+    assert!(text(&page).contains(CVE) && !text(&page).contains("Unverified"));
+}
+
+#[test]
+fn a_workload_counts_once_and_so_does_a_vulnerability() {
+    let lab = Lab::new();
+    let finding = |package, severity| json!({"VulnerabilityID": CVE, "PkgName": package, "Severity": severity});
+    let findings = json!([
+        finding("a", "CRITICAL"),
+        finding("b", "CRITICAL"),
+        finding("c", "LOW")
+    ]);
+    let registry = lab.registry();
+    for repository in ["prod/app", "staging/app"] {
+        let repository = registry.repository(repository);
+        let platforms = ["amd", "arm"].map(|package| {
+            lab.write(&format!("{package}.json"), &findings.to_string());
+            push(&repository, package).descriptor()
+        });
+        put(&repository, "v1", fixture::index(&platforms));
+    }
+    let _worker = lab.worker(&registry, &[]);
+    let once = json!({"critical": 1, "high": 0, "medium": 0, "low": 0, "unknown": 0});
+    for image in [
+        "prod/app:amd",
+        "prod/app:arm",
+        "staging/app:amd",
+        "staging/app:arm",
+    ] {
+        assert_eq!(settled(&registry, image)["counts"], once);
+    }
+    let reports = "/api/v1/vulnerabilities?repository=prod/app&reference=amd";
+    assert_eq!(
+        registry.client().get(reports).json()[0]["report"]["counts"],
+        once
+    );
+    report_running(&lab, &registry, "prod/app:v1");
+    let overview = json(&registry, "vulnerabilities overview");
+    let finding = &overview["findings"][0];
+    assert_eq!([&finding["images"], &finding["images_in_use"]], [4, 1]);
+    assert_eq!(overview["in_use"]["images"], 1);
+    assert_eq!(overview["repositories"][0]["counts"], once);
+}
+
+#[test]
+fn a_waiting_command_names_its_scanner() {
+    let lab = Lab::new();
+    let registry = lab.registry();
+    push(&registry.repository("app"), "clean");
+    let _worker = lab.worker(&registry, &[]);
+    settled(&registry, "app:clean");
+    let waited = cli(&registry, "vulnerabilities scan app:clean --wait").expect_exit(0);
+    assert_eq!(waited.stderr, "waiting for trivy\n");
+}
+
+#[test]
+fn a_rule_that_can_match_nothing_gets_a_warning() {
+    let lab = Lab::new();
+    let registry = lab.registry();
+    for repository in ["prod/app", "prod-tools", "base", "base/debian"] {
+        push(&registry.repository(repository), "clean");
+    }
+    report_running(&lab, &registry, "base:clean");
+    let rule = "{repositories: [prod, base, later, 'prod/**'], age: 1h, inuse: allow, sources: [prod, porduction]}";
+    let policy = lab.write("policy.yml", &format!("minimumage: [{rule}]"));
+    let applied = json(&registry, &format!("policy apply {policy}"));
+    let warnings = json!([
+        "minimumage: `prod` matches no repository; write `prod/**` to select those below it",
+        "minimumage: there is no in-use source `porduction`, so it exempts no image; see `roadstead in-use list`",
+    ]);
+    assert_eq!(applied["warnings"], warnings);
+}
