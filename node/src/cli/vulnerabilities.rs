@@ -3,7 +3,7 @@
 mod overview;
 
 use clap::{Args, Subcommand};
-use roadstead_cluster::scans::SCANNERS;
+use roadstead_cluster::scans::{Query, SCANNERS};
 use roadstead_proto::rpc::scans::vulnerabilities_client::VulnerabilitiesClient;
 use roadstead_proto::rpc::scans::{
     AffectedImage, AffectedPage, GetScanStatusRequest, ImageName, ImageScan, ImageScans,
@@ -23,6 +23,9 @@ use crate::supply_chain::vulnerabilities::Counts;
 
 const NO_IMAGES: &str =
     "no image matches; to select a whole project, use --repository 'PROJECT/**'";
+
+/// Nicknames, product names and most advisories are in no verdict.
+const NO_NAME: &str = "no finding has this ID or package name; to be sure, search for the CVE";
 
 type Client = VulnerabilitiesClient<Channel>;
 
@@ -102,13 +105,15 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             in_use,
             limit,
         } => {
+            let is_cve = Query::new(id.trim()).is_cve();
             let request = ListAffectedImagesRequest {
                 id,
                 repository: repository.unwrap_or_default(),
                 only_in_use: in_use,
                 ..ListAffectedImagesRequest::default()
             };
-            show_affected(&search(&mut client, request, limit).await.map_err(failed)?)
+            let page = search(&mut client, request, limit).await.map_err(failed)?;
+            show_affected(&page, is_cve)
         }
         Command::Status { image: None } => {
             let status = client.get_scan_status(GetScanStatusRequest {}).await;
@@ -195,7 +200,7 @@ fn affected_json(image: &AffectedImage) -> Value {
     })
 }
 
-fn show_affected(page: &AffectedPage) -> (Value, String) {
+fn show_affected(page: &AffectedPage, is_cve: bool) -> (Value, String) {
     let columns = ["IMAGE", "TAGS", "SEVERITY", "FIX", "IN USE", "PACKAGES"].map(left);
     let has_packages = page.images.iter().any(|it| !it.packages.is_empty());
     let width = columns.len() - usize::from(!has_packages);
@@ -233,6 +238,7 @@ fn show_affected(page: &AffectedPage) -> (Value, String) {
     };
     let mut text = match page.total {
         0 if page.searched.is_some() && coverage.is_empty() => NO_IMAGES.to_owned(),
+        0 if !is_cve => NO_NAME.to_owned(),
         0 if coverage.doubts().is_empty() => "no scanned image is affected".to_owned(),
         0 => "none found so far".to_owned(),
         _ => table.to_string().trim_end().to_owned(),

@@ -87,6 +87,11 @@ fn a_search_knows_source_packages_and_the_cves_of_an_advisory() {
     ] {
         assert_eq!(search(text)["total"], 1, "{text}");
     }
+    let nickname = cli(&registry, "vulnerabilities search log4shell").expect_exit(0);
+    let page = registry.client().get("/ui/vulnerabilities?q=log4shell");
+    for answer in [&*nickname.stdout, &*text(&page)] {
+        assert!(answer.contains("search for the CVE"), "{answer}");
+    }
     let absent = search("openssl");
     assert_eq!([&absent["total"], &absent["unsearchable"]], [0, 0]);
     for (text, words) in [

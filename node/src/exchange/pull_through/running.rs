@@ -2,6 +2,7 @@
 
 use roadstead_cluster::metadata::sightings;
 use roadstead_cluster::{milliseconds, unix_ms};
+use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
 use super::limits::HOLD_TIME;
@@ -30,7 +31,9 @@ impl CachedRepository {
         tag: &Tag,
         newer: &Digest,
     ) -> Result<bool, CacheError> {
-        let Some(current) = self.stored(&Reference::Tag(tag.clone()), 0).await? else {
+        let current = self.stored(&Reference::Tag(tag.clone()), 0).await?;
+        // The gate reads cosign's tags from the registry, so those must be current.
+        let Some(current) = current.filter(|_| !is_attachment_tag(tag.as_str())) else {
             return Ok(false);
         };
         let judge =

@@ -64,7 +64,7 @@ impl Totals {
         risk.coverage.add(image.coverage());
         if let Some(reported) = &image.running_as {
             risk.images_in_use += 1;
-            let running = self.running.entry(reported.clone()).or_default();
+            let running = self.running.entry(Reported::clone(reported)).or_default();
             running.coverage.merge(image.coverage());
             let new = set.clone().filter(|it| !running.sets.contains(it));
             running.sets.extend(new);
