@@ -17,10 +17,14 @@ FOREIGN = {
     name: data.replace(b"Status:", b"Maintainer: Docker <support@docker.com>\nStatus:")
     for name, data in scanners.debian("foreign").items()
 }
+ALPINE = scanners.alpine("libxz", ["xz"], "lzma")
+STABLE, EDGE = ({"etc/apk/repositories": f"https://mirror.test/alpine/{it}/main\n".encode()} for it in ("v3.22", "edge"))
 # The files of each image, the advisory for them, and a name by which its news would be searched for.
 IMAGES = {
     "debian": (scanners.debian("libssl3", source="openssl"), Advisory("openssl"), "openssl"),
-    "alpine": (scanners.alpine("libxz", ["xz"], "lzma"), Advisory("lzma", provider="alpine"), "lzma"),
+    "alpine": ({**ALPINE, **STABLE}, Advisory("lzma", provider="alpine"), "lzma"),
+    # Trivy checks it against the advisories of `edge`, which its SBOM does not say.
+    "edge": ({**scanners.alpine("fresh", ["fresh"]), **EDGE}, Advisory("fresh", provider="alpine"), ""),
     "rpm": ({**scanners.AMAZON, **scanners.rpm("libz", "zlib")}, Advisory("libz", provider="amazon"), "zlib"),
     "go": ({}, Advisory("stdlib", provider="go"), "stdlib"),
     "jar": (scanners.jar("org.demo", "core"), Advisory("org.demo:core", provider="maven"), "org.demo:core"),
@@ -73,10 +77,10 @@ class Rescans(ScanningCase):
     def test_trivy(self) -> None:
         self.serve("trivy", "java")
         self.publish("java")
-        images = self.check("trivy")
+        images = self.check("trivy", "edge")
         self.publish("java", day=3)
         self.publish("trivy", *ADVISORIES, day=3)
-        self.assertEqual(self.rescanned("trivy", images, 3, rounds=4), {"jar"})
+        self.assertEqual(self.rescanned("trivy", images, 3, rounds=4), {"jar", "edge"})
 
     def test_grype(self) -> None:
         self.serve("grype")

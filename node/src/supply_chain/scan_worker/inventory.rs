@@ -110,6 +110,11 @@ impl Inventory {
         })
     }
 
+    pub(super) fn is_alpine(&self) -> bool {
+        let mut components = self.components();
+        components.any(|it| it["type"] == "operating-system" && it["name"] == "alpine")
+    }
+
     /// Returns whether there is no package, or an operating system without any.
     pub(super) fn lacks_packages(&self) -> bool {
         let has_system = self.components().any(|it| it["type"] == "operating-system");

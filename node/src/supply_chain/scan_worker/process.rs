@@ -28,13 +28,13 @@ pub(super) async fn output(name: &str, command: &mut Command) -> Result<Vec<u8>,
     Ok(content)
 }
 
-/// Like [`output`], but writes at most `limit` bytes to `sink`.
+/// Like [`output`], but writes at most `limit` bytes to `sink`, and returns the end of the log.
 pub(super) async fn write_output(
     name: &str,
     command: &mut Command,
     sink: &mut (impl AsyncWrite + Unpin),
     limit: u64,
-) -> Result<(), String> {
+) -> Result<String, String> {
     let failed = |error: io::Error| format!("cannot run {name}: {error}");
     command.stdin(Stdio::null());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -57,11 +57,11 @@ pub(super) async fn write_output(
     let status = child.wait().await.map_err(failed)?;
     // The ID may now be reused.
     group.0 = None;
-    if status.success() {
-        return Ok(());
-    }
     let errors = String::from_utf8_lossy(&errors);
     let errors = console::strip_ansi_codes(&errors);
+    if status.success() {
+        return Ok(errors.into_owned());
+    }
     Err(format!("{name} failed ({status}): {}", errors.trim())
         .trim_end_matches([':', ' '])
         .to_owned())

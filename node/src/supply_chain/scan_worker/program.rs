@@ -22,6 +22,16 @@ use crate::supply_chain::vulnerabilities::{REPORT_BYTES_MAX, Recording, summariz
 const TRIVY_DATABASE: &str = "application/vnd.aquasec.trivy.db.layer.v1.tar+gzip";
 const TRIVY_JAVA_DATABASE: &str = "application/vnd.aquasec.trivy.javadb.layer.v1.tar+gzip";
 
+const TRIVY_SCAN: [&str; 5] = [
+    "--format=json",
+    "--scanners=vuln",
+    "--skip-db-update",
+    // Files in the image must not cause requests.
+    "--offline-scan",
+    // The cache on disk admits only one scan at a time.
+    "--cache-backend=memory",
+];
+
 const REPORT_FILE: &str = "report.json";
 const SBOM_FILE: &str = "sbom.json";
 
@@ -101,7 +111,8 @@ impl Program {
             .map_err(failed)?;
         let mut command = self.command(directory, arguments);
         let limit = bound("ROADSTEAD_SCANNER_OUTPUT_BYTES", OUTPUT_BYTES_MAX);
-        process::write_output(self.kind.name(), &mut command, &mut file, limit).await
+        let written = process::write_output(self.kind.name(), &mut command, &mut file, limit);
+        written.await.map(drop)
     }
 
     /// The program runs in `directory`, which also gets its temporary files.
@@ -251,6 +262,25 @@ impl Program {
         self.read(directory, false).await
     }
 
+    /// Returns whether the Alpine image in `directory` is checked against the advisories of its own
+    /// release. Trivy prefers the release of the image's repositories, which only its log names.
+    pub(super) async fn follows_alpine_release(&self, directory: &Path) -> bool {
+        if self.kind != Kind::Trivy {
+            return true;
+        }
+        let input = format!("--input={}", image::NAME);
+        let options = ["image", &input, "--quiet=false", "--pkg-types=os"];
+        let mut command = self.command(directory, &[&options[..], &TRIVY_SCAN].concat());
+        let mut sink = tokio::io::sink();
+        let log = process::write_output("trivy", &mut command, &mut sink, OUTPUT_BYTES_MAX);
+        let Ok(Ok(log)) = timeout(self.timeout, log).await else {
+            return false;
+        };
+        let value = |key: &str| log.split_once(key)?.1.split('"').next();
+        let repository = value(" repository=\"");
+        repository.is_some_and(|it| it.is_empty() || Some(it) == value("os_version=\""))
+    }
+
     async fn read(&self, directory: &Path, has_read_layers: bool) -> Result<Scanned, String> {
         let (report, sbom) = (directory.join(REPORT_FILE), directory.join(SBOM_FILE));
         let recording = Recording {
@@ -280,19 +310,7 @@ impl Program {
     ) -> Result<(), String> {
         let packages = format!("--list-all-pkgs={lists_packages}");
         let timeout = format!("--timeout={}s", self.timeout.as_secs() + 1);
-        let arguments = [
-            command,
-            input,
-            "--format=json",
-            "--scanners=vuln",
-            "--skip-db-update",
-            // Files in the image must not cause requests.
-            "--offline-scan",
-            // The cache on disk admits only one scan at a time.
-            "--cache-backend=memory",
-            &packages,
-            &timeout,
-        ];
+        let arguments = [&[command, input, &packages, &timeout][..], &TRIVY_SCAN].concat();
         self.write(directory, &arguments, REPORT_FILE).await
     }
 

@@ -33,7 +33,7 @@ impl Worker {
         let mut scanned = self.scan_layers(job, directory).await?;
         let mut sbom = scanned.sbom.take();
         if let Some(sbom) = sbom.as_mut().filter(|_| job.keeps_inventory && needs_sbom) {
-            let stamp = self.new_stamp(job, &scanned, sbom).await;
+            let stamp = self.new_stamp(job, directory, &scanned, sbom).await;
             sbom.set_stamp(&stamp);
         }
         Ok(outcome(job, scanned, sbom, needs_sbom))
@@ -68,10 +68,18 @@ impl Worker {
     }
 
     /// Scans the new inventory once, because no list of exceptions covers every scanner and system.
-    async fn new_stamp(&self, job: &Job, full: &Scanned, inventory: &Inventory) -> Stamp {
+    async fn new_stamp(
+        &self,
+        job: &Job,
+        directory: &Path,
+        full: &Scanned,
+        inventory: &Inventory,
+    ) -> Stamp {
         let origin = self.program.origin().await;
-        let is_candidate =
-            origin.is_ok() && !full.is_sbom_reduced && !inventory.may_have_owned_libraries();
+        let is_candidate = origin.is_ok()
+            && !full.is_sbom_reduced
+            && !inventory.may_have_owned_libraries()
+            && (!inventory.is_alpine() || self.program.follows_alpine_release(directory).await);
         let mut stamp = Stamp {
             origin: origin.unwrap_or_default(),
             is_complete: false,
