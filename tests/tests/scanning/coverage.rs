@@ -89,7 +89,7 @@ fn a_search_knows_source_packages_and_the_cves_of_an_advisory() {
     }
     let nickname = cli(&registry, "vulnerabilities search log4shell").expect_exit(0);
     let page = registry.client().get("/ui/vulnerabilities?q=log4shell");
-    for answer in [&*nickname.stdout, &*text(&page)] {
+    for answer in [nickname.stdout.as_str(), text(&page)] {
         assert!(answer.contains("search for the CVE"), "{answer}");
     }
     let absent = search("openssl");
