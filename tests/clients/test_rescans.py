@@ -25,6 +25,18 @@ IMAGES = {
     "alpine": ({**ALPINE, **STABLE}, Advisory("lzma", provider="alpine"), "lzma"),
     # Trivy checks it against the advisories of `edge`, which its SBOM does not say.
     "edge": ({**scanners.alpine("fresh", ["fresh"]), **EDGE}, Advisory("fresh", provider="alpine"), ""),
+    # Trivy finds its system only in the list of repositories, and gives its packages no URL.
+    "unnamed": (
+        {"lib/apk/db/installed": b"P:plain\nV:1.0-r1\nA:x86_64\n\n", **STABLE},
+        Advisory("plain", provider="alpine"),
+        "",
+    ),
+    # Grype checks it against Debian's advisories, but not its SBOM.
+    "derived": (
+        {**scanners.debian("nano"), "etc/os-release": b"ID=acme\nID_LIKE=debian\nVERSION_ID=12\n"},
+        Advisory("nano"),
+        "",
+    ),
     "rpm": ({**scanners.AMAZON, **scanners.rpm("libz", "zlib")}, Advisory("libz", provider="amazon"), "zlib"),
     "go": ({}, Advisory("stdlib", provider="go"), "stdlib"),
     "jar": (scanners.jar("org.demo", "core"), Advisory("org.demo:core", provider="maven"), "org.demo:core"),
@@ -77,14 +89,14 @@ class Rescans(ScanningCase):
     def test_trivy(self) -> None:
         self.serve("trivy", "java")
         self.publish("java")
-        images = self.check("trivy", "edge")
+        images = self.check("trivy", "edge", "unnamed")
         self.publish("java", day=3)
         self.publish("trivy", *ADVISORIES, day=3)
-        self.assertEqual(self.rescanned("trivy", images, 3, rounds=4), {"jar", "edge"})
+        self.assertEqual(self.rescanned("trivy", images, 3, rounds=4), {"jar", "edge", "unnamed"})
 
     def test_grype(self) -> None:
         self.serve("grype")
-        self.check("grype", "owned")
+        self.check("grype", "owned", "derived")
 
     def test_trivy_names_the_cves_of_suse_and_what_has_no_packages(self) -> None:
         self.serve("trivy")

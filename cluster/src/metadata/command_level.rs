@@ -11,6 +11,9 @@ pub(crate) fn required_by(action: &Action) -> u64 {
         Action::FinishScan(finish) if super::scans::commands::has_coverage(finish) => {
             level::INVENTORIES
         }
+        Action::ChangeInUse(change) if super::in_use::counts_unresolved(change) => {
+            level::UNRESOLVED_TAGS
+        }
 
         Action::RenewTrash(_) | Action::AcceptRestore(_) => 4,
         Action::RecordPulls(pulls) if !pulls.blobs.is_empty() => level::BLOB_PULLS,

@@ -102,6 +102,10 @@ pub(crate) fn has_sources<V: View + ?Sized>(view: &V) -> Result<bool, Fault> {
     view.any(&keys::sources())
 }
 
+pub(super) fn counts_unresolved(change: &ChangeInUse) -> bool {
+    matches!(&change.change, Some(Change::Step(step)) if step.unresolved > 0)
+}
+
 pub(super) fn change<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -181,6 +185,7 @@ fn step<V: View + ?Sized>(
     if step.is_last {
         row.reported_at_unix_ms = moment.unix_ms;
         row.unread.clone_from(&step.unread);
+        row.unresolved = step.unresolved;
     }
     transaction.put(&keys::source(name), &row);
     Ok(done())

@@ -90,3 +90,5 @@ pub const FORMER_PASSWORDS: u64 = 5;
 pub const INVENTORIES: u64 = 5;
 /// A robot or webhook can belong to the platform's part of a delegated project.
 pub const PLATFORM_PARTS: u64 = 5;
+/// An in-use source counts the reported tags that no repository has.
+pub const UNRESOLVED_TAGS: u64 = 5;

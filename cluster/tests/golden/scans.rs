@@ -251,3 +251,13 @@ fn the_verdicts_of_level_4_keep_their_encoding() {
     "#]]
     .assert_eq(&run(actions));
 }
+
+#[test]
+fn the_fields_of_level_5_keep_their_encoding() {
+    let verdict = Summary {
+        has_sources: true,
+        lacks_packages: true,
+        ..Summary::default()
+    };
+    expect!["e02b01e82b01"].assert_eq(&encoded(&verdict));
+}

@@ -66,6 +66,7 @@ impl Vulnerabilities for Service {
             not_stored: found.coverage.not_stored,
             old_database: found.coverage.old_database,
             unsearchable: found.coverage.unsearchable,
+            incomplete_sources: found.coverage.incomplete_sources,
             database_unix_ms: found.database_unix_ms,
         }))
     }

@@ -234,6 +234,7 @@ fn show_affected(page: &AffectedPage, is_cve: bool) -> (Value, String) {
         not_stored: page.not_stored,
         old_database: page.old_database,
         unsearchable: page.unsearchable,
+        incomplete_sources: page.incomplete_sources,
         images: page.searched.unwrap_or_default(),
     };
     let mut text = match page.total {
@@ -259,6 +260,8 @@ fn show_affected(page: &AffectedPage, is_cve: bool) -> (Value, String) {
         "not_stored": page.not_stored,
         "old_database": page.old_database,
         "unsearchable": page.unsearchable,
+        "incomplete_sources": page.incomplete_sources,
+        "is_unknown_name": page.total == 0 && !is_cve,
         "database_unix_ms": page.database_unix_ms,
     });
     (document, text)
@@ -348,7 +351,8 @@ fn show_status(status: &ScanStatus) -> (Value, String) {
     }
     let mut sections = vec![totals.to_string(), table.to_string()];
     if scanners.is_empty() {
-        sections[1] = "no scanner has connected; start `roadstead scanner`".to_owned();
+        sections[1] =
+            "no scanner has connected; start `roadstead scanner`, or read its log".to_owned();
     }
     let (failures, listed) = show_scans(&status.failures);
     sections.extend(Some(listed).filter(|_| !status.failures.is_empty()));

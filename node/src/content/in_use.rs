@@ -277,6 +277,7 @@ impl Report {
         } else {
             Vec::new()
         };
+        let unresolved = response.unresolved * u64::from(level >= level::UNRESOLVED_TAGS);
         let (mut added, mut removed) = (added.into_iter(), removed.into_iter());
         loop {
             let batch: BTreeMap<_, _> = added.by_ref().take(limits::DIGESTS_PER_COMMAND).collect();
@@ -288,6 +289,7 @@ impl Report {
                     .collect(),
                 added: batch,
                 unread: unread.clone(),
+                unresolved,
                 is_last: added.len() + removed.len() == 0,
             };
             let is_last = step.is_last;

@@ -170,7 +170,7 @@ fn describe_one(view: &dyn View, repository: &str, digest: &str) -> Result<Image
         awaited_scanners: awaited.cloned().collect(),
         has_old_database: summary
             .as_ref()
-            .is_some_and(|it| it.database_unix_ms < health::oldest_trusted_unix_ms()),
+            .is_some_and(|it| it.database_unix_ms < health::oldest_trusted_unix_ms(&queue)),
         is_outdated: scans::is_outdated(&queue, &row),
         error,
         summary: summary.map(|mut summary| {

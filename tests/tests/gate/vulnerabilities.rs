@@ -308,5 +308,9 @@ fn a_cached_tag_stays_on_the_image_that_runs_until_a_newer_one_passes() {
         });
         has(&app, platform.digest(), &platform);
         assert!(!is_explained("stable"));
+
+        // The workload has not restarted yet, so the image that the tag keeps does not run.
+        publish("rebuilt");
+        has(&app, "stable", &fixed);
     }
 }

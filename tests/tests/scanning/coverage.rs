@@ -6,6 +6,8 @@ use serde_json::json;
 
 use super::scenario::{CVE, Lab, cli, json, push, put, scan_when, settled};
 
+const NOT_STORED: &str = "running but not stored here with every platform";
+
 /// Checks that each format of the search and the overview counts one image in `field`.
 #[track_caller]
 fn doubts(registry: &Registry, field: &str, words: &str) {
@@ -119,7 +121,7 @@ fn a_deleted_image_that_runs_is_in_doubt() {
     settled(&registry, "team/app:vulnerable");
     report_running(&lab, &registry, "team/app:vulnerable");
     cli(&registry, "image delete team/app:vulnerable --force --yes").expect_exit(0);
-    doubts(&registry, "not_stored", "running but not stored here");
+    doubts(&registry, "not_stored", NOT_STORED);
     for (options, count) in [
         ("--in-use", 1),
         ("--repository team/**", 1),
@@ -130,6 +132,56 @@ fn a_deleted_image_that_runs_is_in_doubt() {
             &format!("vulnerabilities search {CVE} {options}"),
         );
         assert_eq!(found["not_stored"], count, "{options}");
+    }
+}
+
+#[test]
+fn a_running_index_that_lacks_a_platform_is_in_doubt() {
+    let lab = Lab::new();
+    let registry = lab.registry();
+    let _worker = lab.worker(&registry, &[]);
+    let app = registry.repository("app");
+    let platforms = [("clean", "amd64"), ("vulnerable", "arm64")].map(|(package, architecture)| {
+        let mut entry = push(&app, package).descriptor();
+        entry["platform"] = json!({ "os": "linux", "architecture": architecture });
+        settled(&registry, &format!("app:{package}"));
+        entry
+    });
+    put(&app, "v1", fixture::index(&platforms));
+    let digest = platforms[1]["digest"].as_str().unwrap();
+    let path = format!("/v2/app/manifests/{digest}");
+    registry.client().delete(&path).expect(202);
+    report_running(&lab, &registry, "app:v1");
+    doubts(&registry, "not_stored", NOT_STORED);
+    pages_say(&registry, "app:v1", "possibly affected: <bdi>linux/arm64");
+}
+
+#[test]
+fn a_running_tag_of_another_registry_is_in_doubt() {
+    let lab = Lab::new();
+    let registry = lab.registry();
+    let _worker = lab.worker(&registry, &[]);
+    push(&registry.repository("app"), "clean");
+    settled(&registry, "app:clean");
+    report_running(&lab, &registry, "app:clean\nquay.io/other/tool:1");
+    doubts(&registry, "not_stored", NOT_STORED);
+}
+
+#[test]
+fn a_source_without_a_report_leaves_the_images_in_use_in_doubt() {
+    let lab = Lab::new();
+    let registry = lab.registry();
+    let _worker = lab.worker(&registry, &[]);
+    push(&registry.repository("app"), "clean");
+    settled(&registry, "app:clean");
+    report_running(&lab, &registry, "app:clean");
+    cli(&registry, "in-use bind edge").expect_exit(0);
+    let search = format!("vulnerabilities search {CVE}");
+    assert_eq!(json(&registry, &search)["incomplete_sources"], 0);
+    for command in [search.as_str(), "vulnerabilities overview"] {
+        let answer = cli(&registry, &format!("{command} --in-use")).stdout;
+        assert!(answer.contains("none found so far"), "{answer}");
+        assert!(answer.contains("1 in-use source without a"), "{answer}");
     }
 }
 

@@ -35,18 +35,19 @@ fn the_overview_ranks_findings_by_running_images_in_every_format() {
         json!({
             "images": 4, "unscanned": 1, "outdated": 0, "unsupported": 1,
             "without_packages": 0, "not_stored": 0, "old_database": 0, "unsearchable": 0,
+            "incomplete_sources": 0,
         })
     );
     let csv = [
         "type,name,severity,images,images_in_use,images_fixable,\
          unscanned,outdated,unsupported,critical,high,medium,low,unknown,\
-         without_packages,not_stored,old_database",
-        "total,all,,4,1,,1,0,1,,,,,,0,0,0",
-        "total,in use,,1,1,,0,0,0,,,,,,0,0,0",
-        r#"finding,"'=A(""<b>"",1)",low,1,1,0,,,,,,,,,,,"#,
-        "finding,CVE-2099-0001,critical,1,0,1,,,,,,,,,,,",
-        "repository,app,,3,0,,1,0,1,1,0,0,0,0,0,0,0",
-        "repository,'007,,1,1,,0,0,0,0,0,0,1,0,0,0,0",
+         without_packages,not_stored,old_database,incomplete_sources",
+        "total,all,,4,1,,1,0,1,,,,,,0,0,0,0",
+        "total,in use,,1,1,,0,0,0,,,,,,0,0,0,0",
+        r#"finding,"'=A(""<b>"",1)",low,1,1,0,,,,,,,,,,,,"#,
+        "finding,CVE-2099-0001,critical,1,0,1,,,,,,,,,,,,",
+        "repository,app,,3,0,,1,0,1,1,0,0,0,0,0,0,0,0",
+        "repository,'007,,1,1,,0,0,0,0,0,0,1,0,0,0,0,0",
     ];
     let printed = cli(&registry, "vulnerabilities overview --csv").expect_exit(0);
     assert_eq!(Vec::from_iter(printed.stdout.lines()), csv);

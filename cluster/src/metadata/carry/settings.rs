@@ -194,6 +194,9 @@ impl Amendment<'_> {
             if self.level < level::IN_USE_DETAILS {
                 current.unread.clear();
             }
+            if self.level < level::UNRESOLVED_TAGS {
+                current.unresolved = 0;
+            }
             self.state.put(&keys::in_use::source(&name), &current);
             self.carried
                 .push(format!("in-use source {name} with its last report"));

@@ -1,4 +1,4 @@
-//! Keeps a tag on the image that runs, while a `vulnerabilities` rule stops the upstream's newer one.
+//! Keeps a tag on an image that is served, while a `vulnerabilities` rule stops the upstream's newer one.
 
 use roadstead_cluster::metadata::sightings;
 use roadstead_cluster::{milliseconds, unix_ms};
@@ -13,7 +13,7 @@ use crate::content::registry::Registry;
 /// What the pull gate says about moving a tag from one stored image to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Upgrade {
-    /// No rule exempts the current image for being in use.
+    /// No rule with `inuse: allow` serves the current image.
     Unguarded,
     /// One does, and admits the stored platforms of the newer image.
     Admitted,

@@ -3,7 +3,6 @@
 use actix_web::HttpResponse;
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, HeaderValue};
 use askama::Template;
-use roadstead_cluster::scans;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use super::format::{DigestText, Number};
@@ -21,12 +20,6 @@ struct SearchPage {
     affected: Option<Affected>,
     /// `None` after a search.
     overview: Option<Overview>,
-}
-
-impl SearchPage {
-    fn is_for_cve(&self) -> bool {
-        scans::Query::new(self.layout.parameter("q").trim()).is_cve()
-    }
 }
 
 pub(super) async fn search(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {

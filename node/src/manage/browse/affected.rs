@@ -11,7 +11,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::limits::IMAGE_TAGS_MAX;
-use super::running::not_stored;
+use super::running::{incomplete_sources, not_stored};
 use super::scope::Scope;
 use super::{Browser, Coverage, Error, Listing, Page, Selection};
 use crate::auth::Principal;
@@ -28,6 +28,9 @@ pub(crate) struct Affected {
     pub(crate) coverage: Coverage,
     /// When the oldest of the scanners' current databases was built.
     pub(crate) database_unix_ms: Option<u64>,
+    /// Whether nothing matched a text that is not a CVE. It may be a name that no scanner reports, so
+    /// the empty result is no all-clear.
+    pub(crate) is_unknown_name: bool,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -101,11 +104,15 @@ impl Search {
             coverage.add(own);
         })?;
         coverage.not_stored = not_stored(view, &self.scope)?;
+        if self.scope.only_in_use {
+            coverage.incomplete_sources = incomplete_sources(view)?;
+        }
         let images = selection.finish(|_, name| {
             let (repository, digest) = name.split_once(' ').unwrap_or_default();
             self.load(view, repository, digest)
         })?;
         Ok(Affected {
+            is_unknown_name: images.total == 0 && !self.query.is_cve(),
             images,
             unscanned: coverage.unscanned,
             coverage,

@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 
 use self::totals::{Tally, Totals};
 use super::limits::{OVERVIEW_DEFAULT, OVERVIEW_MAX};
-use super::running::not_stored;
+use super::running::{incomplete_sources, not_stored};
 use super::scope::Scope;
 use super::{Browser, Coverage, Error};
 use crate::auth::Principal;
@@ -102,6 +102,10 @@ fn compute(
     let mut totals = Totals::new(lowest);
     let database_unix_ms = scope.for_each(view, true, |image| totals.add(&image))?;
     totals.finish(not_stored(view, scope)?);
+    totals.in_use.incomplete_sources = incomplete_sources(view)?;
+    if scope.only_in_use {
+        totals.coverage.incomplete_sources = totals.in_use.incomplete_sources;
+    }
 
     let cves = totals
         .cves

@@ -11,6 +11,8 @@ use roadstead_proto::rpc::state::{InUseImage, InUseSource};
 use super::limits::USE_LOOKUPS_MAX;
 use super::scope::{HashMap, Scope};
 use crate::config::Action;
+use crate::content::in_use::silence_ms;
+use crate::supply_chain::gate::missing_platforms;
 
 /// The digest that a source reports. All platforms and copies of one image have the same.
 pub(super) type Reported = Rc<str>;
@@ -26,6 +28,14 @@ pub(super) struct Running {
 }
 
 impl Running {
+    /// Skips the single lookups, for an answer that covers the whole registry.
+    pub(super) fn all(view: &dyn View) -> Result<Self, Fault> {
+        Ok(Self {
+            lookups: 0,
+            all: Some(uses(view)?),
+        })
+    }
+
     /// Returns the outermost reported digest that leads to a manifest.
     pub(super) fn find(
         &mut self,
@@ -82,14 +92,31 @@ fn uses(view: &dyn View) -> Result<Uses, Fault> {
     Ok(uses)
 }
 
-/// Counts the images that run, but of which the scope has nothing that could be scanned.
+/// Counts the sources that may run images which their last report does not name.
+pub(super) fn incomplete_sources(view: &dyn View) -> Result<u64, Fault> {
+    let is_incomplete = |it: &InUseSource| {
+        it.reported_at_unix_ms == 0 || silence_ms(it) > it.silent_after_ms || !it.unread.is_empty()
+    };
+    let sources = in_use::sources(view)?;
+    Ok(sources.iter().filter(|it| is_incomplete(&it.1)).count() as u64)
+}
+
+/// A source does not say which platform it runs, so an index needs all of them.
+fn is_whole(view: &dyn View, repository: &str, digest: &str) -> Result<bool, Fault> {
+    let platforms = scans::platforms(view, repository, digest)?;
+    Ok(platforms == [digest]
+        || !platforms.is_empty() && missing_platforms(view, repository, digest)?.is_empty())
+}
+
+/// Counts the images that run, but that the scope does not have with every platform.
 pub(super) fn not_stored(view: &dyn View, scope: &Scope) -> Result<u64, Fault> {
-    let (mut absent, principal) = (BTreeSet::new(), &scope.principal);
+    let (mut absent, mut unresolved, principal) = (BTreeSet::new(), 0, &scope.principal);
     for (name, source) in in_use::sources(view)? {
         // An image that names no repository here could be anyone's.
         let mut patterns = source.repositories.iter();
         let sees_all = principal.reach(Action::Pull).is_everything()
             || patterns.all(|it| principal.may(Action::Pull, it));
+        unresolved += source.unresolved * u64::from(sees_all);
         let mut candidates = Vec::new();
         in_use::for_each_image(view, &name, |digest, image| {
             let is_named = repositories(&image).any(|it| scope.selects(it));
@@ -102,15 +129,14 @@ pub(super) fn not_stored(view: &dyn View, scope: &Scope) -> Result<u64, Fault> {
             let mut is_stored = false;
             for holder in holders(view, &source, &digest)? {
                 is_stored = is_stored
-                    || (!is_named || scope.selects(&holder))
-                        && !scans::platforms(view, &holder, &digest)?.is_empty();
+                    || (!is_named || scope.selects(&holder)) && is_whole(view, &holder, &digest)?;
             }
             if !is_stored {
                 absent.insert(digest);
             }
         }
     }
-    Ok(absent.len() as u64)
+    Ok(absent.len() as u64 + unresolved)
 }
 
 /// Returns the repositories that had an image when it was reported.

@@ -34,7 +34,7 @@ pub(crate) struct Coverage {
     /// Images in which the scanner recognized no package, or none of their operating system.
     #[serde(default)]
     pub(crate) without_packages: u64,
-    /// Images that run, but are not stored in the selected repositories. `images` excludes them.
+    /// Images that run, but that the selected repositories do not have with every platform.
     #[serde(default)]
     pub(crate) not_stored: u64,
     /// Images whose verdict is from the current database, if that is more than 14 days old.
@@ -43,6 +43,9 @@ pub(crate) struct Coverage {
     /// Images whose verdict lacks the source packages or the CVEs that a search would need.
     #[serde(default)]
     pub(crate) unsearchable: u64,
+    /// Among the images in use, the sources that are silent or have left out workloads.
+    #[serde(default)]
+    pub(crate) incomplete_sources: u64,
 }
 
 impl Coverage {
@@ -74,7 +77,7 @@ impl Coverage {
 
     /// Returns whether the request selected nothing.
     pub(crate) fn is_empty(&self) -> bool {
-        self.images == 0 && self.not_stored == 0
+        self.images == 0 && self.not_stored == 0 && self.incomplete_sources == 0
     }
 
     /// Like [`Self::doubts`], without the three groups that a page shows as figures.
@@ -92,7 +95,10 @@ impl Coverage {
     pub(crate) fn doubts(&self) -> Vec<String> {
         let groups = [
             (self.unscanned, "not scanned"),
-            (self.not_stored, "running but not stored here"),
+            (
+                self.not_stored,
+                "running but not stored here with every platform",
+            ),
             (self.outdated, "not checked against the current database"),
             (self.old_database, "checked against an old database"),
             (self.unsupported, "on an unsupported operating system"),
@@ -105,7 +111,11 @@ impl Coverage {
         let groups = groups.into_iter().filter(|it| it.0 > 0);
         let describe =
             |(images, what)| format!("{what}, and possibly affected: {}", count(images, "image"));
-        groups.map(describe).collect()
+        let sources = present(self.incomplete_sources).map(|it| {
+            let sources = count(it, "in-use source");
+            format!("other images may be running: {sources} without a current, complete report")
+        });
+        groups.map(describe).chain(sources).collect()
     }
 }
 
@@ -138,7 +148,7 @@ impl Image<'_> {
 pub(super) struct Scope {
     pub(super) principal: Principal,
     pattern: Option<RepositoryGlob>,
-    only_in_use: bool,
+    pub(super) only_in_use: bool,
 }
 
 impl Scope {
@@ -175,7 +185,10 @@ impl Scope {
     ) -> Result<Option<u64>, Fault> {
         let pattern = self.pattern.as_ref().map_or("**", RepositoryGlob::as_str);
         let reach = self.principal.reach(Action::Pull).within(pattern);
-        let mut running = (marks_running || self.only_in_use).then(Running::default);
+        let mut running = match marks_running || self.only_in_use {
+            true if reach.is_everything() => Some(Running::all(view)?),
+            is_needed => is_needed.then(Running::default),
+        };
         let (mut current, mut is_visible) = (String::new(), false);
         // Returns what a selected image runs as.
         let mut select = |repository: &str, digest: &str| -> Result<Option<_>, Fault> {
@@ -196,7 +209,8 @@ impl Scope {
         let queue = scans::status(view)?;
         let is_complete = queue.as_ref().is_some_and(|it| it.sweep.is_none())
             && read::feature_level(view)? >= level::SHARED_SCANS;
-        let (queue, oldest) = (queue.unwrap_or_default(), oldest_trusted_unix_ms());
+        let queue = queue.unwrap_or_default();
+        let oldest = oldest_trusted_unix_ms(&queue);
         scans::for_each_scan_in(view, &reach, |repository, digest, row| {
             let Some(running_as) = select(repository, digest)? else {
                 return Ok(());

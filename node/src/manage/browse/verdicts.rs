@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 use super::document::Document;
 use super::{present, short_digest};
+use crate::supply_chain::gate::missing_platforms;
 use crate::supply_chain::scan_queue::Stage;
 use crate::supply_chain::scan_queue::health::oldest_trusted_unix_ms;
 use crate::supply_chain::vulnerabilities::{Counts, Severity};
@@ -27,11 +28,11 @@ pub(crate) struct Verdict {
     pub(crate) is_outdated: bool,
     /// The operating system, if it is past its end of life or the scanner has no data for it.
     pub(crate) unsupported_os: Option<String>,
-    /// Whether a verdict is from a database that is more than 14 days old.
+    /// Whether a verdict is from a database that is more than 14 days old, or that its scanner has lost.
     pub(crate) has_old_database: bool,
     /// Whether the scanner recognized no package in an image, or none of its operating system.
     pub(crate) lacks_packages: bool,
-    /// The platforms of an index that have no verdict.
+    /// The platforms of an index that have no verdict, or are not stored.
     pub(crate) unscanned_platforms: Vec<String>,
 }
 
@@ -68,7 +69,8 @@ impl Verdict {
                 State::Scanned(summary) => {
                     verdict.counts.raise_to(&Counts::of(&summary));
                     verdict.lacks_packages |= summary.lacks_packages;
-                    verdict.has_old_database |= summary.database_unix_ms < oldest_trusted_unix_ms();
+                    verdict.has_old_database |=
+                        summary.database_unix_ms < oldest_trusted_unix_ms(&queue);
                     let oldest = verdict.scanned_at_unix_ms.unwrap_or(u64::MAX);
                     verdict.scanned_at_unix_ms = Some(oldest.min(summary.scanned_unix_ms));
                     verdict.unsupported_os =
@@ -86,6 +88,8 @@ impl Verdict {
                 verdict.unscanned_platforms.push(name);
             }
         }
+        let missing = missing_platforms(view, repository, root)?;
+        verdict.unscanned_platforms.extend(missing);
         Ok(Some(verdict).filter(|verdict| verdict.status != Stage::NotScannable))
     }
 
@@ -97,6 +101,7 @@ impl Verdict {
     pub(crate) fn is_conclusive(&self) -> bool {
         self.status == Stage::Scanned
             && self.error.is_none()
+            && self.unscanned_platforms.is_empty()
             && self.unsupported_os.is_none()
             && !(self.is_outdated || self.has_old_database || self.lacks_packages)
     }

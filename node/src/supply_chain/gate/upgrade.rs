@@ -1,4 +1,4 @@
-//! Tells a pull-through cache whether moving a tag would cost a running workload its exemption.
+//! Tells a pull-through cache whether moving a tag would keep a workload from starting again.
 
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::scans::{self, State};
@@ -25,7 +25,10 @@ pub(crate) fn judge_upgrade(
         let mut upgrade = Upgrade::Unguarded;
         for rule in rules.iter().filter(|it| !it.is_audit) {
             if let Condition::Vulnerabilities(limits) = &rule.condition
-                && is_running(view, rule, repository, current)?
+                && rule.in_use_sources.is_some()
+                // The tag may have moved on from the image that runs, to one that passes.
+                && (is_running(view, rule, repository, current)?
+                    || vulnerabilities::judge(view, limits, repository, current, unix_ms())?.is_ok())
             {
                 upgrade = Upgrade::Admitted;
                 for platform in scans::platforms(view, repository, newer)? {

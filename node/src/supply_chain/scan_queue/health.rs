@@ -23,8 +23,17 @@ pub(crate) fn is_active(database: &Database) -> bool {
     silence_ms(database) < SCANNER_SEEN_MS
 }
 
-/// Returns when a database must have been built for its verdicts to count as current.
-pub(crate) fn oldest_trusted_unix_ms() -> u64 {
+/// Returns when a database must have been built for its verdicts to count as current. None does while
+/// a scanner has gone back to an older database, because its verdicts are then not renewed.
+pub(crate) fn oldest_trusted_unix_ms(queue: &Queue) -> u64 {
+    let is_behind = |it: &Database| scans::newest_unix_ms(it) > it.built_unix_ms;
+    if queue.databases.values().any(is_behind) {
+        return u64::MAX;
+    }
+    age_limit_unix_ms()
+}
+
+fn age_limit_unix_ms() -> u64 {
     let age_ms = milliseconds(DATABASE_AGE_MAX);
     unix_ms().saturating_sub(bound("ROADSTEAD_SCAN_DATABASE_AGE_MS", age_ms))
 }
@@ -107,7 +116,7 @@ fn check_scanner(queue: &Queue, scanner: &str, database: &Database, found: &mut 
     let built = format!("the database of {scanner} was built {} ago", age(age_ms));
     let cause = if scans::newest_unix_ms(database) > database.built_unix_ms {
         format!("{built}, and the workers that had a newer one are gone")
-    } else if database.built_unix_ms < oldest_trusted_unix_ms() {
+    } else if database.built_unix_ms < age_limit_unix_ms() {
         built
     } else {
         return;
@@ -126,4 +135,26 @@ pub(crate) fn report_fault(metadata: &Metadata, scanner: &str, reason: &str) {
     );
     scanner.clone_into(&mut found.add(&SCANNER_BROKEN, CLUSTER, cause).key);
     conditions::raise_for(metadata.board(), "scanner", found, FAULT_TIME);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_verdict_is_trusted_while_a_scanner_has_lost_its_newest_database() {
+        let now = unix_ms();
+        for (lost_unix_ms, is_trusted) in [(0, true), (now + 1, false)] {
+            let database = Database {
+                built_unix_ms: now,
+                lost_unix_ms,
+                ..Database::default()
+            };
+            let queue = Queue {
+                databases: [("trivy".to_owned(), database)].into(),
+                ..Queue::default()
+            };
+            assert_eq!(now + 1 >= oldest_trusted_unix_ms(&queue), is_trusted);
+        }
+    }
 }

@@ -13,6 +13,9 @@ const PROPERTY: &str = "roadstead:inventory";
 /// The types of the URLs of an operating system's packages.
 const SYSTEM_TYPES: [&str; 5] = ["alpm", "apk", "deb", "ebuild", "rpm"];
 
+/// The IDs of `os-release` that Grype knows, but reports under another name.
+const RENAMED_SYSTEMS: [&str; 6] = ["amzn", "arch", "ol", "opensuse-leap", "rhel", "rocky"];
+
 /// Where an operating system's packages install files, and the exceptions.
 const SYSTEM_PATHS: [&str; 4] = ["/bin/", "/lib", "/sbin/", "/usr/"];
 const LOCAL_PATHS: [&str; 2] = ["/usr/local/", "/usr/src/"];
@@ -121,6 +124,23 @@ impl Inventory {
         !self.packages().any(|it| !has_system || is_of_system(it))
     }
 
+    /// Returns whether a system package has no URL, without which a rescan skips it.
+    pub(super) fn has_nameless_packages(&self) -> bool {
+        self.packages()
+            .any(|it| is_of_system(it) && !it["purl"].is_string())
+    }
+
+    /// Returns whether Grype has taken the system for the one that it is derived from. In a rescan it
+    /// goes by the packages' URLs, which name the derived one.
+    pub(super) fn has_derived_system(&self, report: &[u8]) -> bool {
+        let report: Value = serde_json::from_slice(report).unwrap_or_default();
+        let taken_for = text(&report["distro"], "name");
+        let mut ids = self
+            .components()
+            .filter_map(|it| property(it, "syft:distro:id"));
+        !taken_for.is_empty() && ids.any(|it| it != taken_for && !RENAMED_SYSTEMS.contains(&it))
+    }
+
     /// Returns whether Grype has listed a library that a system package may have installed. It leaves
     /// those to the distribution's advisories, but its document does not say which they are.
     pub(super) fn may_have_owned_libraries(&self) -> bool {
@@ -159,6 +179,7 @@ fn url_type(package: &Value) -> &str {
 
 fn is_of_system(package: &Value) -> bool {
     SYSTEM_TYPES.contains(&url_type(package))
+        || property(package, "aquasecurity:trivy:SrcName").is_some()
 }
 
 #[cfg(test)]
@@ -188,6 +209,16 @@ mod tests {
                 "{components}"
             );
         }
+    }
+
+    #[test]
+    fn a_system_package_without_a_url_cannot_be_rescanned() {
+        let source = json!([{ "name": "aquasecurity:trivy:SrcName", "value": "curl" }]);
+        let system = json!({ "type": "operating-system" });
+        let nameless = of(&json!([system, { "type": "library", "properties": source }]));
+        assert!(nameless.has_nameless_packages() && !nameless.lacks_packages());
+        let named = json!([{ "purl": "pkg:apk/a", "properties": source }, { "type": "library" }]);
+        assert!(!of(&named).has_nameless_packages());
     }
 
     #[test]

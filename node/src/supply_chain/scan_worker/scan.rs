@@ -78,6 +78,8 @@ impl Worker {
         let origin = self.program.origin().await;
         let is_candidate = origin.is_ok()
             && !full.is_sbom_reduced
+            && !inventory.has_nameless_packages()
+            && !inventory.has_derived_system(&full.report)
             && !inventory.may_have_owned_libraries()
             && (!inventory.is_alpine() || self.program.follows_alpine_release(directory).await);
         let mut stamp = Stamp {

@@ -88,7 +88,11 @@ struct Document {
 impl Document {
     fn unsupported_os(&self) -> Option<String> {
         let trivy = self.metadata.as_ref().and_then(|it| it.os.as_ref());
-        let trivy = trivy.filter(|it| it.is_expired || TRIVY_UNSUPPORTED.contains(&&*it.name.0));
+        let trivy = trivy.filter(|it| {
+            // Trivy has no data for Debian's testing and unstable, which it calls `forky/sid`.
+            let is_unreleased = it.name.0 == "debian" && it.version.0.ends_with("sid");
+            it.is_expired || is_unreleased || TRIVY_UNSUPPORTED.contains(&&*it.name.0)
+        });
         let system = trivy.or(self.distro.as_ref().filter(|_| self.alerts.0))?;
         Some(match system.name.0.as_str() {
             "" | "none" => "unknown".to_owned(),

@@ -160,6 +160,7 @@ fn an_operating_system_without_current_data_is_unsupported() {
             .unsupported_os
     };
     assert_eq!(of(json!({"Family": "debian", "Name": "13"})), None);
+    assert!(of(json!({"Family": "debian", "Name": "forky/sid"})).is_some());
     assert_eq!(
         of(json!({"Family": "debian", "Name": "9", "EOSL": true})).unwrap(),
         "debian 9"

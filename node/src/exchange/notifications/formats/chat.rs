@@ -102,6 +102,9 @@ fn announce(line: &mut Line, report: &Report<'_>, notice: &Notice) {
                 .quote(", platform ", platform)
                 .say(format!(": {}", found.as_deref().unwrap_or("no findings")))
                 .quote("; the scanner does not support ", text("unsupported_os"));
+            if text("lacks_packages") == "true" {
+                line.say("; the image has no package database, so it may have more");
+            }
         }
         QUOTA_EXCEEDED => {
             line.quote("A quota refused content for ", &report.repository);
@@ -178,4 +181,26 @@ pub(in crate::exchange::notifications) fn teams(report: &Report<'_>) -> Value {
             },
         }],
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use roadstead_proto::rpc::state::Event;
+
+    use super::super::Site;
+    use super::*;
+
+    #[test]
+    fn a_scan_without_packages_is_no_all_clear() {
+        let event = Event {
+            notice: Some(Notice {
+                action: SCAN_FINISHED.to_owned(),
+                texts: [("lacks_packages".to_owned(), "true".to_owned())].into(),
+                ..Notice::default()
+            }),
+            ..Event::default()
+        };
+        let message = slack(&Report::new(&event, &Site::default(), None));
+        assert!(message.to_string().contains("has no package database"));
+    }
 }

@@ -5,7 +5,7 @@ use crate::manage::browse::Coverage;
 
 const HEADER: &str = "type,name,severity,images,images_in_use,images_fixable,\
     unscanned,outdated,unsupported,critical,high,medium,low,unknown,\
-    without_packages,not_stored,old_database";
+    without_packages,not_stored,old_database,incomplete_sources";
 
 const MONTHS: &str =
     "january february march april may june july august september october november december";
@@ -21,8 +21,8 @@ impl Overview {
         };
         let more = |it: &Coverage| {
             format!(
-                "{},{},{}",
-                it.without_packages, it.not_stored, it.old_database
+                "{},{},{},{}",
+                it.without_packages, it.not_stored, it.old_database, it.incomplete_sources
             )
         };
         let total = |name: &str, it: &Coverage| {
@@ -37,7 +37,7 @@ impl Overview {
         rows.extend(self.findings.iter().map(|it| {
             let (id, severity) = (text(&it.id), it.severity.as_str());
             let (images, in_use, fixable) = (it.images, it.images_in_use, it.images_fixable);
-            format!("finding,{id},{severity},{images},{in_use},{fixable},,,,,,,,,,,")
+            format!("finding,{id},{severity},{images},{in_use},{fixable},,,,,,,,,,,,")
         }));
         rows.extend(self.repositories.iter().map(|it| {
             let (name, images) = (

@@ -59,7 +59,6 @@ impl Totals {
 
     pub(super) fn add(&mut self, image: &Image<'_>) {
         let set = image.verdict.map(|it| (it.cves.clone(), it.others.clone()));
-        self.coverage.add(image.coverage());
         let risk = entry(&mut self.repositories, image.repository);
         risk.coverage.add(image.coverage());
         if let Some(reported) = &image.running_as {
@@ -82,6 +81,9 @@ impl Totals {
 
     pub(super) fn finish(&mut self, not_stored: u64) {
         self.tally_sets();
+        for risk in self.repositories.values() {
+            self.coverage.add(risk.coverage.clone());
+        }
         for (number, running) in (1..).zip(std::mem::take(&mut self.running).into_values()) {
             self.in_use.add(running.coverage);
             for set in running.sets {
