@@ -36,9 +36,9 @@ class Node(nodes.Node):
 
     user = USER
 
-    def __init__(self, stack: contextlib.ExitStack, settings: str = "") -> None:
-        """`settings` adds top-level sections to the configuration."""
-        super().__init__(Path(stack.enter_context(tempfile.TemporaryDirectory())), SETTINGS + settings, BINARY)
+    def __init__(self, stack: contextlib.ExitStack, settings: str = "", http: str = "", base: str = SETTINGS) -> None:
+        """`settings` adds top-level sections to those of `base`, and `http` adds lines to that section."""
+        super().__init__(Path(stack.enter_context(tempfile.TemporaryDirectory())), http + base + settings, BINARY)
         self._stack = stack
         self.headers.update(basic(USER, PASSWORD))
         (self.directory / "htpasswd").write_text(self.run("htpasswd", USER, stdin=PASSWORD).stdout)

@@ -16,6 +16,7 @@
         harbor.faults.before("/artifacts.*page=2", lambda: harbor.delete(f"shop/web@{image.digest}"))
         stall = harbor.faults.stall(image.layers[0])   # then stall.wait(), and release() or cut()
         harbor.version = "v1.10.19"                    # Versions before 2.0 have no /api/v2.0.
+        harbor.version = "v2.5.0"                      # Has ChartMuseum, and short pages of artifacts.
 
         harbor.requests, harbor.writes(), harbor.pull_times(), harbor.export_hashes()
 
@@ -89,7 +90,7 @@ class Harbor(State):
                 response = self._pull_api.respond(request)
             elif request.path == "/service/token":
                 response = self._pull_api.issue_token(request)
-            elif request.path.startswith(rest_api.PREFIX) and not self.version.startswith("v1."):
+            elif request.path.startswith((rest_api.PREFIX, "/api/chartrepo/")) and not self.version.startswith("v1."):
                 response = rest_api.respond(self, request)
             elif request.path.startswith("/api/"):
                 response = Response(404, b"<html><title>Page Not Found</title></html>", {"Content-Type": "text/html"})

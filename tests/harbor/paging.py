@@ -44,8 +44,13 @@ def page(
     render: Callable[[Row], Any],
     columns: Mapping[str, Callable[[Row], Any]] | None = None,
     default_sort: str = "",
+    is_shown: Callable[[Row], bool] = lambda _: True,
+    counts_hidden: bool = True,
 ) -> Response:
-    """Filters, sorts and slices. As in Harbor, a key that is not among `columns` is ignored."""
+    """Filters, sorts and slices. As in Harbor, a key that is not among `columns` is ignored.
+
+    `is_shown` applies after the slice. From Harbor 2.5.1, it also applies to the stated length.
+    """
     columns = columns or {}
     current, size = number(request, "page", 1), number(request, "page_size", DEFAULT_SIZE)
     if size > MAX_SIZE:
@@ -58,7 +63,7 @@ def page(
     for key in reversed(order or default_sort.split()):
         selected.sort(key=columns[key.lstrip("-")], reverse=key.startswith("-"))
 
-    headers = {"X-Total-Count": str(len(selected))}
+    headers = {"X-Total-Count": str(sum(counts_hidden or is_shown(row) for row in selected))}
     if size > 0:
         start = max(current - 1, 0) * size
         links = [link(request, current - 1, size, "prev")] if 0 < start < len(selected) else []
@@ -66,7 +71,7 @@ def page(
         if links:
             headers["Link"] = " , ".join(links)
         selected = selected[start : start + size]
-    return json_response([render(row) for row in selected], headers)
+    return json_response([render(row) for row in selected if is_shown(row)], headers)
 
 
 def link(request: Request, target: int, size: int, relation: str) -> str:

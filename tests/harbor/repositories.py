@@ -74,9 +74,9 @@ class Repository:
     def accessories(self, digest: str) -> list[Artifact]:
         return list(self._accessories.get(digest, {}).values())
 
-    def listed(self, with_platforms: bool = False) -> list[Artifact]:
+    def listed(self, with_platforms: bool = False, with_accessories: bool = False) -> list[Artifact]:
         """Omits accessories, and the untagged manifests of an index."""
-        visible = (it for it in self.artifacts.values() if not it.subject)
+        visible = (it for it in self.artifacts.values() if with_accessories or not it.subject)
         return [it for it in visible if with_platforms or it.tags or not self._parents.get(it.manifest.digest)]
 
     def add(self, manifest: Manifest, pushed: datetime) -> Artifact:

@@ -16,6 +16,7 @@ from repositories import Artifact, Repository, now, timestamp
 from state import Project, State
 
 PREFIX = "/api/v2.0"
+CHARTS = re.compile("/api/chartrepo/([^/]+)/charts")
 PROJECT = "/projects/{project_name_or_id}"
 REPOSITORY = "/projects/{project_name}/repositories/{repository_name}"
 # The handler of each path. Paths are spelled as in Harbor's OpenAPI description.
@@ -40,6 +41,8 @@ def route(path: str) -> Callable[[Callable[..., Response]], Callable[..., Respon
 def respond(state: State, request: Request) -> Response:
     # A proxy in front of Harbor may decode the path, so slashes in a repository name must be encoded twice.
     path = unquote(request.path)
+    if (match := CHARTS.fullmatch(path)) and state.is_before(8):
+        return charts(Call(state, request), match[1])
     for template, pattern in PATTERNS.items():
         if match := pattern.fullmatch(path):
             return ROUTES[template](Call(state, request), *map(unquote, match.groups()))
@@ -92,6 +95,8 @@ def system_info(call: Call) -> Response:
         info.update(harbor_version=call.state.version, registry_url=host, external_url=f"http://{host}")
         info.update(current_time=timestamp(now()), has_ca_root=False, notification_enable=True, read_only=False)
         info.update(project_creation_restriction="everyone", registry_storage_provider_name="filesystem")
+        if call.state.is_before(8):
+            info.update(with_chartmuseum=True, with_notary=True)
     return json_response(info)
 
 
@@ -216,7 +221,7 @@ def members(call: Call, key: str) -> Response:
 
 @route(PROJECT + "/immutabletagrules")
 def immutability(call: Call, key: str) -> Response:
-    return call.rows(call.project(key, "immutable-tag").immutability, "", "")
+    return call.rows(call.project(key, "immutable-tag").immutability, "id", "id")
 
 
 @route(PROJECT + "/webhook/policies")
@@ -238,6 +243,12 @@ def retention(call: Call, key: str) -> Response:
 
 
 # Content
+
+
+def charts(call: Call, name: str) -> Response:
+    """See `ChartInfo` in chartserver/chart_operator.go of 2.5. The list has no pages."""
+    rows = call.project(name, "repository", may_be_id=False).charts.items()
+    return json_response([{"name": chart, "total_versions": count, "latest_version": "1.0.0"} for chart, count in rows])
 
 
 def repository_page(call: Call, rows: Iterable[Repository]) -> Response:
@@ -275,11 +286,18 @@ def artifacts(call: Call, project: str, name: str) -> Response:
     # An unknown repository has an empty list.
     if not (parent := owner.repositories.get(f"{project}/{name}")):
         return call.rows([], "", "")
-    rows = parent.listed(with_platforms=terms.get("base") == "*")
+    # Until 2.6, `List` in controller/artifact/controller.go drops the accessories from a finished page.
+    rows = parent.listed(with_platforms=terms.get("base") == "*", with_accessories=call.state.is_before(6))
     if wanted := terms.get("tags"):
         rows = [it for it in rows if {"*": it.tags, "nil": not it.tags}.get(wanted, wanted in it.tags)]
     return page(
-        call.request, rows, lambda it: views.artifact(owner, parent, it, query), ARTIFACT_COLUMNS, "-push_time -id"
+        call.request,
+        rows,
+        lambda it: views.artifact(owner, parent, it, query),
+        ARTIFACT_COLUMNS,
+        "-push_time -id",
+        lambda it: not it.subject,
+        counts_hidden=call.state.version.startswith("v2.5.0"),
     )
 
 

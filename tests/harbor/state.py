@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import collections
 import itertools
+import re
 import threading
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -37,6 +38,8 @@ class Project:
     webhooks: list[Json] = field(default_factory=list)
     labels: list[Json] = field(default_factory=list)
     preheat_policies: list[Json] = field(default_factory=list)
+    # The number of versions of each chart in ChartMuseum.
+    charts: dict[str, int] = field(default_factory=dict)
     # By full name, such as "shop/web".
     repositories: dict[str, Repository] = field(default_factory=dict)
 
@@ -75,6 +78,11 @@ class State:
         self._ids: dict[str, Iterator[int]] = collections.defaultdict(lambda: itertools.count(1))
         self.add_user(ADMIN, ADMIN_PASSWORD, sysadmin=True, realname="system admin", comment="admin user", email="")
         self.add_user("anonymous", "", deleted=True)
+
+    def is_before(self, minor: int) -> bool:
+        """Whether the version is older than 2.`minor`."""
+        match = re.match(r"v2\.(\d+)\.", self.version)
+        return bool(match and int(match[1]) < minor)
 
     def _row(self, table: str, **fields: Any) -> Json:
         return {"id": next(self._ids[table]), **self.times, **fields}

@@ -16,7 +16,7 @@ class Check(CopyTest):
         self.assertIsNone(self.node.tags("shop/web"))
         self.copy()
         verdict = "Compared 2 tags and 1 untagged image in 1 repository.\nEach has the same digest here, and is complete.\n"
-        self.assertEqual(self.run_import("--check").stdout, verdict)
+        self.assertIn(verdict + "Not examined: settings", self.run_import("--check").stdout)
 
         self.harbor.push("shop/web:moved")
         self.harbor.push("shop/web:new")
@@ -71,6 +71,57 @@ class Check(CopyTest):
         self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("no_project", "later"), ("failed", "shop/web")])
         self.harbor.faults.outage(pattern="/projects/shop/repositories[?]", status=403)
         self.assertIn("403", self.check(1)["error"])
+
+    def test_an_excluded_project_is_neither_checked_nor_pruned(self):
+        self.harbor.add_project("broken")
+        self.add_shop()
+        self.harbor.push("broken/app:1")
+        self.copy()
+        self.harbor.delete("broken/app")
+        self.harbor.push("broken/other:1")
+        for step in (["--check"], ["--images", "--prune"]):
+            report = self._report(step[0], 0, *step[1:], "--exclude=broken")
+            self.assertEqual(names(report["notes"]), [("excluded", "broken")])
+        self.assertEqual((self.node.tags("broken/app"), self.node.tags("broken/other")), (["1"], None))
+        self.assertIn("no project borken", self.run_import("--check", "--exclude=borken", status=2).stderr)
+
+    def test_charts_in_chartmuseum_fail_until_they_are_acknowledged(self):
+        self.harbor.version = "v2.5.0-1a2b3c4d"
+        self.harbor.add_project("shop").charts["web"] = 42
+        self.apply_access()
+        self.assertIn("shop/web (42 versions)", (self.node.directory / "plan1/report.txt").read_text())
+        self.assertEqual(names(self.copy()["notes"]), [("charts_not_copied", "shop/web (42 versions)")])
+        self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("charts", "shop/web (42 versions)")])
+        self._report("--check", 0, "--without-chartmuseum")
+        self.harbor.faults.outage(pattern="/chartrepo/", status=403)
+        self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("charts", "shop")])
+
+    def test_a_proxy_cache_that_cannot_fill_again_fails(self):
+        upstream = self.harbor.add_registry("site", "http://127.0.0.1:9")
+        self.harbor.add_project("early", proxy="site")
+        self.apply_access()
+        self.harbor.add_project("late", proxy="site")
+        self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("no_upstream", "late")])
+        upstream["status"] = "unhealthy"
+        report = self._report("--check", PROBLEMS, "--exclude=late")
+        self.assertEqual(names(report["problems"]), [("only_copies", "early")])
+
+    def test_a_page_of_only_accessories_hides_nothing_in_harbor_2_5(self):
+        self.harbor.version = "v2.5.0-1a2b3c4d"
+        self.add_shop()
+        image = self.harbor.push("shop/web:1")
+        for number in range(101):
+            self.harbor.attach("shop/web", image, f"application/vnd.example.{number}")
+        untagged = self.harbor.push("shop/web")
+        for self.harbor.version in ("v2.5.0-1a2b3c4d", "v2.5.6-1a2b3c4d"):
+            self.assertIn(("missing", f"shop/web@{untagged.digest}"), names(self.check(PROBLEMS)["problems"]))
+
+    def test_an_anonymous_answer_does_not_hide_chartmuseum(self):
+        self.harbor.version = "v2.7.4-1a2b3c4d"
+        self.harbor.add_project("shop").charts["web"] = 1
+        self.apply_access()
+        self.harbor.faults.replace("/systeminfo$", json_response({"harbor_version": self.harbor.version}), times=1)
+        self.assertEqual([it["kind"] for it in self.check(PROBLEMS)["problems"]], ["charts"])
 
     def test_a_404_does_not_hide_an_image(self):
         self.add_shop()

@@ -8,7 +8,7 @@ import subprocess
 import artifacts
 import credentials
 import seed
-from case import ImportTest, basic, import_command
+from case import SETTINGS, ImportTest, Node, basic, import_command
 from messages import json_response
 from mock_harbor import Harbor
 from repositories import days_ago
@@ -94,6 +94,7 @@ class Settings(PlanTest):
         self.assertIn("artifact:delete", self.noted("rights of robots"))
         self.assertIn("robot$auditor", self.noted("can pull from no imported project"))
         self.assertIn("platform-team", self.noted("certain to be theirs"))
+        self.assertIn("robot robot$shop+old: disabled", self.noted("anonymousfallback"))
         self.assertIn("auto_scan", self.noted("settings of projects"))
 
         # A member whom the reviewer removes from the first stage does not return with the second.
@@ -197,6 +198,18 @@ class Settings(PlanTest):
         self.assertEqual(set(self.get("robots")), {"all", "denied", "team-00+expired"})
         self.assertIn("bot_all", self.noted("cannot delete"))
 
+    def test_a_maintainer_cannot_change_the_gate(self):
+        self.harbor.add_project("shop", prevent_vul="true", severity="high")
+        self.harbor.add_user("bob", "Password-1")
+        self.harbor.add_member("shop", "bob", "maintainer")
+        self.plan()
+        self.apply("access", "rules")
+        self.assertEqual(self.can("bob", "Password-1", "shop/web"), "pull push delete")
+        self.node.run("login", f"http://{self.node.admin}", "--username=bob", "--password-stdin", stdin="Password-1", user="bob")
+        document = json.dumps({"kind": "Project", "name": "shop", "only": "rules"})
+        self.node.run("apply", "-f", "-", stdin=document, user="bob", status=7)
+        self.assertIn("vulnerabilities", self.get("projects")["shop"]["policy"])
+
     def test_members_from_a_directory_keep_their_identity(self):
         self.harbor.add_project("shop")
         alice = self.harbor.add_user("Alice", "placeholder")
@@ -212,7 +225,8 @@ class Settings(PlanTest):
         for number, (configuration, expected) in enumerate([
             ({"auth_mode": "ldap_auth"}, {"ldap:alice", "group ldap:devs"}),
             (oidc, {"oidc:4711", "group oidc:sso"}),
-            ({"oidc_auto_onboard": True}, {"oidc:Alice", "group oidc:sso"}),
+            ({"oidc_auto_onboard": True}, {"oidc:4711", "group oidc:sso"}),
+            ({"oidc_group_filter": "^harbor-"}, {"oidc:4711"}),
             ({"auth_mode": "http_auth"}, set()),
         ]):
             self.harbor.configuration.update(configuration)
@@ -220,6 +234,37 @@ class Settings(PlanTest):
             self.apply("access")
             self.assertEqual(set(self.members("shop")), {"admin", *expected})
             self.assertEqual(set(self.get("users")), {"admin"})
+
+        self.harbor.configuration.update(oidc)
+        by_name = "oidc: {issuer: 'https://127.0.0.1:9', clientid: registry, usernameclaim: preferred_username}, "
+        self.node = Node(self.stack, base=SETTINGS.replace("htpasswd: {", by_name + "htpasswd: {"))
+        self.plan(status=8)
+        self.assertIn("usernameclaim is preferred_username", self.noted("would refuse"))
+
+    def test_an_export_from_before_a_rotation_is_refused(self):
+        self.harbor.add_project("shop")
+        robot = self.harbor.add_robot("shop", "ci", "Withdrawn-secret-1")
+        (self.node.directory / "old.csv").write_text(self.harbor.export_hashes())
+        robot["update_time"] = "2999-01-01T00:00:00.000Z"
+        refused = self.run_import("--plan", "plan", "--hashes", "old.csv", status=3)
+        self.assertIn("robot$shop+ci; export them again", refused.stderr)
+
+    def test_retention_of_an_old_harbor_spares_charts_and_what_its_patterns_miss(self):
+        self.harbor.version = "v2.7.4-1a2b3c4d"
+        self.harbor.add_project("shop", quota=1024).charts["web"] = 1
+        self.harbor.set_retention("shop", [retain("latestPushedK", 3)])
+        self.harbor.add_project("odd")
+        self.harbor.set_retention("odd", [retain("latestPushedK", 3, "{web,team/web}")])
+        self.plan()
+        self.assertIn("shop/charts/**", (self.directory / "retention/shop.yaml").read_text())
+        self.assertFalse((self.directory / "retention/odd.yaml").exists())
+        self.assertEqual(self.noted("untagged images will fill"), "project shop")
+
+    def test_content_trust_of_an_old_harbor_is_notary(self):
+        self.harbor.version = "v2.5.0-1a2b3c4d"
+        self.harbor.add_project("signed", enable_content_trust="true")
+        self.plan()
+        self.assertEqual(self.noted("Docker Content Trust"), "project signed: Notary v1")
 
     def test_immutability_and_the_gate_protect_at_least_as_much(self):
         self.harbor.add_project("shop")
@@ -315,14 +360,16 @@ class Settings(PlanTest):
         for name in ("shop", "sdk", "taken"):
             self.harbor.add_project(name)
         self.assertEqual(self.push("taken/app:1"), 201)
-        self.harbor.add_project("one", proxy="site")
+        self.harbor.add_project("one", proxy="site", quota=1024)
         self.harbor.add_project("two", proxy="site")
+        self.harbor.add_immutability("one", "**", "**")
         self.harbor.set_retention("two", [retain("latestPushedK", 5)])
         self.harbor.add_project("filtered", proxy="hub", proxy_cache_filter_pattern="library/*")
         add = self.harbor.add_replication
         add("all", "", "site", tags="!{tmp,dev}-*", speed=10)
         add("moved", "", "site", "shop/**", dest_namespace="backup", dest_namespace_replace_count=1)
         add("hub", "hub", "", "library/{alpine,debian}", dest_namespace="sdk/base")
+        add("library", "hub", "", "library/*", dest_namespace="sdk/all")
         add("flat", "", "site", "shop/**", dest_namespace="backup")
         add("into-taken", "site", "", "a/*", dest_namespace="taken")
         add("careful", "site", "", "shop/**", override=False)
@@ -333,6 +380,8 @@ class Settings(PlanTest):
         self.apply("access", "rules")
 
         self.assertEqual({name: it["ttl"] for name, it in self.get("upstreams").items()}, {"one": "168h", "two": "0"})
+        self.assertFalse({"quota", "policy"} & set(self.get("projects")["one"]))
+        self.assertEqual(self.noted("_catalog"), "replication rule library")
         self.assertNotIn("filtered", self.get("projects"))
         keys = ("repositories", "exclude", "sourceprefix", "targetprefix")
         self.assertEqual(
@@ -341,6 +390,7 @@ class Settings(PlanTest):
                 "all": [["sdk/**", "shop/**"], {"tags": ["dev-*", "tmp-*"]}, None, None],
                 "moved": [["shop/**"], None, "shop", "backup"],
                 "hub": [["library/alpine", "library/debian"], None, "library", "sdk/base"],
+                "library": [["library/*"], None, "library", "sdk/all"],
             },
         )
         self.assertEqual(len(self.noted("Write them by hand").splitlines()), 4)

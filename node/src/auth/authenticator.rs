@@ -220,6 +220,33 @@ impl Authenticator {
         Ok(Principal { token, ..principal })
     }
 
+    /// Returns an anonymous principal in place of a refused password, if `access.anonymousfallback`
+    /// is set and the request only pulls public repositories. A cache would take a private image
+    /// that an anonymous token cannot see for a deleted one.
+    pub(crate) async fn fallback(
+        &self,
+        error: &AuthError,
+        pulled: &[&str],
+    ) -> Result<Option<Principal>, AuthError> {
+        use AuthError as E;
+        let is_refused = matches!(
+            error,
+            E::InvalidCredentials
+                | E::RobotExpired
+                | E::RobotDisabled
+                | E::InvalidToken(_)
+                | E::Backoff(_)
+        );
+        let is_enabled = self.rules().is_some_and(|it| it.has_anonymous_fallback);
+        if !is_enabled || !is_refused || pulled.is_empty() {
+            return Ok(None);
+        }
+        self.catch_up(Intent::Read).await?;
+        let anonymous = self.principal(Identity::Anonymous, Proof::None);
+        let is_public = pulled.iter().all(|it| anonymous.is_public(it));
+        Ok(is_public.then_some(anonymous))
+    }
+
     pub(crate) fn by_session(&self, session: &Holder) -> Principal {
         let proof = Proof::Session(session.credential_id.clone());
         self.user(Arc::clone(&session.user), proof)

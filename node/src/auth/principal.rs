@@ -160,6 +160,13 @@ impl Principal {
         self.is_granted(action, repository) && self.is_in_scope(action, repository)
     }
 
+    /// Whether the account may, even if this request presents a token for something else. With an
+    /// external token server, the token is all that is known.
+    pub(crate) fn may_without_token(&self, action: Action, repository: &str) -> bool {
+        self.is_granted(action, repository)
+            && (self.rules.is_some() || self.is_in_scope(action, repository))
+    }
+
     /// Whether an external token grants pushes of this repository class. Access rules have no classes.
     pub(crate) fn may_push_class(&self, repository: &str, class: &str) -> bool {
         self.rules.is_some()
@@ -171,11 +178,8 @@ impl Principal {
             })
     }
 
-    /// Whether the account may push, even if this request presents a token for pulls only. With an
-    /// external token server, the token is all that is known.
     pub(crate) fn is_pusher(&self, repository: &str) -> bool {
-        self.is_granted(Action::Push, repository)
-            && (self.rules.is_some() || self.is_in_scope(Action::Push, repository))
+        self.may_without_token(Action::Push, repository)
     }
 
     /// Whether the client presented a registry token for deleting from the repository.

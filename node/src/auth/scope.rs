@@ -47,10 +47,14 @@ impl Scope {
         self.class == class || self.class.is_empty() && class == "image"
     }
 
+    /// Returns the repository of a scope that asks for nothing but its pulls.
+    pub(crate) fn only_pulled(&self) -> Option<&str> {
+        let is_pull = self.kind == "repository" && self.actions.iter().all(|it| it == "pull");
+        is_pull.then_some(&self.name)
+    }
+
     pub(super) fn is_only_pull_of(&self, repository: &str) -> bool {
-        self.kind == "repository"
-            && self.name == repository
-            && self.actions.iter().all(|it| it == "pull")
+        self.only_pulled() == Some(repository)
     }
 
     pub(super) fn covers(&self, kind: &str, name: &str, action: &str) -> bool {

@@ -31,6 +31,11 @@ pub(super) const KEYS: &[Key] = &[
         "Use a client certificate as the user `cert:COMMON_NAME` in the groups `cert:ORGANIZATION`.",
     )
     .default("false"),
+    Key::boolean(
+        "anonymousfallback",
+        "Serve pulls of public repositories to a client whose credentials are refused, as Harbor does.",
+    )
+    .default("false"),
     Key::duration("tokenlifetime", "Lifetime of issued tokens, at least `1m`.").default("5m"),
 ];
 
@@ -78,6 +83,7 @@ pub(crate) struct Rules {
     pub(crate) list: Vec<Rule>,
     pub(crate) roles: Vec<Binding>,
     pub(crate) projects: Creation,
+    pub(crate) has_anonymous_fallback: bool,
 }
 
 /// A grant and the users and groups that receive it.
@@ -234,6 +240,7 @@ impl Access {
                 list,
                 roles,
                 projects: projects::read(&mut section.section("projects")),
+                has_anonymous_fallback: section.boolean("anonymousfallback", false),
             },
             uses_certificates,
             variables: Vec::new(),

@@ -33,6 +33,9 @@ pub(crate) use super::size::{bytes as parse_size, quota_warning, show as show_si
 use super::tree::{Node, Origin, Value};
 use super::{policy_document, text, yaml};
 
+/// Begins the description of a project whose members only match with `usernameclaim: sub`.
+pub(crate) const BY_SUBJECT: &str = "Users are named by their OIDC subject";
+
 type Checked = Result<(), String>;
 
 /// The document of one kind.

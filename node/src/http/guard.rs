@@ -119,6 +119,33 @@ impl Guard {
         self.admit(request, client, principal)
     }
 
+    /// Like [`Self::identify`], for a request that does nothing but pull from `pulled`, unless that is
+    /// empty. See [`Authenticator::fallback`].
+    pub(super) async fn identify_puller(
+        &self,
+        request: &HttpRequest,
+        credentials: &Credentials<'_>,
+        certificate: Option<&PeerIdentity>,
+        (intent, pulled): (Intent, &[&str]),
+    ) -> Result<Principal, AuthError> {
+        let identified = self
+            .identify(request, credentials, certificate, intent)
+            .await;
+        let (Err(error), Credentials::Basic { user, .. }, Some(authenticator)) =
+            (&identified, credentials, &self.authenticator)
+        else {
+            return identified;
+        };
+        let Some(anonymous) = Box::pin(authenticator.fallback(error, pulled)).await? else {
+            return identified;
+        };
+        self.refusals.count(error);
+        let (user, client) = (authenticator.recognize(user), self.client(request).0);
+        tracing::warn!(user, %client, reason = %error, "credentials refused; pulling anonymously");
+        request.extensions_mut().insert(anonymous.clone());
+        Ok(anonymous)
+    }
+
     /// Rate-limits an authenticated request, and records its client in the extensions.
     pub(super) fn admit(
         &self,
@@ -202,9 +229,14 @@ pub(super) async fn check(
         (Credentials::None, Some(token)) => Credentials::Bearer(token),
         (credentials, _) => credentials,
     };
+    let pulled = match requirement {
+        Requirement::Repository(name, Action::Pull) => Some(name.as_str()),
+        _ => None,
+    };
+    let purpose = (intent(request), pulled.as_slice());
     let principal = shared
         .guard
-        .identify(request, &credentials, request.conn_data(), intent(request))
+        .identify_puller(request, &credentials, request.conn_data(), purpose)
         .await;
     match principal.and_then(|it| it.check(&requirement).map(|()| it)) {
         Ok(principal) => {

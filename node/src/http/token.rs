@@ -36,9 +36,9 @@ pub(super) async fn issue(
     };
     // A client certificate stays bound to its connection and is never exchanged for a token.
     // The credential is checked again whenever the token is used.
-    let identified = shared
-        .guard
-        .identify(request, &credentials, None, Intent::Read);
+    let pulled: Option<Vec<_>> = scopes.iter().map(Scope::only_pulled).collect();
+    let purpose = (Intent::Read, pulled.as_deref().unwrap_or_default());
+    let identified = (shared.guard).identify_puller(request, &credentials, None, purpose);
     let principal = match identified.await {
         Ok(principal) => principal,
         Err(error) => return refuse(&credentials, error),

@@ -98,6 +98,8 @@ pub(crate) struct Resources {
     handlers: BTreeMap<Kind, Arc<dyn Handler>>,
     /// The repositories and patterns that the configuration names outside its resources.
     reserved: Arc<[String]>,
+    /// The claim that names the users of OpenID Connect.
+    username_claim: Option<Arc<str>>,
     /// Keeps this node's changes from refusing each other.
     changing: Arc<Mutex<()>>,
 }
@@ -121,6 +123,7 @@ impl Resources {
             handlers: BTreeMap::new(),
             changing: Arc::default(),
             reserved: Arc::default(),
+            username_claim: None,
         };
         resources
             .with(Kind::Project, project::Projects)
@@ -133,6 +136,13 @@ impl Resources {
     pub(crate) fn reserving(self, names: impl IntoIterator<Item = String>) -> Self {
         Self {
             reserved: names.into_iter().collect(),
+            ..self
+        }
+    }
+
+    pub(crate) fn with_username_claim(self, claim: Option<&str>) -> Self {
+        Self {
+            username_claim: claim.map(Arc::from),
             ..self
         }
     }

@@ -25,6 +25,8 @@ pub(super) fn start(
     environment
         .runtime
         .spawn(crate::manage::resources::expiry::watch(metadata.clone()));
+    let oidc = environment.config.sign_in.oidc.as_ref();
+    let resources = resources.with_username_claim(oidc.map(|it| &*it.provider.username_claim));
     let databases = environment.config.scanning.databases.iter();
     resources.reserving(databases.map(|(repository, _)| repository.to_string()))
 }

@@ -233,6 +233,7 @@ impl Serving {
             cache.clone(),
             importer.clone(),
             events.notifier.clone(),
+            config.http.host.clone(),
         ));
         let exposure = admin::Exposure {
             identities: admin::Identities {

@@ -20,11 +20,23 @@ pub(super) async fn run(
     arguments: &Arguments,
 ) -> Result<(), CliError> {
     let target = options.target()?;
-
+    let connect = async || {
+        // The session of the login must not be sent to Harbor.
+        let own = arguments.registry.url(&target).await?;
+        let mut theirs = harbor.external_url.iter().chain([&harbor.account.url]);
+        if theirs.any(|it| it.origin() == own.origin()) {
+            return Err(CliError::usage(
+                "this registry's address is still Harbor's; pass the URL of a node with --registry",
+            ));
+        }
+        arguments.registry.connect(&target, IMPORT_AGENT).await
+    };
     let step = Step {
         is_check: !arguments.images,
         prunes: arguments.prune,
-        registry: &async || arguments.registry.connect(&target, IMPORT_AGENT).await,
+        excluded: &arguments.exclude,
+        accepts_charts: arguments.without_chartmuseum,
+        registry: &connect,
         findings: &RefCell::default(),
         bar: &progress::bar(options.output, 0),
     };

@@ -94,6 +94,13 @@ pub(super) async fn run(
         placeholder_key: &key.public_key_pem(),
         project_robots_max: PROJECT_ROBOTS_MAX,
     });
+    if let [first, ..] = &plan.stale_hashes[..] {
+        let accounts = count(plan.stale_hashes.len() as u64, "account");
+        return Err(CliError::config(format!(
+            "Harbor has changed {accounts} since the hashes were exported, such as {first}; export \
+             them again"
+        )));
+    }
     admit_webhooks(node, &here, &mut plan).await?;
     plan.report_secrets();
 

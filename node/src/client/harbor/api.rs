@@ -12,12 +12,14 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use url::Url;
 
+use self::models::Chart;
 pub(crate) use self::models::{Allowlist, Item, Project, Repository};
 use super::limits::{
     BACKOFF, FIRST_RETRIES, LOGIN_PAUSE, LOGIN_RETRIES, PAGE_ITEMS, PAGES_MAX, PASSES_MAX,
     PAUSE_MAX, QUOTED_MAX, RESPONSE_BYTES_MAX, RESPONSE_TIMEOUT, RETRIES,
 };
 use crate::base::error::with_causes;
+use crate::base::format::count;
 use crate::base::net::outbound;
 use crate::client::error::CliError;
 
@@ -98,6 +100,12 @@ pub(crate) struct Harbor {
     pub(crate) account: Account,
     /// As Harbor reports it. A build from source may report none.
     pub(crate) version: String,
+    /// Before 2.8, Harbor may also keep charts outside its registry.
+    has_chartmuseum: bool,
+    /// Before 2.9, content trust means Notary v1, which is a server of its own.
+    pub(super) has_notary: bool,
+    /// The address at which clients reach it, which may be another than the account's.
+    pub(crate) external_url: Option<Url>,
     /// Whether Harbor has accepted the password.
     is_verified: bool,
 }
@@ -119,6 +127,9 @@ impl Harbor {
             http: http.map_err(|error| Error::Setup(with_causes(&error)))?,
             account,
             version: String::new(),
+            has_chartmuseum: false,
+            has_notary: false,
+            external_url: None,
             is_verified: false,
         };
         match harbor.require_administrator().await {
@@ -128,12 +139,47 @@ impl Harbor {
             checked => checked?,
         }
         harbor.is_verified = true;
-        let system: Value = harbor.get("systeminfo", &[]).await?;
+        let system = harbor.system().await?;
+        harbor.external_url = system["external_url"]
+            .as_str()
+            .and_then(|it| it.parse().ok());
         harbor.version = printable(system["harbor_version"].as_str().unwrap_or_default());
+        harbor.has_chartmuseum = system["with_chartmuseum"] == true;
+        harbor.has_notary = system["with_notary"] == true;
         if !is_supported(&harbor.version) {
             return Err(Error::Version(harbor.version));
         }
         Ok(harbor)
+    }
+
+    /// If Harbor cannot check a password, it omits most fields and reports success.
+    async fn system(&self) -> Result<Value, Error> {
+        for _ in 0..=LOGIN_RETRIES {
+            let system: Value = self.get("systeminfo", &[]).await?;
+            if !system["current_time"].is_null() || !system["registry_url"].is_null() {
+                return Ok(system);
+            }
+            tokio::time::sleep(LOGIN_PAUSE).await;
+        }
+        Err(Error::Password(printable(&self.account.username)))
+    }
+
+    /// Returns whether the version is known, and older than 2.`minor`.`patch`.
+    pub(super) fn is_before(&self, minor: u32, patch: u32) -> bool {
+        let numbers = self.version.trim_start_matches('v').split(['.', '-']);
+        let numbers = Vec::from_iter(numbers.take(3).map_while(|it| it.parse::<u32>().ok()));
+        numbers.len() == 3 && numbers[..] < [2, minor, patch][..]
+    }
+
+    /// Returns one user with the details of OpenID Connect, unless Harbor has none. It responds with
+    /// 500 for a user from an earlier sign-in mode.
+    pub(super) async fn user(&self, id: i64) -> Result<Option<Value>, Error> {
+        match optional(self.get(&format!("users/{id}"), &[]).await) {
+            Err(Error::Unavailable(reason)) if reason.contains("returned 500") => {
+                self.require_administrator().await.map(|()| None)
+            }
+            user => user,
+        }
     }
 
     async fn require_administrator(&self) -> Result<(), Error> {
@@ -179,6 +225,21 @@ impl Harbor {
     pub(crate) fn repositories(&self, project: &Project) -> Walk<Repository> {
         let path = format!("projects/{}/repositories", segment(&project.name));
         self.walk(&path, &[])
+    }
+
+    /// Describes each chart that a project has in ChartMuseum. The project's `chart_count` would not
+    /// do, because Harbor reports zero if it cannot count them.
+    pub(crate) async fn charts(&self, project: &Project) -> Result<Vec<String>, Error> {
+        if !self.has_chartmuseum {
+            return Ok(Vec::new());
+        }
+        let path = format!("../chartrepo/{}/charts", segment(&project.name));
+        let charts: Option<Vec<Chart>> = self.get(&path, &[]).await?;
+        let describe = |chart: &Chart| {
+            let versions = count(chart.total_versions, "version");
+            format!("{}/{} ({versions})", project.name, chart.name)
+        };
+        Ok(charts.iter().flatten().map(describe).collect())
     }
 
     /// Starts a walk over a list that supports `q` and `sort`. A `q` in `query` is kept.
@@ -377,7 +438,7 @@ impl<T: Item> Walk<T> {
             }
         }
         query.push(("q", &filter));
-        let (items, total) = self.harbor.page::<T>(&self.path, &query).await?;
+        let (items, total) = self.first_filled(&query).await?;
         // Harbor ignores a column that it does not know, and the walk would then skip items.
         let mut next = from;
         for item in &items {
@@ -390,6 +451,34 @@ impl<T: Item> Walk<T> {
         let is_last = items.len() < PAGE_ITEMS && total.is_none_or(|total| total <= items.len());
         self.next = (!is_last && !items.is_empty()).then_some(next);
         Ok((!items.is_empty()).then_some(items))
+    }
+
+    /// Harbor 2.5 removes the accessories from a page after it has cut it, so an empty page may have
+    /// others behind it. A change of the length may have shifted them, and restarts the search.
+    async fn first_filled(&self, query: &[(&str, &str)]) -> Result<(Vec<T>, Option<usize>), Error> {
+        'search: for _ in 0..PASSES_MAX {
+            let (mut items, total) = self.harbor.page::<T>(&self.path, query).await?;
+            // From 2.5.1, the length leaves out the accessories, so it does not bound the pages.
+            let is_uncounted = self.harbor.is_before(6, 0) && !self.harbor.is_before(5, 1);
+            let pages = match total.unwrap_or(0) {
+                1.. if is_uncounted => PAGES_MAX,
+                total => total.div_ceil(PAGE_ITEMS),
+            };
+            for number in (2..=pages).take(PAGES_MAX) {
+                if !items.is_empty() {
+                    break;
+                }
+                let number = number.to_string();
+                let query = [query, &[("page", number.as_str())]].concat();
+                let length;
+                (items, length) = self.harbor.page::<T>(&self.path, &query).await?;
+                if length != total {
+                    continue 'search;
+                }
+            }
+            return Ok((items, total));
+        }
+        Err(Error::Unsettled(printable(&self.path)))
     }
 
     /// Returns the rest of the list.

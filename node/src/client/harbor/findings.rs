@@ -8,11 +8,25 @@ use serde_json::{Value, json};
 use super::api::printable;
 use crate::base::format::{count, size};
 
+pub(super) const CHARTS: &str = "Charts in Harbor's ChartMuseum are not copied. Fetch each version with `helm pull`, push it with `helm push FILE oci://REGISTRY/PROJECT/charts`, and change its users to that address.";
+
+pub(super) const ONLY_COPIES: &str = "Proxy caches whose upstream Harbor cannot reach, so that it may have the only copies of their images. Copy those that you need to an ordinary project with `crane copy`, and then pass --exclude for the cache.";
+
+/// What no check compares.
+const NOT_EXAMINED: [&str; 4] = [
+    "settings and accounts",
+    "the bytes of blobs",
+    "Notary v1 signatures",
+    "labels and scan results",
+];
+
 /// The report lists findings in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Kind {
+    Excluded,
     ProxyCache,
+    ChartsNotCopied,
     Pruned,
     OnlyHere,
     Kept,
@@ -20,6 +34,9 @@ pub(super) enum Kind {
     Expiring,
     // The kinds from here on are problems.
     NoProject,
+    NoUpstream,
+    OnlyCopies,
+    Charts,
     NameInUse,
     Exposed,
     InvalidName,
@@ -39,6 +56,11 @@ impl Kind {
     /// Says what the findings of this kind mean, and what to do.
     fn heading(self) -> &'static str {
         match self {
+            Self::Excluded => "Left out with --exclude. Their images were not examined.",
+            Self::ChartsNotCopied => CHARTS,
+            Self::Charts => {
+                "Charts in Harbor's ChartMuseum, which are gone after the switch. Fetch each version with `helm pull`, push it with `helm push FILE oci://REGISTRY/PROJECT/charts`, and change its users to that address. Then pass --without-chartmuseum."
+            }
             Self::ProxyCache => "Skipped proxy caches. Their upstreams fill them again on demand.",
             Self::Pruned => "Moved to the trash, because Harbor has deleted them.",
             Self::OnlyHere => {
@@ -54,6 +76,10 @@ impl Kind {
             Self::NoProject => {
                 "Projects that do not exist here. Write a plan with --plan, apply its access/ directory, and run --images."
             }
+            Self::NoUpstream => {
+                "Proxy caches that have no upstream here, so that their pulls would fail. Apply a new plan or write an Upstream for each, or else pass --exclude."
+            }
+            Self::OnlyCopies => ONLY_COPIES,
             Self::NameInUse => {
                 "Projects whose names are in use here. Free the names, then write and apply a new plan."
             }
@@ -165,10 +191,16 @@ impl Findings {
                     count(kept as u64, "tag")
                 )
             }
+            (None, 0) if self.list.iter().any(|it| it.kind == Kind::Excluded) => {
+                "All images of the other projects are here.".to_owned()
+            }
             (None, 0) => "All images are here.".to_owned(),
             (None, _) => format!("Not complete: {}.", count(problems as u64, "problem")),
         };
         let _ = writeln!(text, "{}.\n{verdict}", self.summary(is_check));
+        if is_check {
+            let _ = writeln!(text, "Not examined: {}.", NOT_EXAMINED.join("; "));
+        }
         let select = |is_problem| {
             Vec::from_iter(
                 self.list
@@ -187,6 +219,7 @@ impl Findings {
             "copied_bytes": self.copied_bytes,
             "problems": select(true),
             "notes": select(false),
+            "not_examined": NOT_EXAMINED,
         });
         (document, text)
     }

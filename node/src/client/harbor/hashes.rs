@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
+use chrono::{DateTime, TimeDelta, Utc};
 use data_encoding::HEXLOWER;
 use roadstead_cluster::metadata::imported::HASH_PREFIX;
 use roadstead_cluster::resources::PROJECT_SEPARATOR;
@@ -23,11 +24,16 @@ const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 /// Hexadecimal digits in each of Harbor's hashes.
 const HASH_DIGITS: usize = 32;
 
+/// Some file systems round the time of a file down by this much.
+const CLOCK_SKEW: TimeDelta = TimeDelta::seconds(2);
+
 /// Each hash is in the form that resource files take.
 #[derive(Default, PartialEq, Eq)]
 pub(crate) struct Hashes {
     robots: HashMap<String, String>,
     users: HashMap<String, String>,
+    /// When the file was written.
+    exported: Option<DateTime<Utc>>,
 }
 
 impl Hashes {
@@ -40,7 +46,20 @@ impl Hashes {
         if bytes.len() as u64 > HASHES_BYTES_MAX {
             return Err(format!("{name} is larger than {HASHES_BYTES_MAX} bytes"));
         }
-        Self::parse(&bytes).map_err(|error| format!("{name}: {error}"))
+        let hashes = Self::parse(&bytes).map_err(|error| format!("{name}: {error}"))?;
+        let modified = path.metadata().and_then(|it| it.modified());
+        Ok(Self {
+            exported: modified.ok().map(DateTime::from),
+            ..hashes
+        })
+    }
+
+    /// Returns whether Harbor has changed an account since the export, so that its hash may be that
+    /// of a withdrawn secret.
+    pub(crate) fn predate(&self, update_time: &str) -> bool {
+        let updated = DateTime::parse_from_rfc3339(update_time).ok();
+        let times = updated.zip(self.exported);
+        times.is_some_and(|(updated, exported)| updated > exported + CLOCK_SKEW)
     }
 
     /// Takes Harbor's name of a robot without the prefix, such as `shop+ci`.

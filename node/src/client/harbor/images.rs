@@ -11,6 +11,7 @@ use futures::future::LocalBoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use roadstead_cluster::metadata::level;
+use roadstead_proto::rpc::resources;
 use roadstead_proto::{RepositoryName, Tag};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::sleep;
@@ -25,6 +26,7 @@ use super::limits::{
     BACKOFF, COPIED_PROJECTS_MAX, COPIED_REPOSITORIES_MAX, COPIES_MAX, INTERRUPTED_MAX, PAUSE_MAX,
     RETRIES,
 };
+use super::settings::Registry;
 use super::source::{self, Source};
 use super::target::Target;
 use crate::base::format::{age, count};
@@ -49,6 +51,10 @@ impl<F: AsyncFn() -> Result<Client, CliError>> Connect for F {
 pub(crate) struct Step<'a> {
     pub(crate) is_check: bool,
     pub(crate) prunes: bool,
+    /// The projects to leave out.
+    pub(crate) excluded: &'a [String],
+    /// Whether a check may pass although ChartMuseum has charts.
+    pub(crate) accepts_charts: bool,
     pub(crate) registry: &'a dyn Connect,
     pub(crate) findings: &'a RefCell<Findings>,
     /// Counts the projects.
@@ -58,7 +64,6 @@ pub(crate) struct Step<'a> {
 /// What only a copy needs.
 struct Writer<'a> {
     client: &'a Client,
-    anonymous: Client,
     copier: Copier<'a>,
 }
 
@@ -67,8 +72,9 @@ struct Run<'a> {
     source: &'a Client,
     target: Target<'a>,
     writer: Option<Writer<'a>>,
-    /// Connects on demand, for the few manifests that a check reads.
+    /// Connects on demand, for the few requests of a check.
     reader: OnceCell<Client>,
+    anonymous: OnceCell<Client>,
 
     step: &'a Step<'a>,
     here: Here,
@@ -76,6 +82,8 @@ struct Run<'a> {
     open_projects: HashSet<String>,
     /// The imported projects that Harbor has deleted.
     deleted_projects: HashSet<String>,
+    /// The IDs of the remote registries that Harbor cannot reach.
+    unreachable: HashSet<i64>,
     findings: &'a RefCell<Findings>,
     /// The projects that were walked, and their repositories.
     seen: RefCell<HashSet<String>>,
@@ -108,17 +116,26 @@ pub(crate) async fn run(
     };
     let writer = client.as_ref().map(|client| Writer {
         client,
-        anonymous: client.anonymous(),
         copier: Copier::new(&source, client, Conflict::KeepPushed),
     });
     let projects = harbor.projects().await?;
+    let is_unknown = |name: &&String| !projects.iter().any(|it| it.name == **name);
+    if let Some(name) = step.excluded.iter().find(is_unknown) {
+        return Err(CliError::usage(format!(
+            "--exclude: Harbor has no project {name}"
+        )));
+    }
     let deleted_projects = here::deleted_projects(&here, harbor, &projects).await?;
+    let registries: Vec<Registry> = harbor.walk("registries", &[]).all().await?;
+    let unreachable = registries.iter().filter(|it| it.is_unhealthy());
     let run = Run {
+        unreachable: unreachable.map(|it| it.id).collect(),
         harbor,
         source: &source,
         target,
         writer,
         reader: OnceCell::new(),
+        anonymous: OnceCell::new(),
         step,
         open_projects: here::open_projects(&here),
         deleted_projects,
@@ -178,8 +195,20 @@ impl Run<'_> {
         {
             self.note(Kind::Exposed, &project.name, "");
         }
+        if self.step.excluded.contains(&project.name) {
+            self.note(Kind::Excluded, &project.name, "");
+            return Ok(());
+        }
+        self.charts(project).await;
         if project.is_proxy_cache() {
-            self.note(Kind::ProxyCache, &project.name, "");
+            self.note(self.cache(project), &project.name, "");
+            if let Ok(name) = format!("{}/probe", project.name).parse()
+                && self.step.is_check
+                && !self.open_projects.contains(&project.name)
+                && self.is_exposed(project, &name).await?
+            {
+                self.note(Kind::Exposed, &project.name, "");
+            }
             return Ok(());
         }
         let mut walk = self.harbor.repositories(project);
@@ -216,6 +245,32 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// A proxy cache is not copied, which is no loss only if its upstream can fill it again.
+    fn cache(&self, project: &Project) -> Kind {
+        let upstream = self.here.get(resources::Kind::Upstream, &project.name);
+        match upstream {
+            _ if !self.step.is_check => Kind::ProxyCache,
+            _ if self.unreachable.contains(&project.registry_id) => Kind::OnlyCopies,
+            None => Kind::NoUpstream,
+            Some(_) => Kind::ProxyCache,
+        }
+    }
+
+    async fn charts(&self, project: &Project) {
+        let kind = match self.step.is_check && !self.step.accepts_charts {
+            true => Kind::Charts,
+            false => Kind::ChartsNotCopied,
+        };
+        match self.harbor.charts(project).await {
+            Ok(charts) => charts.iter().for_each(|it| self.note(kind, it, "")),
+            Err(error) => self.note(
+                kind,
+                &project.name,
+                &format!("cannot list its charts: {error}"),
+            ),
+        }
+    }
+
     async fn repository(&self, project: &Project, repository: &Repository) -> Result<(), CliError> {
         let prefix = format!("{}/", project.name);
         let name = match repository.name.parse::<RepositoryName>() {
@@ -240,7 +295,7 @@ impl Run<'_> {
         if let Some(writer) = &self.writer
             && differences.iter().any(|it| !it.work().is_empty())
         {
-            if project.switch("public") != Some(true) && self.is_public(writer, &name).await? {
+            if self.is_exposed(project, &name).await? {
                 self.note(Kind::Exposed, name.as_str(), "");
                 return Ok(());
             }
@@ -274,6 +329,11 @@ impl Run<'_> {
         if self.writer.is_some() {
             self.target.set_times(&name, &listed.times()).await?;
         } else {
+            if !self.open_projects.contains(&project.name)
+                && self.is_exposed(project, &name).await?
+            {
+                self.note(Kind::Exposed, name.as_str(), "");
+            }
             failures = Box::pin(self.withheld(project, &name, &listed, &differences)).await?;
         }
         self.report(&name, &listed, &differences, &failures).await?;
@@ -330,12 +390,13 @@ impl Run<'_> {
     }
 
     /// Asks as a stranger would, because the access rules of a node's file add to its projects.
-    async fn is_public(
-        &self,
-        writer: &Writer<'_>,
-        name: &RepositoryName,
-    ) -> Result<bool, CliError> {
-        let probe = async || match optional(writer.anonymous.tags(name).await) {
+    async fn is_exposed(&self, project: &Project, name: &RepositoryName) -> Result<bool, CliError> {
+        if project.switch("public") == Some(true) {
+            return Ok(false);
+        }
+        let connect = async || Ok::<_, CliError>(self.local().await?.anonymous().stored());
+        let anonymous = self.anonymous.get_or_try_init(connect).await?;
+        let probe = async || match optional(anonymous.tags(name).await) {
             Err(remote_registry::Error::Login(_)) => Ok(false),
             Err(error) if error.is_denied() => Ok(false),
             result => Ok(result.map(|_| true)?),

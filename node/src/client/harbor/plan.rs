@@ -23,7 +23,9 @@ use url::Url;
 
 pub(crate) use self::report::{Report, Topic};
 pub(crate) use self::webhooks::Candidate;
+use super::api::printable;
 use super::claims::{self, Claim, Here};
+use super::findings::CHARTS;
 use super::hashes::Hashes;
 use super::limits::{DESCRIPTION_BYTES_MAX, FILE_BYTES};
 use super::settings::{ProjectSettings, Source};
@@ -95,6 +97,8 @@ pub(crate) struct Plan {
     pub(crate) report: Report,
     /// Webhooks that the node has yet to accept.
     pub(crate) webhooks: Vec<Candidate>,
+    /// The accounts that Harbor has changed since their hashes were exported.
+    pub(crate) stale_hashes: Vec<String>,
     names: BTreeSet<(Kind, String)>,
 }
 
@@ -201,6 +205,12 @@ pub(crate) fn make(inputs: &Inputs<'_>) -> Plan {
 impl Planner<'_> {
     fn note(&mut self, topic: Topic, advice: &'static str, subject: impl AsRef<str>) {
         self.plan.report.add(topic, advice, subject);
+    }
+
+    fn check_hash(&mut self, hash: Option<&str>, update_time: &str, login: &str) {
+        if hash.is_some() && self.inputs.hashes.predate(update_time) {
+            self.plan.stale_hashes.push(printable(login));
+        }
     }
 
     /// Validates a new document, and reports it if it is invalid.
@@ -312,6 +322,10 @@ impl Planner<'_> {
             let advice = "These were deleted in Harbor while it was read.";
             self.note(Topic::Difference, advice, format!("project {name}"));
         }
+        for chart in source.projects.iter().flat_map(|it| &it.charts) {
+            self.note(Topic::Action, CHARTS, chart);
+        }
+        self.stale_secrets();
         let advice = "These also apply to the imported projects and accounts. Check that they grant and remove no more than you want.";
         self.note(
             Topic::Action,

@@ -13,6 +13,9 @@ use super::limits::PROJECTS_IN_FLIGHT;
 #[derive(Debug, Default)]
 pub(crate) struct Source {
     configuration: Value,
+    pub(super) has_notary: bool,
+    /// Whether Harbor may split a pattern at its slashes before it reads braces, as before 2.11.
+    pub(super) has_old_patterns: bool,
     pub(super) projects: Vec<ProjectSettings>,
     /// Projects that were deleted while they were read.
     pub(super) vanished: Vec<String>,
@@ -37,6 +40,8 @@ pub(super) struct ProjectSettings {
     /// Whether the project names a policy that cannot be read, or that is another project's.
     pub(super) is_retention_lost: bool,
     pub(super) webhooks: Vec<Webhook>,
+    /// What the project has in ChartMuseum.
+    pub(super) charts: Vec<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -48,6 +53,7 @@ pub(super) struct User {
     pub(super) realname: String,
     pub(super) sysadmin_flag: bool,
     pub(super) creation_time: String,
+    pub(super) update_time: String,
     /// The `sub` claim of an OpenID Connect user, if it was read.
     #[serde(skip)]
     pub(super) subject: Option<String>,
@@ -84,6 +90,7 @@ pub(super) struct Robot {
     /// Seconds since 1970, or -1 for never.
     pub(super) expires_at: i64,
     pub(super) creation_time: String,
+    pub(super) update_time: String,
     pub(super) permissions: Vec<Permission>,
 }
 
@@ -197,6 +204,14 @@ pub(super) struct Registry {
     pub(super) insecure: bool,
     pub(super) ca_certificate: String,
     pub(super) credential: Credential,
+    status: String,
+}
+
+impl Registry {
+    /// Whether Harbor cannot reach it. A proxy cache then serves only what it has stored.
+    pub(super) fn is_unhealthy(&self) -> bool {
+        self.status == "unhealthy"
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -272,6 +287,8 @@ impl Source {
     pub(crate) async fn read(harbor: &Harbor, progress: &dyn Fn(u64, u64)) -> Result<Self, Error> {
         let mut source = Self {
             configuration: harbor.get("configurations", &[]).await?,
+            has_notary: harbor.has_notary,
+            has_old_patterns: harbor.is_before(11, 0),
             ..Self::default()
         };
         let projects = harbor.projects().await?;
@@ -313,22 +330,21 @@ impl Source {
         let quotas: Vec<Quota> = harbor.settled("quotas").await?;
         let limit = |it: &Quota| it.project["id"].as_i64().zip(it.hard["storage"].as_i64());
         source.quotas = quotas.iter().filter_map(limit).collect();
-        if source.text("auth_mode") == "oidc_auth" && source.user_claim().is_none() {
+        if source.text("auth_mode") == "oidc_auth" {
             source.read_subjects(harbor).await?;
         }
         Ok(source)
     }
 
-    /// Reads the `sub` claim of each member, which Harbor stores joined with the issuer.
+    /// Reads the `sub` claim of each member and administrator, which Harbor stores joined with the issuer.
     async fn read_subjects(&mut self, harbor: &Harbor) -> Result<(), Error> {
         let members = self.projects.iter().flat_map(|it| &it.members);
-        let ids = BTreeSet::from_iter(
-            members
-                .filter(|it| it.entity_type == "u")
-                .map(|it| it.entity_id),
-        );
+        let members = members.filter(|it| it.entity_type == "u");
+        let administrators = self.users.values().filter(|it| it.sysadmin_flag);
+        let ids = members.map(|it| it.entity_id);
+        let ids = BTreeSet::from_iter(ids.chain(administrators.map(|it| it.id)));
         let reads = stream::iter(ids).map(|id| async move {
-            let user = optional(harbor.get::<Value>(&format!("users/{id}"), &[]).await)?;
+            let user = harbor.user(id).await?;
             Ok::<_, Error>((id, user.unwrap_or_default()))
         });
         let found: Vec<_> = reads.buffered(PROJECTS_IN_FLIGHT).try_collect().await?;
@@ -353,12 +369,6 @@ impl Source {
     pub(super) fn text(&self, key: &str) -> &str {
         self.setting(key).as_str().unwrap_or_default()
     }
-
-    /// Returns the claim that names OpenID Connect users. Without one, they chose their own names.
-    pub(super) fn user_claim(&self) -> Option<&str> {
-        let claim = self.text("oidc_user_claim");
-        (*self.setting("oidc_auto_onboard") == true && !claim.is_empty()).then_some(claim)
-    }
 }
 
 async fn read_project(harbor: &Harbor, project: Project) -> Result<ProjectSettings, Error> {
@@ -370,7 +380,9 @@ async fn read_project(harbor: &Harbor, project: Project) -> Result<ProjectSettin
     let robots = harbor.walk("robots", &[("q", &own_robots)]).all().await?;
     let immutability = harbor.walk(&path("immutabletagrules"), &[]).all().await?;
     let webhooks = harbor.walk(&path("webhook/policies"), &[]).all().await?;
+    let unlisted = |error| vec![format!("{}: cannot list its charts: {error}", project.name)];
     Ok(ProjectSettings {
+        charts: harbor.charts(&project).await.unwrap_or_else(unlisted),
         project,
         members,
         robots,

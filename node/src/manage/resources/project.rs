@@ -13,6 +13,7 @@ use super::operation::Operation;
 use super::parts::{Parts, is_owner};
 use super::prefixes::{can_match_inside, is_in_use};
 use super::{Context, Handler, ResourceError, delegation, ownership};
+use crate::config::resources::BY_SUBJECT;
 use crate::config::sign_in::Namespace;
 use crate::config::{ROBOT_PREFIX, Rules};
 
@@ -37,6 +38,16 @@ impl Handler for Projects {
             member.user = Namespace::canonical(&member.user);
             member.group = Namespace::canonical(&member.group);
             member.robot_unix_ms = 0;
+        }
+        // Someone could otherwise choose another person's subject as a name.
+        if let Some(claim) = context.resources.username_claim.as_deref()
+            && claim != "sub"
+            && project.description.starts_with(BY_SUBJECT)
+        {
+            return Err(ResourceError::Invalid(format!(
+                "its members are named by their subject, but auth.oidc.usernameclaim is {claim}; set \
+                 it to sub, or rename them and remove \"{BY_SUBJECT}\" from the description"
+            )));
         }
         let document = project.clone();
         if context.is_admin() {

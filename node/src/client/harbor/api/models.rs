@@ -51,6 +51,13 @@ impl Item for Project {
     }
 }
 
+#[derive(Deserialize)]
+pub(super) struct Chart {
+    pub(super) name: String,
+    #[serde(default)]
+    pub(super) total_versions: u64,
+}
+
 /// The vulnerabilities that Harbor's gate ignores.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use regex::Regex;
 use roadstead_proto::rpc::resources::Kind;
 use serde_json::{Value, json};
 
 use super::{Document, INVALID, Planner, Topic, description};
 use crate::client::harbor::claims::{mark, project_mark};
 use crate::client::harbor::settings::{Group, Member, ProjectSettings, User};
+use crate::config::resources::BY_SUBJECT;
 use crate::config::resources::limits::MEMBERS_MAX;
 
 /// Harbor's `admin`, who is a local user whatever the sign-in mode.
@@ -28,12 +30,18 @@ impl Planner<'_> {
                 // In the other modes, Harbor stores the hash of a placeholder that anyone can know.
                 _ if mode == "db_auth" || user.id == ADMINISTRATOR => self.local_user(user),
                 "ldap_auth" => Some(format!("ldap:{}", user.username)),
-                "oidc_auth" if source.user_claim().is_some() => {
-                    Some(format!("oidc:{}", user.username))
-                }
+                // Harbor knows a user by the subject. The name may be another person's by now.
                 "oidc_auth" => user.subject.as_ref().map(|it| format!("oidc:{it}")),
                 _ => None,
             };
+            if let Some(name) = name.as_ref().filter(|it| it.starts_with("oidc:")) {
+                let advice = "These users are named by their subject here, so that a new account with an old name gets nothing.";
+                self.note(
+                    Topic::Difference,
+                    advice,
+                    format!("{}: {name}", user.username),
+                );
+            }
             names.extend(name.map(|it| (user.id, it)));
             if user.sysadmin_flag {
                 self.administrator(format!("user {}", user.username));
@@ -82,10 +90,12 @@ impl Planner<'_> {
                 }
             }
             "oidc_auth" => {
-                let advice = "Set up `auth.oidc` with these values, and use Harbor's client. Members match only with this `usernameclaim`. CLI secrets do not carry over: each user creates a personal token.";
+                let advice = "Set up `auth.oidc` with these values, and add this registry's redirect URI to Harbor's client. Members match only with this `usernameclaim`. CLI secrets do not carry over: each user creates a personal token.";
                 for (key, value) in [
                     ("issuer", source.text("oidc_endpoint")),
-                    ("usernameclaim", source.user_claim().unwrap_or("sub")),
+                    ("clientid", source.text("oidc_client_id")),
+                    ("scopes", &format!("[{}]", source.text("oidc_scope"))),
+                    ("usernameclaim", "sub"),
                     ("groupsclaim", source.text("oidc_groups_claim")),
                 ] {
                     self.note(Topic::Action, advice, format!("{key}: {value}"));
@@ -101,6 +111,7 @@ impl Planner<'_> {
     fn local_user(&mut self, user: &User) -> Option<String> {
         let (name, mark) = (&user.username, mark("user", user.id, &user.creation_time));
         let (hash, subject) = (self.inputs.hashes.user(name), format!("user {name}"));
+        self.check_hash(hash, &user.update_time, name);
         let text = description(&user.realname, &mark, &self.site);
         let fields = json!({ "description": text, "passwordhash": hash });
         let document = self.document(Kind::User, name, fields, &subject)?;
@@ -119,7 +130,12 @@ impl Planner<'_> {
     fn group(&self, id: i64) -> Option<String> {
         let group = self.source.groups.get(&id)?;
         match (self.source.text("auth_mode"), group.group_type) {
-            ("oidc_auth", OIDC_GROUP) => Some(format!("oidc:{}", group.group_name)),
+            // Harbor puts nobody in a group that its filter rejects.
+            ("oidc_auth", OIDC_GROUP) => {
+                let filter = Regex::new(self.source.text("oidc_group_filter")).ok()?;
+                let name = &group.group_name;
+                filter.is_match(name).then(|| format!("oidc:{name}"))
+            }
             // Harbor's name of such a group is a label that anyone may have chosen.
             ("ldap_auth", LDAP_GROUP) => {
                 let name = common_name(group)?;
@@ -142,7 +158,8 @@ impl Planner<'_> {
         };
         let (role, repositories) = match member.role_id {
             1 => ("owner", None),
-            4 => ("maintainer", None),
+            // A maintainer of the whole project could change its gate.
+            4 => ("maintainer", Some([format!("{project}/**")])),
             2 => ("developer", None),
             3 => ("guest", None),
             // A limited guest cannot see the other members, and neither can one with patterns.
@@ -154,6 +171,11 @@ impl Planner<'_> {
         let is_valid =
             |it: &Value| Document::new(Kind::Project, project, json!({ "members": [it] })).is_ok();
         let fields = fields.filter(is_valid);
+        if fields.is_some() && role == "maintainer" {
+            let advice = "These maintainers push and delete, but cannot see or change the project's policy, which includes its gate. To allow that, remove `repositories` from their entries in access/projects.yaml.";
+            let subject = format!("project {project}: {key} {}", member.entity_name);
+            self.note(Topic::Difference, advice, subject);
+        }
         if fields.is_none() {
             let advice = "These members have no name here that is certain to be theirs. Add them to their projects by hand.";
             self.note(
@@ -177,7 +199,17 @@ impl Planner<'_> {
             self.note(Topic::LeftOut, advice, format!("project {name}: {member}"));
         }
         let is_public = project.switch("public") == Some(true);
-        let text = description("", &project_mark(project), &self.site);
+        let is_subject = |it: &Value| {
+            it["user"]
+                .as_str()
+                .is_some_and(|it| it.starts_with("oidc:"))
+        };
+        let text = if members.iter().any(is_subject) {
+            BY_SUBJECT
+        } else {
+            ""
+        };
+        let text = description(text, &project_mark(project), &self.site);
         let fields = |members: &[Value]| {
             json!({
                 "only": "access",

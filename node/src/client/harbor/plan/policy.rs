@@ -14,6 +14,8 @@ use crate::config::resources::show_size;
 /// An entry of Harbor's allowlist may have no end, but one here needs a date.
 const NO_END: &str = "9999-12-31";
 
+const NOTARY: &str = "These projects require Docker Content Trust, whose signatures are not copied and cannot be checked here. Their rules DENY EVERY PULL until you sign the images with cosign and replace keys/PROJECT.pub, or remove the rule from rules/projects.yaml. Clients must unset DOCKER_CONTENT_TRUST.";
+
 /// Metadata that the plan translates, or that has no effect by itself.
 const KNOWN: [&str; 8] = [
     "public",
@@ -104,6 +106,12 @@ impl Planner<'_> {
             );
             return None;
         }
+        if project.is_proxy_cache() {
+            let advice = "These proxy caches have no quota here, because a full one would fail pulls that Harbor serves. To limit all caches, set `proxy.maxsize`, which evicts instead.";
+            let subject = format!("project {}: {}", project.name, show_size(bytes));
+            self.note(Topic::Difference, advice, subject);
+            return None;
+        }
         Some(show_size(bytes))
     }
 
@@ -114,6 +122,11 @@ impl Planner<'_> {
             let subject = format!("immutability rule {} of project {name}", rule.id);
             if rule.disabled {
                 let advice = "These are switched off in Harbor, and are not imported.";
+                self.note(Topic::Difference, advice, subject);
+                continue;
+            }
+            if settings.project.is_proxy_cache() {
+                let advice = "These are left out, because Harbor's proxy caches follow their upstreams in spite of them.";
                 self.note(Topic::Difference, advice, subject);
                 continue;
             }
@@ -217,6 +230,10 @@ impl Planner<'_> {
             .filter(|it| project.switch(it.0) == Some(true))
         {
             let advice = "These projects require signatures, and Harbor does not know the signers. Their rules DENY EVERY PULL until you replace keys/PROJECT.pub with your cosign public key, or name other signers in rules/projects.yaml.";
+            let (advice, tool) = match *tool {
+                "notation" if self.source.has_notary => (NOTARY, "Notary v1"),
+                tool => (advice, tool),
+            };
             self.note(
                 Topic::Action,
                 advice,

@@ -9,6 +9,8 @@ use url::Url;
 
 use super::retention::eviction_days;
 use super::{Planner, Topic, patterns, slug};
+use crate::client::harbor::claims::project_mark;
+use crate::client::harbor::findings::ONLY_COPIES;
 use crate::client::harbor::settings::{ProjectSettings, Registry, Replication};
 use crate::config::{RULES_MAX, UPSTREAMS_MAX};
 
@@ -68,6 +70,10 @@ impl<'a> Planner<'a> {
         let (project, name) = (&settings.project, &settings.project.name);
         let subject = format!("proxy cache {name}");
         let is_stored = self.inputs.here.get(Kind::Upstream, name).is_some();
+        let upstream = self.source.registries.get(&project.registry_id);
+        if upstream.is_some_and(Registry::is_unhealthy) {
+            self.note(Topic::Action, ONLY_COPIES, &subject);
+        }
         let filter = project.metadata.get("proxy_cache_filter_pattern");
         let remote = if filter.is_some_and(|it| !it.is_empty()) {
             Err("it filters the repositories that it serves")
@@ -78,8 +84,10 @@ impl<'a> Planner<'a> {
         };
         let (registry, url) = match remote {
             Ok(remote) => remote,
+            Err(_) if is_stored => return true,
             Err(reason) => {
-                let advice = "These proxy caches are left out with their members and robots. Write an Upstream and a Project for each.";
+                let advice = "These proxy caches are left out with their members and robots. For each, write an Upstream, and a Project with the description that is shown. Then plan again.";
+                let reason = format!("{reason}; description: {}", project_mark(project));
                 self.note(Topic::LeftOut, advice, format!("{subject}: {reason}"));
                 return false;
             }
@@ -147,6 +155,7 @@ impl<'a> Planner<'a> {
             return Err("it does not overwrite tags");
         }
         let mut fields = self.selection(policy, is_pull)?;
+        let has_wildcard = fields["repositories"].to_string().contains(['*', '?']);
         let name = slug(&policy.name, policy.id);
         if !self.is_new(Kind::ReplicationRule, &name, &url, subject) {
             return Ok(());
@@ -165,6 +174,10 @@ impl<'a> Planner<'a> {
         };
         self.plan.add(&document);
         self.connection(registry, subject);
+        if is_pull && has_wildcard && registry.kind != "docker-registry" {
+            let advice = "Harbor finds the repositories of these pull rules through the other registry's own API. Here a wildcard needs `/v2/_catalog`, which Docker Hub lacks and Harbor shows only to administrators. Name each repository in rules/replication.yaml, unless `roadstead upstream test NAME` passes.";
+            self.note(Topic::Action, advice, format!("replication rule {name}"));
+        }
         let advice = "Replication is switched off, and passes on no deletion. After the rules, run `roadstead replication run NAME --dry-run`. Then remove `manual`, and set `interval` or `delete` if you want them.";
         let trigger = policy.trigger["type"].as_str().unwrap_or("manual");
         let schedule = policy.trigger["trigger_settings"]["cron"]

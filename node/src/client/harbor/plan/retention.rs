@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::patterns::{Selection, within};
 use super::{Planner, Topic};
-use crate::client::harbor::settings::{ProjectSettings, Retention, Rule};
+use crate::client::harbor::settings::{ProjectSettings, Retention, Rule, Selector};
 
 /// What one of Harbor's rules keeps of its selection.
 enum Keep {
@@ -41,6 +41,17 @@ fn selections(rule: &Rule) -> (Selection, Selection) {
         Selection::of_repositories(rule.repository_selectors()),
         Selection::of_tags(&rule.tag_selectors),
     )
+}
+
+/// Returns whether braces contain a slash, other braces or an empty alternative.
+fn has_odd_braces(selectors: &[Selector]) -> bool {
+    let mut groups = selectors
+        .iter()
+        .flat_map(|it| it.pattern.split('{').skip(1));
+    groups.any(|rest| {
+        let inside = rest.split_once('}').map(|it| it.0);
+        inside.is_none_or(|it| it.contains('/') || it.split(',').any(str::is_empty))
+    })
 }
 
 /// Returns the days after which a policy removes whatever was not pulled, if that is all it does.
@@ -78,7 +89,13 @@ impl Planner<'_> {
                 self.note(Topic::Difference, advice, subject);
                 continue;
             }
-            let (repositories, tags) = selections(rule);
+            let (mut repositories, mut tags) = selections(rule);
+            if self.source.has_old_patterns && has_odd_braces(rule.repository_selectors()) {
+                repositories = Selection::Unknown;
+            }
+            if self.source.has_old_patterns && has_odd_braces(&rule.tag_selectors) {
+                tags = Selection::Unknown;
+            }
             let nothing = Selection::Only(Vec::new());
             let is_known = repositories != Selection::Unknown && matches!(tags, Selection::Only(_));
             let (keep, is_removing) = match keep(rule) {
@@ -100,13 +117,15 @@ impl Planner<'_> {
                     (json!({ "tags": ["*"] }), false)
                 }
             };
-            let (repositories, exclude) = match repositories {
+            let (repositories, mut exclude) = match repositories {
                 Selection::Only(patterns) => (within(name, &patterns), Vec::new()),
                 Selection::Except(patterns) => {
                     (vec![format!("{name}/**")], within(name, &patterns))
                 }
                 Selection::Unknown => (vec![format!("{name}/**")], Vec::new()),
             };
+            // Harbor's retention never touches ChartMuseum.
+            exclude.extend((!settings.charts.is_empty()).then(|| format!("{name}/charts/**")));
             let (tags, spared) = match tags {
                 Selection::Only(patterns) => (patterns, Vec::new()),
                 Selection::Except(patterns) => (Vec::new(), patterns),
@@ -126,6 +145,10 @@ impl Planner<'_> {
         rules.retain(|(_, spared)| !removable.iter().all(|it| spared.contains(it)));
         let advice = "Retention is switched off. After the rules, run `roadstead retention preview --policy preview/PROJECT.yaml`, and then apply retention/PROJECT.yaml. Untagged images stay, and so do tags that no rule selects.";
         self.note(Topic::Difference, advice, &subject);
+        if self.source.quotas.get(&settings.project.id) > Some(&0) {
+            let advice = "These projects have a quota, which their untagged images will fill. Harbor's retention may have removed those. To do that here, add a rule with `untagged: 7d` to retention/PROJECT.yaml.";
+            self.note(Topic::Action, advice, &subject);
+        }
         if !retention.is_scheduled() {
             let advice = "Harbor runs the retention of these projects only by hand. Once applied here, it runs by itself.";
             self.note(Topic::Difference, advice, subject);

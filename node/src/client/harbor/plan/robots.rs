@@ -41,6 +41,32 @@ impl<'a> Planner<'a> {
         memberships
     }
 
+    /// Warns of the clients that pull public projects only because Harbor ignores their secret.
+    pub(super) fn stale_secrets(&mut self) {
+        let mut projects = self.projects.values();
+        if !projects.any(|it| it.project.switch("public") == Some(true)) {
+            return;
+        }
+        let advice = "Harbor serves public projects to a client whose secret is wrong, expired or disabled. Here it gets 401. Remove such secrets from the clients, or set `access.anonymousfallback: true`.";
+        self.note(
+            Topic::Action,
+            advice,
+            "clients of deleted accounts, or with an old secret",
+        );
+        let source = self.source;
+        let of_projects = source.projects.iter().flat_map(|it| &it.robots);
+        for robot in source.robots.iter().chain(of_projects) {
+            if robot.disable || self.is_expired(robot) {
+                let state = if robot.disable { "disabled" } else { "expired" };
+                self.note(
+                    Topic::Action,
+                    advice,
+                    format!("robot {}: {state}", robot.name),
+                );
+            }
+        }
+    }
+
     fn is_expired(&self, robot: &Robot) -> bool {
         robot.expires_at != -1 && robot.expires_at <= self.inputs.now_unix
     }
@@ -76,6 +102,7 @@ impl<'a> Planner<'a> {
             mark("robot", robot.id, &robot.creation_time),
         );
         let hash = self.inputs.hashes.robot(bare);
+        self.check_hash(hash, &robot.update_time, login);
         // An expiry needs a hash, and a secret from an earlier plan must not outlive Harbor's.
         let is_stored = self.inputs.here.get(Kind::Robot, &name).is_some();
         let is_disabled = robot.disable || hash.is_none() && is_stored && self.is_expired(robot);
