@@ -12,9 +12,9 @@ use roadstead_proto::wildcard;
 
 pub use self::copies::{USER, caused, has_expired};
 pub use self::order::push_time;
-use self::order::{drop_newest, drop_newest_images};
-use self::rules::{groups, selects};
-pub use self::rules::{keeps_tags, needs_level_3, rule_for, rule_for_tag};
+use self::order::{dated_by_image, drop_newest, drop_newest_images};
+use self::rules::selects;
+pub use self::rules::{groups, keeps_tags, needs_level_3, rule_for, rule_for_tag};
 use crate::image::graph::{Graph, Tagged};
 pub use crate::metadata::level::PUSH_TIMES as PUSH_TIME_LEVEL;
 use crate::metadata::policy::Immutability;
@@ -120,6 +120,7 @@ pub fn plan_with(
             || facts.used_elsewhere.contains(&tag.name)
             || tag.arrived_at_ms.map_or(wall_age, age) < rule.keep_pushed_within_ms
             || graph.is_protected(tag)
+            || rule.keeps_aliases && graph.is_listed(tag)
         {
             return true;
         }
@@ -134,18 +135,29 @@ pub fn plan_with(
             || age(used.pulled_at_ms.max(recorded_since)) < pull_window
     };
 
-    // A tag expires if it does so under every rule that selects it.
-    let mut votes = HashMap::<String, usize>::new();
-    for group in &groups {
+    let unkept = |group: &RetentionRule, tags: &[Tagged]| {
         let mut selected =
             Vec::from_iter(tags.iter().filter(|tag| selects(group, &tag.name)).cloned());
         if group.counts_images {
+            // An attachment is part of its image, and takes no slot of its own.
+            selected.retain(|tag| !graph.is_referrer(tag));
             drop_newest_images(&mut selected, group.keep_last as usize, &graph);
         } else {
             drop_newest(&mut selected, group.keep_last as usize);
         }
-        for tag in selected.into_iter().filter(|tag| !is_kept(group, tag)) {
-            *votes.entry(tag.name).or_default() += 1;
+        let unkept = selected.into_iter().filter(|tag| !is_kept(group, tag));
+        HashSet::<String>::from_iter(unkept.map(|tag| tag.name))
+    };
+    // A tag expires if it does so under every rule that selects it.
+    let mut votes = HashMap::<String, usize>::new();
+    for group in &groups {
+        let mut names = unkept(group, &tags);
+        if group.keeps_aliases {
+            let by_image = unkept(group, &dated_by_image(&tags, &graph));
+            names.retain(|name| by_image.contains(name));
+        }
+        for name in names {
+            *votes.entry(name).or_default() += 1;
         }
     }
     drop_newest(&mut tags, 0);

@@ -136,12 +136,12 @@ class BundleCase(unittest.TestCase):
         bundle = f"--new-bundle-format={str(form == 'bundle').lower()}"
         self.stage.run("cosign", verb, *offline, bundle, f"--key={key}.key", *options, reference)
 
-    def require_signatures(self, site: Site) -> None:
+    def require_signatures(self, site: Site, **policy) -> None:
         """Makes a site serve only the project's images that have a signature of the key `cosign`."""
         if not (self.directory / "cosign.pub").exists():
             self.stage.run("cosign", "generate-key-pair")
         rule = {"repositories": [self.everything], "cosign": {"keys": [str(self.directory / "cosign.pub")]}}
-        self.apply(site, signatures=[rule])
+        self.apply(site, signatures=[rule], **policy)
 
     # --- Bundles --------------------------------------------------------------------------------
 

@@ -4,7 +4,7 @@ import contextlib
 import json
 
 import credentials
-from case import CONTENTS, INCOMPLETE, BundleCase, reasons, statuses
+from case import CONTENTS, INCOMPLETE, BundleCase, reasons, shared_site, statuses
 from sites import ADMIN, Site
 
 
@@ -13,7 +13,7 @@ class Caches(BundleCase):
         self.upstream = self.stack.enter_context(contextlib.ExitStack())
         sender = self.upstream.enter_context(Site(self.directory / "sender"))
         upstream = {
-            "prefix": "hq",
+            "prefix": "hq.test",
             "remoteurl": f"https://{sender.address}",
             "ca": str(credentials.certificate(sender.home)),
             "username": ADMIN,
@@ -24,7 +24,7 @@ class Caches(BundleCase):
 
     def test_only_what_the_cache_has_stored_is_listed_and_selected(self) -> None:
         digests = {name: self.push(name) for name in ("app:v1", "app:v2", "app:v3")}
-        cached = f"hq/{self.app}"
+        cached = f"hq.test/{self.app}"
         self.assertEqual(self.receiver.pull(cached, "v1")[0], 200)
 
         inventory = self.receiver.run("bundle", "inventory").stdout
@@ -34,13 +34,38 @@ class Caches(BundleCase):
         self.load("increment")
         self.assert_received(digests)
 
-        report = self.receiver.json("bundle", "create", "hq/**", f"{cached}:v2", "-o", "onward")
+        report = self.receiver.json("bundle", "create", "hq.test/**", f"{cached}:v2", "-o", "onward")
         self.assertEqual(statuses(report), {f"{cached}:v1": "included", f"{cached}:v2": "included"})
         entries = json.loads((self.directory / "onward" / CONTENTS).read_text())["entries"]
         self.assertEqual([it.get("push_time_unix_ms") for it in entries], [None, None])
 
         self.assertEqual(self.receiver.pull(cached, "v3")[0], 200)
         self.upstream.close()
-        report = self.receiver.json("bundle", "create", "hq/**", "-o", "offline", status=INCOMPLETE)
+        report = self.receiver.json("bundle", "create", "hq.test/**", "-o", "offline", status=INCOMPLETE)
         self.assertEqual(list(reasons(report)), [f"{cached}:v3"])
         self.assertIn("upstream", reasons(report)[f"{cached}:v3"])
+
+    def test_a_node_pulls_a_cached_image_through_the_receiver_as_its_mirror(self) -> None:
+        digest, cached = self.push("app:v1", self.index()), f"hq.test/{self.app}"
+        self.receiver.run("bundle", "create", f"{cached}:v1", "-o", "onward")
+        site = shared_site("receiver")
+        site.directory = self.directory
+        site.run("bundle", "import", "onward")
+        site.push(self.layout, self.image(), self.app, "saved")
+        config = site.manifest(cached, site.manifest(cached, "v1").json()["manifests"][0]["digest"]).json()["config"]
+        for path in ("manifests/v1", f"manifests/{digest}", f"blobs/{config['digest']}"):
+            found = [site.ask("GET", f"/v2/{self.app}/{path}?ns={it}", ["*/*"])[0] for it in ("hq.test", "other.test")]
+            self.assertEqual(found, [200, 404], path)
+
+    def test_a_cached_tag_replaces_only_another_cached_one(self) -> None:
+        cached, site = f"hq.test/{self.app}", shared_site("receiver")
+        site.directory = self.directory
+        hotfix = self.image()
+        site.push(self.layout, hotfix, cached, "fixed")
+        for week in ("first", "second"):
+            digests = {tag: self.push(f"app:{tag}") for tag in ("fixed", "plain")}
+            self.receiver.run("bundle", "create", *(f"{cached}:{it}" for it in digests), "-o", week)
+            report = site.json("bundle", "import", week)
+            self.assertEqual(statuses(report), {f"{cached}:fixed": "kept", f"{cached}:plain": "imported"})
+        self.assertEqual(statuses(site.json("bundle", "import", "first"))[f"{cached}:plain"], "kept")
+        self.assertEqual(site.manifest(cached, "fixed").digest, hotfix["digest"])

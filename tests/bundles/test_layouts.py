@@ -4,7 +4,7 @@ import gzip
 import json
 
 import layouts
-from case import USAGE, BundleCase, signature_tag, slow
+from case import FAILED, USAGE, BundleCase, signature_tag, slow
 from layouts import hauler_entry
 
 SPDX = "application/spdx+json"
@@ -108,12 +108,51 @@ class Writers(BundleCase):
         platforms = self.receiver.manifest(self.app, "1").json()["manifests"]
         self.assertEqual([it["digest"] for it in platforms], [present["digest"]])
 
-    @slow
-    def test_the_format_before_docker_25_is_refused_with_advice(self) -> None:
-        self.push("app:1")
-        source = f"docker://{self.sender.address}/{self.app}:1"
-        self.stage.run("skopeo", "copy", source, f"docker-archive:legacy.tar:{self.app}:1")
-        self.assertIn("skopeo copy", self.refusal("legacy.tar"))
+    def test_the_default_formats_of_podman_and_crane(self) -> None:
+        """skopeo and Podman share the code that writes `docker-archive`."""
+        repeated = self.layer()
+        self.push("app:1", self.image(repeated, self.layer(), repeated))
+        source = f"{self.sender.address}/{self.app}:1"
+        self.stage.run("skopeo", "copy", f"docker://{source}", f"docker-archive:podman.tar:localhost/{self.app}:1")
+        self.stage.run("crane", "pull", source, "crane.tar")
+        config = self.sender.manifest(self.app, "1").json()["config"]["digest"]
+        for tool in ("podman", "crane"):
+            options, name = (f"{tool}.tar", "--prefix", f"{self.project}/{tool}"), f"{tool}/{self.app}"
+            for status in ("imported", "unchanged"):
+                self.assert_statuses(self.load(*options), {f"{name}:1": status})
+            self.assertEqual(self.receiver.manifest(f"{self.project}/{name}", "1").json()["config"]["digest"], config)
+            self.stage.run("skopeo", "copy", f"docker://{self.receiver.address}/{self.project}/{name}:1", f"dir:{tool}")
+        archive = self.directory / "crane.tar"
+        layouts.flip(archive, archive.read_bytes().index(repeated.data) + 100)
+        self.assertIn("altered", self.receiver.run("bundle", "inspect", archive, status=FAILED).stderr)
+
+    def test_the_last_image_of_a_tag_that_crane_listed_twice(self) -> None:
+        for _ in range(2):
+            digest = self.push("app:1")
+            self.stage.run("crane", "pull", "--format=oci", "--annotate-ref", f"{self.sender.address}/{self.app}:1", "twice")
+        self.load("twice")
+        self.assert_received({"app:1": digest})
+
+    def test_a_tar_file_of_a_bundle(self) -> None:
+        self.keys()
+        digest = self.push("app:1", self.image(self.layer(100_000)))
+        for name, options in (("whole", ()), ("parts", ("--split=64KiB",))):
+            self.create(name, "--sign=key.pem", *options)
+            acl = "--pax-option=SCHILY.acl.access:=user::rw-\ngroup::r--\nother::r--\n"
+            self.stage.run("tar", "--format=pax", acl, "-cf", f"{name}.tar", name)
+            report = self.load(f"{name}.tar", "--verify=key.pub", "--prefix", f"{self.project}/{name}")
+            self.assertEqual(report["signature"], "verified")
+            self.assert_received({f"{name}/{self.app}:1": digest})
+        parts = sorted(self.directory.glob("parts/bundle.tar.*"))
+        (self.directory / "joined.tar").write_bytes(b"".join(it.read_bytes() for it in parts))
+        self.assertIn("name their directory", self.refusal("joined.tar"))
+
+    def test_a_repository_that_applies_to_nothing_is_refused(self) -> None:
+        digest = self.push("app:1")
+        self.create("bundle")
+        self.assertIn("--prefix", self.refusal("bundle", "--repository", f"{self.project}/quarantine", status=USAGE))
+        self.load("bundle", "--repository", self.app)
+        self.assert_received({"app:1": digest})
 
     @slow
     def test_hauler(self) -> None:

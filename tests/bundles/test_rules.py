@@ -120,6 +120,17 @@ class Policies(BundleCase):
         self.assert_absent("app", "mounted", "uploaded")
         self.assert_received({"other:1": other})
 
+    def test_the_newest_images_get_the_space_of_a_quota(self) -> None:
+        names = [f"{('app', 'api')[it % 2]}:{it}" for it in range(6)]
+        for name in names:
+            self.push(name, self.image(self.layer(30_000)))
+        self.create("bundle")
+        self.apply(self.receiver, quotas=[{"prefix": self.project, "size": "100KiB"}])
+        for options, status in ((["--dry-run"], "imported"), ([], "imported"), ([], "unchanged")):
+            report = self.load("bundle", *options, status=INCOMPLETE)
+            self.assert_statuses(report, dict.fromkeys(names[:3], "failed") | dict.fromkeys(names[3:], status))
+            self.assertTrue(all("quota exceeded" in it for it in reasons(report).values()), report)
+
     def test_the_block_list_of_the_receiver(self) -> None:
         layer, present = self.layer(), self.layer()
         self.push("base:1", self.image(present), self.receiver)
@@ -154,16 +165,51 @@ class Policies(BundleCase):
         with self.receiver.acting_as(RUNTIME):
             self.assertEqual(self.receiver.ask("HEAD", path, headers={**agent, "Roadstead-Gate": "blocked"})[0], 403)
 
-    def test_an_import_says_that_the_gate_refuses_an_image(self) -> None:
+    def signed_releases(self) -> dict[str, str]:
+        """Writes a bundle for a receiver that requires signatures, which only two of its images have."""
         self.require_signatures(self.receiver)
-        self.push("app:unsigned")
-        self.cosign("sign", f"{self.sender.address}/{self.app}@{self.push('app:signed', self.index())}", "tag")
+        self.stage.run("cosign", "generate-key-pair", "--output-key-prefix=stranger")
+        digests = {"unsigned": self.push("app:unsigned")}
+        for tag, form, key in (("tag", "tag", "cosign"), ("bundle", "bundle", "cosign"), ("foreign", "tag", "stranger")):
+            digests[tag] = self.push(f"app:{tag}", self.index())
+            self.cosign("sign", f"{self.sender.address}/{self.app}@{digests[tag]}", form, key=key)
         self.create("bundle")
-        for options in (["--dry-run"], []):
+        return digests
+
+    def test_every_run_says_that_the_gate_refuses_an_image(self) -> None:
+        self.signed_releases()
+        for options in (["--dry-run"], [], []):
             result = self.receiver.run("bundle", "import", "bundle", *options)
-            self.assertRegex(result.stdout, r"app:unsigned .*imported; pull refused: it requires a valid signature")
-            self.assertRegex(result.stdout, r"app:signed .*imported *\n")
-            self.assertIn("the registry's pull gate refuses 1 image", result.stderr)
+            self.assertRegex(result.stdout, r"app:unsigned .*; pull refused: .*no signature was found")
+            self.assertRegex(result.stdout, r"app:foreign .*; pull refused: .*not made with a trusted key")
+            self.assertIn("the registry's pull gate refuses 2 images", result.stderr)
+
+    def test_require_pullable_leaves_a_working_tag(self) -> None:
+        before = self.push("app:foreign", site=self.receiver)
+        digests = self.signed_releases()
+        self.cosign("sign", f"{self.receiver.address}/{self.app}@{before}", "tag")
+        for options, status in ((["--dry-run"], "imported"), ([], "imported"), ([], "unchanged")):
+            report = self.load("bundle", "--require-pullable", *options, status=INCOMPLETE)
+            self.assert_statuses(report, {"app:unsigned": "failed", "app:foreign": "failed", "app:tag": status, "app:bundle": status})
+        self.assert_received({"app:foreign": before, "app:tag": digests["tag"]})
+        self.assert_absent("app", "unsigned")
+
+    def test_refused_images_leave_the_space_of_a_quota_to_the_others(self) -> None:
+        self.require_signatures(self.receiver, quotas=[{"prefix": self.app, "size": "150KiB"}])
+        signed = self.push("app:signed", self.image(self.layer(100_000)))
+        self.cosign("sign", f"{self.sender.address}/{self.app}@{signed}", "tag")
+        self.push("app:newer", self.image(self.layer(100_000)))
+        self.create("bundle")
+        report = self.load("bundle", "--require-pullable", status=INCOMPLETE)
+        self.assert_statuses(report, {"app:signed": "imported", "app:newer": "failed"})
+
+    def test_a_pending_scan_is_only_reported(self) -> None:
+        self.push("app:1")
+        self.create("bundle")
+        self.apply(self.receiver, vulnerabilities=[{"repositories": [self.everything], "deny": "high"}])
+        for options in (["--dry-run"], [], []):
+            self.assertRegex(self.load("bundle", "--require-pullable", *options)["images"][0]["pull"], "^waiting: ")
+        self.assertEqual(self.receiver.tags(self.app), ["1"])
 
     @slow
     def test_a_refused_attachment_is_named(self) -> None:

@@ -5,7 +5,7 @@ import shutil
 
 import content
 import layouts
-from case import CONTENTS, INCOMPLETE, BundleCase, reasons, signature_tag, slow, statuses
+from case import CONTENTS, INCOMPLETE, USAGE, BundleCase, reasons, signature_tag, slow, statuses
 from sites import RUNTIME
 
 BASE_BYTES = 1 << 20
@@ -127,6 +127,29 @@ class Whole(BundleCase):
         self.assertEqual(self.receiver.tags(self.app), ["b"])
         self.assert_statuses(self.load("bundle"), {"app:a": "expired", "app:b": "unchanged", "app:c": "expired"})
         self.assertEqual(self.receiver.tags(self.app), ["b"])
+        (forced,) = self.load("bundle", "--force", "--only", f"{self.app}:a")["images"]
+        self.assertIn("retention will remove it", forced["reason"])
+
+    def test_a_promoted_build_that_the_receiver_skipped_travels_again(self) -> None:
+        self.apply(self.receiver, retention=[{"repositories": [self.everything], "tags": ["b*"], "keep": {"last": 1}}])
+        old = self.image()
+        self.push("app:b1", old)
+        self.push("app:b2")
+        self.create("first")
+        self.assert_statuses(self.load("first"), {"app:b1": "expired", "app:b2": "imported"})
+        self.push("app:v1", old)
+        self.create("second", "--since=first")
+        self.load("second")
+        self.assert_received({"app:v1": old["digest"]})
+
+    def test_tags_that_have_not_arrived_push_no_other_out_of_a_bundle(self) -> None:
+        self.apply(self.receiver, retention=[{"repositories": [self.everything], "keep": {"last": 1}}])
+        self.push("app:1")
+        self.create("first")
+        self.load("first")
+        for tag in "23":
+            self.push(f"app:{tag}")
+        self.assertEqual(set(statuses(self.create("second", "--without", self.inventory())).values()), {"included"})
 
     def test_an_import_deletes_nothing_and_an_old_bundle_moves_no_tag_back(self) -> None:
         own = self.push("app:own", site=self.receiver)
@@ -141,6 +164,15 @@ class Whole(BundleCase):
         self.assert_received({"app:own": own, "app:dropped": dropped, "app:latest": new, f"app:{old}": old})
         self.load("old", "--force")
         self.assert_received({"app:latest": old})
+
+    def test_only_limits_what_is_forced(self) -> None:
+        wanted = self.push("app:1")
+        self.push("app:2")
+        self.create("bundle")
+        hotfixes = {name: self.push(name, site=self.receiver) for name in ("app:1", "app:2")}
+        self.assert_statuses(self.load("bundle", "--force", f"--only={self.app}:1"), {"app:1": "imported"})
+        self.assert_received(hotfixes | {"app:1": wanted})
+        self.assertIn("matches no image", self.refusal("bundle", f"--only={self.app}:3*", status=USAGE))
 
     @slow
     def test_a_prefix(self) -> None:

@@ -93,6 +93,47 @@ fn a_repeat_changes_nothing_but_brings_new_signatures_and_keeps_those_of_the_tar
 }
 
 #[test]
+fn a_dry_run_foresees_the_gate_and_require_pullable_leaves_the_tag() {
+    let (registry, prod, key) = signatures::protected();
+    let staging = registry.repository("staging/app");
+    let [working, new] =
+        [(&prod, 1), (&staging, 2)].map(|(it, seed)| it.push_image("1", seed).manifest);
+    sign_by_tag(&prod, &working, &key);
+    let planned = copy(&registry, "staging/app:1 prod/app --dry-run");
+    assert_eq!(planned["pull"]["result"], "refused");
+    assert_eq!(planned["previous_digest"], working.digest().as_str());
+    for options in ["--require-pullable --dry-run", "--require-pullable"] {
+        try_copy(&registry, &format!("staging/app:1 prod/app {options}"))
+            .expect_failure(7, &["was not changed", "valid signature"]);
+    }
+    has(&prod, "1", &working);
+    prod.get_manifest(new.digest()).expect(404);
+
+    sign_by_tag(&staging, &new, &key);
+    let mut planned = copy(&registry, "staging/app:1 prod/app --dry-run");
+    has(&prod, "1", &working);
+    planned["is_dry_run"] = false.into();
+    assert_eq!(
+        copy(&registry, "staging/app:1 prod/app --require-pullable"),
+        planned
+    );
+    has(&prod, "1", &new);
+}
+
+#[test]
+fn the_host_of_another_registry_is_refused() {
+    let unnamed = site();
+    let setup = Setup::default().with("http", "host: https://prod.test");
+    let named = Registry::start(setup);
+    for (registry, host) in [(&unnamed, "docker.io"), (&named, "staging.test")] {
+        try_copy(registry, &format!("{host}/a:1 b")).expect_failure(2, &["is not this registry"]);
+    }
+    for (registry, host) in [(&unnamed, "staging.test"), (&named, "prod.test:443")] {
+        try_copy(registry, &format!("{host}/a:1 b")).expect_failure(5, &["a:1 does not exist"]);
+    }
+}
+
+#[test]
 fn references_are_read_as_people_write_them() {
     let registry = site();
     let image = registry.repository("a").push_image("1", 1).manifest;

@@ -115,6 +115,16 @@ impl Graph {
         self.is_in_use(tag.manifest)
     }
 
+    /// Returns whether a tag's manifest is attached to another that is stored.
+    pub(crate) fn is_referrer(&self, tag: &Tagged) -> bool {
+        self.nodes[tag.manifest].has_subject
+    }
+
+    /// Returns whether an index lists a tag's manifest.
+    pub(crate) fn is_listed(&self, tag: &Tagged) -> bool {
+        self.nodes[tag.manifest].references > 0
+    }
+
     /// Lets recently restored manifests be removed.
     pub(super) fn forget_restores(&mut self) {
         self.nodes

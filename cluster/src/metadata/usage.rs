@@ -9,7 +9,7 @@ pub(super) mod backfill;
 pub(super) mod invariant;
 mod quota;
 
-pub use self::quota::{Usage, headroom, image_excess, upload_excess};
+pub use self::quota::{Usage, headroom, image_excess, room_for, upload_excess};
 pub(super) use self::quota::{check_manifest, check_quotas, check_upload, is_detailed};
 
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! The order of tags for `keep.last`.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use roadstead_proto::rpc::state::Tag;
 
@@ -59,4 +59,17 @@ pub(super) fn drop_newest_images(tags: &mut Vec<Tagged>, count: usize, graph: &G
     drop_newest(&mut newest, count);
     let expired = HashSet::<&str>::from_iter(newest.iter().map(|tag| graph.digest(tag)));
     tags.retain(|tag| expired.contains(graph.digest(tag)));
+}
+
+/// Returns the tags, each with the times of the newest tag of its image.
+pub(super) fn dated_by_image(tags: &[Tagged], graph: &Graph) -> Vec<Tagged> {
+    let mut tags = tags.to_vec();
+    drop_newest(&mut tags, 0);
+    let newest = HashMap::<_, _>::from_iter(tags.iter().map(|tag| (graph.digest(tag), tag)));
+    let redate = |tag: &Tagged| {
+        let mut dated = newest[graph.digest(tag)].clone();
+        dated.name.clone_from(&tag.name);
+        dated
+    };
+    tags.iter().map(redate).collect()
 }

@@ -89,7 +89,7 @@ pub fn rule_for_tag(policy: &Policy, repository: &str, tag: &str) -> Option<Rete
 }
 
 /// Returns the rules for a repository's tags. Those that select and count alike are merged.
-pub(super) fn groups(policy: &Policy, repository: &str) -> Vec<RetentionRule> {
+pub fn groups(policy: &Policy, repository: &str) -> Vec<RetentionRule> {
     let mut groups = BTreeMap::<_, RetentionRule>::new();
     for rule in matching(policy, repository).filter(|rule| is_for_tags(rule)) {
         let group = groups.entry((&rule.tags, rule.counts_images)).or_default();

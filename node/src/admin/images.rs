@@ -15,7 +15,7 @@ use super::{RpcResult, Tools, audit, members, status};
 use crate::config::Action;
 use crate::content::image_deletion::{Plan, Target};
 use crate::maintenance::space::Return;
-use crate::manage::promotion::Promoter;
+use crate::manage::promotion::{CopyOptions, Promoter};
 
 #[derive(Debug)]
 pub(super) struct Service {
@@ -43,12 +43,36 @@ impl Service {
 impl Images for Service {
     async fn copy_image(&self, request: Request<CopyImageRequest>) -> RpcResult<CopyImageResponse> {
         let principal = members::principal(&request)?;
-        let CopyImageRequest { source, target } = request.into_inner();
-        audit::arguments(format!("source={source} target={target}"));
+        let CopyImageRequest {
+            source,
+            target,
+            checked,
+        } = request.into_inner();
+        let (target, options) = match checked {
+            Some(_) if !target.is_empty() => {
+                return Err(Status::invalid_argument(
+                    "set only one of target and checked",
+                ));
+            }
+            Some(checked) => (
+                checked.target,
+                CopyOptions {
+                    is_dry_run: checked.dry_run,
+                    requires_pullable: checked.require_pullable,
+                },
+            ),
+            None => (target, CopyOptions::default()),
+        };
+        let dry_run = if options.is_dry_run {
+            " dry_run=true"
+        } else {
+            ""
+        };
+        audit::arguments(format!("source={source} target={target}{dry_run}"));
         let promoter = self.promoter.as_ref();
         let promoter = promoter.ok_or_else(|| Status::unimplemented("no registry is running"))?;
         let (source, target) = promoter.parse(&principal, &source, &target).await?;
-        let copy = promoter.copy(&principal, &source, &target);
+        let copy = promoter.copy(&principal, &source, &target, options);
         let copied = self.push_context().scope(copy).await?;
         let json = json!(copied).to_string();
         Ok(Response::new(CopyImageResponse { json }))

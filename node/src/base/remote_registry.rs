@@ -13,6 +13,7 @@ mod lists;
 mod manifests;
 mod referrers;
 mod response;
+pub(crate) mod retention;
 pub(crate) mod sites;
 mod tokens;
 mod transport;
@@ -32,6 +33,7 @@ pub(crate) use self::diagnosis::Subject;
 use self::limits::{INTERRUPTED_UPLOADS_MAX, RESOLVED_TAGS_MAX};
 pub(crate) use self::manifests::{Blob, Document, Head, declared_sizes};
 pub(crate) use self::response::retry_after;
+pub(crate) use self::retention::Retention;
 use crate::base::conditions::Dependency;
 use crate::base::error::with_causes;
 use crate::base::net::outbound;
@@ -157,8 +159,20 @@ impl Client {
             login: Login::Anonymous,
             ..self.authorizer.remote().clone()
         };
+        self.reconnected(remote, self.authorizer.is_direct)
+    }
+
+    /// Returns a client that logs in and uploads at its own URL, even if the registry's `http.host`
+    /// names another, such as one that does not lead there yet.
+    pub(crate) fn direct(&self) -> Self {
+        self.reconnected(self.authorizer.remote().clone(), true)
+    }
+
+    fn reconnected(&self, remote: Remote, is_direct: bool) -> Self {
+        let mut authorizer = Authorizer::new(remote, self.http.clone());
+        authorizer.is_direct = is_direct;
         Self {
-            authorizer: Arc::new(Authorizer::new(remote, self.http.clone())),
+            authorizer: Arc::new(authorizer),
             ..self.clone()
         }
     }

@@ -48,7 +48,7 @@ enum Command {
     },
     /// Write images, with their signatures and other attachments, to an OCI layout.
     Create(Create),
-    /// Push the images of a bundle, or of a layout from skopeo, ORAS, Hauler or `docker save`.
+    /// Push the images of a bundle, or of a file from Docker, Podman, skopeo, crane, ORAS or Hauler.
     Import(Import),
     /// Check a bundle and list its images, without a registry.
     Inspect(Source),
@@ -68,7 +68,7 @@ struct Create {
     /// New directory to write, or a file if the name ends with .tar.
     #[arg(short = 'o', long, value_name = "PATH")]
     to: PathBuf,
-    /// Omit the blobs in the receiver's inventory. Can be repeated.
+    /// Omit the blobs in the receiver's inventory, and what its retention would remove. Can be repeated.
     #[arg(long, value_name = "INVENTORY")]
     without: Vec<PathBuf>,
     /// Omit the blobs that an earlier bundle has or omits. Can be repeated.
@@ -104,9 +104,15 @@ struct Import {
     /// Repository for images of which the layout has only a tag or digest.
     #[arg(long, value_name = "NAME")]
     repository: Option<RepositoryName>,
-    /// Also replace tags that are newer in the registry, and restore those that retention removed.
+    /// Import only these images, named as in the bundle. Takes patterns. Can be repeated.
+    #[arg(long, value_name = "IMAGES")]
+    only: Vec<Selector>,
+    /// Also replace tags that are newer in the registry, and set those that retention would remove.
     #[arg(long)]
     force: bool,
+    /// Fail an image that the pull gate refuses, and leave its tag unchanged.
+    #[arg(long)]
+    require_pullable: bool,
     /// Show what would change without changing it.
     #[arg(long)]
     dry_run: bool,
@@ -245,10 +251,15 @@ impl Arguments {
     async fn import(&self, import: &Import, bar: &ProgressBar) -> Result<report::Report, CliError> {
         // Checking the parts takes long, so a missing login is reported first.
         let client = self.connect(BUNDLE_AGENT).await?;
-        let bundle = import.source.open(import.repository.as_ref(), bar)?;
+        let mut bundle = import.source.open(import.repository.as_ref(), bar)?;
+        bundle.select(&import.only)?;
+        if let Some(repository) = &import.repository {
+            bundle.check_fallback(repository)?;
+        }
         let options = bundle::Import {
             prefix: import.prefix.clone(),
             is_forced: import.force,
+            requires_pullable: import.require_pullable,
             is_dry_run: import.dry_run,
         };
         let imported = bundle::import(&client, bundle, &options, bar).await;

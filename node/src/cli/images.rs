@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::browse_client::BrowseClient;
 use roadstead_proto::rpc::admin::images_client::ImagesClient;
 use roadstead_proto::rpc::admin::{
-    CopyImageRequest, DeleteImagesRequest, DeleteImagesResponse, GetImageRequest, ListImagesRequest,
+    DeleteImagesRequest, DeleteImagesResponse, GetImageRequest, ListImagesRequest,
 };
 use serde_json::{Value, json};
 use tonic::Code;
@@ -46,12 +46,7 @@ enum Command {
         image: String,
     },
     /// Copy an image with its platforms and signatures to another repository or tag.
-    Copy {
-        /// REPOSITORY:TAG or REPOSITORY@DIGEST, with or without the registry's host.
-        source: String,
-        /// REPOSITORY or REPOSITORY:TAG. The tag defaults to that of the source.
-        target: String,
-    },
+    Copy(copy::Arguments),
     /// Move images to the trash, each with all its tags, platforms and attachments.
     Delete {
         /// REPOSITORY:TAG or REPOSITORY@DIGEST, all in one repository.
@@ -77,9 +72,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             untagged,
         } => list(&node, output, &which, untagged).await,
         Command::Inspect { image } => inspect(&node, output, image).await,
-        Command::Copy { source, target } => {
-            copy::run(&node, output, CopyImageRequest { source, target }).await
-        }
+        Command::Copy(arguments) => copy::run(&node, output, arguments).await,
         Command::Delete {
             images,
             dry_run,

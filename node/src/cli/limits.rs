@@ -77,3 +77,6 @@ pub(super) const SCAN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Maximum size of the list of images that an in-use source reports.
 pub(super) const IN_USE_RESPONSE_BYTES_MAX: usize = 128 << 20;
+
+/// Images of a bundle that are listed by name although the receiver's retention skips them.
+pub(super) const EXPIRED_ROWS_MAX: u64 = 20;

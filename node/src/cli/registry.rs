@@ -38,13 +38,17 @@ pub(super) struct Location {
 }
 
 impl Location {
+    pub(super) async fn url(&self, target: &Target) -> Result<Url, CliError> {
+        match &self.registry {
+            Some(url) => Ok(url.clone()),
+            None => discover(target).await,
+        }
+    }
+
     /// Returns a client with the credentials and the CA of `target`. Its user agent starts with
     /// `agent`.
     pub(super) async fn connect(&self, target: &Target, agent: &str) -> Result<Client, CliError> {
-        let url = match &self.registry {
-            Some(url) => url.clone(),
-            None => discover(target).await?,
-        };
+        let url = self.url(target).await?;
         let login = match (&self.registry_user, &self.registry_password_file) {
             (Some(username), Some(path)) => Login::Password {
                 username: username.clone(),
@@ -65,7 +69,9 @@ impl Location {
             ca: target.ca.clone(),
             trusted_realms: Vec::new(),
         };
-        let client = Client::new(&remote, agent).map_err(CliError::general)?;
+        let client = Client::new(&remote, agent)
+            .map_err(CliError::general)?
+            .direct();
         match client.has_sign_in().await {
             Ok(true) if is_anonymous => Err(CliError::refused(format!(
                 "the registry at {url} requires a user; run `roadstead login` with a password or \
@@ -88,6 +94,12 @@ impl Location {
 /// Converts an error that ends a command.
 pub(super) fn failed(error: &Error) -> CliError {
     match error {
+        Error::Login(reason) if reason.contains("`trustedrealms`") => {
+            let problem = reason.split(';').next().unwrap_or_default();
+            CliError::refused(format!(
+                "{problem}; only one in the registry's domain gets your credentials"
+            ))
+        }
         Error::Login(_) => CliError::refused(format!(
             "{error}; run `roadstead login` again, or check --registry-user"
         )),

@@ -15,8 +15,12 @@ mod import;
 mod index;
 mod inventory;
 mod layout;
+mod legacy;
 pub(crate) mod limits;
 mod output;
+mod plan;
+mod quotas;
+mod retention;
 mod selection;
 mod signing;
 mod source;
@@ -94,7 +98,7 @@ pub(crate) enum Status {
     Unchanged,
     /// The registry's tag is newer than the bundle's.
     Kept,
-    /// The registry's retention has removed this push of the tag.
+    /// The receiver's retention has removed this push of the tag, or would.
     Expired,
     Failed,
 }
@@ -107,7 +111,7 @@ pub(crate) struct Row {
     pub(crate) status: Status,
     /// Why it failed or may fail, or why the image of a kept tag is not stored.
     pub(crate) reason: Option<String>,
-    /// Why the registry's pull gate stops an imported image.
+    /// Why the registry's pull gate stops the image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) pull: Option<String>,
 }

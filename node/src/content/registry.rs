@@ -2,6 +2,7 @@
 //!
 //! Request handlers call `Registry`. Each kind of resource has its own file.
 
+pub(crate) mod arrivals;
 mod blob_pulls;
 mod blobs;
 mod compat;

@@ -21,6 +21,7 @@ use roadstead_proto::{Reference, RepositoryName, Tag};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
+use url::Url;
 use utoipa::ToSchema;
 
 use self::limits::COPIES_MAX;
@@ -35,7 +36,7 @@ use crate::exchange::import::Importer;
 use crate::exchange::notifications::Notifier;
 use crate::exchange::pull_through::{Cache, CachedRepository};
 use crate::manage::resources::ResourceError;
-use crate::supply_chain::gate::{Decision, Gate};
+use crate::supply_chain::gate::{Admission, Decision, Gate};
 use crate::supply_chain::manifest_pull::Puller;
 
 /// The result of a copy.
@@ -57,10 +58,20 @@ pub(crate) struct ImageCopy {
     pub(crate) added_manifests: usize,
     /// The manifests that an index lists but the source lacks, where validation allows that.
     pub(crate) missing_manifests: Vec<String>,
-    /// What the target's pull gate does now.
+    /// What the target's pull gate does now, or would do after the copy.
     pub(crate) pull: Decision,
     /// The platform manifest that `pull` is about, if the gate stops it but serves its index.
     pub(crate) stopped_platform: Option<String>,
+    /// Whether the other fields describe what a copy would do.
+    pub(crate) is_dry_run: bool,
+}
+
+/// How to copy.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct CopyOptions {
+    pub(crate) is_dry_run: bool,
+    /// Whether to fail if the target's pull gate would refuse the image. A pending scan is no failure.
+    pub(crate) requires_pullable: bool,
 }
 
 /// Copies images for the CLI, the JSON API and the web UI.
@@ -72,6 +83,8 @@ pub(crate) struct Promoter {
     importer: Importer,
     notifier: Notifier,
     slots: Semaphore,
+    /// `http.host`
+    host: Option<Url>,
 }
 
 impl fmt::Debug for Promoter {
@@ -98,8 +111,10 @@ impl Promoter {
         cache: Option<Cache>,
         importer: Importer,
         notifier: Notifier,
+        host: Option<Url>,
     ) -> Self {
         Self {
+            host,
             puller: Puller::new(transfers.registry.clone(), gate.clone()),
             transfers,
             gate,
@@ -120,6 +135,7 @@ impl Promoter {
         principal: &'a Principal,
         source: &'a Target,
         target: &'a Target,
+        options: CopyOptions,
     ) -> BoxFuture<'a, Result<ImageCopy, ResourceError>> {
         Box::pin(async move {
             let (version, tag) = names::versions(source, target)?;
@@ -132,7 +148,9 @@ impl Promoter {
             if !may(principal, Action::Pull, &source.repository) {
                 return Err(not_found(source).into());
             }
-            let mut copied = self.run(principal, (source, version), (name, tag)).await;
+            let mut copied = self
+                .run(principal, (source, version), (name, tag), options)
+                .await;
             if let Err(OperationError::Registry(error)) = &mut copied {
                 conceal_quota(error, |prefix| principal.may_see_usage(prefix));
             }
@@ -145,6 +163,7 @@ impl Promoter {
         principal: &Principal,
         (source, version): (&Target, &Version),
         (name, tag): (&RepositoryName, &Tag),
+        options: CopyOptions,
     ) -> Result<ImageCopy, OperationError> {
         let (registry, from) = (self.registry(), &source.repository);
         let push = registry.push_as(principal)?;
@@ -165,27 +184,36 @@ impl Promoter {
         };
         let image = Box::pin(source::read(self, principal, from, &reference)).await?;
         let image = image.ok_or_else(|| not_found(source))?;
+        let digest = &image.root().digest;
+        let mut forecast = None;
+        if options.is_dry_run || options.requires_pullable {
+            forecast = Some(Box::pin(self.gate.forecast_of_copy(from, name, digest)).await?);
+        }
+        let refusal = forecast
+            .as_ref()
+            .filter(|it| it.result == Admission::Refused);
+        if let Some(reason) = refusal.and_then(Decision::why_stopped)
+            && options.requires_pullable
+        {
+            let message = format!("{name}:{tag} was not changed, because pulls would be {reason}");
+            return Err(RegistryError::Denied(message).into());
+        }
         let writer = target::Writer {
             transfers: &self.transfers,
             push,
             from,
             name,
+            is_dry_run: options.is_dry_run,
         };
         let written = Box::pin(writer.write(&image, tag)).await?;
-        let digest = image.root().digest.to_string();
-        self.record_pull(from, &reference, &digest);
-        let decided = async {
-            registry.check_metadata().await?;
-            let tag = Reference::Tag(tag.clone());
-            self.gate.decision(name, &tag, &digest).await
+        let digest = digest.to_string();
+        let pull = match forecast.filter(|_| options.is_dry_run) {
+            Some(forecast) => forecast,
+            None => {
+                self.record_pull(from, &reference, &digest);
+                Box::pin(self.decision(name, tag, &digest)).await
+            }
         };
-        let pull = Box::pin(decided).await.unwrap_or_else(|error| {
-            tracing::warn!(
-                error = with_causes(&error),
-                "cannot apply the pull gate to a copied image"
-            );
-            Decision::UNKNOWN
-        });
         Ok(ImageCopy {
             source: from.to_string(),
             repository: name.to_string(),
@@ -198,6 +226,23 @@ impl Promoter {
             missing_manifests: image.missing,
             stopped_platform: pull.stopped_platform(),
             pull,
+            is_dry_run: options.is_dry_run,
+        })
+    }
+
+    /// The copy has succeeded even if this fails.
+    async fn decision(&self, name: &RepositoryName, tag: &Tag, digest: &str) -> Decision {
+        let decided = async {
+            self.registry().check_metadata().await?;
+            let tag = Reference::Tag(tag.clone());
+            self.gate.decision(name, &tag, digest).await
+        };
+        decided.await.unwrap_or_else(|error| {
+            tracing::warn!(
+                error = with_causes(&error),
+                "cannot apply the pull gate to a copied image"
+            );
+            Decision::UNKNOWN
         })
     }
 

@@ -6,6 +6,7 @@
 mod age;
 mod decision;
 mod exemptions;
+mod forecast;
 mod image;
 mod limits;
 mod preview;
@@ -21,6 +22,7 @@ use tokio::sync::Semaphore;
 
 pub(crate) use self::decision::{Admission, Breach, Decision};
 pub(crate) use self::exemptions::Pull;
+pub(crate) use self::image::missing_platforms;
 use self::limits::SIGHTINGS_IN_FLIGHT_MAX;
 pub(crate) use self::preview::Preview;
 use self::results::{Proof, Results, Subject};

@@ -20,8 +20,9 @@ mod upstream;
 mod verifier;
 
 pub(crate) use self::attachment::{Inspector, is_attached};
-pub(crate) use self::discovery::Candidates;
+pub(crate) use self::discovery::{Candidates, Format, format_of, signature_tag};
 pub(crate) use self::document::{TAR_HEADER_BYTES, is_archive};
+pub(crate) use self::limits::{ENVELOPE_BYTES_MAX, OFFERED_MAX};
 pub(crate) use self::recent::RecentPushes;
 pub(crate) use self::rejection::Rejection;
 pub(crate) use self::status::Status;

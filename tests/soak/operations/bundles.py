@@ -96,11 +96,16 @@ def create(world, sender, receiver, kind, form):
         options += ["--since", last_list(world, sender)]
     rows = sender.images("create", REPOSITORY, "-o", path, *options)
     world.log(f"  {sender.site.name} bundle ({kind}, {form}): {' '.join(rows)}")
+    # An inventory lets the sender leave out what the receiver's retention would remove.
+    left_out = {tag for tag, row in rows.items() if row["status"] == "expired"}
+    book = world.ledger.books[receiver.site.name]
+    require(not left_out or book.rules("retention", REPOSITORY), f"{sender.site.name} left out {left_out}")
+    rows = {tag: row for tag, row in rows.items() if tag not in left_out}
     if form != "tar":
         shutil.copy(path / CONTENTS, last_list(world, sender))
 
     state, tags = world.ledger.state(sender.site.name, REPOSITORY), {}
-    for tag in {*state.named(), *rows}:
+    for tag in {*state.named(), *rows} - left_out:
         digest = rows[tag]["digest"] if tag in rows else None
         require(digest in state.digests(tag), f"the bundle of {sender.site.name} has {short(digest)} as {tag}")
         if digest:
@@ -121,15 +126,15 @@ def is_permitted(world, site, bundle, tag, status, was_interrupted):
         "imported": may_move or is_same,
         "unchanged": is_same or (was_interrupted and may_move),
         "kept": any(old and old.may_follow(new) for new in theirs for old in ours),
-        "expired": any(name == tag for name, _ in state.expired),
+        "expired": any(name == tag for name, _ in state.expired) or book.rules("retention", REPOSITORY),
         "failed": bundle.is_guess or book.has_quota(REPOSITORY) or book.is_immutable(REPOSITORY, tag),
     }[status]
 
 
-def load(world, receiver, bundle, was_interrupted=False):
+def load(world, receiver, bundle, was_interrupted=False, options=()):
     """Imports a bundle, checks the report against the documented rules, and tells the ledger."""
     ledger, site = world.ledger, receiver.site
-    rows = receiver.images("import", bundle.path, allow=(PROBLEMS_FOUND,))
+    rows = receiver.images("import", bundle.path, *options, allow=(PROBLEMS_FOUND,))
     world.log(f"  {site.name} import: " + ", ".join(f"{tag} {row['status']}" for tag, row in rows.items()))
     require(rows.keys() == bundle.tags.keys(), f"the import at {site.name} reports other tags than the bundle has")
     ledger.spread()
@@ -181,7 +186,9 @@ def transfer_bundle(world, rng):
         receiver.run("import", bundle.path, "--dry-run", allow=(PROBLEMS_FOUND,))
         world.ledger.changed.add(REPOSITORY)
         world.settle()
-    rows = load(world, receiver, bundle)
+    # No rule of the gate covers the repository, so every image is pullable.
+    options = ["--require-pullable", f"--only={REPOSITORY}"] if world.is_at_least(0, 5) and rng.random() < 0.3 else []
+    rows = load(world, receiver, bundle, options=options)
     if any(row["status"] == "failed" for row in rows.values()):
         if bundle.is_guess and world.ledger.state(sender.site.name, REPOSITORY).named():
             load(world, receiver, create(world, sender, receiver, "inventory", "directory"))

@@ -109,7 +109,10 @@ def copy_rewritten_signature(world: World, rng: random.Random) -> str | None:
         push(site, image, "v1", repository)
         push(site, Image(own.media_type, json.dumps(manifest).encode(), own.blobs + shared.blobs), tag, repository)
     world.log(f"  {site.name} copies a rewritten signature of {short(image.digest)}")
-    site.admin("image", "copy", "signed/app:v1", "signed/copy")
+    before = site.client.manifest("signed/copy", tag).body
+    site.admin("image", "copy", "signed/app:v1", "signed/copy", "--dry-run")
+    require(site.client.manifest("signed/copy", tag).body == before, f"a dry run changed {tag} at {site.name}")
+    site.admin("image", "copy", "signed/app:v1", "signed/copy", "--require-pullable")
     site.client.pull("signed/copy", tag)
     merged = json.loads(site.client.manifest("signed/copy", tag).body)["layers"]
     require(sorted(it["digest"] for it in merged) == sorted(expected), f"{site.name} must store {expected} once: {merged}")

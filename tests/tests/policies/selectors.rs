@@ -5,7 +5,7 @@ use roadstead_tests::{Registry, Setup};
 use serde_json::json;
 
 use super::scenario::{
-    apply, cli, column, expect_signed, json, manifest, push, push_signed, start, tags,
+    apply, cli, column, expect_signed, json, manifest, push, push_signed, start, tags, upload,
 };
 
 #[test]
@@ -50,6 +50,21 @@ fn last_can_count_images() {
     }
     cli(&registry, "retention run").expect_exit(0);
     assert_eq!(tags(&app), json!(["b", "b2", "c", "c2", "c3"]));
+}
+
+#[test]
+fn a_tagged_referrer_is_no_image_of_its_own() {
+    let registry = start("retention: [{repositories: [app], keep: {last: 2, count: images}}]");
+    let app = registry.repository("app");
+    for (tag, seed) in [("a", 1), ("b", 3)] {
+        let image = push(&app, tag, seed);
+        upload(&app, seed + 1).expect(201);
+        let referrer = manifest(seed + 1).with("subject", image.descriptor());
+        app.put_manifest(format!("{tag}-sbom"), &referrer)
+            .expect(201);
+    }
+    cli(&registry, "retention run").expect_exit(0);
+    assert_eq!(tags(&app), json!(["a", "a-sbom", "b", "b-sbom"]));
 }
 
 #[test]

@@ -138,6 +138,21 @@ pub fn image_excess<V: View + ?Sized>(
     Ok(None)
 }
 
+/// Returns the prefix and the free bytes of each quota that does not count a blob yet.
+pub fn room_for<'r>(
+    view: &dyn View,
+    repository: &'r str,
+    digest: &str,
+) -> Result<Vec<(&'r str, u64)>, Fault> {
+    let mut quotas = Vec::new();
+    for (name, row) in limited(view, repository)? {
+        if share_under(view, digest, name)? < Share::Referenced {
+            quotas.push((name, row.limit().saturating_sub(Usage::from(row).used)));
+        }
+    }
+    Ok(quotas)
+}
+
 /// Returns a refusal if referencing these distinct blobs, given with their sizes, would exceed a quota.
 pub(in crate::metadata) fn check_quotas<V: View + ?Sized>(
     view: &V,

@@ -48,6 +48,8 @@ impl Slot {
 }
 
 pub(super) struct Authorizer {
+    /// See [`super::Client::direct`].
+    pub(super) is_direct: bool,
     remote: Remote,
     http: reqwest::Client,
     credentials: Credentials,
@@ -58,6 +60,7 @@ pub(super) struct Authorizer {
 impl Authorizer {
     pub(super) fn new(remote: Remote, http: reqwest::Client) -> Self {
         Self {
+            is_direct: false,
             credentials: Credentials::new(remote.login.clone()),
             remote,
             http,
@@ -68,6 +71,16 @@ impl Authorizer {
 
     pub(super) fn remote(&self) -> &Remote {
         &self.remote
+    }
+
+    /// Returns where to send a request for a URL of the registry API that the registry has named.
+    pub(super) fn own(&self, url: Url) -> Url {
+        let below = url.path().split_once("/v2/").filter(|_| self.is_direct);
+        let Some((_, below)) = below else { return url };
+        let mut own = self.remote.url.clone();
+        own.set_path(&format!("{}v2/{below}", self.remote.url.path()));
+        own.set_query(url.query());
+        own
     }
 
     pub(super) fn has_login(&self) -> bool {
@@ -206,7 +219,11 @@ impl Authorizer {
     pub(super) fn discovered(&self, headers: &HeaderMap) -> Result<(), Error> {
         let mut scheme = lock(&self.scheme);
         if let Some(bearer) = challenge(headers, "bearer") {
-            let endpoint = endpoint(&self.remote.url, &bearer)?;
+            let mut endpoint = endpoint(&self.remote.url, &bearer)?;
+            // Only the built-in token service is part of the registry.
+            if parameter(&bearer, "service").as_deref() == Some("roadstead") {
+                endpoint = self.own(endpoint);
+            }
             if self.has_login() && !is_trusted(&self.remote, &endpoint) {
                 return Err(untrusted(&endpoint));
             }

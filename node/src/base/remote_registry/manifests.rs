@@ -11,7 +11,9 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::response::{body, header};
-use super::sites::{EXPIRED, GATE, PULLED, PUSH_TIME, Question, STATE, State, TAG_TIME, TagTimes};
+use super::sites::{
+    EXPIRED, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, STATE, State, TAG_TIME, TagTimes,
+};
 use super::transport::Call;
 use super::{Client, Error, optional};
 use crate::base::error::limits::MANIFEST_BYTES_MAX;
@@ -164,6 +166,20 @@ impl Client {
             Err(error) if error.is_transient() => Err(error),
             Err(_) => Ok(None),
         }
+    }
+
+    /// Like [`Self::ask_gate`] with [`Question::Stopped`], for an image that has yet to be pushed.
+    pub(crate) async fn offer(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        offer: &Offer,
+    ) -> Result<Option<String>, Error> {
+        let mut call = self.call(Method::PUT, name, &format!("manifests/{digest}"));
+        call.headers.push((OFFER, "true".to_owned()));
+        call.body = serde_json::to_vec(offer).map_err(Error::invalid)?.into();
+        let response = self.send(&call).await?;
+        Ok(header(&response, GATE).map(str::to_owned))
     }
 
     async fn resolve_by(

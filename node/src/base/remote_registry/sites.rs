@@ -1,5 +1,6 @@
 //! The headers with which Roadstead sites coordinate replication and caching. Other registries ignore them.
 
+use roadstead_proto::Descriptor;
 use serde::{Deserialize, Serialize};
 
 /// The time that resolves conflicts over a tag, in Unix milliseconds. Roadstead returns this header
@@ -29,6 +30,30 @@ pub(crate) const REFUSAL: &str = "roadstead-refusal";
 /// answer is yes.
 pub(crate) const GATE: &str = "roadstead-gate";
 
+/// Turns a pusher's `PUT` of a digest into the question [`Question::Stopped`] about an image that has
+/// yet to be pushed. The body is an [`Offer`], which no release takes for a manifest.
+pub(crate) const OFFER: &str = "roadstead-offer";
+
+/// In a pusher's `GET` of the tag list, asks for the repository's [`super::Retention`] instead.
+pub(crate) const RETENTION: &str = "roadstead-retention";
+
+/// What the pull gate needs to know of an image that it has not seen.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Offer {
+    /// Whether it would be scanned, unlike a chart.
+    pub(crate) is_runnable: bool,
+    pub(crate) signatures: Vec<OfferedSignature>,
+}
+
+/// One layer of a signature manifest.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct OfferedSignature {
+    pub(crate) is_notation: bool,
+    pub(crate) layer: Descriptor,
+    /// In base64.
+    pub(crate) content: String,
+}
+
 /// What an import asks the pull gate about a repository and a digest, which need not be stored.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Question {
@@ -38,16 +63,19 @@ pub(crate) enum Question {
     Blocked,
     /// Would an ordinary pull fail? The answer is `refused` or `waiting`, and the reason.
     Stopped,
+    /// Which quotas would count this blob? The answer is a JSON object of their free bytes by prefix.
+    Quotas,
 }
 
 impl Question {
-    pub(crate) const ALL: [Self; 3] = [Self::Rules, Self::Blocked, Self::Stopped];
+    pub(crate) const ALL: [Self; 4] = [Self::Rules, Self::Blocked, Self::Stopped, Self::Quotas];
 
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Rules => "rules",
             Self::Blocked => "blocked",
             Self::Stopped => "stopped",
+            Self::Quotas => "quotas",
         }
     }
 }

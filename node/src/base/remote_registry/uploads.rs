@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE};
-use reqwest::{Body, Method, StatusCode};
+use reqwest::{Body, Method, Response, StatusCode};
 use roadstead_proto::{Algorithm, Digest, RepositoryName};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -54,8 +54,12 @@ impl Client {
         }
         let response = self.send(&call).await?;
         (response.status() != StatusCode::CREATED)
-            .then(|| location(&response))
+            .then(|| self.upload_url(&response))
             .transpose()
+    }
+
+    fn upload_url(&self, response: &Response) -> Result<Url, Error> {
+        Ok(self.authorizer.own(location(response)?))
     }
 
     /// Fails unless the client may push to the repository. Writes nothing.
@@ -190,14 +194,14 @@ impl Client {
             ("connection", "close".to_owned()),
         ];
         call.body = chunk;
-        upload.url = location(&self.send_once(&call, UPLOAD_TIMEOUT).await?)?;
+        upload.url = self.upload_url(&self.send_once(&call, UPLOAD_TIMEOUT).await?)?;
         Ok(())
     }
 
     /// The bytes that the registry has after `offset`, or `None` if it cannot resume the upload.
     async fn stored_since(&self, upload: &mut Call, offset: u64) -> Option<usize> {
         let response = self.send(&upload.with_method(Method::GET)).await.ok()?;
-        if let Ok(url) = location(&response) {
+        if let Ok(url) = self.upload_url(&response) {
             upload.url = url;
         }
         let (_, last) = header(&response, "range")?.split_once('-')?;

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::base::format::{count, size, time};
+use crate::cli::limits::EXPIRED_ROWS_MAX;
 use crate::cli::table::{Table, left, right};
 use crate::client::bundle::{Created, Imported, Inspection, Row, Signature, Status};
 
@@ -27,9 +28,10 @@ fn outcome(row: &Row, is_dry_run: bool) -> String {
             Some(why) => {
                 format!("kept: the registry's tag is newer; this image is not stored: {why}")
             }
-            None => "kept: the registry's tag is newer; --force replaces it".to_owned(),
+            None => "kept: the registry's tag is newer, or may be; --force --only replaces it"
+                .to_owned(),
         },
-        Status::Expired => "expired: retention removed it here; --force restores it".to_owned(),
+        Status::Expired => "expired: the receiver's retention does not keep it".to_owned(),
         Status::Failed => format!("failed: {}", row.reason.as_deref().unwrap_or_default()),
     };
     let status = match (row.status, &row.reason) {
@@ -47,18 +49,24 @@ fn short_digest(row: &Row) -> String {
     digest.map_or("-".to_owned(), |it| format!("{:.19}", it.as_str()))
 }
 
-/// Lists the images that are not unchanged.
+/// Lists the images that need attention or have changed.
 fn table(rows: &[Row], is_dry_run: bool) -> String {
+    let lists_expired = number(rows, Status::Expired) <= EXPIRED_ROWS_MAX;
+    let rows = Vec::from_iter(rows.iter().filter(|it| match it.status {
+        Status::Unchanged => it.pull.is_some(),
+        Status::Expired => lists_expired,
+        _ => true,
+    }));
+    if rows.is_empty() {
+        return String::new();
+    }
     let mut table = Table::new(&["IMAGE", "DIGEST", "STATUS"].map(left));
-    for row in rows.iter().filter(|it| it.status != Status::Unchanged) {
+    for row in rows {
         table.row([
             row.name.clone(),
             short_digest(row),
             outcome(row, is_dry_run),
         ]);
-    }
-    if number(rows, Status::Unchanged) == rows.len() as u64 {
-        return String::new();
     }
     format!("{table}\n")
 }
@@ -102,6 +110,13 @@ pub(super) fn created(created: &Created) -> Report {
         );
         text += &format!("\nomitted {blobs} ({bytes}) that the receiver has");
     }
+    let expired = number(rows, Status::Expired);
+    if expired > 0 {
+        let images = count(expired, "image");
+        text += &format!(
+            "\nleft out {images} that the receiver's retention would remove; name a tag to send it"
+        );
+    }
     let failed = number(rows, Status::Failed);
     if failed > 0 {
         text += &format!("\n{} failed and left out", count(failed, "image"));
@@ -118,12 +133,15 @@ pub(super) fn imported(mut imported: Imported) -> Report {
     let is_refused = |row: &&Row| {
         row.pull
             .as_ref()
-            .is_some_and(|it| it.starts_with("refused"))
+            .is_some_and(|it| it.starts_with("refused") && row.status != Status::Failed)
     };
     let refused = imported.images.iter().filter(is_refused).count() as u64;
     if refused > 0 {
         let images = count(refused, "image");
-        let warning = format!("the registry's pull gate refuses {images} of this import");
+        let warning = format!(
+            "the registry's pull gate refuses {images} of this import; with --require-pullable, no \
+             tag moves to such an image"
+        );
         imported.warnings.push(warning);
     }
     let (rows, totals) = (&imported.images, &imported.totals);
@@ -152,8 +170,11 @@ pub(super) fn imported(mut imported: Imported) -> Report {
         size(totals.uploaded_bytes),
         signature(imported.signature)
     );
+    if number(rows, Status::Expired) > 0 {
+        text += "\nto import an expired tag, pass --force --only REPOSITORY:TAG";
+    }
     if imported.is_dry_run {
-        text += "\na dry run does not check quotas, read-only mode, or whether signatures and scans pass";
+        text += "\na dry run cannot predict scans, and does not check read-only mode";
     }
     Report {
         document: json!(imported),

@@ -1,33 +1,63 @@
 //! `roadstead image copy`: copies an image to another repository or tag.
 
-use roadstead_proto::rpc::admin::CopyImageRequest;
+use clap::Args;
 use roadstead_proto::rpc::admin::images_client::ImagesClient;
+use roadstead_proto::rpc::admin::{CheckedTarget, CopyImageRequest};
 use serde_json::Value;
 
+use crate::cli::print_warning;
 use crate::cli::remote::{CliError, Node, Output, print_either};
 use crate::cli::table::Table;
+use crate::content::image_deletion::Target;
 
-pub(super) async fn run(
-    node: &Node,
-    output: Output,
-    request: CopyImageRequest,
-) -> Result<(), CliError> {
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
+    /// REPOSITORY:TAG or REPOSITORY@DIGEST, with or without this registry's host.
+    source: String,
+    /// REPOSITORY or REPOSITORY:TAG. The tag defaults to that of the source.
+    target: String,
+    /// Leave the target unchanged, and fail, if its pull gate would refuse the image.
+    #[arg(long)]
+    require_pullable: bool,
+    /// Show what would change without changing it.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub(super) async fn run(node: &Node, output: Output, copy: Arguments) -> Result<(), CliError> {
+    let mut request = CopyImageRequest {
+        source: copy.source.clone(),
+        target: copy.target.clone(),
+        checked: None,
+    };
+    if copy.dry_run || copy.require_pullable {
+        request.checked = Some(CheckedTarget {
+            target: std::mem::take(&mut request.target),
+            dry_run: copy.dry_run,
+            require_pullable: copy.require_pullable,
+        });
+    }
     let mut client = ImagesClient::new(node.channel.clone());
-    let response = client.copy_image(request).await;
-    let response = response.map_err(|status| node.failed(&status))?;
+    let response = client.copy_image(request).await.map_err(|status| {
+        let saw_no_target = ""
+            .parse::<Target>()
+            .is_err_and(|it| it.to_string() == status.message());
+        if saw_no_target && !copy.source.is_empty() && !copy.target.is_empty() {
+            return CliError::general("this node is too old for that option; nothing was changed");
+        }
+        node.failed(&status)
+    })?;
     let document: Value = serde_json::from_str(&response.get_ref().json)
         .map_err(|error| CliError::general(error.to_string()))?;
 
     let text = |name: &str| document[name].as_str().unwrap_or_default();
     let mut table = Table::of_fields();
-    table.field(
-        if document["is_changed"] == true {
-            "copied to"
-        } else {
-            "unchanged"
-        },
-        format!("{}:{}", text("repository"), text("tag")),
-    );
+    let outcome = match (document["is_changed"] == true, copy.dry_run) {
+        (true, true) => "would copy to",
+        (true, false) => "copied to",
+        (false, _) => "unchanged",
+    };
+    table.field(outcome, format!("{}:{}", text("repository"), text("tag")));
     table.field("digest", text("digest"));
     if let Some(previous) = document["previous_digest"].as_str() {
         table.field("replaces", previous);
@@ -44,6 +74,14 @@ pub(super) async fn run(
 
     for (name, value) in super::pull_fields(&document["pull"]) {
         table.field(name, value);
+    }
+    if !copy.source.starts_with(text("source")) && output == Output::Table {
+        table.field("from", format!("{} in this registry", text("source")));
+    }
+    if document["pull"]["result"] == "refused" {
+        print_warning(
+            "the pull gate refuses this image; --require-pullable would leave the tag alone",
+        );
     }
     print_either(output, &document, &table.to_string())
 }

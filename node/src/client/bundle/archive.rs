@@ -6,11 +6,12 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::FileExt;
+use std::str::FromStr;
 
 use flate2::bufread::MultiGzDecoder;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
-use tar::{EntryType, Header, PaxExtensions};
+use tar::{EntryType, Header};
 
 use super::limits::{
     CHUNK_BYTES, EXPANDED_BYTES_ALLOWED, EXPANSION_MAX, EXTENSION_BYTES_MAX, EXTENSIONS_BYTES_MAX,
@@ -19,9 +20,6 @@ use super::limits::{
 use crate::base::format;
 
 pub(super) const BLOCK_BYTES: u64 = 512;
-
-pub(super) const LEGACY: &str = "this is the legacy format of `docker save`; save the image with \
-    Docker 25 or later, or convert it with `skopeo copy docker-archive:FILE oci:DIRECTORY:NAME`";
 
 /// Where the content of a file is.
 #[derive(Debug, Clone, Copy)]
@@ -43,17 +41,25 @@ struct Extended {
 }
 
 impl Extended {
-    fn read_pax(&mut self, data: &[u8]) -> io::Result<()> {
-        for field in PaxExtensions::new(data) {
-            let field = field?;
-            match field.key_bytes() {
-                b"path" => self.path = Some(field.value_bytes().to_vec()),
-                b"size" => {
-                    let size = field.value().ok().and_then(|it| it.parse().ok());
-                    self.size = Some(size.ok_or_else(|| refusal("a file has an invalid size"))?);
-                }
-                _ => {}
+    /// Each record is `LENGTH KEY=VALUE\n`. The `tar` crate splits at line breaks, which an ACL has.
+    fn read_pax(&mut self, mut data: &[u8]) -> io::Result<()> {
+        fn number<T: FromStr>(digits: &[u8]) -> Option<T> {
+            str::from_utf8(digits).ok()?.parse().ok()
+        }
+        let malformed = || refusal("an extension header is malformed");
+        while data.first().is_some_and(|byte| *byte != 0) {
+            let space = data.iter().position(|byte| *byte == b' ');
+            let space = space.ok_or_else(malformed)?;
+            let length: usize = number(&data[..space]).ok_or_else(malformed)?;
+            let record = data.get(space + 1..length).ok_or_else(malformed)?;
+            let record = record.strip_suffix(b"\n").ok_or_else(malformed)?;
+            if let Some(path) = record.strip_prefix(b"path=") {
+                self.path = Some(path.to_vec());
+            } else if let Some(size) = record.strip_prefix(b"size=") {
+                self.size =
+                    Some(number(size).ok_or_else(|| refusal("a file has an invalid size"))?);
             }
+            data = &data[length..];
         }
         Ok(())
     }
@@ -127,7 +133,8 @@ fn add(files: &mut Listing, path: &[u8], kind: EntryType, extent: Extent) -> io:
     let problem = match kind {
         _ if path.starts_with('/') || components.contains(&"..") => "is outside the layout",
         EntryType::Directory if extent.size == 0 => return Ok(()),
-        EntryType::Symlink if name.ends_with("/layer.tar") => return Err(refusal(LEGACY)),
+        // `podman save` and older Docker link to a layer that the archive also has as a file.
+        EntryType::Symlink if name.ends_with("/layer.tar") => return Ok(()),
         EntryType::Symlink | EntryType::Link | EntryType::GNULongLink => "is a link",
         _ if !kind.is_file() => "is not a regular file",
         _ if name.len() > PATH_BYTES_MAX => "has too long a name",

@@ -33,6 +33,10 @@ pub(super) struct Contents {
     pub(super) blobs: Holders,
     /// The blobs that the receiver is expected to have.
     pub(super) omitted: Holders,
+    /// Other blobs that the receiver has, for the next `--since`, by the number of earlier bundles
+    /// that did not need them either.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) carried: Vec<Holders>,
     /// The manifests that an index lists and the source did not have.
     pub(super) absent: BTreeSet<Digest>,
     /// Empty unless the bundle is split.
@@ -75,7 +79,7 @@ pub(super) fn part_name(position: usize) -> String {
 }
 
 /// A tag, or a manifest without one.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Fields", into = "Fields")]
 pub(super) struct Entry {
     pub(super) repository: RepositoryName,

@@ -19,6 +19,7 @@ use super::limits::{
     PARTS_MAX, TRANSFERS_MAX,
 };
 use super::output::{Output, too_many_parts};
+use super::retention::{unwanted, was_removed};
 use super::selection::{NO_MATCH, select};
 use super::{Destination, Error, Inventory, Row, Selector, Signer, Status, source, unthrottled};
 use crate::base::remote_registry::Blob;
@@ -160,6 +161,7 @@ impl Creator<'_> {
                 }
             }
         }
+        self.leave_out_unwanted(&mut images);
         // A bundle that no import accepts must not be written.
         let entries = BTreeSet::from_iter(images.iter().flat_map(|it| it.entries.clone()));
         let entries = Vec::from_iter(entries);
@@ -172,15 +174,91 @@ impl Creator<'_> {
         Ok(images)
     }
 
+    /// Leaves out the images that the receiver lacks and would not keep, unless they were named.
+    fn leave_out_unwanted(&mut self, images: &mut Vec<Image>) {
+        let Creation {
+            known, selectors, ..
+        } = self.creation;
+        // Where the receiver has an image. Its config, which is the first blob, tells it from others.
+        let holders = |image: &Image| {
+            let first = self.manifests.get(image.manifests.first()?)?;
+            let mut blobs = first.blobs().map(|it| known.blobs.get(it.0));
+            let holders = blobs.next()??;
+            blobs.all(|it| it.is_some()).then_some(holders)
+        };
+        let mut repositories = BTreeMap::<_, Vec<_>>::new();
+        for image in images.iter().filter(|_| !known.retention.is_empty()) {
+            let name = image.entries[0].repository.as_str();
+            repositories.entry(name).or_default().push(image);
+        }
+        let mut left_out = BTreeSet::new();
+        for (name, images) in repositories {
+            // The receiver may import with a prefix, or have other images under this name.
+            let copies = images.iter().filter_map(|it| holders(it)).flatten();
+            let emptied = known.retention.iter().filter(|(_, retention)| {
+                images
+                    .iter()
+                    .any(|it| was_removed(retention, &it.entries[0]))
+            });
+            let copies = copies
+                .map(String::as_str)
+                .chain(emptied.map(|it| it.0.as_str()));
+            let suffix = format!("/{name}");
+            let copies =
+                BTreeSet::from_iter(copies.filter(|it| *it == name || it.ends_with(&suffix)));
+            let copy = copies.first().filter(|_| copies.len() == 1);
+            let Some(retention) = copy.and_then(|it| known.retention.get(&it.parse().ok()?)) else {
+                continue;
+            };
+            let lacking = images.iter().filter(|it| holders(it).is_none());
+            let lacking = BTreeSet::from_iter(lacking.map(|it| &it.entries[0]));
+            for root in unwanted(retention, images.iter().map(|it| &it.entries[0]).collect()) {
+                if lacking.contains(root) && !selectors.iter().any(|it| it.names(root)) {
+                    left_out.insert(root.clone());
+                }
+            }
+        }
+        images.retain(|it| !left_out.contains(&it.entries[0]));
+        let row = |it: &Entry| Row::new(&it.name(), Some(&it.digest), Ok(Status::Expired));
+        self.report.images.extend(left_out.iter().map(row));
+    }
+
+    /// Returns the blobs of earlier images that have got a new tag, as in a promotion. The receiver's
+    /// retention may have removed such an image, unless it was the newest of its repository.
+    fn promoted<'i>(&'i self, images: &'i [Image]) -> BTreeSet<&'i Digest> {
+        let known = &self.creation.known;
+        let Some(sent_unix_ms) = known.sent_unix_ms else {
+            return BTreeSet::new();
+        };
+        let (mut promoted, mut newest) = (BTreeSet::new(), BTreeMap::<_, &Image>::new());
+        let blobs = |image: &'i Image| image.blobs(&self.manifests).map(|it| it.0);
+        for image in images {
+            let root = &image.entries[0];
+            if root.push_time <= Some(sent_unix_ms) {
+                let other = newest.entry(&root.repository).or_insert(image);
+                if other.entries[0].push_time < root.push_time {
+                    *other = image;
+                }
+            } else if blobs(image)
+                .next()
+                .is_some_and(|it| known.blobs.contains_key(it))
+            {
+                promoted.extend(blobs(image));
+            }
+        }
+        &promoted - &newest.into_values().flat_map(blobs).collect()
+    }
+
     async fn copy_blobs(
         &self,
         images: &[Image],
         output: Option<&Arc<Output>>,
     ) -> Result<Copied, Error> {
         let (destination, mut wanted) = (&self.creation.destination, BTreeMap::new());
+        let promoted = self.promoted(images);
         for image in images {
             for (digest, blob) in image.blobs(&self.manifests) {
-                if !self.creation.known.0.contains_key(digest) {
+                if !self.creation.known.blobs.contains_key(digest) || promoted.contains(digest) {
                     let repository = &image.entries[0].repository;
                     wanted.entry(digest).or_insert((repository, blob.size));
                 }
@@ -287,7 +365,7 @@ impl Creator<'_> {
                 if !holders.contains_key(digest) {
                     *bytes = bytes.saturating_add(size);
                 }
-                for known in self.creation.known.0.get(digest).into_iter().flatten() {
+                for known in self.creation.known.blobs.get(digest).into_iter().flatten() {
                     add_holder(holders, digest, known);
                 }
                 add_holder(holders, digest, root.repository.as_str());
@@ -297,7 +375,12 @@ impl Creator<'_> {
             absent.extend(image.absent);
         }
         (self.report.blobs, self.report.omitted_blobs) = (blobs.len() as u64, omitted.len() as u64);
+        let is_listed = |it: &Digest| blobs.contains_key(it) || omitted.contains_key(it);
+        let Creation {
+            known, selectors, ..
+        } = self.creation;
         let contents = Contents {
+            carried: known.carried(is_listed, selectors),
             bundle_version: contents::VERSION,
             created_at_unix_ms: unix_ms(),
             index: Algorithm::Sha256.digest(&[]),

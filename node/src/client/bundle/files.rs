@@ -1,19 +1,25 @@
 //! Reads the files of a layout from a directory, an archive or the parts of one.
 
+use std::collections::HashMap;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use indicatif::ProgressBar;
-use roadstead_proto::{Digest, Hasher};
+use roadstead_proto::{Algorithm, Digest, Hasher};
 use rustix::fs::{Mode, OFlags};
 
 use super::Error;
 use super::archive::{self, Extent, Listing, refusal};
-use super::contents::{Part, part_name};
-use super::limits::{CHUNK_BYTES, FILES_MAX, TRANSFERS_MAX};
+use super::contents::{CONTENTS, Part, part_name};
+use super::index::INDEX;
+use super::legacy::LEGACY_INDEX;
+use super::limits::{
+    CHUNK_BYTES, EXPANDED_DOCUMENTS_ALLOWED, EXPANSION_MAX, FILES_MAX, TRANSFERS_MAX,
+};
 use crate::base::format;
 use crate::base::mutex::lock;
 
@@ -21,8 +27,8 @@ use crate::base::mutex::lock;
 enum Storage {
     Directory,
     Archive(File),
-    /// The size of each part.
-    Parts(Vec<u64>),
+    /// The files among which the parts are, and the size of each.
+    Parts(Box<Files>, Vec<u64>),
 }
 
 #[derive(Debug)]
@@ -30,6 +36,10 @@ pub(super) struct Files {
     path: PathBuf,
     storage: Storage,
     listing: Listing,
+    /// Files that exist only in memory.
+    added: HashMap<String, Vec<u8>>,
+    /// The bytes that [`Self::read`] may still return.
+    allowance: AtomicU64,
 }
 
 pub(super) fn blob_path(digest: &Digest) -> String {
@@ -67,8 +77,24 @@ fn list_directory(root: &Path) -> io::Result<Listing> {
     Ok(files)
 }
 
+/// Enters the directory that an archive was made of, as by `tar cf week-12.tar week-12`.
+fn entered(listing: Listing) -> Listing {
+    let is_mark = |name: &str| [INDEX, CONTENTS, LEGACY_INDEX, &part_name(0)].contains(&name);
+    if listing.keys().any(|name| is_mark(name)) {
+        return listing;
+    }
+    let marks = listing.keys().filter_map(|name| name.rsplit_once('/'));
+    let mut roots = marks.filter(|it| is_mark(it.1)).map(|it| it.0);
+    let root = roots.next().filter(|first| roots.all(|it| it == *first));
+    let Some(root) = root.map(|it| format!("{it}/")) else {
+        return listing;
+    };
+    let below = |(name, extent): (String, _)| Some((name.strip_prefix(&root)?.to_owned(), extent));
+    listing.into_iter().filter_map(below).collect()
+}
+
 fn read_parts(
-    root: &Path,
+    files: &Files,
     sizes: &[u64],
     mut offset: u64,
     mut buffer: &mut [u8],
@@ -77,7 +103,7 @@ fn read_parts(
         if offset < *size && !buffer.is_empty() {
             let length = (size - offset).min(buffer.len() as u64);
             let (head, rest) = buffer.split_at_mut(length as usize);
-            open_listed(&root.join(part_name(position)))?.read_exact_at(head, offset)?;
+            files.fill(&part_name(position), offset, head)?;
             buffer = rest;
         }
         offset = offset.saturating_sub(*size);
@@ -90,7 +116,8 @@ fn read_parts(
 
 impl Files {
     pub(super) fn open(path: &Path) -> Result<Self, Error> {
-        let open = || -> io::Result<_> {
+        let mut allowance = u64::MAX;
+        let mut open = || -> io::Result<_> {
             let metadata = fs::metadata(path)?;
             if metadata.is_dir() {
                 return Ok((Storage::Directory, list_directory(path)?));
@@ -100,6 +127,7 @@ impl Files {
                 return Err(refusal("this is a part of a bundle; name its directory"));
             }
             if let Some((spool, listing)) = archive::decompress(File::open(path)?)? {
+                allowance = metadata.len().saturating_mul(EXPANSION_MAX);
                 return Ok((Storage::Archive(spool), listing));
             }
             let file = File::open(path)?;
@@ -110,15 +138,14 @@ impl Files {
         Ok(Self {
             path: path.to_owned(),
             storage,
-            listing,
+            listing: entered(listing),
+            added: HashMap::new(),
+            allowance: allowance.max(EXPANDED_DOCUMENTS_ALLOWED).into(),
         })
     }
 
-    /// Checks the parts in this directory, and opens the archive that they form.
+    /// Checks the parts among these files, and opens the archive that they form.
     pub(super) fn join(self, parts: &[Part], progress: &ProgressBar) -> Result<Self, Error> {
-        if !matches!(self.storage, Storage::Directory) {
-            return Err(self.invalid("the parts of a bundle must be in a directory"));
-        }
         let sizes = Vec::from_iter(parts.iter().map(|it| it.size));
         let named = parts.iter().enumerate();
         let named = named.map(|(at, it)| (part_name(at), it.digest.clone(), it.size));
@@ -126,14 +153,32 @@ impl Files {
         if !problems.is_empty() {
             return Err(self.invalid(problems.join("; ")));
         }
-        let read_at =
-            &mut |offset, buffer: &mut [u8]| read_parts(&self.path, &sizes, offset, buffer);
+        let read_at = &mut |offset, buffer: &mut [u8]| read_parts(&self, &sizes, offset, buffer);
         let listing = archive::list(read_at).map_err(Error::in_file(&self.path))?;
         Ok(Self {
-            storage: Storage::Parts(sizes),
+            path: self.path.clone(),
             listing,
-            ..self
+            added: HashMap::new(),
+            allowance: self.allowance.load(Ordering::Relaxed).into(),
+            storage: Storage::Parts(Box::new(self), sizes),
         })
+    }
+
+    pub(super) fn is_directory(&self) -> bool {
+        matches!(self.storage, Storage::Directory)
+    }
+
+    pub(super) fn add(&mut self, name: String, content: Vec<u8>) {
+        let size = content.len() as u64;
+        self.listing
+            .insert(name.clone(), Extent { offset: 0, size });
+        self.added.insert(name, content);
+    }
+
+    /// Gives a file of an archive a second name.
+    pub(super) fn link(&mut self, name: String, existing: &str) {
+        let extent = self.listing.get(existing).copied();
+        self.listing.extend(extent.map(|it| (name, it)));
     }
 
     pub(super) fn invalid(&self, reason: impl Into<String>) -> Error {
@@ -148,15 +193,25 @@ impl Files {
     pub(super) fn read_at(&self, name: &str, start: u64, length: usize) -> io::Result<Vec<u8>> {
         let extent = self.listing.get(name).ok_or(io::ErrorKind::NotFound)?;
         let mut buffer = vec![0; extent.size.saturating_sub(start).min(length as u64) as usize];
-        let offset = extent.offset + start;
-        match &self.storage {
-            Storage::Directory => {
-                open_listed(&self.path.join(name))?.read_exact_at(&mut buffer, offset)?;
-            }
-            Storage::Archive(file) => file.read_exact_at(&mut buffer, offset)?,
-            Storage::Parts(sizes) => read_parts(&self.path, sizes, offset, &mut buffer)?,
-        }
+        self.fill(name, start, &mut buffer)?;
         Ok(buffer)
+    }
+
+    /// The caller has checked that the file is large enough.
+    fn fill(&self, name: &str, start: u64, buffer: &mut [u8]) -> io::Result<()> {
+        let extent = self.listing.get(name).ok_or(io::ErrorKind::NotFound)?;
+        let offset = extent.offset + start;
+        if let Some(content) = self.added.get(name) {
+            return content
+                .get(start as usize..)
+                .unwrap_or_default()
+                .read_exact(buffer);
+        }
+        match &self.storage {
+            Storage::Directory => open_listed(&self.path.join(name))?.read_exact_at(buffer, offset),
+            Storage::Archive(file) => file.read_exact_at(buffer, offset),
+            Storage::Parts(files, sizes) => read_parts(files, sizes, offset, buffer),
+        }
     }
 
     /// Reads a whole file, if it exists.
@@ -167,9 +222,20 @@ impl Files {
                 let limit = format::size(bytes_max);
                 Err(self.invalid(format!("{name} is larger than {limit}")))
             }
+            Some(size) if !self.added.contains_key(name) && !self.spend(size) => {
+                Err(self.invalid(format!(
+                    "its documents expand to more than {EXPANSION_MAX} times its size; if you \
+                     trust it, decompress it first"
+                )))
+            }
             Some(size) => (self.read_at(name, 0, size as usize).map(Some))
                 .map_err(|error| self.invalid(format!("cannot read {name}: {error}"))),
         }
+    }
+
+    fn spend(&self, bytes: u64) -> bool {
+        let (order, spend) = (Ordering::Relaxed, |left: u64| left.checked_sub(bytes));
+        self.allowance.fetch_update(order, order, spend).is_ok()
     }
 
     /// Fails unless a file has this size and digest.
@@ -191,17 +257,26 @@ impl Files {
             }
             Some(_) => {}
         }
-        let mut hasher = Hasher::new(digest.algorithm());
-        for start in (0..size).step_by(CHUNK_BYTES) {
+        if self.digest(name, digest.algorithm(), progress)? != *digest {
+            return Err(format!("{name} is altered: it does not match its digest"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn digest(
+        &self,
+        name: &str,
+        algorithm: Algorithm,
+        progress: &ProgressBar,
+    ) -> Result<Digest, String> {
+        let mut hasher = Hasher::new(algorithm);
+        for start in (0..self.size(name).unwrap_or(0)).step_by(CHUNK_BYTES) {
             let chunk = self.read_at(name, start, CHUNK_BYTES);
             let chunk = chunk.map_err(|error| format!("cannot read {name}: {error}"))?;
             hasher.update(&chunk);
             progress.inc(chunk.len() as u64);
         }
-        if hasher.finish() != *digest {
-            return Err(format!("{name} is altered: it does not match its digest"));
-        }
-        Ok(())
+        Ok(hasher.finish())
     }
 
     /// Checks several files concurrently, and returns their problems.

@@ -104,7 +104,16 @@ pub(crate) const ARCHIVES: Parser = Parser {
         gzip.write_all(&plain).expect("a writable buffer");
         let level = ruzstd::encoding::CompressionLevel::Fastest;
         let zstd = ruzstd::encoding::compress_to_vec(plain.as_slice(), level);
-        vec![plain, gzip.finish().expect("a writable buffer"), zstd]
+        let saved = json!([{ "Config": "c", "RepoTags": ["a:1"], "Layers": ["l"] }]);
+        let config = json!({ "rootfs": { "diff_ids": [Algorithm::Sha256.digest(b"1")] } });
+        let saved = [("manifest.json", saved), ("c", config), ("l", json!(1))];
+        let saved = saved.map(|(name, it)| (format!("a/{name}"), it.to_string().into_bytes()));
+        vec![
+            tar(&saved),
+            plain,
+            gzip.finish().expect("a writable buffer"),
+            zstd,
+        ]
     },
     check: inspect,
 };
@@ -128,7 +137,12 @@ pub(crate) const LISTS_OF_CONTENTS: Parser = Parser {
 };
 
 pub(crate) const INVENTORIES: Parser = Parser {
-    seeds: || samples(&[format!("# roadstead inventory 1\n{DIGEST} a/b c\n")]),
+    seeds: || {
+        let retention = r#"# retention a/b {"rules":[{"last":1}]}"#;
+        samples(&[format!(
+            "# roadstead inventory 1\n{retention}\n{DIGEST} a/b c\n"
+        )])
+    },
     check: |input| {
         let (mut first, mut second) = (Inventory::default(), Inventory::default());
         let is_accepted = accepted(first.add_text(&String::from_utf8_lossy(input))).is_some();

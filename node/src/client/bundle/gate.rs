@@ -2,44 +2,69 @@
 
 use std::collections::BTreeSet;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use futures::{StreamExt, TryStreamExt, stream};
 use roadstead_proto::digest_tag::cosign_subject;
-use roadstead_proto::{Digest, RepositoryName};
+use roadstead_proto::{Digest, RepositoryName, Tag};
 use tokio::sync::OnceCell;
 
 use super::images::{Image, Manifests};
-use super::limits::LOOKUPS_MAX;
+use super::limits::{LOOKUPS_MAX, OFFERED_BYTES_MAX};
+use super::uploads::Uploads;
 use super::{Error, printable, unthrottled};
-use crate::base::remote_registry::sites::Question;
+use crate::base::remote_registry::sites::{Offer, OfferedSignature, Question};
 use crate::base::remote_registry::{Client, declared_sizes};
+use crate::supply_chain::signatures::{
+    ENVELOPE_BYTES_MAX, Format, OFFERED_MAX, format_of, signature_tag,
+};
+
+const CONFIG_TYPES: [&str; 2] = [
+    "application/vnd.oci.image.config.v1+json",
+    "application/vnd.docker.container.image.v1+json",
+];
+
+/// Returns whether an answer of the gate fails `--require-pullable`. A pending scan does not.
+pub(super) fn is_obstacle(answer: &str) -> bool {
+    !answer.starts_with("waiting")
+}
 
 /// The gate of one repository.
 pub(super) struct Gate<'a> {
     client: &'a Client,
     manifests: &'a Manifests,
+    uploads: &'a Uploads<'a>,
     name: RepositoryName,
     has_rules: OnceCell<bool>,
 }
 
 impl<'a> Gate<'a> {
-    pub(super) fn new(client: &'a Client, manifests: &'a Manifests, name: RepositoryName) -> Self {
+    pub(super) fn new(
+        client: &'a Client,
+        manifests: &'a Manifests,
+        uploads: &'a Uploads<'a>,
+        name: RepositoryName,
+    ) -> Self {
         Self {
             client,
             manifests,
+            uploads,
             name,
             has_rules: OnceCell::new(),
         }
     }
 
+    async fn has_rules(&self, digest: &Digest) -> Result<bool, Error> {
+        let ask = || self.client.ask_gate(Question::Rules, &self.name, digest);
+        let rules = || async { unthrottled(ask).await.map(|it| it.is_some()) };
+        Ok(*self.has_rules.get_or_try_init(rules).await?)
+    }
+
     async fn ask(&self, question: Question, digest: &Digest) -> Result<Option<String>, Error> {
-        let send = |question: Question| {
-            unthrottled(move || self.client.ask_gate(question, &self.name, digest))
-        };
-        let rules = || async { send(Question::Rules).await.map(|it| it.is_some()) };
-        if !*self.has_rules.get_or_try_init(rules).await? {
+        if !self.has_rules(digest).await? {
             return Ok(None);
         }
-        Ok(send(question).await?)
+        Ok(unthrottled(|| self.client.ask_gate(question, &self.name, digest)).await?)
     }
 
     /// Fails if a block list names a manifest or blob of the image or its attachments.
@@ -61,17 +86,72 @@ impl<'a> Gate<'a> {
         Ok(())
     }
 
-    /// Returns why clients cannot pull an imported image. In a dry run the registry has not seen
-    /// the attachments, so it is asked only about an image that has none and is none.
-    pub(super) async fn stop(&self, image: &Image, is_dry_run: bool) -> Option<String> {
+    /// Returns why clients cannot pull an image that the registry has.
+    pub(super) async fn stop(&self, image: &Image) -> Option<String> {
+        shown(self.ask(Question::Stopped, &image.root.digest).await)
+    }
+
+    /// Returns why clients could not pull an image after its import. An attachment is not judged,
+    /// because the gate would have to read all of it.
+    pub(super) async fn forecast(&self, image: &Image) -> Option<String> {
         let (root, document) = (&image.root, self.manifests.get(&image.root.digest)?);
         let by_tag = root.tag.as_ref().and_then(|it| cosign_subject(it.as_str()));
-        let is_attached = by_tag.is_some() || document.manifest.subject.is_some();
-        if is_dry_run && (is_attached || image.attachments > 0) {
-            return None;
-        }
-        let answer = self.ask(Question::Stopped, &root.digest).await;
-        let answer = answer.unwrap_or_else(|error| Some(format!("unknown: {error}")));
-        answer.as_deref().map(printable)
+        let answer = async {
+            let is_attached = by_tag.is_some() || document.manifest.subject.is_some();
+            if is_attached || !self.has_rules(&root.digest).await? {
+                return Ok(None);
+            }
+            let offer = self.offer(image).await?;
+            Ok(unthrottled(|| self.client.offer(&self.name, &root.digest, &offer)).await?)
+        };
+        shown(answer.await)
     }
+
+    async fn offer(&self, image: &Image) -> Result<Offer, Error> {
+        let (digest, mut bytes) = (&image.root.digest, 0);
+        let mut offer = Offer {
+            is_runnable: false,
+            signatures: Vec::new(),
+        };
+        for step in &image.steps {
+            let Some(manifest) = self.manifests.get(&step.digest).map(|it| &it.manifest) else {
+                continue;
+            };
+            let kind = manifest.artifact_type.as_deref().unwrap_or_default();
+            let format = match (step.tag.as_ref().map(Tag::as_str), &manifest.subject) {
+                (Some(tag), _) if tag == signature_tag(digest.as_str()) => Some(Format::CosignTag),
+                (_, Some(subject)) if subject.digest == *digest => {
+                    format_of(kind, |it| manifest.annotations.get(it))
+                }
+                (tag, subject) => {
+                    let is_attached = subject.is_some() || tag.and_then(cosign_subject).is_some();
+                    offer.is_runnable |= !is_attached && CONFIG_TYPES.contains(&kind);
+                    None
+                }
+            };
+            // cosign appends new signatures.
+            for layer in manifest.layers().iter().rev().filter(|_| format.is_some()) {
+                if layer.size <= ENVELOPE_BYTES_MAX.min(OFFERED_BYTES_MAX - bytes)
+                    && offer.signatures.len() < OFFERED_MAX
+                    && let Some(content) = self
+                        .uploads
+                        .read(&self.name, (&layer.digest, layer.size))
+                        .await?
+                {
+                    bytes += layer.size;
+                    offer.signatures.push(OfferedSignature {
+                        is_notation: format == Some(Format::Notation),
+                        layer: layer.clone(),
+                        content: STANDARD.encode(content),
+                    });
+                }
+            }
+        }
+        Ok(offer)
+    }
+}
+
+fn shown(answer: Result<Option<String>, Error>) -> Option<String> {
+    let answer = answer.unwrap_or_else(|error| Some(format!("unknown: {error}")));
+    answer.as_deref().map(printable)
 }

@@ -3,32 +3,36 @@
 //! Each step compares the bundle with the registry and writes only the difference, so repeating an
 //! import continues it.
 
-use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
-use roadstead_proto::digest_tag::{cosign_subject, lists_signatures};
 use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Serialize;
 
 use super::contents::Entry;
-use super::gate::Gate;
+use super::gate::{Gate, is_obstacle};
 use super::images::Image;
 use super::limits::TRANSFERS_MAX;
-use super::uploads::{Totals, Uploads};
+use super::quotas::{self, Demand, Ledger};
+use super::retention::{Arrivals, priority};
+use super::uploads::{Totals, Transfer, Uploads};
 use super::{Bundle, Error, Row, Signature, Status, printable, unthrottled};
-use crate::base::image::{Signatures, Update};
-use crate::base::remote_registry::sites::TagTimes;
-use crate::base::remote_registry::{Client, Document, Error as RemoteError, Head, optional};
+use crate::base::remote_registry::retention::Fate;
+use crate::base::remote_registry::{Blob, Client, Error as RemoteError};
+
+const SHORT_LIVED: &str = "retention will remove it at its next run; copy it to another tag with \
+                           `roadstead image copy`, or add it to `keep.tags`";
 
 /// How to import.
 #[derive(Debug)]
 pub(crate) struct Import {
     pub(crate) prefix: Option<RepositoryName>,
-    /// Whether the bundle's tags also replace newer ones and those that retention removed.
+    /// Whether the bundle's tags also replace newer ones and those that retention would remove.
     pub(crate) is_forced: bool,
+    /// Whether an image that the pull gate refuses fails, and gets no tag.
+    pub(crate) requires_pullable: bool,
     pub(crate) is_dry_run: bool,
 }
 
@@ -67,19 +71,29 @@ pub(crate) async fn import(
         repositories.entry(target).or_default().push(image);
     }
     let uploads = Uploads::new(client, &bundle, options, progress);
-    // The images of one repository share manifests, so they are imported one at a time.
-    let imports = stream::iter(repositories).map(|(name, images)| {
-        let importer = Importer {
-            client,
-            bundle: &bundle,
-            options,
-            uploads: &uploads,
-            gate: Gate::new(client, &bundle.manifests, name.clone()),
-            name,
-        };
-        importer.run(images)
+    let importers = stream::iter(repositories).map(|(name, mut images)| {
+        let (bundle, uploads) = (&bundle, &uploads);
+        async move {
+            images.sort_by_key(|it| priority(&it.root));
+            let retention = unthrottled(|| client.retention(&name)).await?;
+            Ok::<_, Error>(Importer {
+                client,
+                bundle,
+                options,
+                uploads,
+                gate: Gate::new(client, &bundle.manifests, uploads, name.clone()),
+                arrivals: Arrivals::new(retention, images.iter().map(|it| &it.root)),
+                name,
+                images,
+            })
+        }
     });
+    let importers: Vec<_> = importers.buffered(TRANSFERS_MAX).try_collect().await?;
+    let excess = Box::pin(over_quota(&importers)).await?;
+    // The images of one repository share manifests, so they are imported one at a time.
+    let imports = stream::iter(&importers).map(|it| it.run(&excess));
     let mut images: Vec<_> = imports.buffer_unordered(TRANSFERS_MAX).try_concat().await?;
+    drop((excess, importers));
     let totals = uploads.into_totals();
     images.extend(bundle.rejected);
     images.sort_by(|a, b| a.name.cmp(&b.name));
@@ -92,69 +106,169 @@ pub(crate) async fn import(
     })
 }
 
-/// What one step has to do.
-#[derive(Default)]
-struct Plan {
-    put: Option<(Reference, Rc<Document>, Option<TagTimes>)>,
-    /// The config of a manifest with merged signatures.
-    config: Option<(Digest, Bytes)>,
-    /// Whether the registry has the manifest, but has lost a blob.
-    is_damaged: bool,
-    /// Why the tag is not set.
+/// Returns the images for which a quota has no space, and why.
+async fn over_quota<'a>(importers: &[Importer<'a>]) -> Result<HashMap<&'a Entry, String>, Error> {
+    let demands = stream::iter(importers).map(Importer::demands);
+    let mut demands: Vec<_> = demands.buffered(TRANSFERS_MAX).try_concat().await?;
+    demands.sort_by_key(|(root, is_refused, _)| (*is_refused, priority(root)));
+    let mut ledger = Ledger::default();
+    let refusal = |(root, _, demand)| Some((root, ledger.admit(demand).err()?));
+    Ok(demands.into_iter().filter_map(refusal).collect())
+}
+
+/// What became of an image.
+struct Outcome {
+    status: Status,
+    /// Why the image of a kept tag is not stored.
+    unstored: Option<String>,
+    /// The answer of the pull gate, if that kept the tag from moving.
+    obstacle: Option<String>,
+}
+
+impl From<Status> for Outcome {
+    fn from(status: Status) -> Self {
+        Self {
+            status,
+            unstored: None,
+            obstacle: None,
+        }
+    }
+}
+
+/// The writes that an image needs.
+struct Work<'a> {
+    steps: Vec<&'a Entry>,
+    blobs: BTreeMap<&'a Digest, Blob>,
+    transfers: Vec<Transfer<'a>>,
+    /// Why its tag is not set.
     withheld: Option<Status>,
 }
 
 /// Imports into one repository.
-struct Importer<'a> {
-    client: &'a Client,
-    bundle: &'a Bundle,
-    options: &'a Import,
+pub(super) struct Importer<'a> {
+    pub(super) client: &'a Client,
+    pub(super) bundle: &'a Bundle,
+    pub(super) options: &'a Import,
+    pub(super) name: RepositoryName,
     uploads: &'a Uploads<'a>,
     gate: Gate<'a>,
-    name: RepositoryName,
+    arrivals: Arrivals<'a>,
+    images: Vec<&'a Image>,
 }
 
-impl Importer<'_> {
-    async fn run(self, mut images: Vec<&Image>) -> Result<Vec<Row>, Error> {
-        images.sort_by_key(|it| it.root.tag_time);
-        let mut rows = Vec::new();
-        for image in images {
-            let (result, unstored) = match Box::pin(self.import(image)).await {
-                Ok((status, unstored)) => (Ok(status), unstored),
-                Err(error) => (Err(error.into_reason(self.client).await?), None),
+impl<'a> Importer<'a> {
+    /// Returns whether each image would be stored without its tag, and what it would add to the quotas.
+    async fn demands(&self) -> Result<Vec<(&'a Entry, bool, Demand<'a>)>, Error> {
+        let (mut arrivals, mut demands) = (self.arrivals.clone(), Vec::new());
+        if !quotas::apply(self.client, &self.name).await? {
+            return Ok(demands);
+        }
+        for image in &self.images {
+            let prepared = self.prepare(image, arrivals.fate(&image.root), None);
+            let status = match Box::pin(prepared).await {
+                Ok(Ok(work)) => {
+                    let size = |(digest, blob): (&'a Digest, Blob)| {
+                        let size = self.bundle.blobs.get(digest).copied();
+                        Some((digest, size.or((!blob.is_optional).then_some(blob.size))?))
+                    };
+                    let blobs = work.blobs.into_iter().filter_map(size).collect();
+                    let is_refused = self.options.requires_pullable
+                        && self
+                            .gate
+                            .forecast(image)
+                            .await
+                            .is_some_and(|it| is_obstacle(&it));
+                    demands.push((
+                        &image.root,
+                        is_refused,
+                        Demand::of(self.client, &self.name, blobs).await?,
+                    ));
+                    work.withheld.unwrap_or(if is_refused {
+                        Status::Failed
+                    } else {
+                        Status::Imported
+                    })
+                }
+                Ok(Err(outcome)) => outcome.status,
+                Err(error) => error
+                    .into_reason(self.client)
+                    .await
+                    .map(|_| Status::Failed)?,
             };
-            let root = Entry::new(&self.name, image.root.tag.clone(), &image.root.digest);
-            let mut row = Row::new(&root.name(), Some(&root.digest), result);
-            if let Some(reason) = unstored {
-                row.reason = Some(printable(&reason));
-            } else if row.status == Status::Imported {
-                row.pull = Box::pin(self.gate.stop(image, self.options.is_dry_run)).await;
+            if matches!(status, Status::Imported | Status::Unchanged) {
+                arrivals.add(&image.root);
             }
-            if self.options.is_dry_run {
-                row = row.lacking(&image.absent);
+        }
+        Ok(demands)
+    }
+
+    async fn run(&self, excess: &HashMap<&Entry, String>) -> Result<Vec<Row>, Error> {
+        let (mut arrivals, mut rows) = (self.arrivals.clone(), Vec::new());
+        for image in &self.images {
+            let fate = arrivals.fate(&image.root);
+            let imported = self.import(image, fate, excess.get(&image.root));
+            let root = Entry::new(&self.name, image.root.tag.clone(), &image.root.digest);
+            let row = |result| Row::new(&root.name(), Some(&root.digest), result);
+            let mut row = match Box::pin(imported).await {
+                Ok(outcome) => {
+                    Box::pin(self.describe(image, row(Ok(outcome.status)), outcome)).await
+                }
+                Err(error) => row(Err(error.into_reason(self.client).await?)),
+            };
+            if self.options.is_forced && fate == Fate::Removed && row.status == Status::Imported {
+                row.reason = Some(SHORT_LIVED.to_owned());
+            }
+            if matches!(row.status, Status::Imported | Status::Unchanged) {
+                arrivals.add(&image.root);
             }
             rows.push(row);
         }
         Ok(rows)
     }
 
-    async fn resolve(&self, reference: &Reference) -> Result<Option<Head>, Error> {
-        match optional(unthrottled(|| self.client.resolve_target(&self.name, reference)).await) {
-            // The response to `HEAD` does not say which permission is missing.
-            Err(error) if error.is_denied() => self.check_push().await.and(Err(error.into())),
-            head => Ok(head?),
+    /// Adds what the pull gate says.
+    async fn describe(&self, image: &Image, mut row: Row, outcome: Outcome) -> Row {
+        row.reason = outcome.unstored.as_deref().map(printable);
+        row.pull = match (outcome.obstacle, row.status) {
+            (Some(obstacle), _) => Some(obstacle),
+            (_, Status::Imported) if self.options.is_dry_run => self.gate.forecast(image).await,
+            (_, Status::Imported | Status::Unchanged) => self.gate.stop(image).await,
+            _ => None,
+        };
+        if self.options.requires_pullable && row.pull.as_deref().is_some_and(is_obstacle) {
+            row.status = Status::Failed;
+            row.reason = Some("it is not pullable".to_owned());
+        }
+        match self.options.is_dry_run {
+            true => row.lacking(&image.absent),
+            false => row,
         }
     }
 
-    async fn check_push(&self) -> Result<(), Error> {
-        Ok(unthrottled(|| self.client.check_push(&self.name)).await?)
-    }
-
-    /// Also returns why the image of a kept tag is not stored, if it is not.
-    async fn import(&self, image: &Image) -> Result<(Status, Option<String>), Error> {
-        let withheld = self.plan(&image.root).await?.withheld;
+    /// Returns the outcome if nothing is to be written. `excess` is why a quota has no space.
+    async fn prepare(
+        &self,
+        image: &'a Image,
+        fate: Fate,
+        excess: Option<&String>,
+    ) -> Result<Result<Work<'a>, Outcome>, Error> {
+        let plan = self.plan(&image.root).await?;
+        let withheld = plan.withheld;
+        let may_expire = plan.is_new && !self.options.is_forced;
+        let fate = if may_expire { fate } else { Fate::Kept };
         if let Some(status) = withheld.filter(|it| *it != Status::Kept) {
-            return Ok((status, None));
+            return Ok(Err(status.into()));
+        }
+        if fate == Fate::Removed {
+            let head = self
+                .resolve(&Reference::Digest(image.root.digest.clone()))
+                .await?;
+            if !head
+                .and_then(|it| it.state)
+                .is_some_and(|it| it.is_protected)
+            {
+                return Ok(Err(Status::Expired.into()));
+            }
         }
         for digest in self.bundle.lost_manifests(image) {
             if self
@@ -172,50 +286,90 @@ impl Importer<'_> {
             let plan = self.plan(step).await?;
             if plan.put.is_some() || plan.is_damaged {
                 for (digest, blob) in self.document(step)?.blobs() {
-                    let is_optional = blobs.entry(digest).or_insert(true);
-                    *is_optional &= blob.is_optional;
+                    blobs.entry(digest).or_insert(blob).is_optional &= blob.is_optional;
                 }
                 steps.push(step);
             }
         }
         if steps.is_empty() {
-            return Ok((withheld.unwrap_or(Status::Unchanged), None));
+            return Ok(Err(withheld.unwrap_or(Status::Unchanged).into()));
         }
         self.check_push().await?;
         let transfers = async {
             self.gate.check_unblocked(image).await?;
-            self.uploads.find(&self.name, blobs).await
+            match (self.uploads.find(&self.name, &blobs).await, excess) {
+                // The receiver got these blobs with an earlier bundle, and has deleted them since.
+                (Err(Error::Image(_)), _) if fate == Fate::Overdue => Ok(None),
+                (Ok(_), Some(excess)) => Err(Error::Image(excess.clone())),
+                (transfers, _) => transfers.map(Some),
+            }
         };
-        let transfers = match transfers.await {
+        Ok(match transfers.await {
             // No tag depends on an image that the registry has replaced.
-            Err(Error::Image(reason)) if withheld.is_some() => {
-                return Ok((Status::Kept, Some(reason)));
-            }
-            transfers => transfers?,
+            Err(Error::Image(reason)) if withheld.is_some() => Err(Outcome {
+                unstored: Some(reason),
+                ..Status::Kept.into()
+            }),
+            transfers => transfers?
+                .ok_or(Status::Expired.into())
+                .map(|transfers| Work {
+                    steps,
+                    blobs,
+                    transfers,
+                    withheld,
+                }),
+        })
+    }
+
+    async fn import(
+        &self,
+        image: &'a Image,
+        fate: Fate,
+        excess: Option<&String>,
+    ) -> Result<Outcome, Error> {
+        let work = match self.prepare(image, fate, excess).await? {
+            Ok(work) => work,
+            Err(outcome) => return Ok(outcome),
         };
-        self.uploads.transfer(&self.name, transfers).await?;
-        if self.options.is_dry_run {
-            return Ok((withheld.unwrap_or(Status::Imported), None));
+        self.uploads.transfer(&self.name, work.transfers).await?;
+        let mut withheld = work.withheld;
+        for step in work.steps.into_iter().filter(|_| !self.options.is_dry_run) {
+            let is_root = *step == image.root;
+            if is_root && self.options.requires_pullable && withheld.is_none() {
+                // The gate judges only what is stored. That also starts a scan and a minimum age.
+                self.write(&Entry::new(&step.repository, None, &step.digest))
+                    .await?;
+                let obstacle = self.gate.stop(image).await.filter(|it| is_obstacle(it));
+                if obstacle.is_some() {
+                    return Ok(Outcome {
+                        obstacle,
+                        ..Status::Failed.into()
+                    });
+                }
+            }
+            let reason = self.write(step).await?;
+            if is_root {
+                withheld = reason;
+            }
         }
-        let mut withheld = withheld;
-        for step in steps {
-            // The registry may have changed during the uploads.
-            let plan = self.plan(step).await?;
-            if let Some((digest, config)) = &plan.config {
-                unthrottled(|| self.upload(digest, config.clone())).await?;
-            }
-            if let Some((reference, document, times)) = &plan.put {
-                unthrottled(|| {
-                    self.client
-                        .put_copy(&self.name, reference, document, *times)
-                })
-                .await?;
-            }
-            if *step == image.root {
-                withheld = plan.withheld;
-            }
+        Ok(withheld.unwrap_or(Status::Imported).into())
+    }
+
+    /// Plans a step again, because the registry may have changed during the uploads. Returns why its
+    /// tag is not set.
+    async fn write(&self, step: &Entry) -> Result<Option<Status>, Error> {
+        let plan = self.plan(step).await?;
+        if let Some((digest, config)) = &plan.config {
+            unthrottled(|| self.upload(digest, config.clone())).await?;
         }
-        Ok((withheld.unwrap_or(Status::Imported), None))
+        if let Some((reference, document, times)) = &plan.put {
+            let put = || {
+                self.client
+                    .put_copy(&self.name, reference, document, *times)
+            };
+            unthrottled(put).await?;
+        }
+        Ok(plan.withheld)
     }
 
     async fn upload(&self, digest: &Digest, content: Bytes) -> Result<(), RemoteError> {
@@ -227,97 +381,5 @@ impl Importer<'_> {
         self.client
             .upload(&self.name, url, digest, size, chunks)
             .await
-    }
-
-    fn document(&self, step: &Entry) -> Result<&Rc<Document>, Error> {
-        let document = self.bundle.manifests.get(&step.digest);
-        document.ok_or_else(|| Error::Image(format!("the layout lacks {}", step.digest)))
-    }
-
-    async fn plan_manifest(&self, step: &Entry) -> Result<Plan, Error> {
-        let (reference, document) = (Reference::Digest(step.digest.clone()), self.document(step)?);
-        let head = self.resolve(&reference).await?;
-        // A copy's manifests must not count as newly pushed.
-        let times = self.bundle.contents.as_ref().map(|_| TagTimes::FORCED);
-        Ok(Plan {
-            put: head
-                .is_none()
-                .then(|| (reference, Rc::clone(document), times)),
-            is_damaged: head.as_ref().is_some_and(Head::is_damaged),
-            ..Plan::default()
-        })
-    }
-
-    async fn plan(&self, step: &Entry) -> Result<Plan, Error> {
-        let Some(tag) = &step.tag else {
-            return self.plan_manifest(step).await;
-        };
-        let (reference, is_forced) = (Reference::Tag(tag.clone()), self.options.is_forced);
-        let mut document = Rc::clone(self.document(step)?);
-        let mut times = step.tag_time.map(|time| TagTimes {
-            tag: if is_forced { u64::MAX } else { time },
-            push: step.push_time,
-        });
-        let withhold = |status| Plan {
-            withheld: Some(status),
-            ..Plan::default()
-        };
-        let mut config = None;
-        let is_cosign = cosign_subject(tag.as_str()).is_some();
-        match self.resolve(&reference).await? {
-            None if times.is_some() && !is_forced && !is_cosign => {
-                let (name, digest) = (&self.name, &step.digest);
-                if unthrottled(|| self.client.has_expired(name, tag, digest, step.push_time))
-                    .await?
-                {
-                    return Ok(withhold(Status::Expired));
-                }
-            }
-            None => {}
-            Some(head) if head.digest == step.digest => {
-                // Without its later time, the tag could lose to a bundle from in between.
-                let state = head.state.as_deref().filter(|it| it.stores_push_time);
-                let is_repushed = state.is_some_and(|it| step.push_time > it.push_time);
-                return Ok(Plan {
-                    put: is_repushed.then_some((reference, document, times)),
-                    is_damaged: head.is_damaged(),
-                    ..Plan::default()
-                });
-            }
-            Some(head) if self.bundle.originals.get(&step.digest) == Some(&head.digest) => {
-                return Ok(withhold(Status::Unchanged));
-            }
-            Some(head) => {
-                let theirs = (head.tag_time, &head.digest);
-                if lists_signatures(tag.as_str()) {
-                    let existing =
-                        unthrottled(|| self.client.manifest(&self.name, &reference)).await?;
-                    match Update::of(&existing, &document, &Signatures::default())? {
-                        Update::Either | Update::Keep => return Ok(Plan::default()),
-                        Update::Replace => {}
-                        Update::Merge(merged) => {
-                            document = Rc::new(merged.document);
-                            config = Some((merged.config_digest, merged.config));
-                        }
-                    }
-                    times = None;
-                } else if times.is_some_and(|it| theirs > (Some(it.tag), &step.digest)) {
-                    // Deployments may pin the digest, and later increments may omit its blobs.
-                    return Ok(Plan {
-                        withheld: Some(Status::Kept),
-                        ..self.plan_manifest(step).await?
-                    });
-                }
-                if head.state.is_some_and(|it| it.is_immutable) {
-                    let reason = format!("the tag {tag} is immutable, and has another image");
-                    return Err(Error::Image(reason));
-                }
-            }
-        }
-        Ok(Plan {
-            put: Some((reference, document, times)),
-            config,
-            ..Plan::default()
-        })
     }
 }

@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use roadstead_proto::media_type::OCI_IMAGE_INDEX;
 use roadstead_proto::{Descriptor, Digest, RepositoryName, Tag};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::de::IgnoredAny;
+use serde_json::json;
 
 use super::contents::Entry;
 use super::images::Manifests;
@@ -14,7 +15,7 @@ use super::{Error, Row};
 
 pub(super) const INDEX: &str = "index.json";
 
-const NAME: &str = "org.opencontainers.image.ref.name";
+pub(super) const NAME: &str = "org.opencontainers.image.ref.name";
 /// Docker and Hauler record the full name here.
 const CONTAINERD_NAME: &str = "io.containerd.image.name";
 /// Marks an index that [`write()`] made.
@@ -46,8 +47,14 @@ pub(super) fn write(entries: &[Entry], manifests: &Manifests) -> Vec<u8> {
 #[derive(Deserialize)]
 struct Index {
     manifests: Option<Vec<Descriptor>>,
-    #[serde(default)]
-    annotations: Value,
+    annotations: Option<Annotations>,
+}
+
+/// Keeps no other annotation, because a tree of JSON values can have 100 times the size of its text.
+#[derive(Deserialize)]
+struct Annotations {
+    #[serde(rename = "io.roadstead.bundle")]
+    own: Option<IgnoredAny>,
 }
 
 /// What a layout names.
@@ -62,6 +69,8 @@ pub(super) struct Names {
     pub(super) sizes: Vec<(Digest, u64)>,
     /// Whether Roadstead wrote the layout.
     pub(super) is_own: bool,
+    /// Whether an entry has only a tag, and so got the fallback.
+    pub(super) has_bare_tag: bool,
 }
 
 fn name(descriptor: &Descriptor) -> &str {
@@ -119,7 +128,7 @@ pub(super) fn read(bytes: &[u8], fallback: Option<&RepositoryName>) -> Result<Na
             .iter()
             .map(|it| (it.digest.clone(), it.size))
             .collect(),
-        is_own: index.annotations.get(OWN).is_some(),
+        is_own: index.annotations.is_some_and(|it| it.own.is_some()),
         ..Names::default()
     };
     for descriptor in &listed {
@@ -141,6 +150,7 @@ pub(super) fn read(bytes: &[u8], fallback: Option<&RepositoryName>) -> Result<Na
             kind if kind.starts_with("referrers") => None,
             _ => tag,
         };
+        names.has_bare_tag |= repository.is_none() && tag.is_some();
         match (repository.as_ref(), fallback, tag) {
             (None, _, None) => names.unnamed.push(digest.clone()),
             (Some(repository), _, tag) | (None, Some(repository), tag) => {

@@ -1,5 +1,6 @@
-//! The blobs that a receiver has, which an increment omits.
+//! The blobs that a receiver has, which an increment omits, and the receiver's retention.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 
@@ -9,15 +10,25 @@ use roadstead_proto::{Digest, RepositoryName};
 
 use super::contents::{CONTENTS, Contents, Holders, add_holder};
 use super::files::Files;
-use super::limits::{CONTENTS_BYTES_MAX, LIST_BYTES_MAX, LOOKUPS_MAX};
-use super::selection::{NO_MATCH, Wanted, select};
+use super::limits::{CARRIED_MAX, CONTENTS_BYTES_MAX, LIST_BYTES_MAX, LOOKUPS_MAX};
+use super::selection::{NO_MATCH, Wanted, catalog, select};
 use super::{Error, Row, Selector, read_text, source, unthrottled};
-use crate::base::remote_registry::{Client, optional};
+use crate::base::remote_registry::{Client, Retention, optional};
 
 const HEADER: &str = "# roadstead inventory 1";
+/// Starts a line that is a comment to earlier releases.
+const RETENTION: &str = "# retention ";
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Inventory(pub(super) Holders);
+pub(crate) struct Inventory {
+    pub(super) blobs: Holders,
+    /// By the receiver's name of each repository that has a rule.
+    pub(super) retention: BTreeMap<RepositoryName, Retention>,
+    /// For each blob that only [`Contents::carried`] lists, the bundles in a row that did not need it.
+    unneeded: BTreeMap<Digest, usize>,
+    /// When the newest earlier bundle was created. The receiver may not have kept what that lists.
+    pub(super) sent_unix_ms: Option<u64>,
+}
 
 async fn intact_blobs(client: &Client, wanted: &Wanted) -> Result<Vec<Digest>, Error> {
     let (found, mut digests) = (source::read(client, wanted).await?, Vec::new());
@@ -54,14 +65,57 @@ impl Inventory {
             match image? {
                 (image, Ok(digests)) => {
                     for digest in &digests {
-                        add_holder(&mut inventory.0, digest, image.repository.as_str());
+                        add_holder(&mut inventory.blobs, digest, image.repository.as_str());
                     }
                 }
                 (image, Err(reason)) => failures.push(Row::new(&image.name(), None, Err(reason))),
             }
             progress.inc(1);
         }
+        // Retention may have left a repository without tags.
+        let mut all = catalog(client).await.unwrap_or_default();
+        all.retain(|name| selectors.iter().any(|it| it.covers(name.as_str())));
+        for name in BTreeSet::from_iter(wanted.iter().map(|it| &it.repository).chain(&all)) {
+            let retention = unthrottled(|| client.retention(name)).await?;
+            if !retention.rules.is_empty() {
+                inventory.retention.insert(name.clone(), retention);
+            }
+        }
         Ok((inventory, failures))
+    }
+
+    fn add<'a>(&mut self, digest: &Digest, names: impl Iterator<Item = &'a str>, unneeded: usize) {
+        if unneeded == 0 {
+            self.unneeded.remove(digest);
+        } else if !self.blobs.contains_key(digest) {
+            self.unneeded.insert(digest.clone(), unneeded);
+        }
+        self.blobs.entry(digest.clone()).or_default();
+        names.for_each(|name| add_holder(&mut self.blobs, digest, name));
+    }
+
+    /// Returns the blobs to pass on with a bundle that does not list them, so that a bundle of a few
+    /// images does not end a chain of increments. The receiver may delete what the sender no longer
+    /// has, so that is forgotten: at once if its repository was selected whole, and otherwise later.
+    pub(super) fn carried(
+        &self,
+        is_listed: impl Fn(&Digest) -> bool,
+        selectors: &[Selector],
+    ) -> Vec<Holders> {
+        let mut is_covered = BTreeMap::new();
+        let mut carried = Vec::new();
+        for (digest, names) in self.blobs.iter().filter(|it| !is_listed(it.0)) {
+            let unneeded = self.unneeded.get(digest).copied().unwrap_or(0);
+            let is_gone = names.iter().all(|name| {
+                let covers = || selectors.iter().any(|it| it.covers(name));
+                *is_covered.entry(name).or_insert_with(covers)
+            });
+            if !is_gone && unneeded < CARRIED_MAX {
+                carried.resize(carried.len().max(unneeded + 1), Holders::new());
+                carried[unneeded].insert(digest.clone(), names.clone());
+            }
+        }
+        carried
     }
 
     pub(crate) fn add_file(&mut self, path: &Path) -> Result<(), Error> {
@@ -74,20 +128,28 @@ impl Inventory {
             return Err("expected the output of `roadstead bundle inventory`".to_owned());
         }
         for (number, line) in (1..).zip(text.lines()) {
+            let invalid = |error: &dyn fmt::Display| format!("line {number}: {error}");
+            if let Some((name, json)) = line
+                .strip_prefix(RETENTION)
+                .and_then(|it| it.split_once(" {"))
+            {
+                let name = name.parse::<RepositoryName>().map_err(|it| invalid(&it))?;
+                let retention = serde_json::from_str(&format!("{{{json}"));
+                self.retention
+                    .insert(name, retention.map_err(|it| invalid(&it))?);
+            }
             let mut words = line
                 .split('#')
                 .next()
                 .unwrap_or_default()
                 .split_whitespace();
             let Some(digest) = words.next() else { continue };
-            let invalid = |error: &dyn fmt::Display| format!("line {number}: {error}");
             let digest: Digest = digest.parse().map_err(|error| invalid(&error))?;
-            self.0.entry(digest.clone()).or_default();
-            for name in words {
+            for name in words.clone() {
                 name.parse::<RepositoryName>()
                     .map_err(|error| invalid(&error))?;
-                add_holder(&mut self.0, &digest, name);
             }
+            self.add(&digest, words, 0);
         }
         Ok(())
     }
@@ -102,10 +164,11 @@ impl Inventory {
             list.ok_or_else(|| files.invalid(format!("not a bundle: {CONTENTS} is missing")))?
         };
         let contents = Contents::parse(&list)?;
-        for (digest, names) in contents.blobs.iter().chain(&contents.omitted) {
-            self.0.entry(digest.clone()).or_default();
-            for name in names {
-                add_holder(&mut self.0, digest, name);
+        self.sent_unix_ms = self.sent_unix_ms.max(Some(contents.created_at_unix_ms));
+        let listed = [(0, &contents.blobs), (0, &contents.omitted)].into_iter();
+        for (unneeded, holders) in listed.chain((1..).zip(&contents.carried)) {
+            for (digest, names) in holders {
+                self.add(digest, names.iter().map(String::as_str), unneeded);
             }
         }
         Ok(())
@@ -115,7 +178,11 @@ impl Inventory {
 impl fmt::Display for Inventory {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(formatter, "{HEADER}")?;
-        let mut blobs = self.0.iter();
+        for (name, retention) in &self.retention {
+            let json = serde_json::to_string(retention).map_err(|_| fmt::Error)?;
+            writeln!(formatter, "{RETENTION}{name} {json}")?;
+        }
+        let mut blobs = self.blobs.iter();
         blobs.try_for_each(|(digest, names)| writeln!(formatter, "{digest} {}", names.join(" ")))
     }
 }

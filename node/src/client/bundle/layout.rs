@@ -1,6 +1,6 @@
 //! Opens a bundle, or the OCI layout of another tool, and checks all but the content of its blobs.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,13 +12,13 @@ use roadstead_proto::{Algorithm, Descriptor, Digest, RepositoryName};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::archive::LEGACY;
 use super::contents::{CONTENTS, Contents, SIGNATURE, part_name};
 use super::files::{Files, blob_path};
 use super::images::{self, Image, Manifests, is_scan_report};
 use super::index::{self, INDEX, Names};
-use super::limits::{CONTENTS_BYTES_MAX, INDEX_BYTES_MAX, KEY_BYTES_MAX};
-use super::{Error, Row, Status, TrustedKeys};
+use super::legacy::{self, LEGACY_INDEX};
+use super::limits::{CONTENTS_BYTES_MAX, INDEX_BYTES_MAX, KEY_BYTES_MAX, REDUCED_BYTES_MAX};
+use super::{Error, Row, Selector, Status, TrustedKeys, printable};
 use crate::base::error::limits::MANIFEST_BYTES_MAX;
 use crate::base::format::count;
 use crate::base::image::{Role, Step, Walk};
@@ -47,6 +47,8 @@ pub(crate) struct Bundle {
     pub(super) blobs: BTreeMap<Digest, u64>,
     /// The original of each index from which absent platforms were removed.
     pub(super) originals: HashMap<Digest, Digest>,
+    /// Whether an image had no repository, and got the fallback.
+    uses_fallback: bool,
 }
 
 /// The result of [`Bundle::inspect`].
@@ -70,6 +72,11 @@ pub(crate) struct InspectedImage {
     pub(crate) attachments: usize,
 }
 
+fn is_layout(files: &Files) -> bool {
+    let marks = [INDEX, CONTENTS, LEGACY_INDEX];
+    marks.iter().any(|name| files.size(name).is_some())
+}
+
 /// Verifies the signature before it parses what is signed.
 fn read_contents(
     files: &Files,
@@ -89,6 +96,14 @@ fn read_contents(
                  {CONTENTS} was altered"
             )));
         }
+        // `read_names` says what is wrong with something that is no layout at all.
+        (Some(_), None) if !is_layout(files) => Signature::None,
+        (Some(_), None) if list.is_none() => {
+            return Err(Error::Untrusted(format!(
+                "the bundle is not signed, and has no {CONTENTS}; if you joined the parts of a \
+                 bundle, name their directory instead"
+            )));
+        }
         (Some(_), None) => return Err(Error::Untrusted("the bundle is not signed".to_owned())),
     };
     Ok((list.as_deref().map(Contents::parse).transpose()?, signature))
@@ -98,15 +113,16 @@ fn read_names(
     files: &Files,
     contents: Option<&Contents>,
     fallback: Option<&RepositoryName>,
+    warnings: &mut Vec<String>,
 ) -> Result<Names, Error> {
     let Some(bytes) = files.read(INDEX, INDEX_BYTES_MAX)? else {
-        return Err(files.invalid(if files.size("manifest.json").is_some() {
-            LEGACY.to_owned()
-        } else if contents.is_none() && files.size(&part_name(0)).is_some() {
-            format!("{CONTENTS} is missing; copy it next to the parts")
-        } else {
-            format!("{INDEX} is missing, so this is not a complete bundle or OCI layout")
-        }));
+        return Err(files.invalid(
+            if contents.is_none() && files.size(&part_name(0)).is_some() {
+                format!("{CONTENTS} is missing; copy it next to the parts")
+            } else {
+                format!("{INDEX} is missing, so this is not a complete bundle or OCI layout")
+            },
+        ));
     };
     let mut names = match contents {
         None => index::read(&bytes, fallback)?,
@@ -119,6 +135,28 @@ fn read_names(
             ..Names::default()
         },
     };
+    if contents.is_none() {
+        if names.is_own {
+            return Err(files.invalid(format!(
+                "{CONTENTS} is missing, which has the times of the tags; if you joined the parts of \
+                 a bundle, name their directory instead"
+            )));
+        }
+        // crane appends to a layout, and leaves the former image of a tag in it.
+        let mut latest = HashMap::new();
+        for entry in std::mem::take(&mut names.entries) {
+            let (name, digest) = (entry.name(), entry.digest.clone());
+            if latest
+                .insert(name.clone(), entry)
+                .is_some_and(|it| it.digest != digest)
+            {
+                warnings.push(printable(&format!(
+                    "{name} is listed twice; the last one counts"
+                )));
+            }
+        }
+        names.entries.extend(latest.into_values());
+    }
     names.entries.sort();
     names.entries.dedup();
     let mut pairs = names.entries.iter().zip(names.entries.iter().skip(1));
@@ -143,10 +181,16 @@ impl Bundle {
         if let Some(contents) = contents.as_ref().filter(|it| !it.parts.is_empty()) {
             files = files.join(&contents.parts, progress)?;
         }
-        let mut names = read_names(&files, contents.as_ref(), fallback)?;
+        let mut warnings = Vec::new();
+        if contents.is_none() && files.size(INDEX).is_none() && is_layout(&files) {
+            legacy::convert(&mut files, progress)?;
+            warnings.push(legacy::WARNING.to_owned());
+        }
+        let mut names = read_names(&files, contents.as_ref(), fallback, &mut warnings)?;
         let mut bundle = Self {
             signature,
-            warnings: Vec::new(),
+            warnings,
+            uses_fallback: names.has_bare_tag,
             files: Arc::new(files),
             contents,
             manifests: Manifests::default(),
@@ -171,6 +215,8 @@ impl Bundle {
         }
         let listed = (names.entries.as_slice(), names.unnamed.as_slice());
         let (images, left) = images::group(&bundle.manifests, listed, fallback)?;
+        let named = HashSet::<_>::from_iter(names.entries.iter().map(|it| &it.repository));
+        bundle.uses_fallback |= images.iter().any(|it| !named.contains(&it.root.repository));
         bundle.images = images;
         if left > 0 {
             let left = count(left as u64, "manifest");
@@ -184,6 +230,38 @@ impl Bundle {
             return Err(bundle.files.invalid("the layout has no images"));
         }
         Ok(bundle)
+    }
+
+    /// Keeps only the selected images. Each selector must match one.
+    pub(crate) fn select(&mut self, selectors: &[Selector]) -> Result<(), Error> {
+        let is_idle = |it: &&Selector| !self.images.iter().any(|image| it.matches(&image.root));
+        if let Some(selector) = selectors.iter().find(is_idle) {
+            return Err(Error::Usage(format!(
+                "--only {selector} matches no image; `roadstead bundle inspect` lists their names"
+            )));
+        }
+        if !selectors.is_empty() {
+            let is_selected = |image: &Image| selectors.iter().any(|it| it.matches(&image.root));
+            self.images.retain(is_selected);
+            self.rejected.clear();
+        }
+        Ok(())
+    }
+
+    /// Fails if every image has a repository, and one of them is not `fallback`.
+    pub(crate) fn check_fallback(&mut self, fallback: &RepositoryName) -> Result<(), Error> {
+        let mut names = self.images.iter().map(|it| &it.root.repository);
+        let Some(other) = names.find(|it| *it != fallback) else {
+            return Ok(());
+        };
+        let fact = format!("--repository applies only to images without a name, not to {other}");
+        if !self.uses_fallback {
+            return Err(Error::Usage(format!(
+                "{fact}; nothing was imported. To put them in another place, use --prefix"
+            )));
+        }
+        self.warnings.push(fact);
+        Ok(())
     }
 
     /// Reads a manifest and its children.
@@ -310,6 +388,7 @@ impl Bundle {
         // BuildKit lists attestations under this platform.
         let runs = |it: &Descriptor| it.platform.as_ref().is_some_and(|it| it.os != "unknown");
         if manifests.iter().all(is_present)
+            || document.body.len() > REDUCED_BYTES_MAX
             || !manifests.iter().any(|it| runs(it) && is_present(it))
         {
             return None;

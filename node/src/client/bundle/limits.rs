@@ -37,6 +37,22 @@ pub(crate) const PART_BYTES_MIN: u64 = 64 << 10;
 pub(super) const EXPANSION_MAX: u64 = 100;
 pub(super) const EXPANDED_BYTES_ALLOWED: u64 = 256 << 20;
 
+/// The documents of a compressed archive, which are parsed in memory, may have this size whatever
+/// their expansion.
+pub(super) const EXPANDED_DOCUMENTS_ALLOWED: u64 = 4 << 20;
+
+/// Bytes in an index from which absent platforms are removed.
+pub(super) const REDUCED_BYTES_MAX: usize = 256 << 10;
+
+/// Bytes in the config of an image from `podman save` or `crane pull`.
+pub(super) const CONFIG_BYTES_MAX: u64 = 4 << 20;
+
+/// Bytes of the signatures that a dry run offers for one image.
+pub(super) const OFFERED_BYTES_MAX: u64 = 2 << 20;
+
+/// Bundles in a row that pass on a blob which none of their images has.
+pub(super) const CARRIED_MAX: usize = 8;
+
 /// Bytes in an inventory or a file of references.
 pub(super) const LIST_BYTES_MAX: u64 = 256 << 20;
 

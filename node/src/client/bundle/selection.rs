@@ -1,6 +1,7 @@
 //! Finds the images that patterns and references select.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt;
 use std::path::Path;
 use std::rc::Rc;
 use std::str::FromStr;
@@ -9,6 +10,7 @@ use futures::{StreamExt, stream};
 use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::{Digest, Reference, RepositoryGlob, RepositoryName, Tag, wildcard};
 
+use super::contents::Entry;
 use super::limits::{LIST_BYTES_MAX, LOOKUPS_MAX};
 use super::{Error, Row, read_text, unthrottled};
 use crate::base::remote_registry::{Client, optional};
@@ -52,7 +54,39 @@ impl FromStr for Selector {
     }
 }
 
+impl fmt::Display for Selector {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.text)
+    }
+}
+
 impl Selector {
+    pub(super) fn matches(&self, entry: &Entry) -> bool {
+        let has_tag = |pattern: &str| {
+            let tag = entry.tag.as_ref();
+            tag.is_some_and(|it| wildcard::matches(pattern, it.as_str()))
+        };
+        self.repositories.matches(entry.repository.as_str())
+            && self.tags.as_deref().is_none_or(has_tag)
+            && self.digest.as_ref().is_none_or(|it| *it == entry.digest)
+    }
+
+    /// Returns whether it selects all tags of a repository.
+    pub(super) fn covers(&self, repository: &str) -> bool {
+        self.digest.is_none()
+            && self.tags.as_deref().is_none_or(|it| it == "*")
+            && self.repositories.matches(repository)
+    }
+
+    /// Returns whether it names this tag or digest, without a pattern for it.
+    pub(super) fn names(&self, entry: &Entry) -> bool {
+        let is_exact = self
+            .tags
+            .as_ref()
+            .is_some_and(|it| !it.contains(['*', '?']));
+        (is_exact || self.digest.is_some()) && self.matches(entry)
+    }
+
     /// Selects a digest that an in-use source reports.
     pub(crate) fn in_use(reference: &str) -> Result<Self, Error> {
         Ok(Self {

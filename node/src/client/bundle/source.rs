@@ -1,5 +1,6 @@
 //! Reads the manifests of one image from a registry, with its platforms and attachments.
 
+use roadstead_cluster::unix_ms;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use super::contents::Entry;
@@ -79,6 +80,17 @@ pub(super) async fn read(client: &Client, wanted: &Wanted) -> Result<Found, Erro
     Ok(found)
 }
 
+/// Returns whether a cache has answered for a tag with what its upstream has, and so without a time.
+async fn is_from_upstream(
+    client: &Client,
+    (name, reference): (&RepositoryName, &Reference),
+    digest: &Digest,
+) -> Result<bool, Error> {
+    let client = client.stored();
+    let stored = optional(unthrottled(|| client.resolve(name, reference)).await)?;
+    Ok(stored.is_none_or(|it| it.digest != *digest || it.state.is_some_and(|it| it.is_cached)))
+}
+
 impl Found {
     async fn add(
         &mut self,
@@ -101,10 +113,13 @@ impl Found {
                 let reason = format!("the tag {} has just moved; try again", link.reference);
                 return Err(Error::Image(reason));
             }
-            let is_cached = head.state.as_ref().is_some_and(|state| state.is_cached);
+            let is_passed_on = head.tag_time.is_none()
+                && entry.tag.is_some()
+                && is_from_upstream(client, (&wanted.repository, &link.reference), digest).await?;
+            let is_cached = is_passed_on || head.state.as_ref().is_some_and(|it| it.is_cached);
             self.may_lack_blobs |= head.is_damaged() || is_cached;
             if entry.tag.is_some() {
-                entry.tag_time = head.tag_time;
+                entry.tag_time = head.tag_time.or(is_passed_on.then(unix_ms));
                 entry.push_time = head.state.and_then(|state| state.push_time);
             }
         }

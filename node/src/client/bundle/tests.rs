@@ -79,7 +79,7 @@ fn hostile_archives_are_refused() {
         ("index.json", EntryType::Regular, 1 << 40, "false size"),
         ("index.json", EntryType::Regular, u64::MAX, "false size"),
         ("a", EntryType::XHeader, 1 << 30, "too large"),
-        ("a/layer.tar", EntryType::Symlink, 0, "legacy format"),
+        ("a/layer.tar", EntryType::Link, 0, "is a link"),
     ] {
         let message = refusal(&raw_entry(name, kind, size));
         assert!(message.contains(expected), "{name}: {message}");
@@ -94,6 +94,18 @@ fn a_decompression_bomb_is_refused_at_its_header() {
     gzip.write_all(&raw_entry("a", EntryType::Regular, 1 << 30))
         .unwrap();
     assert!(refusal(&gzip.finish().unwrap()).contains("expands to more than"));
+}
+
+#[test]
+fn documents_that_expand_too_far_are_not_parsed() {
+    let index = format!(
+        r#"{{"annotations":{{"a":[{}0]}}}}"#,
+        r#"{"":0},"#.repeat(800_000)
+    );
+    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());
+    gzip.write_all(&tar(&[(INDEX.to_owned(), index.into_bytes())]))
+        .unwrap();
+    assert!(refusal(&gzip.finish().unwrap()).contains("documents expand to more than"));
 }
 
 #[test]
@@ -147,7 +159,12 @@ fn a_false_size_of_a_platform_is_refused() {
 fn names_are_checked() {
     let (first, second) = (manifest(), variant("artifactType", json!("a/b")));
     let twice = layout(&[(&first, named("a:1")), (&second, named("a:1"))]);
-    assert!(refusal(&twice).contains("a:1 is listed twice"));
+    let bundle = open(file_with(&twice).path(), None).unwrap();
+    assert_eq!(bundle.images[0].root.digest, digest_of(&second));
+    assert_eq!(
+        bundle.warnings,
+        ["a:1 is listed twice; the last one counts"]
+    );
     assert!(refusal(&layout(&[(&first, named("1"))])).contains("--repository"));
     let file = file_with(&layout(&[(&first, named("a\u{1b}[2J:1"))]));
     assert_eq!(
@@ -176,6 +193,7 @@ fn write_split(path: &Path, signer: &Signer) {
             entries: vec![Entry::new(&"a".parse().unwrap(), "1".parse().ok(), &image)],
             blobs: [(config.clone(), Vec::new())].into(),
             omitted: [].into(),
+            carried: Vec::new(),
             absent: [].into(),
             parts,
         });

@@ -22,7 +22,7 @@ use super::limits::{
 };
 use super::{Bundle, Error, Import, selection, unthrottled};
 use crate::base::format::count;
-use crate::base::remote_registry::{self, Client, optional};
+use crate::base::remote_registry::{self, Blob, Client, optional};
 
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Totals {
@@ -32,7 +32,7 @@ pub(crate) struct Totals {
 }
 
 /// A blob that a repository needs, and another repository that has it.
-type Transfer<'a> = (&'a Digest, Option<RepositoryName>);
+pub(super) type Transfer<'a> = (&'a Digest, Option<RepositoryName>);
 
 /// The repositories that are known to have a blob. Locked while it is transferred.
 type Places = Rc<Mutex<Vec<RepositoryName>>>;
@@ -128,14 +128,43 @@ impl<'a> Uploads<'a> {
         Ok(None)
     }
 
-    /// Returns what must be transferred, or fails if a blob is nowhere. Writes nothing. The values
-    /// of `blobs` say whether a blob is optional.
+    /// Returns a small blob from the bundle, or from the registry if the bundle omits it.
+    pub(super) async fn read(
+        &self,
+        name: &RepositoryName,
+        (digest, size): (&Digest, u64),
+    ) -> Result<Option<Vec<u8>>, Error> {
+        if self.bundle.blobs.contains_key(digest) {
+            let content = self
+                .bundle
+                .files
+                .read_at(&blob_path(digest), 0, size as usize);
+            return Ok(content.ok());
+        }
+        let from = match self.has(name, digest).await? {
+            true => Some(name.clone()),
+            false => self.locate(digest).await?,
+        };
+        let Some(from) = from else { return Ok(None) };
+        let download = unthrottled(|| self.client.blob(&from, digest, Some(size))).await?;
+        let (mut chunks, mut content) = (download.chunks, Vec::new());
+        while let Some(chunk) = chunks
+            .try_next()
+            .await?
+            .filter(|_| content.len() as u64 <= size)
+        {
+            content.extend(chunk);
+        }
+        Ok(Some(content))
+    }
+
+    /// Returns what must be transferred, or fails if a blob is nowhere. Writes nothing.
     pub(super) async fn find<'b>(
         &self,
         name: &RepositoryName,
-        blobs: BTreeMap<&'b Digest, bool>,
+        blobs: &BTreeMap<&'b Digest, Blob>,
     ) -> Result<Vec<Transfer<'b>>, Error> {
-        let lookups = stream::iter(blobs).map(|(digest, is_optional)| async move {
+        let lookups = stream::iter(blobs).map(|(&digest, blob)| async move {
             let size = self.bundle.blobs.get(digest);
             if self.has(name, digest).await? {
                 let places = self.places(digest);
@@ -148,7 +177,7 @@ impl<'a> Uploads<'a> {
             }
             Ok::<_, Error>(match size {
                 Some(_) => Some(Ok((digest, None))),
-                None if is_optional => None,
+                None if blob.is_optional => None,
                 None => Some(
                     self.locate(digest)
                         .await?
@@ -272,7 +301,8 @@ impl<'a> Uploads<'a> {
 fn lacks(blobs: usize, first: &Digest) -> Error {
     Error::Image(format!(
         "the bundle omits {} that the registry lacks or blocks, such as {first}; import the earlier bundles \
-         first, or create a new one from this registry's inventory",
+         first, with --force --only for a tag that they call expired, or send this image in a bundle \
+         without --since and --without",
         count(blobs as u64, "blob")
     ))
 }

@@ -94,5 +94,8 @@ pub(crate) const PULLS_PER_COMMAND: usize = 512;
 /// Maximum number of an image's manifests and blobs that are searched for damaged blobs.
 pub(super) const DAMAGE_SEARCHED_MAX: usize = 4_096;
 
+/// Changes of a repository's tags that are searched for those that retention has removed.
+pub(super) const TAG_CHANGES_SEARCHED_MAX: usize = 20_000;
+
 /// Links that are searched for a blob that an upload beyond its quota may repeat.
 pub(super) const REPEATED_LINKS_MAX: usize = 5_000;

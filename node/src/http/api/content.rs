@@ -16,7 +16,7 @@ use crate::http::web::content::{Editor, list_trash};
 use crate::maintenance::space::Return;
 use crate::manage::browse::{Page, present};
 use crate::manage::descriptions;
-use crate::manage::promotion::ImageCopy;
+use crate::manage::promotion::{CopyOptions, ImageCopy};
 
 #[derive(OpenApi)]
 #[openapi(paths(description, set_description, copy_image, delete_image, trash, restore))]
@@ -48,6 +48,12 @@ struct NewCopy {
     /// `REPOSITORY` or `REPOSITORY:TAG`. The tag defaults to that of the source.
     #[schema(example = "team/release")]
     target: String,
+    /// Report what the copy would do, without writing to the target.
+    #[serde(default)]
+    dry_run: bool,
+    /// Fail, and write nothing, if the target's pull gate would refuse the image.
+    #[serde(default)]
+    require_pullable: bool,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -123,10 +129,14 @@ fn describe(row: state::Description) -> Result<Reply, WebError> {
 /// Copies an image with its platforms and attachments to another repository or tag.
 #[utoipa::path(post, path = "/image/copy", request_body = NewCopy, responses((status = OK, body = ImageCopy)))]
 pub(super) async fn copy_image(call: &Call<'_>, body: &[u8]) -> Result<Reply, WebError> {
-    let NewCopy { source, target } = parse(body)?;
+    let new: NewCopy = parse(body)?;
+    let options = CopyOptions {
+        is_dry_run: new.dry_run,
+        requires_pullable: new.require_pullable,
+    };
     let (promoter, principal) = (&call.web.promoter, &call.principal);
-    let (source, target) = promoter.parse(principal, &source, &target).await?;
-    Reply::json(&promoter.copy(principal, &source, &target).await?)
+    let (source, target) = promoter.parse(principal, &new.source, &new.target).await?;
+    Reply::json(&promoter.copy(principal, &source, &target, options).await?)
 }
 
 /// Deletes an image with all its tags, platforms and attachments.

@@ -7,7 +7,7 @@ use super::feedback::Feedback;
 use super::format::DigestText;
 use super::{Layout, Visit, WebError};
 use crate::content::image_deletion::{Target, Version};
-use crate::manage::promotion::ImageCopy;
+use crate::manage::promotion::{CopyOptions, ImageCopy};
 
 #[derive(Template)]
 #[template(path = "copy.html")]
@@ -48,5 +48,6 @@ pub(super) async fn serve(visit: &Visit<'_>, source: &str) -> Result<HttpRespons
 
 async fn copy(visit: &Visit<'_>, source: &Target) -> Result<ImageCopy, WebError> {
     let (principal, target) = (visit.principal()?, visit.field("target").parse()?);
-    Ok(visit.web.promoter.copy(principal, source, &target).await?)
+    let (promoter, options) = (&visit.web.promoter, CopyOptions::default());
+    Ok(promoter.copy(principal, source, &target, options).await?)
 }

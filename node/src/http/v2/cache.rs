@@ -9,7 +9,8 @@ use actix_web::http::header::{
 use actix_web::http::{Method, StatusCode};
 use actix_web::{HttpRequest, HttpResponse};
 use futures::StreamExt;
-use roadstead_proto::{Digest, Reference};
+use roadstead_cluster::read;
+use roadstead_proto::{Digest, Reference, RepositoryName};
 use tokio::time::timeout_at;
 
 use super::{blobs, lists, manifests, ollama, ranges};
@@ -37,17 +38,67 @@ pub(in crate::http) fn apply_namespace(
     mut endpoint: Endpoint,
 ) -> Result<Endpoint, RegistryError> {
     use Endpoint as E;
-    if let Some(cache) = &shared.cache
-        && let E::Blob(name, _)
-        | E::Manifest(name, _)
-        | E::Tags(name)
-        | E::Referrers(name, _)
-        | E::Uploads(name) = &mut endpoint
-        && let Some(namespace) = Query::of(request).given("ns")
+    let Some(namespace) = Query::of(request).given("ns").map(str::to_owned) else {
+        return Ok(endpoint);
+    };
+    let wanted = match &endpoint {
+        E::Blob(_, digest) | E::Referrers(_, digest) => Some(Reference::Digest(digest.clone())),
+        E::Manifest(_, reference) => Some(reference.clone()),
+        _ => None,
+    };
+    if let E::Blob(name, _)
+    | E::Manifest(name, _)
+    | E::Tags(name)
+    | E::Referrers(name, _)
+    | E::Uploads(name) = &mut endpoint
     {
-        *name = cache.local_name(name, namespace)?;
+        let (cached, namespace) = (shared.cache.as_ref(), namespace.as_str());
+        let local = cached.map_or(Ok(name.clone()), |it| it.local_name(name, namespace));
+        let is_cached = |name: &RepositoryName| cached.is_some_and(|it| it.covers(name.as_str()));
+        let stored = match &local {
+            Ok(local) if is_cached(local) || !request.method().is_safe() => None,
+            _ => stored_under(shared, (name, wanted.as_ref()), namespace)?
+                .filter(|it| !is_cached(it)),
+        };
+        *name = stored.map_or(local, Ok)?;
     }
     Ok(endpoint)
+}
+
+/// Returns the repository that has the name behind its registry's host, as a bundle brings it from a
+/// cache. What the plain name has wins, so that pushing to the other cannot redirect its pulls.
+fn stored_under(
+    shared: &Shared,
+    (name, wanted): (&RepositoryName, Option<&Reference>),
+    namespace: &str,
+) -> Result<Option<RepositoryName>, RegistryError> {
+    let host = namespace.to_ascii_lowercase();
+    if !host.contains('.') || host.contains('/') {
+        return Ok(None);
+    }
+    // A cache of Docker Hub also accepts the short name of an official image.
+    let short = name.as_str().strip_prefix("library/");
+    let names = [Some(name.as_str()), short.filter(|_| host == "docker.io")];
+    shared.registry.read_rows(|view| {
+        let plain = name.as_str();
+        if match wanted {
+            Some(Reference::Tag(tag)) => read::tag(view, plain, tag.as_str())?.is_some(),
+            Some(Reference::Digest(digest)) => {
+                read::manifest(view, plain, digest.as_str())?.is_some()
+                    || read::blob(view, plain, digest.as_str())?.is_some()
+            }
+            None => read::repository(view, plain)?.is_some(),
+        } {
+            return Ok(None);
+        }
+        for name in names.into_iter().flatten() {
+            let stored = format!("{host}/{name}");
+            if read::repository(view, &stored)?.is_some() {
+                return Ok(stored.parse().ok());
+            }
+        }
+        Ok(None)
+    })
 }
 
 /// Returns the cached repository that a request addresses, if any.

@@ -190,6 +190,10 @@ pub(crate) async fn put(
     name: &RepositoryName,
     reference: &Reference,
 ) -> Result<HttpResponse, RegistryError> {
+    let offer = sites::offer_answer(shared, request, payload, (name, reference));
+    if let Some(response) = Box::pin(offer).await? {
+        return Ok(response);
+    }
     let principal = guard::principal(request)?;
     let push = shared.registry.push_as(&principal)?;
     let query = Query::of(request);

@@ -1,16 +1,22 @@
 //! The server's side of the headers in [`crate::base::remote_registry::sites`].
 
+use std::collections::BTreeMap;
+
+use actix_web::dev::Payload;
 use actix_web::http::header::CACHE_CONTROL;
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
+use roadstead_cluster::usage;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::sites::{
-    EXPIRED, GATE, PULLED, PUSH_TIME, Question, STATE, TAG_TIME, TagTimes,
+    EXPIRED, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, RETENTION, STATE, TAG_TIME, TagTimes,
 };
-use crate::content::registry::{Provenance, replicas};
+use crate::content::registry::{Provenance, arrivals, replicas};
 use crate::http::agent;
+use crate::http::body::read_manifest;
 use crate::http::limits::REASON_PHRASE_BYTES_MAX;
+use crate::http::request::content_length;
 use crate::http::response::NO_CACHE;
 use crate::http::{Shared, guard};
 
@@ -94,18 +100,83 @@ pub(super) async fn gate_answer(
     let (Some(question), Reference::Digest(digest)) = (question, reference) else {
         return Ok(None);
     };
-    if !guard::principal(request)?.is_pusher(name.as_str()) {
+    let principal = guard::principal(request)?;
+    if !principal.is_pusher(name.as_str()) {
         return Ok(None);
     }
-    Box::pin(shared.registry.check_metadata()).await?;
+    let (registry, gate) = (&shared.registry, shared.puller.gate());
+    Box::pin(registry.check_metadata()).await?;
+    Ok(Some(answered(match question {
+        Question::Rules => gate.has_enforced_rule(name)?.then(|| "true".to_owned()),
+        Question::Blocked => gate.why_blocked(name, digest)?,
+        Question::Stopped => Box::pin(gate.why_stopped(name, digest)).await?,
+        Question::Quotas => {
+            let (name, digest) = (name.as_str(), digest.as_str());
+            let quotas = registry.read_local(|view| usage::room_for(view, name, digest))?;
+            let quotas = quotas.into_iter();
+            let visible = quotas.filter(|(prefix, _)| principal.may_see_usage(prefix));
+            serde_json::to_string(&BTreeMap::from_iter(visible)).ok()
+        }
+    })))
+}
+
+fn answered(answer: Option<String>) -> HttpResponse {
     let mut response = HttpResponse::NoContent();
     response.insert_header((CACHE_CONTROL, NO_CACHE));
-    if let Some(answer) = Box::pin(shared.puller.gate().answer(question, name, digest)).await? {
+    if let Some(answer) = answer {
         let mut answer = answer.replace(|it: char| it != ' ' && !it.is_ascii_graphic(), "?");
         answer.truncate(REASON_PHRASE_BYTES_MAX);
         response.insert_header((GATE, answer));
     }
-    Ok(Some(response.finish()))
+    response.finish()
+}
+
+/// Returns the response to a `PUT` that only offers an image to the pull gate.
+pub(super) async fn offer_answer(
+    shared: &Shared,
+    request: &HttpRequest,
+    payload: &mut Payload,
+    (name, reference): (&RepositoryName, &Reference),
+) -> Result<Option<HttpResponse>, RegistryError> {
+    if !request.headers().contains_key(OFFER) {
+        return Ok(None);
+    }
+    let budget = &shared.manifest_budget;
+    let (body, _receiving) = read_manifest(payload, content_length(request), budget).await?;
+    let _processing = budget.processing(&body).await?;
+    let (Reference::Digest(digest), Ok(offer)) =
+        (reference, serde_json::from_slice::<Offer>(&body))
+    else {
+        let reason = format!("{OFFER} needs a digest and an offer");
+        return Err(RegistryError::ManifestForbidden(reason));
+    };
+    shared.registry.check_metadata().await?;
+    let (gate, principal) = (shared.puller.gate(), guard::principal(request)?);
+    let decision = gate.forecast_of_offer(&principal, name, digest, &offer);
+    Ok(Some(answered(decision.await?.why_stopped())))
+}
+
+/// Returns the response to a pusher who asks for a repository's retention instead of its tags.
+pub(super) async fn retention(
+    shared: &Shared,
+    request: &HttpRequest,
+    name: &RepositoryName,
+) -> Result<Option<HttpResponse>, RegistryError> {
+    if !request.headers().contains_key(RETENTION)
+        || !guard::principal(request)?.is_pusher(name.as_str())
+    {
+        return Ok(None);
+    }
+    shared.registry.check_metadata().await?;
+    let (registry, name) = (shared.registry.clone(), name.clone());
+    let read = move || registry.read_local(|view| arrivals::retention_of(view, name.as_str()));
+    let read = tokio::task::spawn_blocking(read).await;
+    let retention = read.map_err(|error| RegistryError::Internal(error.into()))??;
+    let mut response = HttpResponse::Ok();
+    response.insert_header((CACHE_CONTROL, NO_CACHE));
+    Ok(Some(
+        response.insert_header((RETENTION, "true")).json(retention),
+    ))
 }
 
 /// Adds the tag time and replication state that a `HEAD` requests, once `reference` has resolved to

@@ -3,13 +3,26 @@
 use roadstead_cluster::read;
 use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::{RepositoryName, Tag};
+use url::Url;
 
 use super::{Promoter, may};
 use crate::auth::Principal;
 use crate::base::error::{OperationError, RegistryError};
+use crate::base::net::outbound::is_loopback;
 use crate::config::Action;
 use crate::content::image_deletion::{Target, Version};
 use crate::content::registry::Registry;
+use crate::exchange::pull_through::Cache;
+
+const PUBLIC_HOSTS: [&str; 7] = [
+    "docker.io",
+    "gcr.io",
+    "ghcr.io",
+    "mcr.microsoft.com",
+    "public.ecr.aws",
+    "quay.io",
+    "registry.k8s.io",
+];
 
 /// Splits off the first component of a name if Docker would take it for a host.
 fn split_host(text: &str) -> Option<(&str, &str)> {
@@ -27,12 +40,37 @@ impl Promoter {
     ) -> Result<(Target, Target), OperationError> {
         let (source, target) = match split_host(source) {
             Some((host, rest)) if self.has_host(principal, source, rest).await? => {
+                self.check_own(host, rest)?;
                 let without_host = split_host(target).filter(|it| it.0 == host);
                 (rest, without_host.map_or(target, |it| it.1))
             }
             _ => (source, target),
         };
         Ok((source.parse()?, target.parse()?))
+    }
+
+    /// Refuses a host that is known to be another registry's: one that `http.host` does not name, or
+    /// that of an upstream. A loopback address may be that of a node.
+    fn check_own(&self, host: &str, rest: &str) -> Result<(), OperationError> {
+        let scheme = self.host.as_ref().map_or("https", Url::scheme);
+        let Ok(url) = Url::parse(&format!("{scheme}://{host}")) else {
+            return Ok(());
+        };
+        let is_foreign = match &self.host {
+            Some(own) => own.origin() != url.origin() && (is_loopback(own) || !is_loopback(&url)),
+            None => {
+                let upstreams = self.cache.iter().flat_map(Cache::upstreams);
+                let mut names = upstreams.flat_map(|it| it.namespaces);
+                PUBLIC_HOSTS.contains(&url.authority()) || names.any(|it| it == url.authority())
+            }
+        };
+        if is_foreign {
+            return Err(OperationError::Invalid(format!(
+                "{host} is not this registry, and an image is copied within one registry; copy it \
+                 with a registry client, or omit the host to copy this registry's {rest}"
+            )));
+        }
+        Ok(())
     }
 
     /// A repository's name may begin like a host, as in a cache of `docker.io`. Only what the caller

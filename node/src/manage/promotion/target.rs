@@ -34,6 +34,7 @@ pub(super) struct Writer<'a> {
     pub(super) push: Push<'a>,
     pub(super) from: &'a RepositoryName,
     pub(super) name: &'a RepositoryName,
+    pub(super) is_dry_run: bool,
 }
 
 impl Writer<'_> {
@@ -64,13 +65,20 @@ impl Writer<'_> {
         }
         self.check_quota(&root.digest, &blobs).await?;
 
-        let mut is_changed = !is_tagged || !absent.is_empty();
+        let mut written = Written {
+            is_changed: !is_tagged || !absent.is_empty(),
+            manifests: absent.len(),
+            previous_digest: current.filter(|_| !is_tagged),
+        };
+        if self.is_dry_run {
+            return Ok(written);
+        }
         for batch in Vec::from_iter(blobs.into_keys()).chunks(BLOBS_IN_FLIGHT_MAX) {
             let mut mounts = Vec::new();
             for digest in batch {
                 mounts.push(Box::pin(self.mount(digest)));
             }
-            is_changed |= try_join_all(mounts).await?.contains(&true);
+            written.is_changed |= try_join_all(mounts).await?.contains(&true);
         }
         // An image without attachments arrives with its tag, in one event.
         let arrives_with_tag = !is_tagged && image.root + 1 == image.parts.len();
@@ -87,11 +95,7 @@ impl Writer<'_> {
         if !is_tagged {
             self.put(root, slice::from_ref(tag)).await?;
         }
-        Ok(Written {
-            is_changed,
-            manifests: absent.len(),
-            previous_digest: current.filter(|_| !is_tagged),
-        })
+        Ok(written)
     }
 
     /// Returns the digest that a tag of the target points to.
@@ -151,9 +155,11 @@ impl Writer<'_> {
         let Some(excess) = excess.await? else {
             return Ok(());
         };
-        // The refusal stands even if no notice can be recorded.
-        let notice = notices::quota_exceeded(name, image.as_str(), &excess);
-        let _ = Box::pin(metadata.propose(Action::RecordNotice(notice))).await;
+        if !self.is_dry_run {
+            // The refusal stands even if no notice can be recorded.
+            let notice = notices::quota_exceeded(name, image.as_str(), &excess);
+            let _ = Box::pin(metadata.propose(Action::RecordNotice(notice))).await;
+        }
         Err(quota_exceeded(&excess).into())
     }
 

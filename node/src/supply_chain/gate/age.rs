@@ -39,11 +39,7 @@ impl Gate {
         if now_unix_ms - first >= age_ms {
             return Ok(Ok(Proof::at(now_unix_ms)));
         }
-        Ok(Err(Violation::Other(format!(
-            "is too new: the registry first saw it at {}, and the policy admits it at {}",
-            time(first),
-            time(first.saturating_add(age_ms))
-        ))))
+        Ok(Err(too_new(first, age_ms)))
     }
 
     /// Proposes a sighting in the background, so that pulls do not depend on a quorum.
@@ -64,6 +60,14 @@ impl Gate {
             drop(permit);
         });
     }
+}
+
+pub(super) fn too_new(first_unix_ms: u64, age_ms: u64) -> Violation {
+    Violation::Other(format!(
+        "is too new: the registry first saw it at {}, and the policy admits it at {}",
+        time(first_unix_ms),
+        time(first_unix_ms.saturating_add(age_ms))
+    ))
 }
 
 fn time(unix_ms: u64) -> String {

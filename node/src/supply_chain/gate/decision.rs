@@ -15,7 +15,6 @@ use super::results::Subject;
 use super::{Gate, Violation, outcome_of};
 use crate::base::error::RegistryError;
 use crate::base::format::word;
-use crate::base::remote_registry::sites::Question;
 use crate::content::gate_rules::metrics::Outcome;
 use crate::content::gate_rules::{Check, Condition, Rule};
 
@@ -71,6 +70,26 @@ impl Decision {
         missing_platforms: Vec::new(),
     };
 
+    pub(super) fn of(violations: Vec<Breach>) -> Self {
+        let result = match violations.iter().map(|breach| breach.result).max() {
+            Some(Outcome::Denied) => Admission::Refused,
+            Some(Outcome::Waiting) => Admission::Waiting,
+            Some(_) => Admission::Audited,
+            None => Admission::Allowed,
+        };
+        Self {
+            result,
+            violations,
+            missing_platforms: Vec::new(),
+        }
+    }
+
+    /// Returns `refused` or `waiting` and the reason, if a pull would fail now.
+    pub(crate) fn why_stopped(&self) -> Option<String> {
+        let first = self.deciding().next().filter(|_| self.stops());
+        first.map(|breach| format!("{}: it {}", word(self.result), breach.reason))
+    }
+
     /// Whether a pull would fail now.
     pub(crate) fn stops(&self) -> bool {
         matches!(self.result, Admission::Refused | Admission::Waiting)
@@ -119,33 +138,46 @@ impl Gate {
         self.decision_under(&rules, &subject, reference).await
     }
 
-    /// Returns `None` for no. A manifest that is not stored yet is judged only by its signatures.
-    pub(crate) async fn answer(
+    pub(crate) fn has_enforced_rule(&self, name: &RepositoryName) -> Result<bool, RegistryError> {
+        let rules = self.registry.pull_rules().matching(name.as_str())?;
+        Ok(rules.iter().any(|rule| !rule.is_audit))
+    }
+
+    /// Returns the reason if an enforced block list names a manifest or blob.
+    pub(crate) fn why_blocked(
         &self,
-        question: Question,
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<Option<String>, RegistryError> {
+        let rules = self.registry.pull_rules().matching(repository.as_str())?;
+        let mut enforced = rules.iter().filter(|rule| !rule.is_audit);
+        let suffix = enforced.find_map(|rule| rule.blocks(digest.as_str()));
+        Ok(suffix.map(|suffix| format!("{digest} is blocked{suffix}")))
+    }
+
+    /// See [`Decision::why_stopped`]. A manifest that is not stored is judged only by its signatures.
+    pub(crate) async fn why_stopped(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<String>, RegistryError> {
+        let is_stored = self.is_stored(repository, digest)?;
         let mut rules = self.registry.pull_rules().matching(repository.as_str())?;
-        rules.retain(|rule| !rule.is_audit);
-        match question {
-            Question::Rules => Ok((!rules.is_empty()).then(|| "true".to_owned())),
-            Question::Blocked => {
-                let suffix = rules.iter().find_map(|rule| rule.blocks(digest.as_str()));
-                Ok(suffix.map(|suffix| format!("{digest} is blocked{suffix}")))
-            }
-            Question::Stopped => {
-                let row = self
-                    .registry
-                    .read_rows(|view| read::manifest(view, repository.as_str(), digest.as_str()))?;
-                rules.retain(|rule| row.is_some() || rule.check() == Check::Signatures);
-                let subject = Subject::new(repository, digest.as_str());
-                let reference = Reference::Digest(digest.clone());
-                let decision = self.decision_under(&rules, &subject, &reference).await?;
-                let first = decision.deciding().next();
-                Ok(first.map(|breach| format!("{}: it {}", word(decision.result), breach.reason)))
-            }
-        }
+        rules.retain(|rule| !rule.is_audit && (is_stored || rule.check() == Check::Signatures));
+        let subject = Subject::new(repository, digest.as_str());
+        let reference = Reference::Digest(digest.clone());
+        let decision = self.decision_under(&rules, &subject, &reference).await?;
+        Ok(decision.why_stopped())
+    }
+
+    pub(super) fn is_stored(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<bool, RegistryError> {
+        let (name, digest) = (repository.as_str(), digest.as_str());
+        let row = (self.registry).read_rows(|view| read::manifest(view, name, digest))?;
+        Ok(row.is_some())
     }
 
     /// The answer behind every listing, copy and dry run. A client pulls an index and then one of its
@@ -160,14 +192,9 @@ impl Gate {
         let mut violations = Vec::new();
         let mut needs_scan = false;
         for rule in rules.iter().filter(|rule| rule.covers(repository)) {
-            let own = self.breach(rule, subject, reference).await?;
-            let outcome = own.as_ref().map_or(Outcome::Passed, |breach| breach.result);
-            violations.extend(own);
+            violations.extend(self.breaches(rule, subject, reference).await?);
             if let Condition::Vulnerabilities(limits) = &rule.condition {
                 needs_scan |= !rule.is_audit && !limits.allows_unscanned;
-            }
-            if matches!(outcome, Outcome::Passed | Outcome::Waiting) {
-                violations.extend(Box::pin(self.worse_platforms(rule, subject, outcome)).await?);
             }
         }
         let (is_cached, missing_platforms) = self.registry.read_local(|view| {
@@ -187,18 +214,27 @@ impl Gate {
                                  and succeeds. Otherwise use an image that is signed.";
             }
         }
-        let result = match violations.iter().map(|breach| breach.result).max() {
-            Some(Outcome::Denied) => Admission::Refused,
-            Some(Outcome::Waiting) => Admission::Waiting,
-            _ if is_cached && !missing_platforms.is_empty() => Admission::Unknown,
-            Some(_) => Admission::Audited,
-            None => Admission::Allowed,
-        };
-        Ok(Decision {
-            result,
-            violations,
-            missing_platforms,
-        })
+        let mut decision = Decision::of(violations);
+        if decision.serves() && is_cached && !missing_platforms.is_empty() {
+            decision.result = Admission::Unknown;
+        }
+        decision.missing_platforms = missing_platforms;
+        Ok(decision)
+    }
+
+    /// Applies one rule to a manifest and its platforms.
+    pub(super) async fn breaches(
+        &self,
+        rule: &Rule,
+        subject: &Subject<'_>,
+        reference: &Reference,
+    ) -> Result<Vec<Breach>, RegistryError> {
+        let mut breaches = Vec::from_iter(self.breach(rule, subject, reference).await?);
+        let outcome = breaches.first().map_or(Outcome::Passed, |it| it.result);
+        if matches!(outcome, Outcome::Passed | Outcome::Waiting) {
+            breaches.extend(Box::pin(self.worse_platforms(rule, subject, outcome)).await?);
+        }
+        Ok(breaches)
     }
 
     /// Returns the breaches of the platforms that a rule treats worse than their index, worst first.
@@ -217,7 +253,7 @@ impl Gate {
         })?;
         let mut breaches = Vec::new();
         for (digest, name) in children {
-            let subject = Subject::new(repository, &digest);
+            let subject = Subject::new(repository, &digest).bound_for(index.destination);
             let reference = Reference::Digest(digest.parse()?);
             let breach = self.breach(rule, &subject, &reference).await?;
             if let Some(breach) = breach.filter(|breach| breach.result > outcome) {
@@ -242,14 +278,20 @@ impl Gate {
         reference: &Reference,
     ) -> Result<Option<Breach>, RegistryError> {
         let violation = self.decide(rule, subject, reference).await?.err();
-        Ok(violation.map(|violation| Breach {
+        Ok(violation.map(|violation| Breach::of(rule, &violation)))
+    }
+}
+
+impl Breach {
+    pub(super) fn of(rule: &Rule, violation: &Violation) -> Self {
+        Self {
             check: rule.check().as_str(),
-            result: outcome_of(rule, &violation),
+            result: outcome_of(rule, violation),
             reason: violation.reason(),
-            remedy: remedy(rule.check(), &violation),
+            remedy: remedy(rule.check(), violation),
             platform: None,
             manifest: None,
-        }))
+        }
     }
 }
 

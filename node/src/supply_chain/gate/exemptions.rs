@@ -139,9 +139,9 @@ impl Gate {
         violation: &Violation,
     ) -> Result<Option<Outcome>, RegistryError> {
         let (registry, repository) = (&self.registry, subject.repository);
+        let place = subject.destination.unwrap_or(repository).as_str();
         if rule.in_use_sources.is_some()
-            && registry
-                .read_local(|view| is_running(view, rule, repository.as_str(), subject.digest))?
+            && registry.read_local(|view| is_running(view, rule, place, subject.digest))?
         {
             return Ok(Some(Outcome::Exempt));
         }

@@ -96,7 +96,7 @@ impl Image {
 }
 
 /// Returns the platforms that an index lists, but that are not stored.
-pub(super) fn missing_platforms(
+pub(crate) fn missing_platforms(
     view: &dyn View,
     repository: &str,
     digest: &str,

@@ -20,3 +20,6 @@ pub(super) const SIGHTINGS_IN_FLIGHT_MAX: usize = 16;
 pub(super) const PREVIEW_PAGE: usize = 256;
 /// Tags that a preview lists for an image.
 pub(super) const PREVIEW_TAGS_MAX: usize = 10;
+
+/// Repositories among which a forecast looks for a readable copy of an image.
+pub(super) const HOLDERS_SEARCHED_MAX: usize = 100;

@@ -20,6 +20,8 @@ pub(super) struct Subject<'a> {
     pub(super) digest: &'a str,
     /// Whether a client has asked for it. Only then is its sighting recorded.
     pub(super) is_pulled: bool,
+    /// The repository that it is about to be copied to, whose workloads count instead.
+    pub(super) destination: Option<&'a RepositoryName>,
     /// Shared by the cache entries of all rules.
     key: Arc<str>,
 }
@@ -30,7 +32,15 @@ impl<'a> Subject<'a> {
             repository,
             digest,
             is_pulled: false,
+            destination: None,
             key: [repository.as_str(), digest].join("@").into(),
+        }
+    }
+
+    pub(super) fn bound_for(self, destination: Option<&'a RepositoryName>) -> Self {
+        Self {
+            destination,
+            ..self
         }
     }
 

@@ -7,7 +7,6 @@ use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::read;
 use roadstead_proto::media_type::{DOCKER_MANIFEST_LIST, OCI_IMAGE_INDEX};
-use roadstead_proto::rpc::state::Manifest;
 use tokio::task::coop::consume_budget;
 
 use super::limits::REFERRERS_PAGE;
@@ -16,7 +15,7 @@ use crate::base::error::RegistryError;
 use crate::content::registry::Registry;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Format {
+pub(crate) enum Format {
     CosignTag,
     CosignReferrer,
     Notation,
@@ -103,7 +102,8 @@ impl<'a> Candidates<'a> {
         };
         let referrers = read::referrers(view, repository, &subject, last, REFERRERS_PAGE)?;
         for referrer in &referrers.items {
-            let format = format_of(&referrer.manifest);
+            let row = &referrer.manifest;
+            let format = format_of(&row.artifact_type, |it| row.annotations.get(it));
             self.page
                 .extend(format.map(|format| candidate(referrer.digest.clone(), format)));
         }
@@ -179,13 +179,16 @@ impl<'a> Subjects<'a> {
     }
 }
 
-fn format_of(referrer: &Manifest) -> Option<Format> {
-    match referrer.artifact_type.as_str() {
+/// Returns the format of a referrer that claims to be a signature.
+pub(crate) fn format_of<'a>(
+    artifact_type: &str,
+    annotation: impl FnOnce(&str) -> Option<&'a String>,
+) -> Option<Format> {
+    match artifact_type {
         notation::ARTIFACT_TYPE => Some(Format::Notation),
         cosign::ARTIFACT_TYPE => Some(Format::CosignReferrer),
         bundle if bundle.starts_with(cosign::BUNDLE_PREFIX) => {
-            let predicate = referrer.annotations.get(cosign::PREDICATE_ANNOTATION);
-            predicate
+            annotation(cosign::PREDICATE_ANNOTATION)
                 .is_none_or(|predicate| predicate == cosign::SIGN_PREDICATE)
                 .then_some(Format::CosignReferrer)
         }
@@ -193,6 +196,6 @@ fn format_of(referrer: &Manifest) -> Option<Format> {
     }
 }
 
-pub(super) fn signature_tag(digest: &str) -> String {
+pub(crate) fn signature_tag(digest: &str) -> String {
     digest.replacen(':', "-", 1) + ".sig"
 }

@@ -23,7 +23,7 @@ pub(super) const READ_BACK_EVENTS_MAX: u64 = 10_000;
 /// Events that are in memory at a time.
 pub(super) const READ_BACK_EVENTS_PAGE: usize = 256;
 /// The largest signature envelope or payload, and the largest config of an attachment.
-pub(super) const ENVELOPE_BYTES_MAX: u64 = 256 << 10;
+pub(crate) const ENVELOPE_BYTES_MAX: u64 = 256 << 10;
 /// The largest manifest of a signature or another attachment.
 pub(super) const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 /// Files in one attachment, or in all attachments of a referrers index.
@@ -48,3 +48,5 @@ pub(super) const UPSTREAM_SUBJECTS_MAX: usize = 8;
 pub(super) const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(15);
 /// The delay before a cache requests the signatures of the same manifest again.
 pub(super) const UPSTREAM_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// Signatures that are checked for the dry run of an import.
+pub(crate) const OFFERED_MAX: usize = 64;

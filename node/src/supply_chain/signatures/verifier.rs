@@ -3,23 +3,26 @@
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use chrono::Utc;
 use lru::LruCache;
 use prometheus_client::metrics::counter::Counter;
 use roadstead_cluster::metadata::{Fault, View};
-use roadstead_proto::{Descriptor, Manifest, Reference, RepositoryName};
+use roadstead_proto::{Descriptor, Digest, Manifest, Reference, RepositoryName};
 use tokio::sync::Semaphore;
 
 use super::discovery::{Candidate, Candidates, Format};
 use super::limits::{
     CACHE_ENTRIES, CONCURRENT_SECOND_PASSES_MAX, CONCURRENT_VERIFICATIONS_MAX,
     EARLY_REJECTION_SECONDS, ENVELOPE_BYTES_MAX, FIRST_PASS_LAYERS, MANIFEST_BYTES_MAX,
-    REJECTION_SECONDS,
+    OFFERED_MAX, REJECTION_SECONDS,
 };
 use super::rejection::{Rejection, ValidUntil};
 use super::{cosign, notation};
 use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
+use crate::base::remote_registry::sites::OfferedSignature;
 use crate::config::signatures::Rule;
 use crate::content::registry::Registry;
 
@@ -163,6 +166,37 @@ impl Verifier {
         search.failure.map_or(Ok(Err(search.closest)), Err)
     }
 
+    /// Checks signatures that are not stored. Caches nothing.
+    pub(crate) async fn offered(
+        &self,
+        rule: &Arc<Rule>,
+        subject: &Digest,
+        signatures: &[OfferedSignature],
+    ) -> Attempt<()> {
+        let _slot = self.second_passes.acquire().await;
+        let mut closest = Rejection::Unsigned;
+        for signature in signatures.iter().take(OFFERED_MAX) {
+            let format = match signature.is_notation {
+                true => Format::Notation,
+                false => Format::CosignReferrer,
+            };
+            let content = STANDARD.decode(&signature.content).ok();
+            let content = content.filter(|it| it.len() as u64 <= ENVELOPE_BYTES_MAX);
+            let verified = match (check_tool(rule, format), content) {
+                (Err(rejection), _) => Err(rejection),
+                (Ok(()), None) => Err(Rejection::Malformed),
+                (Ok(()), Some(content)) => {
+                    verify(rule, format, subject.as_str(), &signature.layer, content).await?
+                }
+            };
+            match verified {
+                Ok(_) => return Ok(Ok(())),
+                Err(rejection) => closest = closest.max(rejection),
+            }
+        }
+        Ok(Err(closest))
+    }
+
     /// Whether the target is valid after this check.
     async fn check(
         &self,
@@ -235,15 +269,8 @@ impl Verifier {
     }
 
     async fn load(&self, target: &Target, candidate: &Candidate) -> Attempt<Manifest> {
-        let rule = &target.rule;
-        let (tool, is_trusted) = match candidate.format {
-            Format::Notation => ("notation", !rule.trust_store.is_empty()),
-            Format::CosignTag | Format::CosignReferrer => {
-                ("cosign", !rule.keys.is_empty() || rule.keyless.is_some())
-            }
-        };
-        if !is_trusted {
-            return Ok(Err(Rejection::OtherTool(tool)));
+        if let Err(rejection) = check_tool(&target.rule, candidate.format) {
+            return Ok(Err(rejection));
         }
         let reference = Reference::Digest(candidate.digest.parse()?);
         let stored = self
@@ -266,20 +293,41 @@ impl Verifier {
         if size > ENVELOPE_BYTES_MAX {
             return Ok(Err(Rejection::Malformed));
         }
-        let rule = Arc::clone(&target.rule);
-        let (format, subject, layer) = (candidate.format, candidate.subject.clone(), layer.clone());
-        let verifying = tokio::task::spawn_blocking(move || match format {
-            Format::Notation => {
-                notation::verify(&rule, &subject, &layer, &content, Utc::now().timestamp())
-            }
-            Format::CosignTag | Format::CosignReferrer => {
-                cosign::verify(&rule, &subject, &layer, &content).map(|()| ValidUntil::MAX)
-            }
-        });
-        verifying
-            .await
-            .map_err(|error| RegistryError::Internal(error.into()))
+        let subject = &candidate.subject;
+        verify(&target.rule, candidate.format, subject, layer, content).await
     }
+}
+
+/// Fails unless the rule trusts some signer of a format.
+fn check_tool(rule: &Rule, format: Format) -> Result<(), Rejection> {
+    let (tool, is_trusted) = match format {
+        Format::Notation => ("notation", !rule.trust_store.is_empty()),
+        Format::CosignTag | Format::CosignReferrer => {
+            ("cosign", !rule.keys.is_empty() || rule.keyless.is_some())
+        }
+    };
+    is_trusted.then_some(()).ok_or(Rejection::OtherTool(tool))
+}
+
+async fn verify(
+    rule: &Arc<Rule>,
+    format: Format,
+    subject: &str,
+    layer: &Descriptor,
+    content: impl AsRef<[u8]> + Send + 'static,
+) -> Attempt<ValidUntil> {
+    let (rule, subject, layer) = (Arc::clone(rule), subject.to_owned(), layer.clone());
+    let verifying = tokio::task::spawn_blocking(move || match (format, content.as_ref()) {
+        (Format::Notation, content) => {
+            notation::verify(&rule, &subject, &layer, content, Utc::now().timestamp())
+        }
+        (Format::CosignTag | Format::CosignReferrer, content) => {
+            cosign::verify(&rule, &subject, &layer, content).map(|()| ValidUntil::MAX)
+        }
+    });
+    verifying
+        .await
+        .map_err(|error| RegistryError::Internal(error.into()))
 }
 
 type Attempt<T> = Result<Result<T, Rejection>, RegistryError>;

@@ -1,0 +1,174 @@
+//! What a site's retention would do with a tag that arrives from elsewhere.
+//!
+//! The sender of a bundle cannot ask the receiver's planner, so the receiver describes its rules and
+//! its newest tags. In doubt, a tag counts as kept.
+
+use std::collections::{BTreeMap, HashSet};
+
+use reqwest::Method;
+use roadstead_proto::{RepositoryName, wildcard};
+use serde::{Deserialize, Serialize};
+
+use super::limits::LIST_BYTES_MAX;
+use super::response::{body, header};
+use super::sites::RETENTION;
+use super::{Client, Error};
+
+/// The retention of one repository.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Retention {
+    pub(crate) rules: Vec<Rule>,
+    pub(crate) immutable: Vec<Selection>,
+    /// The tags that fill the slots of `last`, and at least the newest of each rule.
+    pub(crate) tags: BTreeMap<String, Dated>,
+    /// When the site's history of tags begins.
+    pub(crate) history_unix_ms: u64,
+    /// The digests of the tags that the history shows as removed by retention.
+    pub(crate) removed: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Rule {
+    /// Patterns of the tags that it selects. Empty selects all.
+    pub(crate) tags: Vec<String>,
+    /// Patterns of the tags that it always keeps.
+    pub(crate) kept: Vec<String>,
+    pub(crate) last: usize,
+    pub(crate) counts_images: bool,
+    pub(crate) keeps_aliases: bool,
+    /// How long it keeps a tag after its arrival.
+    pub(crate) within_ms: u64,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Selection {
+    pub(crate) tags: Vec<String>,
+    pub(crate) except: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Dated {
+    pub(crate) digest: String,
+    pub(crate) pushed_unix_ms: u64,
+}
+
+/// Ordered by how long a tag stays.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fate {
+    /// The next run would remove it.
+    Removed,
+    /// It has been removed. Or it would be gone by now had it arrived when it was pushed, and the
+    /// history does not go back far enough to tell.
+    Overdue,
+    Kept,
+}
+
+fn any(patterns: &[String], tag: &str) -> bool {
+    patterns.iter().any(|it| wildcard::matches(it, tag))
+}
+
+impl Rule {
+    pub(crate) fn selects(&self, tag: &str) -> bool {
+        self.tags.is_empty() || any(&self.tags, tag)
+    }
+
+    /// Returns what takes one of the slots of `last`.
+    pub(crate) fn slot<'a>(&self, tag: &'a str, dated: &'a Dated) -> &'a str {
+        if self.counts_images {
+            &dated.digest
+        } else {
+            tag
+        }
+    }
+}
+
+impl Retention {
+    /// `aliases` are the other tags that arrive with the image, and their push times.
+    pub(crate) fn fate(
+        &self,
+        (tag, dated): (&str, &Dated),
+        aliases: &[(&str, Option<u64>)],
+        now_unix_ms: u64,
+    ) -> Fate {
+        let own = self.own_fate(tag, dated, now_unix_ms);
+        let mut rules = self.rules.iter();
+        if !rules.any(|it| it.selects(tag) && (it.keeps_aliases || it.counts_images)) {
+            return own;
+        }
+        if self.tags.values().any(|it| it.digest == dated.digest) {
+            return Fate::Kept;
+        }
+        let fates = aliases.iter().map(|(tag, time)| {
+            time.map_or(Fate::Kept, |pushed_unix_ms| {
+                let alias = Dated {
+                    pushed_unix_ms,
+                    ..dated.clone()
+                };
+                self.own_fate(tag, &alias, now_unix_ms)
+            })
+        });
+        fates.fold(own, Fate::max)
+    }
+
+    /// Returns the fate of a tag from a cache, which only a rule with an age can remove.
+    pub(crate) fn fate_of_cached(&self, tag: &str, dated: &Dated, now_unix_ms: u64) -> Fate {
+        match self.fate((tag, dated), &[], now_unix_ms) {
+            Fate::Removed => Fate::Kept,
+            fate => fate,
+        }
+    }
+
+    fn own_fate(&self, tag: &str, dated: &Dated, now_unix_ms: u64) -> Fate {
+        let is_immutable = |it: &Selection| any(&it.tags, tag) && !any(&it.except, tag);
+        if self.immutable.iter().any(is_immutable) {
+            return Fate::Kept;
+        }
+        let age_ms = now_unix_ms.saturating_sub(dated.pushed_unix_ms);
+        let may_have_left = dated.pushed_unix_ms < self.history_unix_ms
+            || self.removed.get(tag) == Some(&dated.digest);
+        let under = |rule: &Rule| {
+            if any(&rule.kept, tag) || age_ms < rule.within_ms || self.has_slot(rule, dated) {
+                Fate::Kept
+            } else if rule.within_ms == 0 {
+                Fate::Removed
+            } else if may_have_left {
+                Fate::Overdue
+            } else {
+                Fate::Kept
+            }
+        };
+        let selecting = self.rules.iter().filter(|it| it.selects(tag));
+        selecting.map(under).max().unwrap_or(Fate::Kept)
+    }
+
+    fn has_slot(&self, rule: &Rule, dated: &Dated) -> bool {
+        let mut slots = HashSet::new();
+        let newer = self.tags.iter();
+        let newer = newer.filter(|(_, other)| other.pushed_unix_ms > dated.pushed_unix_ms);
+        let newer = newer.filter(|(tag, _)| rule.selects(tag));
+        let distinct = newer.filter(|(tag, other)| slots.insert(rule.slot(tag, other)));
+        distinct.take(rule.last).count() < rule.last
+    }
+}
+
+impl Client {
+    /// Has no rules if the registry does not answer, as for a client that may not push.
+    pub(crate) async fn retention(&self, name: &RepositoryName) -> Result<Retention, Error> {
+        let mut call = self
+            .call(Method::PUT, name, "tags/list")
+            .with_method(Method::GET);
+        call.url.set_query(Some("n=1"));
+        call.headers.push((RETENTION, "true".to_owned()));
+        match self.send(&call).await {
+            Ok(response) if header(&response, RETENTION).is_some() => {
+                let document = body(response, LIST_BYTES_MAX).await?;
+                serde_json::from_slice(&document).map_err(Error::invalid)
+            }
+            Err(error) if error.is_transient() => Err(error),
+            _ => Ok(Retention::default()),
+        }
+    }
+}

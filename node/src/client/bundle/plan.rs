@@ -1,0 +1,142 @@
+//! Compares one entry of a bundle with the registry. Writes nothing.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use roadstead_proto::digest_tag::{cosign_subject, lists_signatures};
+use roadstead_proto::{Digest, Reference};
+
+use super::contents::Entry;
+use super::import::Importer;
+use super::{Error, Status, unthrottled};
+use crate::base::image::{Signatures, Update};
+use crate::base::remote_registry::sites::TagTimes;
+use crate::base::remote_registry::{Document, Head, optional};
+
+/// What one step has to do.
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) put: Option<(Reference, Rc<Document>, Option<TagTimes>)>,
+    /// The config of a manifest with merged signatures.
+    pub(super) config: Option<(Digest, Bytes)>,
+    /// Whether the registry has the manifest, but has lost a blob.
+    pub(super) is_damaged: bool,
+    /// Whether the registry lacks the tag.
+    pub(super) is_new: bool,
+    /// Why the tag is not set.
+    pub(super) withheld: Option<Status>,
+}
+
+impl<'a> Importer<'a> {
+    pub(super) async fn resolve(&self, reference: &Reference) -> Result<Option<Head>, Error> {
+        match optional(unthrottled(|| self.client.resolve_target(&self.name, reference)).await) {
+            // The response to `HEAD` does not say which permission is missing.
+            Err(error) if error.is_denied() => self.check_push().await.and(Err(error.into())),
+            head => Ok(head?),
+        }
+    }
+
+    pub(super) async fn check_push(&self) -> Result<(), Error> {
+        Ok(unthrottled(|| self.client.check_push(&self.name)).await?)
+    }
+
+    pub(super) fn document(&self, step: &Entry) -> Result<&'a Rc<Document>, Error> {
+        let document = self.bundle.manifests.get(&step.digest);
+        document.ok_or_else(|| Error::Image(format!("the layout lacks {}", step.digest)))
+    }
+
+    pub(super) async fn plan_manifest(&self, step: &Entry) -> Result<Plan, Error> {
+        let (reference, document) = (Reference::Digest(step.digest.clone()), self.document(step)?);
+        let head = self.resolve(&reference).await?;
+        // A copy's manifests must not count as newly pushed.
+        let times = self.bundle.contents.as_ref().map(|_| TagTimes::FORCED);
+        Ok(Plan {
+            put: head
+                .is_none()
+                .then(|| (reference, Rc::clone(document), times)),
+            is_damaged: head.as_ref().is_some_and(Head::is_damaged),
+            ..Plan::default()
+        })
+    }
+
+    pub(super) async fn plan(&self, step: &Entry) -> Result<Plan, Error> {
+        let Some(tag) = &step.tag else {
+            return self.plan_manifest(step).await;
+        };
+        let (reference, is_forced) = (Reference::Tag(tag.clone()), self.options.is_forced);
+        let mut document = Rc::clone(self.document(step)?);
+        let mut times = step.tag_time.map(|time| TagTimes {
+            tag: if is_forced { u64::MAX } else { time },
+            push: step.push_time,
+        });
+        let withhold = |status| Plan {
+            withheld: Some(status),
+            ..Plan::default()
+        };
+        let mut config = None;
+        let is_cosign = cosign_subject(tag.as_str()).is_some();
+        let head = self.resolve(&reference).await?;
+        let is_new = head.is_none();
+        match head {
+            None if times.is_some() && !is_forced && !is_cosign => {
+                let (name, digest) = (&self.name, &step.digest);
+                if unthrottled(|| self.client.has_expired(name, tag, digest, step.push_time))
+                    .await?
+                {
+                    return Ok(withhold(Status::Expired));
+                }
+            }
+            None => {}
+            Some(head) if head.digest == step.digest => {
+                // Without its later time, the tag could lose to a bundle from in between.
+                let state = head.state.as_deref().filter(|it| it.stores_push_time);
+                let is_repushed = state.is_some_and(|it| step.push_time > it.push_time);
+                return Ok(Plan {
+                    put: is_repushed.then_some((reference, document, times)),
+                    is_damaged: head.is_damaged(),
+                    ..Plan::default()
+                });
+            }
+            Some(head) if self.bundle.originals.get(&step.digest) == Some(&head.digest) => {
+                return Ok(withhold(Status::Unchanged));
+            }
+            Some(head) => {
+                let theirs = (head.tag_time, &head.digest);
+                // A cache knows only when it fetched a tag, which may have been set long before.
+                let is_dated = head.state.as_ref().is_some_and(|it| it.push_time.is_some());
+                let may_be_older = step.push_time.is_none() && is_dated && !is_forced;
+                if lists_signatures(tag.as_str()) {
+                    let existing =
+                        unthrottled(|| self.client.manifest(&self.name, &reference)).await?;
+                    match Update::of(&existing, &document, &Signatures::default())? {
+                        Update::Either | Update::Keep => return Ok(Plan::default()),
+                        Update::Replace => {}
+                        Update::Merge(merged) => {
+                            document = Rc::new(merged.document);
+                            config = Some((merged.config_digest, merged.config));
+                        }
+                    }
+                    times = None;
+                } else if times
+                    .is_some_and(|it| may_be_older || theirs > (Some(it.tag), &step.digest))
+                {
+                    // Deployments may pin the digest, and later increments may omit its blobs.
+                    return Ok(Plan {
+                        withheld: Some(Status::Kept),
+                        ..self.plan_manifest(step).await?
+                    });
+                }
+                if head.state.is_some_and(|it| it.is_immutable) {
+                    let reason = format!("the tag {tag} is immutable, and has another image");
+                    return Err(Error::Image(reason));
+                }
+            }
+        }
+        Ok(Plan {
+            put: Some((reference, document, times)),
+            config,
+            is_new,
+            ..Plan::default()
+        })
+    }
+}

@@ -1,0 +1,99 @@
+//! Applies the receiver's retention to the tags of a bundle, at the sender and at the receiver.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use roadstead_cluster::unix_ms;
+use roadstead_proto::Digest;
+use roadstead_proto::digest_tag::cosign_subject;
+
+use super::contents::Entry;
+use crate::base::remote_registry::Retention;
+use crate::base::remote_registry::retention::{Dated, Fate};
+
+/// Sorts the newest first, so that they get the slots of a rule and the space of a quota.
+pub(super) fn priority(root: &Entry) -> impl Ord + use<> {
+    Reverse(root.push_time.or(root.tag_time))
+}
+
+/// The tags that arrive in one repository, in the order of [`priority`].
+#[derive(Clone)]
+pub(super) struct Arrivals<'a> {
+    retention: Retention,
+    /// The tags of each image, with their push times.
+    aliases: HashMap<&'a Digest, Vec<(&'a str, Option<u64>)>>,
+}
+
+/// Retention neither counts nor removes other entries by their age.
+fn dated(root: &Entry) -> Option<(&str, Dated)> {
+    let tag = root.tag.as_ref()?.as_str();
+    let dated = Dated {
+        digest: root.digest.to_string(),
+        pushed_unix_ms: root.push_time?,
+    };
+    cosign_subject(tag).is_none().then_some((tag, dated))
+}
+
+impl<'a> Arrivals<'a> {
+    pub(super) fn new(retention: Retention, roots: impl Iterator<Item = &'a Entry>) -> Self {
+        let mut aliases = HashMap::<_, Vec<_>>::new();
+        for root in roots {
+            let alias = root.tag.as_ref().map(|tag| (tag.as_str(), root.push_time));
+            aliases.entry(&root.digest).or_default().extend(alias);
+        }
+        Self { retention, aliases }
+    }
+
+    pub(super) fn fate(&self, root: &Entry) -> Fate {
+        let aliases = self
+            .aliases
+            .get(&root.digest)
+            .map_or(&[][..], Vec::as_slice);
+        if let Some((tag, dated)) = dated(root) {
+            return self.retention.fate((tag, &dated), aliases, unix_ms());
+        }
+        let cached = Entry {
+            push_time: root.tag_time,
+            ..root.clone()
+        };
+        dated(&cached).map_or(Fate::Kept, |(tag, dated)| {
+            self.retention.fate_of_cached(tag, &dated, unix_ms())
+        })
+    }
+
+    /// Counts a tag that the registry has, or is about to get.
+    pub(super) fn add(&mut self, root: &Entry) {
+        if let Some((tag, dated)) = dated(root).filter(|_| !self.retention.rules.is_empty()) {
+            self.retention.tags.insert(tag.to_owned(), dated);
+        }
+    }
+}
+
+/// Returns whether the receiver has had a tag with this image.
+pub(super) fn was_removed(retention: &Retention, root: &Entry) -> bool {
+    let removed = root
+        .tag
+        .as_ref()
+        .and_then(|it| retention.removed.get(it.as_str()));
+    removed.is_some_and(|it| it == root.digest.as_str())
+}
+
+/// Returns the tags of one repository that the receiver would not keep, so that a sender omits them.
+/// Only the tags that it has count against them, because its gate may refuse the others.
+pub(super) fn unwanted<'a>(retention: &Retention, mut roots: Vec<&'a Entry>) -> Vec<&'a Entry> {
+    roots.sort_by_key(|it| priority(it));
+    // A window starts at the arrival. It has passed only for what was sent before a tag that is there.
+    let has_arrived = |root: &&&Entry| {
+        dated(root).is_some_and(|(tag, dated)| retention.tags.get(tag) == Some(&dated))
+    };
+    let sent_until = roots.iter().find(has_arrived).and_then(|it| it.push_time);
+    let arrivals = Arrivals::new(retention.clone(), roots.iter().copied());
+    roots.retain(|root| match arrivals.fate(root) {
+        Fate::Removed => true,
+        Fate::Overdue => {
+            was_removed(retention, root) || root.push_time.or(root.tag_time) < sent_until
+        }
+        Fate::Kept => false,
+    });
+    roots
+}

@@ -1,0 +1,104 @@
+//! What the gate would do with an image once it is copied or imported. Asking writes nothing.
+
+use roadstead_cluster::metadata::keys;
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::unix_ms;
+use roadstead_proto::{Digest, Reference, RepositoryName};
+
+use super::age::too_new;
+use super::limits::HOLDERS_SEARCHED_MAX;
+use super::results::Subject;
+use super::{Breach, Decision, Gate, Violation};
+use crate::auth::Principal;
+use crate::base::error::RegistryError;
+use crate::base::remote_registry::sites::Offer;
+use crate::config::Action;
+use crate::content::gate_rules::{Check, Condition, Rule};
+
+impl Gate {
+    /// Applies the rules of `target` to an image that is about to be copied from `source`.
+    pub(crate) async fn forecast_of_copy(
+        &self,
+        source: &RepositoryName,
+        target: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Decision, RegistryError> {
+        let mut violations = Vec::new();
+        for rule in self.registry.pull_rules().matching(target.as_str())? {
+            let here = self.breaches_in(&rule, target, target, digest).await?;
+            // The source's signatures join those of the target.
+            let is_open = |it: &Vec<Breach>| rule.check() == Check::Signatures && !it.is_empty();
+            violations.extend(match here {
+                Some(here) if !is_open(&here) => here,
+                here => {
+                    let there = self.breaches_in(&rule, source, target, digest).await?;
+                    there.or(here).unwrap_or_default()
+                }
+            });
+        }
+        Ok(Decision::of(violations))
+    }
+
+    /// Applies the rules of `target` to an image that a client has described. Its age and its verdict
+    /// are known only if the client may pull it from some repository.
+    pub(crate) async fn forecast_of_offer(
+        &self,
+        principal: &Principal,
+        target: &RepositoryName,
+        digest: &Digest,
+        offer: &Offer,
+    ) -> Result<Decision, RegistryError> {
+        let holders = keys::holders_of_manifest(digest.as_str());
+        let holders =
+            (self.registry).read_local(|it| it.keys(&holders, &[], HOLDERS_SEARCHED_MAX))?;
+        let mut holders = holders.iter().map(|key| keys::last_part(key));
+        let source = holders.find(|it| principal.may_without_token(Action::Pull, it));
+        let source: Option<RepositoryName> = source.map(|it| it.parse()).transpose()?;
+        let mut violations = Vec::new();
+        for rule in self.registry.pull_rules().matching(target.as_str())? {
+            let mut known = self.breaches_in(&rule, target, target, digest).await?;
+            if let Some(source) = source.as_ref().filter(|_| known.is_none())
+                && rule.check() != Check::Signatures
+            {
+                known = self.breaches_in(&rule, source, target, digest).await?;
+            }
+            let violation = match (&rule.condition, known) {
+                (_, Some(known)) if known.is_empty() => None,
+                (Condition::Signatures(signers), known)
+                    if known.is_none() || !offer.signatures.is_empty() =>
+                {
+                    let verified = self.verifier.offered(signers, digest, &offer.signatures);
+                    verified.await?.err().map(Violation::Signature)
+                }
+                (_, Some(known)) => {
+                    violations.extend(known);
+                    None
+                }
+                (Condition::MinimumAge(age_ms), None) => Some(too_new(unix_ms(), *age_ms)),
+                (Condition::Vulnerabilities(limits), None) => (offer.is_runnable
+                    && !limits.allows_unscanned)
+                    .then(|| Violation::Waiting(Vec::new(), None)),
+                _ => None,
+            };
+            violations.extend(violation.map(|it| Breach::of(&rule, &it)));
+        }
+        Ok(Decision::of(violations))
+    }
+
+    /// Applies a rule of `target` to the image in `place`, if it is stored there.
+    async fn breaches_in(
+        &self,
+        rule: &Rule,
+        place: &RepositoryName,
+        target: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<Vec<Breach>>, RegistryError> {
+        if !self.is_stored(place, digest)? {
+            return Ok(None);
+        }
+        let subject = Subject::new(place, digest.as_str()).bound_for(Some(target));
+        let reference = Reference::Digest(digest.clone());
+        let breaches = Box::pin(self.breaches(rule, &subject, &reference));
+        breaches.await.map(Some)
+    }
+}
