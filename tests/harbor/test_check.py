@@ -58,7 +58,7 @@ class Check(CopyTest):
         start, mark = len(self.harbor.requests), self.node.mark()
         self.check()
         self.assertEqual([it.path for it in self.harbor.requests[start:] if "/manifests/" in it.path], [])
-        self.assertEqual(self.node.requests(mark), [])
+        self.assertEqual([it for it in self.node.requests(mark) if "/manifests/" in it.target], [])
         self.assertIsNone(self.tags("shop/web")["1"]["pulled_at_unix_ms"])
 
     def test_what_could_not_be_compared_is_not_complete(self):
@@ -115,6 +115,16 @@ class Check(CopyTest):
         untagged = self.harbor.push("shop/web")
         for self.harbor.version in ("v2.5.0-1a2b3c4d", "v2.5.6-1a2b3c4d"):
             self.assertIn(("missing", f"shop/web@{untagged.digest}"), names(self.check(PROBLEMS)["problems"]))
+
+    def test_a_rule_that_lets_strangers_pull_after_the_copy_fails(self):
+        everyone = 'rules: [{repositories: ["**"], actions: [pull], anonymous: true}, '
+        self.add_shop()
+        self.harbor.push("shop/web:1")
+        self.copy()
+        self.node.__exit__()
+        self.node.settings = self.node.settings.replace("rules: [", everyone)
+        self.node.__enter__()
+        self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("exposed", "shop/web")])
 
     def test_an_anonymous_answer_does_not_hide_chartmuseum(self):
         self.harbor.version = "v2.7.4-1a2b3c4d"

@@ -53,6 +53,7 @@ impl Principal {
         use std::sync::Arc;
 
         let rules = crate::config::Rules {
+            has_anonymous_fallback: false,
             groups: Default::default(),
             list: Vec::new(),
             roles: Vec::new(),

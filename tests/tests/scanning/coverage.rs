@@ -149,8 +149,7 @@ fn a_running_index_that_lacks_a_platform_is_in_doubt() {
     });
     put(&app, "v1", fixture::index(&platforms));
     let digest = platforms[1]["digest"].as_str().unwrap();
-    let path = format!("/v2/app/manifests/{digest}");
-    registry.client().delete(&path).expect(202);
+    app.delete_manifest(digest).expect(202);
     report_running(&lab, &registry, "app:v1");
     doubts(&registry, "not_stored", NOT_STORED);
     pages_say(&registry, "app:v1", "possibly affected: <bdi>linux/arm64");

@@ -179,7 +179,7 @@ fn url_type(package: &Value) -> &str {
 
 fn is_of_system(package: &Value) -> bool {
     SYSTEM_TYPES.contains(&url_type(package))
-        || property(package, "aquasecurity:trivy:SrcName").is_some()
+        || property(package, "aquasecurity:trivy:PkgType") == Some("alpine")
 }
 
 #[cfg(test)]
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn a_system_package_without_a_url_cannot_be_rescanned() {
-        let source = json!([{ "name": "aquasecurity:trivy:SrcName", "value": "curl" }]);
+        let source = json!([{ "name": "aquasecurity:trivy:PkgType", "value": "alpine" }]);
         let system = json!({ "type": "operating-system" });
         let nameless = of(&json!([system, { "type": "library", "properties": source }]));
         assert!(nameless.has_nameless_packages() && !nameless.lacks_packages());
