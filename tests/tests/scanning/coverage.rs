@@ -174,7 +174,7 @@ fn a_source_without_a_report_leaves_the_images_in_use_in_doubt() {
     push(&registry.repository("app"), "clean");
     settled(&registry, "app:clean");
     report_running(&lab, &registry, "app:clean");
-    cli(&registry, "in-use bind edge").expect_exit(0);
+    cli(&registry, "in-use bind edge --repository **").expect_exit(0);
     let search = format!("vulnerabilities search {CVE}");
     assert_eq!(json(&registry, &search)["incomplete_sources"], 0);
     for command in [search.as_str(), "vulnerabilities overview"] {
