@@ -18,6 +18,7 @@ mod doctor;
 mod examples;
 mod export;
 mod garbage_collect;
+mod groups;
 mod harbor;
 mod health;
 mod htpasswd;
@@ -89,7 +90,7 @@ enum Command {
         /// Configuration file in CNCF Distribution format.
         config: Option<PathBuf>,
     },
-    /// Write a secure setup for one node or a cluster: configuration, certificates and more.
+    /// Write a secure setup for this machine, one server or a cluster.
     Init(init::Arguments),
     /// Validate configuration.
     Config {
@@ -110,6 +111,10 @@ enum Command {
     Get(resources::Get),
     /// Delete a resource, such as a project or a user. Never deletes images.
     Delete(resources::Delete),
+    /// Create and list projects.
+    Project(resources::creation::Project),
+    /// Back up the metadata to a file. The layers stay in the store.
+    Backup(cluster::Backup),
     /// Manage cluster members, backups and certificates.
     Cluster(cluster::Arguments),
     /// Inspect and control garbage collection.
@@ -118,7 +123,7 @@ enum Command {
     GarbageCollect(garbage_collect::Arguments),
     /// List and delete repositories.
     Repository(repositories::Arguments),
-    /// List tags, show the history of a tag, or restore an earlier value.
+    /// List and delete tags, show the history of a tag, or restore an earlier value.
     Tag(tags::Arguments),
     /// List, inspect, copy and delete images.
     Image(images::Arguments),
@@ -156,11 +161,12 @@ enum Command {
     Upload(uploads::Arguments),
     /// Manage robot accounts.
     Robot(robots::Arguments),
-    /// List and revoke users' sessions and personal tokens.
+    /// Add users, and list and revoke their sessions and personal tokens.
     User(users::Arguments),
     /// Test access rules.
     Access(access::Arguments),
     /// Check a running registry for problems, and print a remedy for each.
+    #[command(visible_alias = "status")]
     Doctor(doctor::Arguments),
     /// Check the object store against the metadata while the registry runs.
     Verify(verify::Arguments),
@@ -203,7 +209,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 /// Not generic, because the caller's crate would then compile every command again.
 fn dispatch(arguments: Vec<OsString>) -> ExitCode {
-    let matches = examples::attach(Arguments::command()).try_get_matches_from(arguments);
+    let matches =
+        groups::attach(examples::attach(Arguments::command())).try_get_matches_from(arguments);
     let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
         Err(error) => {
@@ -225,6 +232,8 @@ fn dispatch(arguments: Vec<OsString>) -> ExitCode {
         Command::Apply(arguments) => remote::run(resources::apply(arguments)),
         Command::Get(arguments) => remote::run(resources::get(arguments)),
         Command::Delete(arguments) => remote::run(resources::delete(arguments)),
+        Command::Project(arguments) => remote::run(resources::creation::project(arguments)),
+        Command::Backup(arguments) => cluster::run(arguments.into()),
         Command::Cluster(arguments) => cluster::run(arguments),
         Command::Gc(arguments) => remote::run(collection::run(arguments)),
         Command::GarbageCollect(arguments) => remote::run(garbage_collect::run(arguments)),

@@ -3,6 +3,7 @@
 mod certificates;
 mod conditions;
 mod doctor;
+mod first_hour;
 mod init;
 mod renewal;
 mod repair;

@@ -19,6 +19,9 @@ pub(crate) const COPY_AGENT: &str = "roadstead-copy";
 /// The user agent in upstream requests and in events.
 pub(crate) const CACHE_AGENT: &str = "roadstead-cache";
 
+/// A command that acts like any other client.
+pub(crate) const COMMAND_AGENT: &str = "roadstead-cli";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Product {
     Rule,

@@ -6,6 +6,7 @@ use clap::Command;
 /// it. The test below splits arguments at spaces, so quoted ones must not contain any.
 const EXAMPLES: &str = "\
 serve /etc/roadstead/config.yml
+init --local
 init setup --host registry.example.com
 init setup --host registry.example.com --node node1,node2,node3 --shared-directory /mnt/blobs
 login https://registry.example.com --username alice
@@ -18,6 +19,9 @@ apply -f registry/ --prune --dry-run
 get projects
 get project shop -o yaml
 delete user alice
+project create shop --owner alice --quota 100GiB
+project list
+backup metadata.backup
 config check /etc/roadstead/config.yml
 cluster status --watch
 cluster add node4.example.com:7400
@@ -47,6 +51,7 @@ garbage-collect --dry-run /etc/roadstead/config.yml
 repository list --output json
 repository delete team/app
 tag list team/app
+tag delete team/app:old
 tag history team/app:latest
 tag restore team/app:latest
 image list team/app --untagged
@@ -103,6 +108,7 @@ robot list
 robot rotate ci --expires 90d
 robot renew ci --expires 90d
 robot revoke ci
+user add alice
 user list
 user show alice
 user renew 3f2a9c1e --expires 30d

@@ -31,6 +31,13 @@ pub(super) fn entry(user: &str, input: &str) -> Result<String, CliError> {
             "the user name must not be empty, start with '#' or 'robot+', or contain ':' or spaces",
         ));
     }
+    let hash = bcrypt::hash(password(input)?, COST)
+        .map_err(|error| CliError::general(format!("failed to hash the password: {error}")))?;
+    Ok(format!("{user}:{hash}"))
+}
+
+/// Returns the password in what was read from standard input.
+pub(super) fn password(input: &str) -> Result<&str, CliError> {
     let password = input.trim_start_matches('\u{feff}');
     let password = password.trim_end_matches(['\r', '\n']);
     if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) || password.contains(char::is_control) {
@@ -38,9 +45,7 @@ pub(super) fn entry(user: &str, input: &str) -> Result<String, CliError> {
             "the password on standard input must be one line of 1 to {PASSWORD_BYTES_MAX} bytes"
         )));
     }
-    let hash = bcrypt::hash(password, COST)
-        .map_err(|error| CliError::general(format!("failed to hash the password: {error}")))?;
-    Ok(format!("{user}:{hash}"))
+    Ok(password)
 }
 
 #[cfg(test)]

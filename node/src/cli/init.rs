@@ -1,6 +1,7 @@
 //! `roadstead init`: writes everything that a secure single node or cluster needs.
 
 mod haproxy;
+mod local;
 mod templates;
 
 use std::collections::BTreeSet;
@@ -8,7 +9,7 @@ use std::error::Error;
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::net::IpAddr;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -21,18 +22,39 @@ use super::htpasswd;
 use super::limits::CERTIFICATE_DAYS;
 use super::remote::{CliError, print};
 use crate::auth::secret;
+use crate::config::ADMINISTRATION_PORT;
 
 const PUBLIC: u32 = 0o644;
 const PRIVATE: u32 = 0o600;
 const METRICS_PORT: u16 = 5002;
+
+/// Stands for an omitted `--host`. The name is reserved, so no registry can have it.
+const NO_HOST: &str = "host.invalid";
+
+/// The options that mean nothing with `--local`.
+const NOT_LOCAL: [&str; 10] = [
+    "host",
+    "nodes",
+    "shared_directory",
+    "s3_bucket",
+    "proxies",
+    "peer_port",
+    "metrics_port",
+    "proxy_port",
+    "config_dir",
+    "data_dir",
+];
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
     /// Output directory. It must be empty or absent.
     #[arg(default_value = "roadstead-setup")]
     directory: PathBuf,
-    /// Host name or IP address at which clients reach the registry.
-    #[arg(long, value_parser = host)]
+    /// Set up a registry for this machine alone, without TLS and without root.
+    #[arg(long, conflicts_with_all = NOT_LOCAL)]
+    local: bool,
+    /// Host name or IP address at which clients reach the registry. Required without --local.
+    #[arg(long, value_parser = host, default_value = NO_HOST, hide_default_value = true)]
     host: String,
     /// Host names or IP addresses of three or five nodes. Omit it for a single node.
     #[arg(long = "node", value_name = "HOST", value_delimiter = ',', value_parser = host)]
@@ -55,13 +77,13 @@ pub(super) struct Arguments {
     /// Addresses or networks of the machines that run HAProxy.
     #[arg(long = "proxy", value_name = "CIDR", value_delimiter = ',', value_parser = network)]
     proxies: Vec<IpNet>,
-    /// HTTPS port of each node.
+    /// Port of each node for clients.
     #[arg(long, default_value_t = 5000, value_parser = clap::value_parser!(u16).range(1024..))]
     port: u16,
     /// Port of each node for traffic between nodes.
     #[arg(long, value_name = "PORT", default_value_t = 7400, value_parser = clap::value_parser!(u16).range(1024..))]
     peer_port: u16,
-    /// Port of each node for administration from other machines.
+    /// Port of each node for administration from other machines. With --local, the default is 5055.
     #[arg(long, value_name = "PORT", default_value_t = crate::config::REMOTE_ADMIN_PORT, value_parser = clap::value_parser!(u16).range(1024..))]
     admin_port: u16,
     /// Port of each node for Prometheus. Defaults to 5002, or the next port that no option uses.
@@ -129,12 +151,19 @@ impl Arguments {
         let distinct = BTreeSet::from_iter(&self.nodes).len();
         let ports = [self.port, self.peer_port, self.admin_port];
         let ports = BTreeSet::from_iter(ports.into_iter().chain(templates::LOCAL_PORTS));
-        if distinct != self.nodes.len() || ![0, 3, 5].contains(&distinct) {
+        if !self.local && self.host == NO_HOST {
+            Err("pass --host NAME for a server, or --local for this machine alone")
+        } else if distinct != self.nodes.len() || ![0, 3, 5].contains(&distinct) {
             Err("--node needs three or five different hosts; omit it for a single node")
         } else if self.is_cluster() && self.shared_directory.is_none() && self.s3_bucket.is_none() {
             Err("the nodes of a cluster share one store; pass --s3-bucket or --shared-directory")
         } else if self.admin == "*" {
             Err("the user name `*` would make every user an administrator")
+        } else if self.local {
+            let is_free = ![self.admin_port, ADMINISTRATION_PORT].contains(&self.port);
+            is_free
+                .then_some(())
+                .ok_or("--port must differ from --admin-port, and 5055 is in use")
         } else if ports.len() < 5 {
             Err("--port, --peer-port and --admin-port must differ, and 5001 and 5055 are in use")
         } else if ports.contains(&self.metrics_port()) {
@@ -188,7 +217,19 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CliError> {
     let password = secret::random::<16>().map_err(|error| CliError::general(error.to_string()))?;
     let users = htpasswd::entry(&arguments.admin, &password)? + "\n";
     let mut files = Files::default();
-    files.add("admin-password", password + "\n", PRIVATE);
+    files.add("admin-password", format!("{password}\n"), PRIVATE);
+    if arguments.local {
+        let steps = local::generate(arguments, (&users, &password), &mut files)?;
+        // The images are private too, and the directory may have existed.
+        let saved = files.save(&arguments.directory).and_then(|()| {
+            Ok(fs::set_permissions(
+                &arguments.directory,
+                fs::Permissions::from_mode(0o700),
+            )?)
+        });
+        saved.map_err(|error| CliError::general(error.to_string()))?;
+        return print(&format!("Wrote the setup to {directory}.\n\n{steps}"));
+    }
     generate(arguments, &users, &mut files)
         .and_then(|()| files.save(&arguments.directory))
         .map_err(|error| CliError::general(error.to_string()))?;

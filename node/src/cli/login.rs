@@ -173,6 +173,15 @@ pub(super) async fn login(arguments: Login) -> Result<(), CliError> {
         .await;
     let response = response.map_err(|status| match status.code() {
         tonic::Code::Unauthenticated => CliError::refused(status.message()),
+        // The port has accepted a connection, but does not speak gRPC without TLS.
+        _ if !target.tls && std::error::Error::source(&status).is_some() => {
+            CliError::unreachable(format!(
+                "{} is not an admin API endpoint; instead of the registry's port, use \
+                 http://127.0.0.1:{ADMINISTRATION_PORT} on a node, or \
+                 https://HOST:{REMOTE_ADMIN_PORT} from other machines",
+                target.url()
+            ))
+        }
         _ => node.failed(&status),
     });
     let response = response?.into_inner();

@@ -1,5 +1,6 @@
 //! `roadstead apply`, `get` and `delete`: manage replicated resources with YAML documents.
 
+pub(super) mod creation;
 mod effects;
 pub(super) mod files;
 mod listing;

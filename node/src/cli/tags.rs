@@ -1,6 +1,7 @@
-//! `roadstead tag`: list tags, show the history of one, and restore an earlier value.
+//! `roadstead tag`: list and delete tags, show the history of one, and restore an earlier value.
 
 use clap::{Args, Subcommand};
+use roadstead_proto::Reference;
 use roadstead_proto::rpc::events::events_client::EventsClient;
 use roadstead_proto::rpc::events::{ListTagHistoryRequest, RestoreTagRequest};
 use serde_json::json;
@@ -8,8 +9,10 @@ use serde_json::json;
 use super::audit::{Paging, or_dash, print_page};
 use super::browse::{TagList, list_tags};
 use super::format::time;
+use super::registry::{self, Location};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left};
+use crate::base::agent::COMMAND_AGENT;
 use crate::content::image_deletion::ShortDigest;
 
 #[derive(Debug, Args)]
@@ -25,6 +28,14 @@ pub(super) struct Arguments {
 enum Command {
     /// List the tags of a repository, newest first.
     List(TagList),
+    /// Delete a tag, and keep its image and the image's other tags.
+    Delete {
+        /// The tag, such as team/app:latest.
+        #[arg(value_name = "REPOSITORY:TAG", value_parser = parse_name)]
+        name: Name,
+        #[command(flatten)]
+        registry: Location,
+    },
     /// Show what a tag has pointed to, newest first.
     History {
         /// The tag, such as team/app:latest.
@@ -52,12 +63,36 @@ fn parse_name(text: &str) -> Result<Name, &'static str> {
 }
 
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
-    let node = Node::connect(&options).await?;
+    let (node, output) = (Node::connect(&options), options.output);
     match command {
-        Command::List(list) => list_tags(node, options.output, list).await,
-        Command::History { name, paging } => history(node, options.output, name, paging).await,
-        Command::Restore { name, digest } => restore(node, options.output, name, digest).await,
+        Command::List(list) => list_tags(node.await?, output, list).await,
+        Command::Delete { name, registry } => Box::pin(delete(&options, &registry, name)).await,
+        Command::History { name, paging } => history(node.await?, output, name, paging).await,
+        Command::Restore { name, digest } => restore(node.await?, output, name, digest).await,
     }
+}
+
+async fn delete(
+    options: &Options,
+    location: &Location,
+    (repository, tag): Name,
+) -> Result<(), CliError> {
+    let (Ok(name), Ok(parsed)) = (repository.parse(), tag.parse()) else {
+        return Err(CliError::usage("expected REPOSITORY:TAG, without a host"));
+    };
+    let client = location.connect(&options.target()?, COMMAND_AGENT).await?;
+    let deleted = client.delete_existing(&name, &Reference::Tag(parsed)).await;
+    deleted.map_err(|error| match error.is_not_found() {
+        true => CliError::not_found(format!("tag {repository}:{tag} not found")),
+        false => registry::failed(&error),
+    })?;
+    print_either(
+        options.output,
+        &json!({ "repository": repository, "tag": tag, "is_deleted": true }),
+        &format!(
+            "deleted the tag {repository}:{tag}\nto undo, run `roadstead tag restore {repository}:{tag}`"
+        ),
+    )
 }
 
 async fn history(node: Node, output: Output, name: Name, paging: Paging) -> Result<(), CliError> {

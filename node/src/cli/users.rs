@@ -1,4 +1,4 @@
-//! `roadstead user`: manages sessions, personal tokens and passwords.
+//! `roadstead user`: adds users, and manages sessions, personal tokens and passwords.
 
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use tonic::Code;
 use super::audit::or_dash;
 use super::format::time;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
+use super::resources::creation::{NewUser, add_user};
 use super::robots;
 use super::table::{Table, left};
 use crate::config::sign_in::Namespace;
@@ -33,6 +34,8 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Create a user, and print a generated password.
+    Add(NewUser),
     /// List users who have signed in to the web UI.
     List,
     /// Show a user's groups and personal tokens.
@@ -78,6 +81,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     let mut client = UsersClient::new(node.channel.clone());
     let failed = |status| node.failed(&status);
     match command {
+        Command::Add(user) => add_user(&node, options.output, user).await,
         Command::List => print_users(options.output, &list(&node).await?),
         Command::Renew { token, expires } => {
             let request = RenewRequest {

@@ -10,6 +10,7 @@ use tonic::{Code, Status, TimeoutExpired};
 use super::connection::{Channel, Target};
 use super::error::CliError;
 use crate::admin::STARTING;
+use crate::config::{ADMINISTRATION_PORT, REMOTE_ADMIN_PORT};
 use crate::manage::resources::limits::REQUEST_BYTES_MAX;
 
 /// A connection to a node.
@@ -55,7 +56,9 @@ impl Node {
         let reason = status.message();
         // Only transport errors have a source; a status sent by the node has none.
         let is_broken = status.source().is_some();
-        let is_foreign = reason.starts_with("grpc-status header missing");
+        // The registry API responds with JSON, which is no valid frame.
+        let is_foreign = reason.starts_with("grpc-status header missing")
+            || reason.contains("invalid compression flag");
         // A connection that closes early also cancels its calls.
         let is_timeout = status.code() == Code::DeadlineExceeded
             || status.code() == Code::Cancelled && reason == TimeoutExpired(()).to_string();
@@ -93,7 +96,8 @@ impl Node {
                 6,
                 format!(
                     "{} is not an admin API endpoint; use the port of `cluster.admin.addr` or \
-                     `cluster.admin.listen`",
+                     `cluster.admin.listen`, which is usually {ADMINISTRATION_PORT} on the node and \
+                     {REMOTE_ADMIN_PORT} from other machines",
                     self.address
                 ),
             ),

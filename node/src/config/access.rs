@@ -222,7 +222,10 @@ impl Access {
         if section.node("rules").is_none() {
             section.missing(
                 "rules",
-                expected("a list of rules", "[] to allow only robot accounts"),
+                expected(
+                    "a list of rules",
+                    "[{repositories: ['**'], users: [admin], actions: [admin]}]",
+                ),
             );
         }
         let uses_certificates = section.boolean("clientcertificates", false);

@@ -14,7 +14,7 @@ use roadstead_tests::{Client, fixture, mount};
 
 use super::scenario::{eventually, run_in};
 
-struct Running(Child);
+pub(super) struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
@@ -23,7 +23,7 @@ impl Drop for Running {
     }
 }
 
-fn spawn(command: &mut Command, log: &Path) -> Running {
+pub(super) fn spawn(command: &mut Command, log: &Path) -> Running {
     let log = fs::File::create(log).expect("a writable directory");
     command
         .stdout(log.try_clone().expect("a descriptor"))
@@ -193,6 +193,9 @@ fn bad_arguments_write_nothing() {
     for (arguments, words) in [
         ("--host https://a.test", "without a scheme"),
         ("--host ../a", "host name"),
+        ("setup", "or --local"),
+        ("--local --host a", "cannot be used with"),
+        ("--local --port 5055", "in use"),
         ("--host a --node a,b", "three or five"),
         (
             "--host a --node a,b,B --shared-directory /mnt",

@@ -325,12 +325,18 @@ impl Client {
         Ok(())
     }
 
+    /// Fails if the reference does not exist.
+    pub(crate) async fn delete_existing(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<(), Error> {
+        let call = self.manifest_call(Method::DELETE, name, reference);
+        self.send(&call).await.map(drop)
+    }
+
     async fn delete(&self, name: &RepositoryName, reference: &Reference) -> Result<(), Error> {
-        optional(
-            self.send(&self.manifest_call(Method::DELETE, name, reference))
-                .await,
-        )
-        .map(drop)
+        optional(self.delete_existing(name, reference).await).map(drop)
     }
 
     pub(crate) async fn delete_manifest(

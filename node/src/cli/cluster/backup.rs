@@ -91,6 +91,10 @@ async fn save(
     table.field("file", format!("{}, {}", path.display(), size(bytes)));
     let kept = age(head.reading_delay_ms);
     table.field("restorable for", format!("{kept} ({RETENTION_SOURCE})"));
+    table.field(
+        "layers",
+        "not in this file; back up the store too".to_owned(),
+    );
     print_either(output, &document, &table.to_string())
 }
 

@@ -8,7 +8,9 @@ use serde_json::Value;
 
 use super::kind;
 use crate::cli::print_warning;
-use crate::cli::remote::{CliError, Connection, EXIT_CODES, Node, print, print_json};
+use crate::cli::remote::{
+    CliError, Connection, EXIT_CODES, Node, Options, Output, print, print_json,
+};
 use crate::cli::table::{Table, left, right};
 use crate::config::resources::{fields, json_document, yaml_document};
 use crate::manage::resources::{Parts, mark_of};
@@ -32,6 +34,23 @@ pub(in crate::cli) struct Get {
     /// Output format. `apply` reads yaml and json.
     #[arg(short = 'o', long = "output", value_name = "OUTPUT", value_enum, default_value_t = Format::Table)]
     format: Format,
+}
+
+impl Get {
+    pub(super) fn all(Options { connection, output }: Options, kind: Kind) -> Self {
+        Self {
+            connection,
+            kind,
+            name: None,
+            project: None,
+            part: None,
+            format: if output == Output::Json {
+                Format::Json
+            } else {
+                Format::Table
+            },
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
