@@ -59,7 +59,7 @@ fn failed_logins_explain_why_and_save_nothing() {
             6,
             "cannot connect",
         ),
-        (url.replace("https", "http"), 6, "cluster.admin.listen"),
+        (url.replace("https", "http"), 6, "https://HOST:5056"),
         ("http://registry.invalid".to_owned(), 2, "use https://"),
         (format!("{url}/v2/"), 2, "only a host and port"),
         (
