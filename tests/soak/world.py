@@ -215,7 +215,7 @@ class World:
         """Whether the help of a command mentions a word. Earlier releases lack some commands."""
         if command not in self._supported:
             self._supported[command] = self.sites[0].run(*command.split(), "--help").stdout
-        return word in self._supported[command].split()
+        return word in self._supported[command].replace(",", " ").split()
 
     def is_at_least(self, major, minor):
         """Whether the binary is this release or a later one, for behavior that no help mentions."""
