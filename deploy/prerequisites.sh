@@ -164,6 +164,8 @@ needs_supply_chain() {
     need_python
     need_go has_go_for_clients_or_venv
 }
+# Not part of supply-chain: the one test that needs this large download requests it.
+needs_renovate() { afterwards install_renovate; }
 needs_bundles() {
     need_python
     need_go has_go_for_clients_or_venv

@@ -1,7 +1,4 @@
-"""Follows docs/guides/integrations.md, with the blocks that the page itself contains.
-
-RENOVATE names a `renovate` program, which needs a newer Node.js than the other tests.
-"""
+"""Follows docs/guides/integrations.md, with the blocks that the page itself contains."""
 
 import base64
 import hmac
@@ -10,8 +7,8 @@ import os
 import queue
 import re
 import shlex
+import subprocess
 import threading
-import unittest
 from collections.abc import Callable
 from email.message import Message
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -19,13 +16,15 @@ from pathlib import Path
 
 import condatools
 import content
+import gotools
 from credentials import basic
 from kit.images import index_of
 from kit.nodes import Node
 from policy_case import PolicyCase
 from tokens import Signer
 
-GUIDE = Path(__file__).resolve().parents[2] / "docs/guides/integrations.md"
+ROOT = Path(__file__).resolve().parents[2]
+GUIDE = ROOT / "docs/guides/integrations.md"
 HOST = "registry.example.com"
 
 
@@ -117,8 +116,9 @@ class Recipes(PolicyCase):
         self.assertEqual((newest["tag"], newest["digest"]), ("1.1.0", self.digest))
         self.assertGreater(newest["pushed_at_unix_ms"], 0)
 
-    @unittest.skipUnless("RENOVATE" in os.environ, "RENOVATE is not set")
     def test_renovate(self) -> None:
+        subprocess.run([ROOT / "deploy/setup", "renovate"], check=True)
+        renovate = gotools.cache() / "tools/renovate/renovate"
         text = blocks("Renovate")[0].replace("SECRET", self.create_updater())
         config = json.loads(text.replace(HOST, self.registry.address))
         (self.directory / "Dockerfile").write_text(f"FROM {self.registry.address}/team/app:1.0.0\n")
@@ -131,7 +131,7 @@ class Recipes(PolicyCase):
             settings = {**settings, "onboarding": False, "requireConfig": "ignored", "enabledManagers": ["dockerfile"]}
             variables = {"RENOVATE_CONFIG": json.dumps(settings), "LOG_LEVEL": "debug", "LOG_FORMAT": "json"}
             variables["NODE_EXTRA_CA_CERTS"] = self.registry.client_variables["SSL_CERT_FILE"]
-            ran = self.stage.run(os.environ["RENOVATE"], "--platform=local", variables=variables)
+            ran = self.stage.run(renovate, "--platform=local", variables=variables)
             (found,) = [json.loads(it) for it in ran.stdout.splitlines() if "packageFiles with updates" in it]
             dependency = found["config"]["dockerfile"][0]["deps"][0]
             updates = [(it["newValue"], it.get("pendingChecks", False)) for it in dependency["updates"]]
