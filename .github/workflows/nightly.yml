@@ -23,17 +23,11 @@ jobs:
 
   test:
     needs: list
-    runs-on: ubuntu-24.04
     strategy:
       fail-fast: false
       matrix:
         target: ${{ fromJSON(needs.list.outputs.targets) }}
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with:
-          fetch-depth: 0 # The tests build earlier releases.
-          persist-credentials: false
-      - run: .github/free-disk
-      - run: .github/in-debian --privileged make "$TARGET"
-        env:
-          TARGET: ${{ matrix.target }}
+    uses: ./.github/workflows/suite.yml
+    with:
+      command: make ${{ matrix.target }}
+      cache: nightly
