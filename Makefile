@@ -51,6 +51,12 @@ run: ## Build and start the registry (CONFIG=file)
 	@echo 'starting $(run_binary) serve $(CONFIG)'
 	@exec "$(run_binary)" serve $(CONFIG)
 
+demo: PORT = 5100
+demo: ## Build and start a registry with sample teams, images and findings (PORT=5100)
+	@deploy/setup demo
+	$(build_run)
+	@exec deploy/demo/run.py "$(run_binary)" .roadstead/demo $(PORT)
+
 build: export ROCKSDB := source
 build: ## Build a standalone binary for installation, compiling RocksDB from source
 	@deploy/setup build

@@ -145,8 +145,7 @@ needs_conformance() {
     need_go has_go_or_venv
 }
 needs_browser() {
-    needs_build
-    need_python
+    needs_demo
     need_go has_go_for_clients_or_venv
     need "has chromedriver" "Chromium and ChromeDriver, to test the web UI" chromium-driver chromedriver chromium
     need has_venv "Python's venv module, to install Schemathesis" python3-venv python3 python
@@ -195,6 +194,11 @@ needs_mirror() {
     need_distribution
     need "has unshare" "unshare, for network namespaces" util-linux
     need "has ip" "ip, to create test networks" iproute2 iproute iproute2
+}
+needs_demo() {
+    needs_build
+    need_python
+    need "has openssl" "OpenSSL, to sign the sample images" openssl
 }
 needs_cluster() {
     needs_build
