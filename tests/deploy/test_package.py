@@ -5,7 +5,7 @@ import unittest
 
 from client import Client
 from engine import debian_image, docker
-from harness import packages, run
+from harness import REPOSITORY, packages, run
 from kit.waiting import wait_for
 
 
@@ -33,14 +33,22 @@ class Packages(unittest.TestCase):
         wait_for("the registry", client.ready)
         self.assertEqual(client.push(), client.pull())
 
+    def assert_manual_is_readable(self, prefix):
+        pages = {str(path.relative_to(REPOSITORY)) for path in (REPOSITORY / "docs").rglob("*") if path.is_file()}
+        find = ["find", "docs", "-type", "f", "-readable"]
+        installed = docker("exec", "--user=nobody", f"--workdir={prefix}/share/doc/roadstead", self.container, *find)
+        self.assertEqual(set(installed.splitlines()), pages)
+
     def test_tarball(self):
         self.shell("tar -xf /dist/*.tar.gz -C /usr/local --strip-components=1 --no-overwrite-dir")
         self.shell("install -D -m 644 /usr/local/share/doc/roadstead/config.yml /etc/roadstead/config.yml")
         self.assert_unit_command_serves("/usr/local")
+        self.assert_manual_is_readable("/usr/local")
 
     def test_deb_keeps_configuration_on_upgrade_and_images_on_purge(self):
         self.shell("dpkg --install /dist/*.deb")
         self.assert_unit_command_serves("/usr")
+        self.assert_manual_is_readable("/usr")
         self.shell("echo '# edited' >>/etc/roadstead/config.yml; dpkg --install /dist/*.deb")
         self.assertIn("# edited", self.shell("cat /etc/roadstead/config.yml"))
         self.shell("dpkg --purge roadstead; test ! -e /usr/bin/roadstead; test -d /var/lib/roadstead/roadstead/v1")
