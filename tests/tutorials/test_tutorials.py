@@ -10,7 +10,7 @@ import unittest
 import kube
 from client import Client, traffic
 from engine import docker
-from harness import REPOSITORY, code_blocks, shared
+from harness import REPOSITORY, code_blocks
 from kit.waiting import wait_for
 from machines import NETWORK, NODES, Workstation, boot_servers, start_s3
 from page import Page
@@ -21,27 +21,6 @@ REGISTRY = "registry.example.com"
 
 # Stop the daemons and containers on SIGTERM, as on Ctrl-C.
 signal.signal(signal.SIGTERM, signal.default_int_handler)
-
-
-class Production:
-    """The cluster of the second tutorial, on which the third continues."""
-
-    def __init__(self):
-        self.servers, store = boot_servers(), start_s3()
-        self.shell = Workstation(shared.callback, AWS_ACCESS_KEY_ID=store.access_key, AWS_SECRET_ACCESS_KEY=store.secret_key)
-        page = Page(PAGES / "production.md", self.shell, COMPILING, failing=["roadstead doctor"])
-        page.follow_through("Push an image")
-        self.ca = self.shell.output("cat setup/ca/https-ca.pem")
-        self.admin = "admin:" + self.shell.output("cat setup/admin-password")
-        with traffic(self.client(self.admin)):
-            page.follow_through("Stop a node")
-        page.finish()
-
-    def client(self, user=None, address=REGISTRY):
-        return Client(address, self.ca, user)
-
-
-production = functools.cache(Production)
 
 
 class Tutorials(unittest.TestCase):
@@ -80,14 +59,22 @@ class Tutorials(unittest.TestCase):
             page.follow_through("Start the registry")
 
     def test_production(self):
-        cluster = production()
+        servers, store = boot_servers(), start_s3()
+        shell = Workstation(self.addCleanup, AWS_ACCESS_KEY_ID=store.access_key, AWS_SECRET_ACCESS_KEY=store.secret_key)
+        page = Page(PAGES / "production.md", shell, COMPILING, failing=["roadstead doctor"])
+        page.follow_through("Push an image")
+        ca, admin = shell.output("cat setup/ca/https-ca.pem"), "admin:" + shell.output("cat setup/admin-password")
+        with traffic(Client(REGISTRY, ca, admin)):
+            page.follow_through("Stop a node")
+        page.follow_through("Check the metrics")
+
         for address in [REGISTRY, *(f"{node}:5000" for node in NODES)]:
-            tags = cluster.client(cluster.admin, address).request("GET", "/v2/hello/tags/list")
+            tags = Client(address, ca, admin).request("GET", "/v2/hello/tags/list")
             self.assertEqual(json.loads(tags.body)["tags"], ["1.0", "1.1"])
-            cluster.client(None, address).request("GET", "/v2/hello/tags/list", 401)
-            cluster.client("admin:wrong", address).request("POST", "/v2/hello/blobs/uploads/", 401)
+            Client(address, ca).request("GET", "/v2/hello/tags/list", 401)
+            Client(address, ca, "admin:wrong").request("POST", "/v2/hello/blobs/uploads/", 401)
         for node in NODES:
-            on_node = functools.partial(docker, "exec", cluster.servers[node], "sh", "-ec")
+            on_node = functools.partial(docker, "exec", servers[node], "sh", "-ec")
             self.assertEqual(on_node("systemctl is-enabled roadstead"), "enabled")
             self.assertEqual(on_node("stat -c %U /proc/$(systemctl show --value -p MainPID roadstead)/"), "roadstead")
             self.assertEqual(on_node("find /etc/roadstead -type f -perm /o=r; ls ~reader"), "")
@@ -96,49 +83,55 @@ class Tutorials(unittest.TestCase):
         for node, port in targets:
             self.assertIn(b"roadstead_", Client(f"{node}.example.com:{port}").request("GET", "/metrics").body)
         workers = 'for pid in $(pidof haproxy); do stat -c %U "/proc/$pid/"; done'
-        self.assertEqual(sorted(docker("exec", cluster.servers[REGISTRY], "sh", "-c", workers).split()), ["haproxy", "root"])
-
-    def test_team(self):
-        cluster, node = production(), kube.cluster()
-        node.run("ip", "route", "add", NETWORK, "via", kube.HOST)
-        node.add_registry(REGISTRY, f"https://{REGISTRY}", cluster.ca)
-        shell = cluster.shell
-        shell.use_kubernetes(node.kubeconfig)
-        page = Page(PAGES / "team.md", shell, failing=[f"docker push {REGISTRY}/billing/web:v1.0"])
-        preview = page.follow_through("Remove old builds")
-        self.assertEqual(re.findall(r"build-\d", preview), ["build-1"])
-        ci = cluster.client("robot+shop+ci:" + shell.output("cat ci-secret"))
-        page.follow_through("Pull from Kubernetes")
-        wait_for("the pod's output", lambda: node.kubectl("logs", "--namespace=shop", "web") == "build 3")
-        page.finish()
-
-        release, upload = "/v2/shop/web/manifests/v1.0", "/v2/shop/web/blobs/uploads/"
-        secret = node.get("/api/v1/namespaces/shop/secrets/registry")["data"][".dockerconfigjson"]
-        login = json.loads(base64.b64decode(secret))["auths"][REGISTRY]
-        kubernetes = cluster.client("{username}:{password}".format(**login))
-        kubernetes.request("GET", release)
-        kubernetes.request("POST", upload, 403)
-        kubernetes.request("GET", "/v2/hello/manifests/1.0", 403)
-
-        bob = cluster.client("bob:" + shell.output("cat bob-password"))
-        bob.request("POST", upload, 202)
-        bob.request("DELETE", "/v2/shop/web/manifests/build-2", 403)
-
-        shell.output("echo '{kind: User, name: carol, password: not-a-member}' | roadstead apply -f -")
-        cluster.client("carol:not-a-member").request("GET", release, 403)
-        cluster.client().request("GET", release, 401)
-
-        other = ci.request("GET", "/v2/shop/web/manifests/build-2")
-        refusal = ci.request("PUT", release, 403, other.body, {"Content-Type": other.headers["Content-Type"]})
-        self.assertIn(b"immutable", refusal.body)
-
-        # Neither the administrator's file nor the team's undoes the other.
-        self.assertIn("1 unchanged", shell.output("roadstead apply --context alice -f shop.yaml"))
-        self.assertIn('quota: "200GiB"', shell.output("roadstead get project shop -o yaml"))
-        shell.output("roadstead retention run")
-        tags = json.loads(bob.request("GET", "/v2/shop/web/tags/list").body)["tags"]
-        self.assertEqual(tags, ["build-2", "build-3", "v1.0"])
+        self.assertEqual(sorted(docker("exec", servers[REGISTRY], "sh", "-c", workers).split()), ["haproxy", "root"])
 
         # The setup can store credentials, which a migration from another registry needs.
         rule = "kind: ReplicationRule, name: old, direction: pull, url: https://old.example.com, repositories: [old/**]"
         shell.output(f"echo '{{{rule}, manual: true, username: robot, password: secret}}' | roadstead apply -f -")
+
+        kubernetes = kube.cluster()
+        kubernetes.run("ip", "route", "add", NETWORK, "via", kube.HOST)
+        kubernetes.add_registry(REGISTRY, f"https://{REGISTRY}", ca)
+        shell.use_kubernetes(kubernetes.kubeconfig)
+        page.finish()
+        secret = kubernetes.get("/api/v1/namespaces/hello/secrets/registry")["data"][".dockerconfigjson"]
+        login = json.loads(base64.b64decode(secret))["auths"][REGISTRY]
+        robot = Client(REGISTRY, ca, "{username}:{password}".format(**login))
+        robot.request("GET", "/v2/hello/tags/list")
+        robot.request("POST", "/v2/hello/blobs/uploads/", 403)
+        robot.request("GET", "/v2/app/tags/list", 403)
+
+    def test_team(self):
+        shell, address = Workstation(self.addCleanup), "localhost:5200"
+        Page(PAGES / "laptop.md", shell, COMPILING).follow_through("Install Roadstead")
+        failing = [f"docker push {address}/billing/web:v1.0", "roadstead tag delete shop/web:v1.0"]
+        page = Page(PAGES / "team.md", shell, failing=failing)
+        preview = page.follow_through("Remove old builds")
+        self.assertEqual(re.findall(r"build-\d", preview), ["build-1"])
+
+        release = "/v2/shop/web/manifests/v1.0"
+        bob = Client(address, user="bob:" + shell.output("cat bob-password"))
+        bob.request("POST", "/v2/shop/web/blobs/uploads/", 202)
+        bob.request("DELETE", "/v2/shop/web/manifests/build-2", 403)
+
+        ci = Client(address, user="robot+shop+ci:" + shell.output("cat ci-secret"))
+        other = ci.request("GET", "/v2/shop/web/manifests/build-2")
+        refusal = ci.request("PUT", release, 403, other.body, {"Content-Type": other.headers["Content-Type"]})
+        self.assertIn(b"immutable", refusal.body)
+
+        output, failed = shell.run("roadstead apply -f <(sed s/100GiB/200GiB/ shop.yaml)")
+        self.assertTrue(failed, output)
+        self.assertIn("quota", output)
+
+        shell.output("roadstead retention run --context admin")
+        page.follow_through("Take a backup")
+        tags = json.loads(bob.request("GET", "/v2/shop/web/tags/list").body)["tags"]
+        self.assertEqual(tags, ["build-2", "v1.0"])
+
+        shell.output("echo not-a-member | roadstead user add carol --password-stdin")
+        Client(address, user="carol:not-a-member").request("GET", release, 403)
+        Client(address).request("GET", release, 401)
+
+        page.finish()
+        self.assertRaises(ConnectionRefusedError, bob.ready)
+        shell.output("test ! -e ~/team-tutorial; test ! -e ~/.config/roadstead")
