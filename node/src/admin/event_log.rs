@@ -136,6 +136,7 @@ impl Events for Service {
             user: parse_optional(&request.user)?,
             action: request.action.to_lowercase(),
             hides_layers: false,
+            hides_scanner: false,
             unix_ms: request.since_unix_ms..request.until_unix_ms.unwrap_or(u64::MAX),
         };
         let limit = page_length(request.limit);

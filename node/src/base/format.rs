@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use chrono::DateTime;
+use chrono::{DateTime, NaiveDate, NaiveTime};
 use indicatif::HumanBytes;
+use roadstead_cluster::{milliseconds, unix_ms};
 
 /// Formats a size, such as `999 B` or `1.50 KiB`.
 pub(crate) fn size(bytes: u64) -> String {
@@ -27,6 +28,20 @@ pub(crate) fn time(unix_ms: u64) -> String {
     }
 }
 
+/// Reads a date, a timestamp or an age.
+pub(crate) fn parse_time(text: &str) -> Result<u64, &'static str> {
+    if let Ok(age) = humantime::parse_duration(text) {
+        return Ok(unix_ms().saturating_sub(milliseconds(age)));
+    }
+    let time = match text.parse::<NaiveDate>() {
+        Ok(date) => Ok(date.and_time(NaiveTime::MIN).and_utc()),
+        Err(_) => text.parse::<DateTime<_>>(),
+    };
+    let time =
+        time.map_err(|_| "expected a time such as 24h, 2026-01-31 or 2026-01-31T12:00:00Z")?;
+    Ok(time.timestamp_millis().try_into().unwrap_or(0))
+}
+
 /// Formats a count with its noun, such as `1 tag` or `2 tags`.
 pub(crate) fn count(number: u64, singular: &str) -> String {
     let ending = if number == 1 { "" } else { "s" };
@@ -37,4 +52,17 @@ pub(crate) fn count(number: u64, singular: &str) -> String {
 pub(crate) fn word(variant: impl serde::Serialize) -> String {
     let value = serde_json::to_value(variant).unwrap_or_default();
     value.as_str().unwrap_or_default().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_dates_timestamps_or_what_the_table_shows() {
+        for text in ["1970-01-02", "1970-01-02T01:00:00+01:00", &time(86_400_000)] {
+            assert_eq!(parse_time(text), Ok(86_400_000), "{text}");
+        }
+        assert!(parse_time("yesterday").is_err());
+    }
 }

@@ -114,6 +114,21 @@ impl From<reqwest::Error> for Error {
     }
 }
 
+/// Shortens a text that ends with an [`Error`], so that it quotes nothing from a response's body.
+pub(crate) fn without_quotations(text: &str) -> &str {
+    const INVALID: &str = "invalid response from the remote registry";
+    const STATUS: &str = "the remote registry returned ";
+    let status_end = text.find(STATUS).map(|start| {
+        let length = text[start..].find(':');
+        length.map_or(text.len(), |length| start + length)
+    });
+    let invalid = text.find(INVALID).map(|start| start + INVALID.len());
+    // The connection test describes an unexpected status in its own words.
+    let invalid_end = invalid.filter(|end| !text[*end..].starts_with(&format!(": /v2/: {STATUS}")));
+    let ends = status_end.into_iter().chain(invalid_end);
+    &text[..ends.min().unwrap_or(text.len())]
+}
+
 /// Turns a 404 into `None`.
 pub(crate) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
@@ -206,5 +221,35 @@ impl Client {
                 chunk_sizes: Mutex::new(LruCache::sparse(INTERRUPTED_UPLOADS_MAX)),
             }),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shortened_error_has_the_status_and_no_body() {
+        let (status, body) = (StatusCode::FORBIDDEN, "the remote registry returned secret");
+        let refused = || Error::Status {
+            status,
+            detail: format!(": DENIED: {body}"),
+        };
+        let reason = body.to_owned();
+        for (error, ending) in [
+            (refused(), "returned 403 Forbidden"),
+            (Error::Refused { status, reason }, "returned 403 Forbidden"),
+            (Error::invalid(body), "from the remote registry"),
+            (
+                Error::invalid(format!("/v2/: {}", refused())),
+                "returned 403 Forbidden",
+            ),
+            (Error::Timeout, "timed out"),
+        ] {
+            let text = format!("app:1: {error}");
+            let short = without_quotations(&text);
+            assert!(short.ends_with(ending), "{short}");
+            assert!(!short.contains("secret"), "{short}");
+        }
     }
 }

@@ -2,9 +2,7 @@
 
 use std::io;
 
-use chrono::{DateTime, NaiveDate, NaiveTime};
 use clap::{Args, Subcommand};
-use roadstead_cluster::{milliseconds, unix_ms};
 use roadstead_proto::rpc::events::events_client::EventsClient;
 use roadstead_proto::rpc::events::{AuditEntry, AuditPage, ListAuditEntriesRequest};
 use serde_json::{Value, json};
@@ -14,6 +12,7 @@ use super::format::time;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left};
 use super::write_line;
+use crate::base::format::parse_time;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -76,19 +75,6 @@ impl Paging {
         }
         Ok(all)
     }
-}
-
-pub(super) fn parse_time(text: &str) -> Result<u64, &'static str> {
-    if let Ok(age) = humantime::parse_duration(text) {
-        return Ok(unix_ms().saturating_sub(milliseconds(age)));
-    }
-    let time = match text.parse::<NaiveDate>() {
-        Ok(date) => Ok(date.and_time(NaiveTime::MIN).and_utc()),
-        Err(_) => text.parse::<DateTime<_>>(),
-    };
-    let time =
-        time.map_err(|_| "expected a time such as 24h, 2026-01-31 or 2026-01-31T12:00:00Z")?;
-    Ok(time.timestamp_millis().try_into().unwrap_or(0))
 }
 
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
@@ -178,17 +164,4 @@ fn document(entry: &AuditEntry) -> Value {
         "user_agent": entry.user_agent,
         "request_id": entry.request_id,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_are_dates_timestamps_or_what_the_table_shows() {
-        for text in ["1970-01-02", "1970-01-02T01:00:00+01:00", &time(86_400_000)] {
-            assert_eq!(parse_time(text), Ok(86_400_000), "{text}");
-        }
-        assert!(parse_time("yesterday").is_err());
-    }
 }

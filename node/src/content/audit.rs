@@ -38,6 +38,9 @@ const DETAILS_BYTES_MAX: usize = 32 << 10;
 /// Encoded bytes after which a page ends, so that it fits in a gRPC message.
 const PAGE_BYTES_MAX: usize = 2 << 20;
 
+/// The credential with which the built-in scanner's changes are recorded.
+pub(crate) const SCANNER: &str = "scanner-secret";
+
 /// Converts a value that a client controls to text of bounded length.
 pub(crate) fn field(value: impl AsRef<[u8]>) -> String {
     let text = String::from_utf8_lossy(value.as_ref());
@@ -71,6 +74,7 @@ pub(crate) struct Filter {
     /// Text that the action contains, in lower case.
     pub(crate) action: String,
     pub(crate) hides_layers: bool,
+    pub(crate) hides_scanner: bool,
 }
 
 impl Filter {
@@ -80,10 +84,17 @@ impl Filter {
             |glob: &RepositoryGlob| !event.repository.is_empty() && glob.matches(&event.repository);
         self.unix_ms.contains(&event.at_unix_ms)
             && !(self.hides_layers && matches!(event.kind(), Kind::BlobPush | Kind::BlobMount))
+            && !(self.hides_scanner && is_from_scanner(event))
             && (self.action.is_empty() || action(event).to_lowercase().contains(&self.action))
             && self.user.as_ref().is_none_or(|wanted| user == Some(wanted))
             && self.repository.as_ref().is_none_or(is_in)
     }
+}
+
+fn is_from_scanner(event: &Event) -> bool {
+    let (caller, notice) = (event.caller.as_ref(), event.notice.as_ref());
+    caller.is_some_and(|caller| caller.credential == SCANNER)
+        || notice.is_some_and(|notice| notice.action.starts_with("scan."))
 }
 
 /// Events, newest first.

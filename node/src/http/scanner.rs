@@ -23,6 +23,8 @@ use super::web::WebError;
 use super::{Shared, api};
 use crate::auth::Principal;
 use crate::base::error::RegistryError;
+use crate::content::audit;
+use crate::http::web::context_of;
 use crate::supply_chain::scan_queue::limits::{LEASE_MAX, LEASE_MIN, SUBMISSION_TIMEOUT};
 use crate::supply_chain::scan_queue::{Jobs, health};
 use crate::supply_chain::vulnerabilities::REPORT_BYTES_MAX;
@@ -42,7 +44,10 @@ pub(super) async fn serve(
                 jobs,
                 query: Query::of(request),
             };
-            Box::pin(call.dispatch(operation, payload)).await
+            let handled = Box::pin(call.dispatch(operation, payload));
+            context_of("", audit::SCANNER.to_owned())
+                .scope(handled)
+                .await
         }
         Err(failure) => Err(failure),
     };

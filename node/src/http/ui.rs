@@ -3,21 +3,28 @@
 //! Every page passes through [`serve`], which identifies the client, checks the CSRF token of any
 //! POST before routing it, and adds the security headers.
 
+mod access;
 mod admin;
 mod artifact;
 mod assets;
+mod audit;
+mod chart;
+mod conditions;
 mod confirm;
 mod copy;
 mod delete;
 mod description;
 mod feedback;
+mod fields;
 mod format;
 mod heading;
 mod layout;
 mod lists;
 mod password;
+mod policy;
 mod project;
 mod projects;
+mod prose;
 mod robots;
 mod sign_in;
 mod tokens;

@@ -1,5 +1,6 @@
 //! Code shared by the web UI and the JSON API.
 
+pub(super) mod audit;
 pub(super) mod console;
 pub(super) mod content;
 mod failure;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 
 use actix_web::HttpRequest;
 use roadstead_cluster::{Metadata, RequestContext};
+use roadstead_storage::BlobStore;
 
 pub(super) use self::failure::WebError;
 use super::Shared;
@@ -29,6 +31,7 @@ pub(crate) struct Web {
     pub(crate) browser: Arc<Browser>,
     pub(crate) promoter: Arc<Promoter>,
     pub(crate) resources: Resources,
+    pub(crate) store: Arc<dyn BlobStore>,
     /// The gRPC admin services, which are called in process.
     pub(crate) admin: Gateway,
 }

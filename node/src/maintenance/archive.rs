@@ -29,7 +29,7 @@ pub(crate) use catalog::{Catalog, list};
 pub(crate) use comparison::compare;
 pub(crate) use error::{Error, timestamp};
 pub(crate) use layout::{Head, Timeline, is_head};
-pub(crate) use points::{Position, Span};
+pub(crate) use points::{Position, Span, restorable_times};
 pub(crate) use readback::inspect;
 pub(crate) use recovery::{Rebuilt, Recovery};
 pub(crate) use retained::Retained;

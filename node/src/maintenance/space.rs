@@ -1,12 +1,14 @@
 //! What uses the store, and when it is freed. `gc run`, the storage page and deletions report this.
 
+mod composition;
 mod limits;
 mod measure;
 
 use roadstead_cluster::{read, trash, unix_ms};
-use roadstead_proto::rpc::admin::{Pending, PendingGarbage};
+use roadstead_proto::rpc::admin::{FreeSpaceRequest, Pending, PendingGarbage};
 use roadstead_proto::rpc::state::Settings;
 
+pub(crate) use self::composition::{Composition, largest_prefixes};
 pub(crate) use self::measure::measure;
 use crate::base::format::{age, count, time};
 
@@ -63,6 +65,26 @@ impl Return {
 fn due(left_ms: u64) -> String {
     let moment = time(unix_ms().saturating_add(left_ms));
     format!("{moment} ({})", age(left_ms))
+}
+
+/// Lists the side effects of a forced collection.
+pub(crate) fn consequences(request: FreeSpaceRequest) -> Vec<String> {
+    let now = time(unix_ms());
+    let mut effects = vec![
+        "whatever was moved to the trash that long ago can no longer be restored".to_owned(),
+        "pulls in progress of deleted images may fail".to_owned(),
+        "pushes in progress that rely on such content fail, and succeed when retried".to_owned(),
+        format!(
+            "backups and restore points from before {now} may lack it; the latest state stays \
+             restorable"
+        ),
+    ];
+    if request.delete_untagged {
+        let effect = "untagged images can no longer be pulled by digest; a dry run does not count \
+                      their blobs";
+        effects.push(effect.to_owned());
+    }
+    effects
 }
 
 /// A reason for storing objects.
@@ -138,6 +160,10 @@ pub(crate) struct Space {
     kept: Vec<Category>,
     pub(crate) waiting: Vec<Category>,
     pub(crate) untagged_manifests: u64,
+    /// The bytes of the category of images.
+    pub(crate) image_bytes: u64,
+    /// The part of the waiting bytes that the trash keeps.
+    pub(crate) trash_bytes: u64,
     /// Whether the categories add up to the whole store.
     pub(crate) is_complete: bool,
 }
@@ -162,6 +188,8 @@ impl Space {
             kept: kept.into_iter().flatten().collect(),
             waiting: waiting.into_iter().flatten().collect(),
             untagged_manifests: measured.untagged_manifests,
+            image_bytes: measured.images.unwrap_or_default().bytes,
+            trash_bytes: measured.trash.unwrap_or_default().bytes,
             is_complete: measured.archive.is_some(),
         }
     }

@@ -19,6 +19,7 @@ mod ownership;
 mod parts;
 mod plan;
 mod prefixes;
+pub(crate) mod preview;
 pub(crate) mod problems;
 mod project;
 mod queries;
@@ -47,6 +48,7 @@ use tokio::time::{sleep, timeout};
 
 pub(crate) use self::context::Context;
 pub(crate) use self::error::ResourceError;
+pub(crate) use self::explain::Rights;
 use self::limits::{ATTEMPTS_MAX, FIRST_CHANGE_TIMEOUT, RETRY_DELAY};
 pub(crate) use self::operation::{Operation, allows, require};
 pub(crate) use self::ownership::mark_of;

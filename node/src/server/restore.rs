@@ -315,7 +315,7 @@ pub(super) async fn install(
     metadata.close().await?;
     begun?;
     if !takes_over {
-        let waits = Event::Progress("for running nodes", Report::default());
+        let waits = Event::Progress(explicit::WAITING, Report::default());
         // The receiver may have been dropped.
         let _ = events.send(waits).await;
         sleep_until(deadline).await;

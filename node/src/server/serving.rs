@@ -182,7 +182,7 @@ impl Serving {
         let health = Health::start(&config.health, Arc::clone(&store), runtime.handle());
         let registry = Registry::new(
             metadata.clone(),
-            store,
+            Arc::clone(&store),
             uploads.clone(),
             Repositories::new(metadata.clone(), arbiters.clone()),
             policy,
@@ -278,6 +278,7 @@ impl Serving {
             promoter,
             admin: administration.services.clone(),
             resources,
+            store,
         });
         let shared = Arc::new(
             shared

@@ -2,21 +2,25 @@
 
 mod report;
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use indicatif::ProgressBar;
-use roadstead_cluster::unix_ms;
+use roadstead_cluster::{milliseconds, unix_ms};
 use tokio::runtime::Builder;
 use tokio::sync::mpsc;
 
 use super::backup::file_error;
 use crate::admin::limits::EVENTS_BUFFERED;
 use crate::base::error::with_causes;
+use crate::base::format::{age, parse_time};
+use crate::base::integrity::divergence;
 use crate::cli::limits::MISSING_SHOWN;
 use crate::cli::remote::{CliError, Output};
-use crate::cli::{audit, load, print_error, progress, prompt};
+use crate::cli::{load, print_error, progress, prompt, write_line};
 use crate::maintenance::archive::backup_file::Backup;
+use crate::maintenance::archive::limits::owner_timeout;
 use crate::maintenance::verify::{Event, Report};
 use crate::server::restore::explicit::{self, Outcome, Request};
 use crate::server::restore::preview::Preview;
@@ -62,7 +66,7 @@ pub(super) struct Arguments {
 }
 
 fn parse_past(text: &str) -> Result<u64, &'static str> {
-    let time = audit::parse_time(text)?;
+    let time = parse_time(text)?;
     if time > unix_ms() {
         return Err("the time is in the future; check its time zone");
     }
@@ -153,8 +157,22 @@ fn confirm_older(preview: &Preview, is_confirmed: bool) -> bool {
     prompt::confirm(&lines.join("\n"))
 }
 
+fn waiting_notice() -> String {
+    let longest = divergence::interval().mul_f64(1.2) + owner_timeout();
+    format!(
+        "Watching the store to make sure that no node still uses it. This takes up to {}.",
+        age(milliseconds(longest))
+    )
+}
+
 async fn follow(mut events: mpsc::Receiver<Event>, bar: &ProgressBar) {
+    let mut has_announced = false;
     while let Some(event) = events.recv().await {
+        if matches!(event, Event::Progress(explicit::WAITING, _)) && !has_announced {
+            // The spinner is hidden in scripts, where the wait would look like a hang.
+            bar.suspend(|| write_line(io::stderr(), &waiting_notice()));
+            has_announced = true;
+        }
         match event {
             Event::Progress(phase, Report { blobs: 0, .. }) => {
                 bar.set_message(format!("checking {phase}"));

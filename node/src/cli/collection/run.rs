@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use clap::Args;
-use roadstead_cluster::{milliseconds, unix_ms};
+use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::space_client::SpaceClient;
 use roadstead_proto::rpc::admin::{
     CollectionProgress, FreeSpaceRequest, GetPendingGarbageRequest, Pending, PendingGarbage,
@@ -14,10 +14,10 @@ use serde_json::{Value, json};
 use tonic::{Response, Status, Streaming};
 
 use super::{collected_text, progress_json, run_table};
-use crate::cli::format::{age, count, size, time};
+use crate::cli::format::{age, count, size};
 use crate::cli::remote::{CliError, Node, Output, print, print_event};
 use crate::cli::{progress, write_line};
-use crate::maintenance::space::Space;
+use crate::maintenance::space::{self, Space};
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -75,19 +75,11 @@ pub(super) async fn run(
 
 /// Returns a warning that lists the side effects of a forced run.
 pub(in crate::cli) fn consequences(request: FreeSpaceRequest) -> String {
-    let (limit, now) = (age(request.older_than_ms), time(unix_ms()));
-    let untagged = if request.delete_untagged {
-        "\n  - untagged images can no longer be pulled by digest; a dry run does not count their blobs"
-    } else {
-        ""
-    };
+    let limit = age(request.older_than_ms);
+    let effects = space::consequences(request).join("\n  - ");
     format!(
         "Deleting content that has been unreferenced for {limit} or longer has these effects:\n  \
-         - whatever was moved to the trash that long ago can no longer be restored\n  \
-         - pulls in progress of deleted images may fail\n  \
-         - pushes in progress that rely on such content fail, and succeed when retried\n  \
-         - backups and restore points from before {now} may lack it; the latest state stays \
-         restorable{untagged}\n"
+         - {effects}\n"
     )
 }
 

@@ -312,7 +312,12 @@ async fn replication(call: &Call<'_>) -> Result<Vec<Queue>, WebError> {
     Paging,
 ))]
 async fn audit(call: &Call<'_>) -> Result<Batch<AuditEntry>, WebError> {
-    call.console()?.audit(&call.query).await
+    call.console()?;
+    let filter = crate::http::web::audit::filter(&call.query, false)?;
+    let paging = call.query.paging();
+    call.web
+        .audit(&call.principal, None, &filter, &paging)
+        .await
 }
 
 /// Lists robot accounts.

@@ -113,12 +113,12 @@ pub(super) async fn project_summary(call: &Call<'_>) -> Result<Reply, WebError> 
 ))]
 pub(super) async fn project_audit(call: &Call<'_>) -> Result<Reply, WebError> {
     let (name, hides_layers) = (call.required("project")?, call.flag("hide_layers")?);
-    Reply::json(
-        &call
-            .web
-            .audit(&call.principal, name, &call.query, hides_layers)
-            .await?,
-    )
+    let filter = crate::http::web::audit::filter(&call.query, hides_layers)?;
+    let paging = call.query.paging();
+    let found = call
+        .web
+        .audit(&call.principal, Some(name), &filter, &paging);
+    Reply::json(&found.await?)
 }
 
 /// Lists what retention would remove from a project now.

@@ -1,33 +1,23 @@
 //! The administration pages.
 
 mod accounts;
+mod caches;
 mod delivery;
+mod overview;
+mod policy;
+mod remotes;
+mod replication;
 mod robots;
+mod storage;
 
 use actix_web::HttpResponse;
 use askama::Template;
 
-use super::format::{DigestText, Number};
-use super::{Layout, Visit, WebError, render};
-use crate::http::web::console::{AuditEntry, Cluster, Collection, Console, Quota};
-use crate::maintenance::space::Space;
+use super::feedback::Feedback;
+use super::format::DigestText;
+use super::{Layout, Visit, WebError, access, audit, render};
+use crate::http::web::console::{AuditEntry, Console};
 use crate::manage::browse::Batch;
-
-#[derive(Template)]
-#[template(path = "admin/cluster.html")]
-struct ClusterPage {
-    layout: Layout,
-    cluster: Cluster,
-}
-
-#[derive(Template)]
-#[template(path = "admin/storage.html")]
-struct StoragePage {
-    layout: Layout,
-    gc: Collection,
-    space: Space,
-    quotas: Vec<Quota>,
-}
 
 #[derive(Template)]
 #[template(path = "admin/audit.html")]
@@ -36,36 +26,36 @@ struct AuditPage {
     entries: Batch<AuditEntry>,
 }
 
+#[derive(Template)]
+#[template(path = "admin/access.html")]
+struct AccessPage<'a> {
+    layout: Layout,
+    feedback: &'a Feedback<'a>,
+    answer: Option<access::Answer>,
+}
+
 pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse, WebError> {
     let console = Console::open(visit.shared, visit.web, visit.principal()?)?;
     let segments: Vec<_> = path.splitn(2, '/').collect();
     match (segments.as_slice(), visit.is_post()) {
-        ([""], false) => render(&ClusterPage {
-            layout: visit.layout("Cluster"),
-            cluster: console.cluster().await?,
-        }),
-        (["storage"], false) => {
-            let space = console.space(true).await?;
-            render(&StoragePage {
-                layout: visit.layout("Storage"),
-                gc: console.collection(&space).await?,
-                quotas: console.quotas().await?,
-                space,
+        ([""], false) => Box::pin(overview::serve(visit, &console)).await,
+        (["storage"], _) => Box::pin(storage::serve(visit, &console)).await,
+        (["storage", "free"], _) => Box::pin(storage::free(visit, &console)).await,
+        (["policy"], _) => Box::pin(policy::serve(visit, &console)).await,
+        (["caches"], _) => Box::pin(caches::serve(visit, &console)).await,
+        (["replication"], _) => Box::pin(replication::serve(visit, &console)).await,
+        (["delivery"], _) => Box::pin(delivery::serve(visit, &console)).await,
+        (["access"], false) => {
+            let (feedback, answer) = access::ask(visit).await;
+            feedback.render(&AccessPage {
+                layout: visit.layout("Check access"),
+                feedback: &feedback,
+                answer,
             })
         }
-        (["storage"], true) => {
-            let action = visit.field("action");
-            console.control_collection(action).await?;
-            Ok(visit.redirect(if action == "run" {
-                "admin/storage?started=true"
-            } else {
-                "admin/storage"
-            }))
-        }
-        (["delivery"], _) => Box::pin(delivery::serve(visit, &console)).await,
         (["audit"], false) => render(&AuditPage {
             layout: visit.layout("Audit log"),
-            entries: console.audit(&visit.query).await?,
+            entries: Box::pin(audit::search(visit, None)).await?,
         }),
         (["robots"], _) => robots::serve(visit, &console, "").await,
         (["robots", rest], _) => robots::serve(visit, &console, rest).await,

@@ -10,6 +10,7 @@ use roadstead_proto::rpc::resources::{
 
 use super::confirm::Question;
 use super::{Visit, WebError, format, render, with_status};
+use crate::http::request::Query;
 
 /// The warnings of a change that succeeded.
 pub(super) type Changed = Result<Vec<String>, WebError>;
@@ -62,9 +63,22 @@ impl<'a> Feedback<'a> {
         }
     }
 
+    /// For the failure of a button whose form has no fields.
+    pub(super) fn without_input(self) -> Self {
+        Self {
+            keeps_input: false,
+            ..self
+        }
+    }
+
     /// Returns whether a change succeeded without warnings, so that the browser can be redirected.
     pub(super) fn is_done(&self) -> bool {
         self.visit.is_post() && self.errors.is_empty() && self.warnings.is_empty()
+    }
+
+    /// Returns whether the request came from the button with this action.
+    pub(super) fn is_action(&self, action: &str) -> bool {
+        self.visit.field("action") == action
     }
 
     pub(super) fn is_saved(&self) -> bool {
@@ -96,6 +110,11 @@ impl<'a> Feedback<'a> {
         entered.filter(|_| self.keeps_input).unwrap_or(initial)
     }
 
+    /// Returns what the user entered in a form that failed.
+    pub(super) fn input(&self) -> Option<&Query> {
+        self.keeps_input.then_some(&self.visit.form)
+    }
+
     pub(super) fn render(&self, page: &impl Template) -> Result<HttpResponse, WebError> {
         Ok(with_status(self.status, render(page)?))
     }
@@ -117,16 +136,25 @@ impl Visit<'_> {
 
     /// Replaces one version of a resource. Version 0 creates it.
     pub(super) async fn put(&self, name: &str, spec: Spec, version: u64) -> Changed {
-        let document = Document {
-            resource: Some(Resource {
-                name: name.to_owned(),
-                spec: Some(spec),
-            }),
+        let resource = Resource {
+            name: name.to_owned(),
+            spec: Some(spec),
+        };
+        self.put_all([(resource, version)]).await
+    }
+
+    /// Like [`Self::put`], for several resources. Either all of them change, or none does.
+    pub(super) async fn put_all(
+        &self,
+        resources: impl IntoIterator<Item = (Resource, u64)>,
+    ) -> Changed {
+        let documents = resources.into_iter().map(|(resource, version)| Document {
+            resource: Some(resource),
             version: Some(version),
             ..Document::default()
-        };
+        });
         let request = ApplyResourcesRequest {
-            documents: vec![document],
+            documents: documents.collect(),
             ..ApplyResourcesRequest::default()
         };
         let applied = self.web.resources.apply(self.principal()?, request).await?;

@@ -10,10 +10,11 @@ use crate::auth::Principal;
 use crate::config::Role;
 use crate::http::request::Query;
 use crate::http::session;
+use crate::http::web::console::Condition;
 use crate::manage::browse::{Kind, Listing, Summary};
 
 /// The parameters that links to the same page keep. A cursor is never kept.
-const KEPT: [&str; 12] = [
+const KEPT: [&str; 17] = [
     "q",
     "sort",
     "order",
@@ -26,6 +27,11 @@ const KEPT: [&str; 12] = [
     "tab",
     "repository",
     "user",
+    "action",
+    "since",
+    "until",
+    "layers",
+    "scanner",
 ];
 
 pub(super) struct Layout {
@@ -50,6 +56,8 @@ pub(super) struct Layout {
     /// Whether the built-in scanner is or was in use.
     pub(super) has_scans: bool,
     pub(super) has_projects: bool,
+    /// The conditions that are errors, for a client who has an administrative role.
+    pub(super) errors: Vec<Condition>,
     query: Query,
 }
 
@@ -67,7 +75,14 @@ impl Visit<'_> {
         let level = self.web.metadata.feature_level().unwrap_or_default();
         let standing = self.principal.as_ref().and_then(Principal::standing);
         let has_standing = standing.is_some_and(|it| it.user.is_some());
+        let mut errors = Vec::new();
+        if role.is_some() {
+            let facts = self.web.metadata.board().facts();
+            let found = facts.current.iter().filter(|condition| condition.is_error);
+            errors.extend(found.cloned().map(Condition::from));
+        }
         Layout {
+            errors,
             title: title.to_owned(),
             root: shared.locations.path("ui/"),
             api: shared.locations.path("api/v1/"),

@@ -7,6 +7,7 @@ use askama::Template;
 use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_proto::RepositoryName;
+use url::form_urlencoded::byte_serialize;
 
 use super::format::{DigestText, Number};
 use super::heading::Heading;
@@ -123,10 +124,16 @@ pub(super) async fn search(visit: &Visit<'_>) -> Result<HttpResponse, WebError> 
     if listing.text.is_empty() {
         return Ok(visit.redirect(""));
     }
+    let text = listing.text.clone();
     let page = visit
         .web
         .browser
         .search(visit.principal()?, listing)
         .await?;
+    let is_advisory = ["cve-", "ghsa-"].iter().any(|it| text.starts_with(it));
+    if is_advisory && page.total == 0 {
+        let query = String::from_iter(byte_serialize(layout.parameter("q").as_bytes()));
+        return Ok(visit.redirect(&format!("vulnerabilities?q={query}")));
+    }
     render(&Search { layout, page })
 }

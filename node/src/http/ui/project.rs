@@ -13,7 +13,7 @@ use roadstead_proto::rpc::resources::{Kind, Project};
 use super::confirm::Question;
 use super::feedback::{Changed, Feedback};
 use super::format::{DigestText, Number};
-use super::{Layout, Visit, WebError, render};
+use super::{Layout, Visit, WebError, access, audit, render};
 use crate::base::error::RegistryError;
 use crate::config::Action;
 use crate::config::resources::{parse_size, parse_visibility, show_size, visibility_name};
@@ -23,12 +23,13 @@ use crate::manage::browse::{self, Batch, Listing, Page, Repository, Sort, presen
 use crate::manage::resources::{Operation, allows, require};
 
 /// Each tab's parameter and label, and the operation that makes it useful.
-const TABS: [(&str, &str, Operation); 7] = [
+const TABS: [(&str, &str, Operation); 8] = [
     ("", "Repositories", Operation::ViewProject),
     ("members", "Members", Operation::ReadProject),
     ("robots", "Robots", Operation::ManageRobots),
     ("policy", "Policy", Operation::ReadProject),
     ("webhooks", "Webhooks", Operation::ManageWebhooks),
+    ("access", "Check access", Operation::ExplainAccess),
     ("audit", "Audit log", Operation::ReadAudit),
     ("settings", "Settings", Operation::ChangeProject),
 ];
@@ -58,6 +59,15 @@ struct AuditPage<'a> {
     layout: Layout,
     frame: &'a Frame<'a>,
     entries: Batch<AuditEntry>,
+}
+
+#[derive(Template)]
+#[template(path = "project/access.html")]
+struct AccessPage<'a> {
+    layout: Layout,
+    frame: &'a Frame<'a>,
+    feedback: &'a Feedback<'a>,
+    answer: Option<access::Answer>,
 }
 
 #[derive(Template)]
@@ -96,16 +106,17 @@ pub(super) async fn serve(visit: &Visit<'_>, name: &str) -> Result<HttpResponse,
         "audit" => render(&AuditPage {
             layout: frame.layout(),
             frame,
-            entries: visit
-                .web
-                .audit(
-                    principal,
-                    name,
-                    &visit.query,
-                    visit.query.text("layers") != "true",
-                )
-                .await?,
+            entries: audit::search(visit, Some(name)).await?,
         }),
+        "access" => {
+            let (feedback, answer) = access::ask(visit).await;
+            feedback.render(&AccessPage {
+                layout: frame.layout(),
+                frame,
+                feedback: &feedback,
+                answer,
+            })
+        }
         _ => repositories(frame).await,
     }
 }

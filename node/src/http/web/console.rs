@@ -3,12 +3,18 @@
 
 mod cluster;
 mod events;
+mod policy;
+mod remotes;
 mod robots;
 mod storage;
 
+use std::time::Duration;
+
+use tokio::time::timeout;
+use tonic::Streaming;
 use tonic::service::Routes;
 
-pub(crate) use self::cluster::Cluster;
+pub(crate) use self::cluster::{Cluster, Condition};
 pub(crate) use self::events::{AuditEntry, Queue};
 pub(crate) use self::robots::Robot;
 pub(crate) use self::storage::{Collection, Quota};
@@ -22,6 +28,19 @@ pub(crate) struct Console<'a> {
     shared: &'a Shared,
     web: &'a Web,
     admin: Routes,
+}
+
+/// Time after which a requested job that has not failed counts as started.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Waits for a refusal, which arrives after the first progress messages. The job must be one that
+/// continues after its stream is dropped.
+async fn started<T>(mut progress: Streaming<T>) -> Result<(), WebError> {
+    let ended = async {
+        while progress.message().await?.is_some() {}
+        Ok(())
+    };
+    timeout(REFUSAL_TIMEOUT, ended).await.unwrap_or(Ok(()))
 }
 
 impl<'a> Console<'a> {

@@ -7,12 +7,10 @@ use roadstead_proto::rpc::resources::{Entry, Kind, ListResourcesRequest};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::console::{AuditEntry, Robot};
+use super::console::Robot;
 use super::{Web, WebError};
 use crate::auth::Principal;
 use crate::config::resources::{role_name, visibility_name};
-use crate::content::audit;
-use crate::http::request::Query;
 use crate::manage::browse::{Batch, Parameters, present};
 use crate::manage::resources::Summary;
 
@@ -121,33 +119,6 @@ impl Web {
         let (last, limit) = (paging.cursor, paging.limit()?);
         let page = self.resources.robots(principal, project, last, limit);
         Ok(page.await?.into())
-    }
-
-    pub(in crate::http) async fn audit(
-        &self,
-        principal: &Principal,
-        project: &str,
-        query: &Query,
-        hides_layers: bool,
-    ) -> Result<Batch<AuditEntry>, WebError> {
-        let (paging, action) = (query.paging(), query.text("action").trim().to_lowercase());
-        let filter = audit::Filter {
-            repository: None,
-            user: present(query.text("user").trim().to_owned()),
-            unix_ms: 0..u64::MAX,
-            hides_layers: hides_layers && !action.starts_with("blob"),
-            action,
-        };
-        let (before, limit) = (paging.sequence()?, paging.limit()?);
-        let page = self
-            .resources
-            .audit(principal, project, &filter, before, limit);
-        let page = page.await?;
-        let entries = page.events.into_iter().map(audit::entry);
-        Ok(Batch {
-            items: entries.map(AuditEntry::from).collect(),
-            next: page.next.map(|it| it.to_string()),
-        })
     }
 
     /// Previews retention under the project's policy, or under `policy` in its place.

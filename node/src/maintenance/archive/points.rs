@@ -1,9 +1,15 @@
 //! Lists the times that the archive can restore, without replaying it.
 
+use std::ops::RangeInclusive;
+
+use roadstead_cluster::Metadata;
 use roadstead_proto::rpc::raft::entry::Payload;
+use roadstead_proto::rpc::state::Settings;
 use roadstead_storage::BlobStore;
+use uuid::Uuid;
 
 use super::catalog::{Catalog, Chain};
+use super::retained::horizon_ms;
 use super::{Error, segment};
 
 /// A state of the metadata.
@@ -20,6 +26,25 @@ pub(crate) struct Position {
 pub(crate) struct Span {
     pub(crate) first: Position,
     pub(crate) last: Position,
+}
+
+/// Returns the times of the restore points that have not expired, newest first.
+pub(crate) async fn restorable_times(
+    metadata: &Metadata,
+    settings: &Settings,
+    store: &dyn BlobStore,
+) -> Result<Vec<RangeInclusive<u64>>, Error> {
+    let cluster = Uuid::try_parse(&settings.cluster_id).unwrap_or_default();
+    let spans = Catalog::load(store, cluster).await?.spans(store).await?;
+    let horizon_ms = horizon_ms(metadata, settings).await.unwrap_or_default();
+    let mut times = Vec::new();
+    for Span { first, last } in spans.into_iter().rev() {
+        // The latest state does not expire.
+        if times.is_empty() || last.unix_ms >= horizon_ms {
+            times.push(first.unix_ms.max(horizon_ms).min(last.unix_ms)..=last.unix_ms);
+        }
+    }
+    Ok(times)
 }
 
 impl Catalog {

@@ -150,7 +150,7 @@ fn untagged_counts(view: &dyn View, from: &[u8]) -> Result<Page<u64>, Fault> {
 
 type ReadPage<T> = fn(&dyn View, &[u8]) -> Result<Page<T>, Fault>;
 
-async fn for_each<T>(
+pub(super) async fn for_each<T>(
     metadata: &Metadata,
     read: ReadPage<T>,
     mut visit: impl FnMut(T),

@@ -35,6 +35,8 @@ pub(crate) struct Image {
     /// The first few of its other tags.
     pub(crate) other_tags: Vec<String>,
     pub(crate) tag_count: u64,
+    /// Decides which tags are immutable. The summary only tells whether any is.
+    pub(crate) immutability: policy::Immutability,
     pub(crate) is_in_use: bool,
 }
 
@@ -231,5 +233,6 @@ fn load(view: &dyn View, repository: &str, name: &str) -> Result<Option<Image>, 
         summary,
         other_tags,
         tag_count,
+        immutability,
     }))
 }

@@ -34,6 +34,9 @@ pub(crate) struct Overview {
     /// Ordered by the images in use, then by severity, then by all images.
     pub(crate) findings: Vec<WidespreadFinding>,
     pub(crate) total_findings: u64,
+    /// All distinct findings, by severity.
+    #[serde(skip)]
+    pub(crate) distinct: Counts,
     /// Those with a finding or an image in doubt, ordered by their counts.
     pub(crate) repositories: Vec<RepositoryRisk>,
     pub(crate) total_repositories: u64,
@@ -93,6 +96,13 @@ impl Browser {
     }
 }
 
+impl Tally {
+    fn severity(&self) -> Severity {
+        let highest = rpc::Severity::try_from(self.severity);
+        highest.unwrap_or_default().into()
+    }
+}
+
 fn compute(
     view: &dyn View,
     scope: &Scope,
@@ -114,11 +124,13 @@ fn compute(
     let others = totals.others.iter().map(|(id, it)| (Id::Other(id), it));
     let mut findings = Vec::from_iter(cves.chain(others));
     findings.sort_unstable_by_key(|(id, it)| (Reverse((it.in_use, it.severity, it.images)), *id));
+    let mut distinct = Counts::default();
+    for (_, tally) in &findings {
+        distinct.add(tally.severity(), 1);
+    }
     let finding = |(id, tally): &(Id<'_>, &Tally)| WidespreadFinding {
         id: id.to_string(),
-        severity: rpc::Severity::try_from(tally.severity)
-            .unwrap_or_default()
-            .into(),
+        severity: tally.severity(),
         images: tally.images.into(),
         images_in_use: tally.in_use.into(),
         images_fixable: tally.fixable.into(),
@@ -142,6 +154,7 @@ fn compute(
         database_unix_ms,
         findings: findings.iter().take(limit).map(finding).collect(),
         total_findings: findings.len() as u64,
+        distinct,
         repositories,
         total_repositories,
         coverage: totals.coverage,

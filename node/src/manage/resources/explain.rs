@@ -22,7 +22,14 @@ use crate::auth::{Principal, User};
 use crate::config::Rules;
 use crate::config::resources::{role_name, visibility_name};
 use crate::config::sign_in::Namespace;
-use crate::config::{Action, ROBOT_PREFIX};
+use crate::config::{Action, ROBOT_PREFIX, Role};
+
+#[derive(Debug, Default)]
+pub(crate) struct Rights {
+    pub(crate) role: Option<Role>,
+    /// Each project with the user's highest role in it.
+    pub(crate) projects: Vec<(String, &'static str)>,
+}
 
 impl Resources {
     /// Explains the access to a repository. It names only projects whose access the principal may examine.
@@ -117,6 +124,32 @@ impl Resources {
         access.is_allowed = found.iter().any(|reason| reason.is_allowed);
         access.reasons = found.into_iter().map(|reason| reason.text).collect();
         Ok(access)
+    }
+
+    /// Returns a user's administrative role and projects. Groups are those of the last sign-in.
+    pub(crate) fn rights(
+        &self,
+        principal: &Principal,
+        name: &str,
+    ) -> Result<Rights, ResourceError> {
+        require(principal, Operation::ExplainAccess, None)?;
+        let user = self.assumed_user(&ExplainProjectAccessRequest {
+            user: name.to_owned(),
+            with_rules: true,
+            ..ExplainProjectAccessRequest::default()
+        })?;
+        let rules = self.authenticator.as_ref().and_then(|known| known.rules());
+        let snapshot = self.metadata.resources()?;
+        let assumed = Principal::assumed(&user, None, rules, &snapshot);
+        let projects = snapshot.projects().filter_map(|(entry, project)| {
+            let memberships = assumed.standing()?.memberships(project);
+            let role = memberships.map(Member::role).max()?;
+            Some((entry.name().to_owned(), role_name(role)))
+        });
+        Ok(Rights {
+            role: assumed.role(),
+            projects: projects.collect(),
+        })
     }
 
     /// Unless the request names groups, a node that decides uses those of the user's last sign-in.

@@ -54,6 +54,12 @@ pub(super) const PAGE_BYTES_MAX: usize = 2 << 20;
 /// Robots on one page. A page of the largest accounts still fits in a gRPC message.
 pub(super) const ROBOT_PAGE_MAX: usize = 150;
 
+/// Entries of each list in the preview of a policy.
+pub(super) const PREVIEW_LISTED_MAX: usize = 100;
+
+/// Time after which the preview of a policy reports what it has found so far.
+pub(super) const PREVIEW_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// Tags after which a retention preview ends.
 pub(super) const PREVIEW_TAGS_MAX: usize = 1_000;
 

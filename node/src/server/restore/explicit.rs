@@ -23,6 +23,9 @@ use crate::server::limits::TAKEOVER_ATTEMPTS;
 use crate::server::recovery::{self, Owner, RecoveryError};
 use crate::server::scratch::Scratch;
 
+/// The phase in which a restore watches the store for signs of running nodes.
+pub(crate) const WAITING: &str = "for running nodes";
+
 /// The options of a restore.
 pub(crate) struct Request<'a> {
     pub(crate) config: &'a NodeConfig,
@@ -114,7 +117,7 @@ pub(crate) async fn from_archive(
     let mut session = Session::open(request).await?;
     let mut takes_over = request.takes_over;
     if !takes_over && !request.is_dry_run {
-        let waiting = Event::Progress("for running nodes", Report::default());
+        let waiting = Event::Progress(WAITING, Report::default());
         let _ = request.events.send(waiting).await;
         match recovery::find_owner(session.store.as_ref(), session.marker).await? {
             Owner::Running => return Err(RestoreError::StillAlive.into()),

@@ -9,6 +9,7 @@ use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::exemptions::exempts;
 use super::image::{self, Image};
 use super::limits::PLATFORMS_NAMED_MAX;
 use super::results::Subject;
@@ -134,6 +135,20 @@ impl Gate {
         digest: &str,
     ) -> Result<Decision, RegistryError> {
         let rules = self.registry.pull_rules().matching(repository.as_str())?;
+        let subject = Subject::new(repository, digest);
+        self.decision_under(&rules, &subject, reference).await
+    }
+
+    /// Like [`Self::decision`], without the rules that exempt an account.
+    pub(crate) async fn decision_for(
+        &self,
+        account: &str,
+        repository: &RepositoryName,
+        reference: &Reference,
+        digest: &str,
+    ) -> Result<Decision, RegistryError> {
+        let mut rules = self.registry.pull_rules().matching(repository.as_str())?;
+        rules.retain(|rule| !exempts(rule, account));
         let subject = Subject::new(repository, digest);
         self.decision_under(&rules, &subject, reference).await
     }

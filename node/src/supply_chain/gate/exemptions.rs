@@ -62,11 +62,7 @@ impl Gate {
         rule: &Rule,
         pull: &Pull<'_>,
     ) -> Result<bool, RegistryError> {
-        let is_listed = |name: &str| {
-            rule.exempt
-                .iter()
-                .any(|it| Namespace::canonical(it) == name)
-        };
+        let is_listed = |name: &str| exempts(rule, name);
         if pull.principal.name().is_some_and(is_listed) || pull.is_step_of_deletion() {
             return Ok(true);
         }
@@ -174,6 +170,12 @@ impl Gate {
         self.registry
             .read_local(|view| users(view, repository, digest))
     }
+}
+
+/// Returns whether a rule lists an account as exempt.
+pub(super) fn exempts(rule: &Rule, account: &str) -> bool {
+    let mut listed = rule.exempt.iter();
+    listed.any(|name| Namespace::canonical(name) == account)
 }
 
 fn users(view: &dyn View, repository: &str, digest: &str) -> Result<BTreeMap<String, bool>, Fault> {

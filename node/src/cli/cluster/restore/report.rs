@@ -203,7 +203,7 @@ fn document(outcome: &Outcome, warnings: &[String], is_rehearsal: bool) -> Value
 
 fn next_steps(config: &NodeConfig, outcome: &Outcome, is_rehearsal: bool) -> Vec<&'static str> {
     if outcome.incarnation.is_none() {
-        return vec!["This was a dry run; nothing was changed."];
+        return vec!["This was a dry run; nothing was restored."];
     } else if is_rehearsal {
         return vec![
             "This is a rehearsal: replication, webhooks, retention, cache eviction and garbage \

@@ -9,6 +9,7 @@ use crate::http::ui::confirm::Question;
 use crate::http::ui::feedback::Feedback;
 use crate::http::ui::{Layout, Visit, WebError};
 use crate::manage::browse::Batch;
+use crate::manage::resources::Rights;
 
 #[derive(Template)]
 #[template(path = "admin/users.html")]
@@ -42,6 +43,7 @@ struct Account {
     description: String,
     is_disabled: bool,
     members: Vec<String>,
+    rights: Rights,
 }
 
 impl Account {
@@ -69,6 +71,7 @@ impl From<Entry> for Account {
             description,
             is_disabled,
             members,
+            rights: Rights::default(),
         }
     }
 }
@@ -94,9 +97,13 @@ pub(super) async fn users(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     if feedback.is_done() {
         return Ok(visit.redirect("admin/users?saved=true"));
     }
+    let mut page = load(visit, Kind::User, &feedback).await?;
+    for user in &mut page.all.items {
+        user.rights = visit.web.resources.rights(visit.principal()?, &user.name)?;
+    }
     feedback.render(&UsersPage {
         layout: visit.layout("Users"),
-        page: load(visit, Kind::User, &feedback).await?,
+        page,
         feedback: &feedback,
     })
 }

@@ -2,6 +2,7 @@
 
 use roadstead_proto::rpc::admin::GetClusterStatusRequest;
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
+use roadstead_proto::rpc::peer;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -40,6 +41,20 @@ pub(crate) struct Condition {
     pub(crate) remedy: String,
 }
 
+impl From<peer::Condition> for Condition {
+    fn from(condition: peer::Condition) -> Self {
+        Self {
+            severity: severity(&condition),
+            name: condition.name,
+            node: present(condition.node),
+            project: present(condition.project),
+            since_unix_ms: condition.since_unix_ms,
+            cause: condition.cause,
+            remedy: condition.remedy,
+        }
+    }
+}
+
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Member {
     pub(crate) node: u64,
@@ -76,15 +91,7 @@ impl Console<'_> {
         let last_index = reachable.map(|it| it.last_log_index).max().unwrap_or(0);
         let sick = status.conditions.iter().filter(|it| it.is_sickness);
         let sick = Vec::from_iter(sick.map(|it| it.node));
-        let conditions = status.conditions.into_iter().map(|it| Condition {
-            severity: severity(&it),
-            name: it.name,
-            node: present(it.node),
-            project: present(it.project),
-            since_unix_ms: it.since_unix_ms,
-            cause: it.cause,
-            remedy: it.remedy,
-        });
+        let conditions = status.conditions.into_iter().map(Condition::from);
         let members = status.members.into_iter().map(|member| Member {
             node: member.node,
             address: member.address,

@@ -1,14 +1,12 @@
 //! The event log's consumers: webhooks, replication and the audit log.
 
 use roadstead_proto::rpc::events::events_client::EventsClient;
-use roadstead_proto::rpc::events::{self, ListAuditEntriesRequest, ListEndpointsRequest};
+use roadstead_proto::rpc::events::{self, ListEndpointsRequest};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{Console, WebError};
-use crate::http::limits::AUDIT_WINDOWS_MAX;
-use crate::http::request::Query;
-use crate::manage::browse::{Batch, present};
+use crate::manage::browse::present;
 
 /// A webhook endpoint or a replication rule.
 #[derive(Debug, Serialize, ToSchema)]
@@ -93,34 +91,5 @@ impl Console<'_> {
             error: present(rule.last_error),
         });
         Ok(queues.collect())
-    }
-
-    pub(in crate::http) async fn audit(
-        &self,
-        query: &Query,
-    ) -> Result<Batch<AuditEntry>, WebError> {
-        let mut client = EventsClient::new(self.admin.clone());
-        let (mut before, limit) = (query.paging().sequence()?, query.paging().limit()?);
-        let mut items = Vec::new();
-        for _ in 0..AUDIT_WINDOWS_MAX {
-            let request = ListAuditEntriesRequest {
-                repository: query.text("repository").to_owned(),
-                user: query.text("user").to_owned(),
-                before,
-                limit: (limit - items.len()) as u32,
-                ..ListAuditEntriesRequest::default()
-            };
-            let page = client.list_audit_entries(request).await?.into_inner();
-            items.extend(page.entries.into_iter().map(AuditEntry::from));
-            before = page.next;
-            if before.is_none() || items.len() >= limit {
-                break;
-            }
-            tokio::task::yield_now().await;
-        }
-        Ok(Batch {
-            items,
-            next: before.map(|it| it.to_string()),
-        })
     }
 }

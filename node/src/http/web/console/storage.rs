@@ -6,19 +6,20 @@ use roadstead_cluster::usage;
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 use roadstead_proto::rpc::admin::space_client::SpaceClient;
 use roadstead_proto::rpc::admin::{
-    GetCollectionStatusRequest, GetPendingGarbageRequest, PauseCollectionRequest,
-    ResumeCollectionRequest, RunCollectionRequest,
+    CollectionProgress, FreeSpaceRequest, GetCollectionStatusRequest, GetPendingGarbageRequest,
+    PauseCollectionRequest, ResumeCollectionRequest, RunCollectionRequest,
 };
 use serde::Serialize;
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
-use super::{Console, WebError};
+use super::{Console, WebError, started};
+use crate::base::error::RegistryError;
 use crate::maintenance::space::Space;
 use crate::manage::browse::present;
 
-/// Time after which a requested cycle that has not failed counts as started.
-const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for which a page waits for a forced collection, which then continues without it.
+const FREEING_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Garbage collection. `phase`, `freed_bytes` and the sweep are those of the responding node.
 #[derive(Debug, Serialize, ToSchema)]
@@ -107,18 +108,34 @@ impl Console<'_> {
                 let progress = client
                     .run_collection(RunCollectionRequest::default())
                     .await?;
-                // A refusal arrives after the progress messages. A long cycle continues after the
-                // stream is dropped.
-                let mut progress = progress.into_inner();
-                let ended = async {
-                    while progress.message().await?.is_some() {}
-                    Ok::<_, WebError>(())
-                };
-                timeout(REFUSAL_TIMEOUT, ended).await.unwrap_or(Ok(()))?;
+                started(progress.into_inner()).await?;
             }
             _ => return Err(WebError::BadRequest("unknown action".to_owned())),
         }
         Ok(())
+    }
+
+    /// Runs a forced collection, and returns its totals. Returns `None` if it is still running.
+    pub(crate) async fn free_space(
+        &self,
+        request: FreeSpaceRequest,
+    ) -> Result<Option<CollectionProgress>, WebError> {
+        let mut client = SpaceClient::new(self.admin.clone());
+        let mut progress = client.free_space(request).await?.into_inner();
+        // The collection stops when its stream is dropped, so a task of its own reads it.
+        let ended = tokio::spawn(async move {
+            while let Some(message) = progress.message().await? {
+                if message.is_finished {
+                    return Ok(message);
+                }
+            }
+            Err(tonic::Status::unavailable("the run ended early; try again"))
+        });
+        let Ok(ended) = timeout(FREEING_TIMEOUT, ended).await else {
+            return Ok(None);
+        };
+        let ended = ended.map_err(|error| RegistryError::Internal(error.into()))?;
+        Ok(Some(ended?))
     }
 
     /// Measures the garbage, and with `with_rest` the whole store.

@@ -1,0 +1,170 @@
+//! Replication rules, with their progress.
+
+use actix_web::HttpResponse;
+use askama::Template;
+use roadstead_proto::rpc::replication::RuleStatus;
+use roadstead_proto::rpc::resources::Kind;
+use serde_json::json;
+
+use super::remotes::{self, PASSWORD, Remote, Test, USERNAME};
+use crate::http::ui::confirm::Question;
+use crate::http::ui::feedback::{Changed, Feedback};
+use crate::http::ui::fields::{self, Control, Field, Input};
+use crate::http::ui::format::Number;
+use crate::http::ui::{Layout, Visit, WebError};
+use crate::http::web::console::Console;
+
+const PATH: &str = "admin/replication";
+
+const NAME: &[Field] = &[Field::new("name", "Name", Input::Text)
+    .hint("Such as `to-second-site`")
+    .required()];
+
+const DIRECTIONS: &[(&str, &str)] = &[
+    ("push", "Push from here to the other registry"),
+    ("pull", "Pull from the other registry to here"),
+];
+
+/// There is no field for `delete`, so a new rule deletes nothing.
+const RULE: &[Field] = &[
+    Field::new("direction", "Direction", Input::Choice(DIRECTIONS)),
+    Field::new("url", "Registry URL", Input::Url)
+        .hint("Such as `https://registry.example.com`")
+        .required(),
+    USERNAME.hint("An account at the other registry"),
+    PASSWORD,
+    Field::new("repositories", "Repositories", Input::List)
+        .hint("Names or patterns at the source, such as `shop/**`. `**` is all of them")
+        .required(),
+    Field::new("tags", "Tags", Input::List).hint("All, or patterns such as `v*`"),
+    Field::new("targetprefix", "Prefix at the target", Input::Text)
+        .hint("None, or a name such as `west`"),
+];
+
+#[derive(Template)]
+#[template(path = "admin/replication.html")]
+struct ListPage<'a> {
+    layout: Layout,
+    feedback: &'a Feedback<'a>,
+    rules: Vec<Rule>,
+    controls: Vec<Control>,
+}
+
+#[derive(Template)]
+#[template(path = "admin/rule.html")]
+struct RulePage<'a> {
+    layout: Layout,
+    feedback: &'a Feedback<'a>,
+    rule: Rule,
+    version: u64,
+    controls: Vec<Control>,
+    /// The keys that the form does not show, and keeps.
+    rest: Option<String>,
+    image: &'a str,
+    test: Option<Test>,
+}
+
+struct Rule {
+    remote: Remote,
+    progress: RuleStatus,
+}
+
+impl Rule {
+    fn new(remote: Remote, all: &[RuleStatus]) -> Self {
+        let progress = all.iter().find(|status| status.name == remote.name);
+        Self {
+            progress: progress.cloned().unwrap_or_default(),
+            remote,
+        }
+    }
+
+    /// Returns the class and the label of its state.
+    fn state(&self) -> (&'static str, &'static str) {
+        let (progress, is_manual) = (&self.progress, self.remote.document["manual"] == true);
+        match progress.last_success_unix_ms {
+            _ if !progress.waiting.is_empty() => ("warn", "Suspended"),
+            _ if !progress.last_error.is_empty() => ("bad", "Failing"),
+            _ if is_manual => ("plain", "Manual"),
+            0 => ("info", "First copy in progress"),
+            _ if progress.backlog > 0 || progress.lag_ms > 0 => ("info", "Copying"),
+            _ => ("good", "Up to date"),
+        }
+    }
+}
+
+pub(super) async fn serve(
+    visit: &Visit<'_>,
+    console: &Console<'_>,
+) -> Result<HttpResponse, WebError> {
+    if let Some(name) = visit.query.given("delete") {
+        let question = Question {
+            action: "Delete rule",
+            subject: name,
+            consequence: "Nothing more is copied. The images stay at both registries.",
+            back: PATH,
+            ..Question::default()
+        };
+        return visit.delete(Kind::ReplicationRule, question).await;
+    }
+    let remotes = remotes::list(visit, Kind::ReplicationRule).await?;
+    let edited = visit.query.given("name");
+    let mut feedback = match (visit.field("action"), edited) {
+        ("test", _) => Feedback::none(visit),
+        ("run", Some(name)) => match console.run_rule(name).await {
+            Ok(()) => return Ok(visit.redirect(&format!("{PATH}?name={name}&started=true"))),
+            Err(failure) => Feedback::failed(visit, &failure).without_input(),
+        },
+        _ => Feedback::of(visit, save(visit, edited)).await?,
+    };
+    let is_accepted = visit.is_post() && feedback.errors.is_empty();
+    if let Some(name) = edited.or(is_accepted.then(|| visit.field("name"))) {
+        feedback.forget_if_stale();
+        return Box::pin(show(visit, console, &feedback, name)).await;
+    }
+    let progress = console.rule_progress().await?;
+    let rules = remotes.into_iter().map(|it| Rule::new(it, &progress));
+    let controls = [NAME, RULE].map(|it| fields::controls(it, &json!({}), feedback.input()));
+    feedback.render(&ListPage {
+        layout: visit.layout("Replication"),
+        feedback: &feedback,
+        rules: rules.collect(),
+        controls: controls.into_iter().flatten().collect(),
+    })
+}
+
+/// Shows one rule. A request that has saved it, or asks for that, also tests it.
+async fn show(
+    visit: &Visit<'_>,
+    console: &Console<'_>,
+    feedback: &Feedback<'_>,
+    name: &str,
+) -> Result<HttpResponse, WebError> {
+    let remote = remotes::get(visit, Kind::ReplicationRule, name).await?;
+    let (image, mut test) = (visit.field("image"), None);
+    if visit.is_post() && feedback.errors.is_empty() {
+        test = Some(Test::run(console, name, image).await);
+    }
+    let submitted = feedback.input().and_then(|_| visit.version().ok());
+    feedback.render(&RulePage {
+        layout: visit.layout(&format!("Replication rule {name}")),
+        feedback,
+        version: submitted.unwrap_or(remote.version),
+        controls: fields::controls(RULE, &remote.document, feedback.input()),
+        rest: fields::unshown(RULE, &remote.document),
+        rule: Rule::new(remote, &console.rule_progress().await?),
+        image,
+        test,
+    })
+}
+
+async fn save(visit: &Visit<'_>, edited: Option<&str>) -> Changed {
+    let saved = remotes::edit(
+        visit,
+        Kind::ReplicationRule,
+        edited,
+        [NAME, RULE],
+        json!({}),
+    )
+    .await?;
+    visit.put_all([saved]).await
+}

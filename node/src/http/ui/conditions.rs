@@ -1,0 +1,55 @@
+//! The page on which a condition is fixed.
+
+use super::Layout;
+use crate::base::conditions::catalog as kinds;
+use crate::http::web::console::Condition;
+
+/// The label of a link, and its path relative to the UI's root.
+pub(super) struct Link {
+    pub(super) label: &'static str,
+    pub(super) path: String,
+}
+
+impl Condition {
+    pub(super) fn is_error(&self) -> bool {
+        self.severity == "error"
+    }
+
+    /// Returns `None` if no page helps, as for most faults of machines and networks.
+    pub(super) fn link(&self, layout: &Layout) -> Option<Link> {
+        let is_admin = layout.is_admin;
+        let is = |kinds: &[kinds::Kind]| kinds.iter().any(|kind| kind.name == self.name);
+        let link = |label, path: &str| {
+            let path = path.to_owned();
+            Some(Link { label, path })
+        };
+        // The subject of a token or of a quota outside projects is not a project.
+        let project = self.project.as_deref().filter(|it| !it.contains(':'));
+        let tab = |tab| Some(format!("p/{}?tab={tab}", project.filter(|_| is_admin)?));
+        if is(&[kinds::DISK_LOW, kinds::DISK_FULL]) {
+            link("See what fills the disk", "admin/storage")
+        } else if is(&[kinds::GC_STALLED, kinds::ALLOWANCE_FULL]) {
+            link("Open storage", "admin/storage")
+        } else if is(&[kinds::IN_USE_TRASHED]) {
+            link("Open the trash", "trash")
+        } else if is(&[kinds::WEBHOOK_FAILING]) {
+            let path = tab("webhooks");
+            link("Open webhooks", path.as_deref().unwrap_or("admin/delivery"))
+        } else if is(&[kinds::SCANNER_MISSING]) {
+            link("Open the policy", "admin/policy")
+        } else if !is_admin {
+            None
+        } else if is(&[kinds::REPLICATION_FAILING]) {
+            link("Open replication", "admin/replication")
+        } else if is(&[kinds::CREDENTIAL_EXPIRING]) && project == self.project.as_deref() {
+            let path = tab("robots");
+            link("Open robots", path.as_deref().unwrap_or("admin/robots"))
+        } else if is(&[kinds::DEPENDENCY_FAILING, kinds::RESOURCE_INACTIVE])
+            && self.cause.to_lowercase().contains("upstream")
+        {
+            link("Open caches", "admin/caches")
+        } else {
+            None
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Forms that edit some keys of a document, and leave its other keys as they are.
+
+use serde_json::{Value, json};
+
+use super::{Visit, WebError};
+use crate::config::ConfigError;
+use crate::http::request::Query;
+
+pub(super) struct Field {
+    /// The key in the document, such as `keep.last`, and the name in the form.
+    pub(super) key: &'static str,
+    pub(super) label: &'static str,
+    pub(super) input: Input,
+    pub(super) hint: &'static str,
+    pub(super) is_required: bool,
+}
+
+pub(super) enum Input {
+    Text,
+    Url,
+    Number,
+    /// Entries that are separated by commas or white space.
+    List,
+    /// It is never shown. If it is left empty, the stored value stays.
+    Secret,
+    Flag,
+    /// Each value with its label. An empty value omits the key.
+    Choice(&'static [(&'static str, &'static str)]),
+}
+
+/// A field with the text that it shows.
+pub(super) struct Control {
+    pub(super) field: &'static Field,
+    pub(super) value: String,
+}
+
+impl Field {
+    pub(super) const fn new(key: &'static str, label: &'static str, input: Input) -> Self {
+        Self {
+            key,
+            label,
+            input,
+            hint: "",
+            is_required: false,
+        }
+    }
+
+    pub(super) const fn hint(self, hint: &'static str) -> Self {
+        Self { hint, ..self }
+    }
+
+    pub(super) const fn required(self) -> Self {
+        Self {
+            is_required: true,
+            ..self
+        }
+    }
+
+    fn get<'a>(&self, document: &'a Value) -> &'a Value {
+        self.key.split('.').fold(document, |value, key| &value[key])
+    }
+
+    /// A null value removes the key.
+    fn set(&self, document: &mut Value, value: Value) {
+        let (parent, key) = match self.key.split_once('.') {
+            Some((section, _)) if value.is_null() && document[section].is_null() => return,
+            Some((section, key)) => (&mut document[section], key),
+            None => (document, self.key),
+        };
+        if !value.is_null() {
+            parent[key] = value;
+        } else if let Some(keys) = parent.as_object_mut() {
+            keys.remove(key);
+        }
+    }
+
+    fn text(&self, document: &Value) -> String {
+        match self.get(document) {
+            Value::Null => String::new(),
+            Value::String(text) => text.clone(),
+            Value::Array(items) => {
+                Vec::from_iter(items.iter().filter_map(Value::as_str)).join(", ")
+            }
+            other => other.to_string(),
+        }
+    }
+}
+
+/// Returns the controls for a document, or for what the user has entered.
+pub(super) fn controls(
+    fields: &'static [Field],
+    document: &Value,
+    entered: Option<&Query>,
+) -> Vec<Control> {
+    let control = |field: &'static Field| Control {
+        field,
+        value: match (entered, &field.input) {
+            (None, _) | (_, Input::Secret) => field.text(document),
+            (Some(form), _) => form.text(field.key).to_owned(),
+        },
+    };
+    fields.iter().map(control).collect()
+}
+
+/// Writes the submitted values into a document.
+pub(super) fn read(
+    visit: &Visit<'_>,
+    fields: &[Field],
+    document: &mut Value,
+) -> Result<(), WebError> {
+    for field in fields {
+        let (text, label) = (visit.field(field.key), field.label);
+        let value = match field.input {
+            Input::Secret => match visit.form.given(field.key) {
+                Some(secret) => json!(secret),
+                None => continue,
+            },
+            _ if text.is_empty() && field.is_required => {
+                return Err(WebError::BadRequest(format!("fill in “{label}”")));
+            }
+            _ if text.is_empty() => Value::Null,
+            Input::Text | Input::Url | Input::Choice(_) => json!(text),
+            Input::List => json!(visit.list(field.key)),
+            Input::Flag => json!(true),
+            Input::Number => json!(text.parse::<u32>().map_err(|_| {
+                WebError::BadRequest(format!("“{label}” must be a whole number"))
+            })?),
+        };
+        field.set(document, value);
+    }
+    Ok(())
+}
+
+/// Returns the keys of a document that the fields do not show, as compact text.
+pub(super) fn unshown(fields: &[Field], document: &Value) -> Option<String> {
+    let mut rest = document.clone();
+    for field in fields {
+        field.set(&mut rest, Value::Null);
+    }
+    let keys = rest.as_object_mut()?;
+    keys.retain(|key, value| !matches!(key.as_str(), "kind" | "name") && *value != json!({}));
+    let pairs = Vec::from_iter(keys.iter().map(|(key, value)| format!("{key}: {value}")));
+    (!pairs.is_empty()).then(|| pairs.join(", "))
+}
+
+/// Words the problems of a document with the labels of the fields, instead of lines and keys.
+pub(super) fn refusal(fields: &[Field], error: &ConfigError) -> WebError {
+    let reword = |problem: &String| {
+        let (_origin, message) = problem.split_once(": ").unwrap_or(("", problem));
+        let message = message.split_once("[0].").map_or(message, |(_, rest)| rest);
+        let named = fields.iter().find_map(|field| {
+            let rest = message.strip_prefix(field.key)?;
+            let is_whole_key = rest.starts_with([':', ' ', '[']);
+            is_whole_key.then(|| format!("“{}”{rest}", field.label))
+        });
+        named.unwrap_or_else(|| message.to_owned())
+    };
+    WebError::BadRequest(Vec::from_iter(error.problems().iter().map(reword)).join("\n"))
+}

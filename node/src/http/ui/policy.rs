@@ -1,0 +1,234 @@
+//! The editor of a policy, for projects and for the registry. `policy_editor.html` shows it.
+//!
+//! The query selects a form: `rule=SECTION` adds a rule, `index` edits one, and `remove=true` removes
+//! it. Without a form, the page lists the rules and has the whole policy as YAML.
+
+mod rules;
+
+use roadstead_proto::rpc::policy::Policy;
+use serde_json::Value;
+
+use self::rules::{Section, Summary};
+use super::chart::{Bar, Chart};
+use super::feedback::{Changed, Feedback};
+use super::fields::{self, Control};
+use super::{Visit, WebError};
+use crate::base::format::{count, size};
+use crate::config::policy_document::{to_json, to_yaml};
+use crate::config::resources::policy_from_text;
+use crate::manage::resources::preview::Effects;
+use crate::manage::resources::{Operation, allows};
+
+/// Where a policy is stored.
+pub(super) trait Target {
+    fn project(&self) -> Option<&str>;
+    fn may_change(&self) -> bool;
+    /// Returns the policy and its version.
+    async fn load(&self) -> Result<(Policy, u64), WebError>;
+    async fn save(&self, policy: Policy) -> Changed;
+}
+
+pub(super) struct Editor {
+    /// The start of a link to this page, to which parameters are appended.
+    pub(super) link: &'static str,
+    pub(super) version: u64,
+    pub(super) may_change: bool,
+    pub(super) may_preview: bool,
+    pub(super) sections: Vec<(Section, Vec<Summary>)>,
+    /// The sections that have rules, but no form.
+    pub(super) other_sections: Vec<String>,
+    pub(super) stored: String,
+    /// The YAML that the user has submitted, unless it was saved.
+    pub(super) entered: Option<String>,
+    pub(super) form: Option<Form>,
+    pub(super) effects: Option<Effects>,
+}
+
+pub(super) struct Form {
+    pub(super) section: Section,
+    /// The rule as it is stored. `None` for a new rule.
+    pub(super) current: Option<Summary>,
+    /// Empty if the rule is to be removed.
+    pub(super) controls: Vec<Control>,
+}
+
+/// The rule that a request is about.
+#[derive(Clone, Copy)]
+struct Selection {
+    section: Section,
+    index: Option<usize>,
+    is_removal: bool,
+}
+
+impl Selection {
+    fn of(visit: &Visit<'_>) -> Result<Option<Self>, WebError> {
+        let Some(key) = visit.query.given("rule") else {
+            return Ok(None);
+        };
+        let section = Section::ALL.into_iter().find(|it| it.key() == key);
+        let index = visit.query.given("index").map(str::parse).transpose();
+        let index = index.map_err(|_| WebError::NotFound)?;
+        Ok(Some(Self {
+            section: section.ok_or(WebError::NotFound)?,
+            index,
+            is_removal: index.is_some() && visit.query.flag("remove")?,
+        }))
+    }
+
+    fn rule(self, policy: &Policy, project: Option<&str>) -> Result<Value, WebError> {
+        let Some(index) = self.index else {
+            let pattern = project.map_or("**".to_owned(), |name| format!("{name}/**"));
+            return Ok(self.section.suggestion(&pattern));
+        };
+        let rule = self.section.stored(policy, index);
+        rule.ok_or_else(|| WebError::Unknown("that rule no longer exists".to_owned()))
+    }
+}
+
+/// One request to the editor.
+struct Session<'a, T> {
+    visit: &'a Visit<'a>,
+    target: &'a T,
+    selection: Option<Selection>,
+}
+
+/// Carries out the request. If the feedback is done, the caller redirects.
+pub(super) async fn edit<'a>(
+    visit: &'a Visit<'a>,
+    target: &'a impl Target,
+) -> Result<(Feedback<'a>, Option<Editor>), WebError> {
+    let selection = Selection::of(visit)?.filter(|_| target.may_change());
+    let session = Session {
+        visit,
+        target,
+        selection,
+    };
+    let is_removal = selection.is_some_and(|it| it.is_removal);
+    let (mut feedback, mut effects) = (Feedback::none(visit), None);
+    if visit.field("action") == "preview" || is_removal && !visit.is_post() {
+        match Box::pin(session.preview()).await {
+            Ok(found) => effects = Some(found),
+            Err(failure) => feedback = Feedback::failed(visit, &failure),
+        }
+    } else {
+        feedback = Feedback::of(visit, session.save()).await?;
+        if feedback.is_done() {
+            return Ok((feedback, None));
+        }
+    }
+    // After another change, the index may be that of a different rule.
+    if selection.is_some_and(|it| it.index.is_some()) {
+        feedback.forget_if_stale();
+    }
+    let editor = session.editor(&feedback, effects).await?;
+    Ok((feedback, Some(editor)))
+}
+
+impl<T: Target> Session<'_, T> {
+    /// Returns the policy that the request asks for, and the warnings about its text.
+    async fn wanted(&self) -> Result<(Policy, Vec<String>), WebError> {
+        let (visit, project) = (self.visit, self.target.project());
+        let (mut policy, version) = self.target.load().await?;
+        let is_pinned = self.selection.is_some() || visit.field("action") != "preview";
+        if visit.is_post() && is_pinned && visit.version()? != version {
+            let message = "someone made a change after you opened this page; nothing was saved";
+            return Err(WebError::Stale(message.to_owned()));
+        }
+        match (self.selection, visit.form.get("policy")) {
+            (Some(selection), _) => {
+                let rule = selection.rule(&policy, project)?;
+                let new = match selection.is_removal {
+                    true => Policy::default(),
+                    false => selection.section.read(visit, rule)?,
+                };
+                selection.section.replace(&mut policy, selection.index, new);
+            }
+            (None, Some(text)) if project.is_none() && text.trim().is_empty() => {
+                let message = "the policy is empty; write `{}` to remove all rules";
+                return Err(WebError::BadRequest(message.to_owned()));
+            }
+            (None, Some(text)) => return Ok(policy_from_text(text)?),
+            (None, None) if is_pinned => {
+                return Err(WebError::BadRequest("the form has no policy".to_owned()));
+            }
+            (None, None) => {}
+        }
+        Ok((policy, Vec::new()))
+    }
+
+    async fn save(&self) -> Changed {
+        if !self.target.may_change() {
+            let message = "you may read this policy, but not change it here";
+            return Err(WebError::Forbidden(message.to_owned()));
+        }
+        let (policy, warnings) = self.wanted().await?;
+        Ok([warnings, self.target.save(policy).await?].concat())
+    }
+
+    async fn preview(&self) -> Result<Effects, WebError> {
+        let (policy, warnings) = self.wanted().await?;
+        let (resources, principal) = (&self.visit.web.resources, self.visit.principal()?);
+        let effects = resources.preview_policy(principal, self.target.project(), &policy);
+        let mut effects = Box::pin(effects).await?;
+        effects.warnings.extend(warnings);
+        Ok(effects)
+    }
+
+    async fn editor(
+        &self,
+        feedback: &Feedback<'_>,
+        effects: Option<Effects>,
+    ) -> Result<Editor, WebError> {
+        let (visit, project) = (self.visit, self.target.project());
+        let (policy, version) = self.target.load().await?;
+        let previewed = (effects.is_some() && visit.is_post()).then_some(&visit.form);
+        let entered = previewed.or(feedback.input());
+        let mut form = None;
+        if let Some(selection) = self.selection.filter(|_| !feedback.is_saved()) {
+            let (section, rule) = (selection.section, selection.rule(&policy, project)?);
+            let mut summaries = section.summaries(&policy).into_iter();
+            form = Some(Form {
+                section,
+                current: selection.index.and_then(|index| summaries.nth(index)),
+                controls: match selection.is_removal {
+                    true => Vec::new(),
+                    false => fields::controls(section.fields(), &rule, entered),
+                },
+            });
+        }
+        let document = to_json(&policy);
+        let keys = document.as_object().into_iter().flat_map(|it| it.keys());
+        let has_form = |key: &str| Section::ALL.iter().any(|section| section.key() == key);
+        Ok(Editor {
+            link: project.map_or("?", |_| "?tab=policy&"),
+            version: feedback.next_version(version),
+            may_change: self.target.may_change(),
+            may_preview: allows(visit.principal()?, Operation::PreviewRetention, project),
+            sections: Vec::from(Section::ALL.map(|it| (it, it.summaries(&policy)))),
+            other_sections: keys.filter(|key| !has_form(key)).cloned().collect(),
+            stored: to_yaml(&policy),
+            entered: entered.and_then(|form| form.get("policy").map(str::to_owned)),
+            form,
+            effects,
+        })
+    }
+}
+
+impl Editor {
+    /// Returns whether the preview is about a section. That of the YAML is about all.
+    pub(super) fn previews(&self, key: &str) -> bool {
+        self.form.as_ref().is_none_or(|it| it.section.key() == key)
+    }
+}
+
+impl Effects {
+    pub(super) fn retention_chart(&self) -> Chart {
+        let (kept, removed) = (self.kept_tags, self.removed.total);
+        let kept_figure = format!("{}, {}", count(kept, "tag"), size(self.kept_bytes));
+        let removed_figure = format!("{removed}, freeing {}", size(self.removed_bytes));
+        Chart(vec![
+            Bar::new("Kept", kept, kept_figure, "good"),
+            Bar::new("Removed", removed, removed_figure, "bad"),
+        ])
+    }
+}

@@ -1,0 +1,246 @@
+//! The kinds of rule that have a form. A form changes one rule, and leaves all others as stored.
+
+use roadstead_proto::rpc::policy::{ImmutabilityRule, Policy, RetentionRule, VulnerabilityRule};
+use serde_json::{Value, json};
+
+use crate::base::format::{age, count};
+use crate::config::policy_document::to_json;
+use crate::config::resources::policy_from_text;
+use crate::http::ui::fields::{self, Field, Input};
+use crate::http::ui::{Visit, WebError};
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+
+const REPOSITORIES: Field = Field::new("repositories", "Repositories", Input::List)
+    .hint("Names or patterns. `shop/**` is every repository below `shop`")
+    .required();
+
+const RETENTION: &[Field] = &[
+    REPOSITORIES,
+    Field::new("keep.last", "Keep the newest", Input::Number).hint("In each repository"),
+    Field::new(
+        "keep.count",
+        "Counted in",
+        Input::Choice(&[("images", "Images, each with all its tags"), ("", "Tags")]),
+    ),
+    Field::new("keep.tags", "Always keep these tags", Input::List).hint("Such as `v*, latest`"),
+    Field::new(
+        "keep.pushedwithin",
+        "Keep what was pushed within",
+        Input::Text,
+    )
+    .hint("Such as `30d` or `12h`"),
+    Field::new(
+        "keep.pulledwithin",
+        "Keep what was pulled within",
+        Input::Text,
+    ),
+    Field::new("untagged", "Remove untagged images after", Input::Text)
+        .hint("The time without a tag or a pull"),
+];
+
+const IMMUTABILITY: &[Field] = &[
+    REPOSITORIES,
+    Field::new("tags", "Protected tags", Input::List)
+        .hint("Names or patterns, such as `v*`")
+        .required(),
+    Field::new("except", "Except these tags", Input::List).hint("Such as `*-rc*`"),
+];
+
+const SEVERITIES: &[(&str, &str)] = &[
+    ("critical", "Critical"),
+    ("high", "High and above"),
+    ("medium", "Medium and above"),
+    ("low", "Low and above"),
+    ("unknown", "Any finding"),
+];
+
+const VULNERABILITIES: &[Field] = &[
+    REPOSITORIES,
+    Field::new("deny", "Severity to block", Input::Choice(SEVERITIES)),
+    Field::new("fixable", "Only findings that have a fix", Input::Flag),
+    Field::new(
+        "unscanned",
+        "Images without a scan",
+        Input::Choice(&[("deny", "Block until scanned"), ("allow", "Allow")]),
+    ),
+    Field::new(
+        "mode",
+        "Effect",
+        Input::Choice(&[("", "Refuse the pull"), ("audit", "Only log it")]),
+    ),
+];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::http::ui) enum Section {
+    Retention,
+    Immutability,
+    Vulnerabilities,
+}
+
+/// A stored rule in words.
+pub(in crate::http::ui) struct Summary {
+    pub(in crate::http::ui) sentence: String,
+    /// The keys that its form does not show.
+    pub(in crate::http::ui) rest: Option<String>,
+}
+
+impl Section {
+    pub(super) const ALL: [Self; 3] = [Self::Retention, Self::Immutability, Self::Vulnerabilities];
+
+    pub(in crate::http::ui) fn key(self) -> &'static str {
+        match self {
+            Self::Retention => "retention",
+            Self::Immutability => "immutability",
+            Self::Vulnerabilities => "vulnerabilities",
+        }
+    }
+
+    pub(in crate::http::ui) fn title(self) -> &'static str {
+        match self {
+            Self::Retention => "Keep only recent builds",
+            Self::Immutability => "Protect releases",
+            Self::Vulnerabilities => "Block vulnerable images",
+        }
+    }
+
+    pub(in crate::http::ui) fn purpose(self) -> &'static str {
+        match self {
+            Self::Retention => "A retention rule deletes the tags that no rule keeps.",
+            Self::Immutability => "An immutable tag cannot be moved or deleted, even by retention.",
+            Self::Vulnerabilities => {
+                "A vulnerability rule refuses pulls by the scanner’s findings."
+            }
+        }
+    }
+
+    pub(super) fn fields(self) -> &'static [Field] {
+        match self {
+            Self::Retention => RETENTION,
+            Self::Immutability => IMMUTABILITY,
+            Self::Vulnerabilities => VULNERABILITIES,
+        }
+    }
+
+    /// Returns the rule that a new form suggests.
+    pub(super) fn suggestion(self, repositories: &str) -> Value {
+        let mut rule = match self {
+            Self::Retention => json!({ "keep": { "last": 20, "count": "images" } }),
+            Self::Immutability => json!({ "tags": ["v*"] }),
+            Self::Vulnerabilities => json!({ "deny": "critical" }),
+        };
+        rule["repositories"] = json!([repositories]);
+        rule
+    }
+
+    pub(super) fn stored(self, policy: &Policy, index: usize) -> Option<Value> {
+        to_json(policy)[self.key()].get(index).cloned()
+    }
+
+    pub(super) fn summaries(self, policy: &Policy) -> Vec<Summary> {
+        let sentences: Vec<_> = match self {
+            Self::Retention => policy.retention.iter().map(retention).collect(),
+            Self::Immutability => policy.immutability.iter().map(immutability).collect(),
+            Self::Vulnerabilities => policy.vulnerabilities.iter().map(vulnerability).collect(),
+        };
+        let document = to_json(policy);
+        let rules = document[self.key()].as_array().into_iter().flatten();
+        let summary = |(sentence, rule)| Summary {
+            sentence,
+            rest: fields::unshown(self.fields(), rule),
+        };
+        sentences.into_iter().zip(rules).map(summary).collect()
+    }
+
+    /// Applies the submitted form to a rule. Returns a policy that has only the result.
+    pub(super) fn read(self, visit: &Visit<'_>, mut rule: Value) -> Result<Policy, WebError> {
+        fields::read(visit, self.fields(), &mut rule)?;
+        if let Some(keep) = rule.get_mut("keep").and_then(Value::as_object_mut)
+            && !keep.contains_key("last")
+        {
+            keep.remove("count");
+        }
+        if rule["keep"] == json!({}) && rule["untagged"].is_null() {
+            let message = "the rule would remove every tag; fill in at least one thing to keep";
+            return Err(WebError::BadRequest(message.to_owned()));
+        }
+        let read = policy_from_text(&json!({ self.key(): [rule] }).to_string());
+        let (policy, _) = read.map_err(|error| fields::refusal(self.fields(), &error))?;
+        Ok(policy)
+    }
+
+    /// Puts the rules of `new` in the place of one rule, or after the last.
+    pub(super) fn replace(self, policy: &mut Policy, index: Option<usize>, new: Policy) {
+        fn splice<T>(rules: &mut Vec<T>, index: Option<usize>, new: Vec<T>) {
+            let place = index.map_or(rules.len()..rules.len(), |index| index..index + 1);
+            rules.splice(place, new);
+        }
+        match self {
+            Self::Retention => splice(&mut policy.retention, index, new.retention),
+            Self::Immutability => splice(&mut policy.immutability, index, new.immutability),
+            Self::Vulnerabilities => {
+                splice(&mut policy.vulnerabilities, index, new.vulnerabilities);
+            }
+        }
+    }
+}
+
+fn patterns(list: &[String]) -> String {
+    Vec::from_iter(list.iter().map(|pattern| format!("`{pattern}`"))).join(", ")
+}
+
+fn period(milliseconds: u64) -> Option<String> {
+    match milliseconds {
+        0 => None,
+        _ if milliseconds.is_multiple_of(DAY_MS) => Some(count(milliseconds / DAY_MS, "day")),
+        _ => Some(age(milliseconds)),
+    }
+}
+
+fn retention(rule: &RetentionRule) -> String {
+    let unit = if rule.counts_images { "image" } else { "tag" };
+    let kept = [
+        (rule.keep_last > 0).then(|| format!("the newest {}", count(rule.keep_last.into(), unit))),
+        (!rule.keep_tags.is_empty()).then(|| format!("the tags {}", patterns(&rule.keep_tags))),
+        period(rule.keep_pushed_within_ms).map(|it| format!("what was pushed within {it}")),
+        period(rule.keep_pulled_within_ms).map(|it| format!("what was pulled within {it}")),
+    ];
+    let kept = Vec::from_iter(kept.into_iter().flatten()).join(", and ");
+    let tags = match (rule.keep_nothing, kept.is_empty()) {
+        (true, _) => Some("keep no tag".to_owned()),
+        (false, true) => None,
+        (false, false) => Some(format!("keep {kept}")),
+    };
+    let tags = tags.map(|text| match rule.tags.as_slice() {
+        [] => text,
+        selected => format!("among the tags {}, {text}", patterns(selected)),
+    });
+    let untagged = period(rule.untagged_ms).map(|it| format!("remove untagged images after {it}"));
+    let parts = Vec::from_iter(tags.into_iter().chain(untagged)).join("; ");
+    format!("in {}, {parts}", patterns(&rule.repositories))
+}
+
+fn immutability(rule: &ImmutabilityRule) -> String {
+    let (repositories, tags) = (patterns(&rule.repositories), patterns(&rule.tags));
+    let exceptions = match rule.except.as_slice() {
+        [] => String::new(),
+        tags => format!(", except {}", patterns(tags)),
+    };
+    format!("in {repositories}, the tags {tags} are immutable{exceptions}")
+}
+
+fn vulnerability(rule: &VulnerabilityRule) -> String {
+    let effect = if rule.audit { "log" } else { "refuse" };
+    let fixable = if rule.only_fixable { "fixable " } else { "" };
+    let findings = match rule.deny.as_str() {
+        "critical" => format!("a {fixable}critical finding"),
+        "unknown" => format!("any {fixable}finding"),
+        lowest => format!("a {fixable}finding of {lowest} severity or above"),
+    };
+    let unscanned = match rule.allows_unscanned {
+        true => "",
+        false => ", or no scan",
+    };
+    let repositories = patterns(&rule.repositories);
+    format!("in {repositories}, {effect} pulls of images that have {findings}{unscanned}")
+}

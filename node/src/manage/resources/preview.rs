@@ -1,0 +1,228 @@
+//! What the rules of a policy would do to the images that exist. It changes nothing.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use roadstead_cluster::policy::Immutability;
+use roadstead_cluster::resources::is_within;
+use roadstead_cluster::{read, retention};
+use roadstead_proto::rpc::policy::{DeniedImage, ExpiredTag, Policy};
+use tokio::task::yield_now;
+use tokio::time::Instant;
+
+use super::limits::{PREVIEW_LISTED_MAX, PREVIEW_TIMEOUT, SCAN_ROWS};
+use super::operation::{Operation, require};
+use super::problems::rule_warnings;
+use super::{ResourceError, Resources};
+use crate::auth::Principal;
+use crate::base::error::RegistryError;
+use crate::maintenance::repository_policy::retention::Pass;
+use crate::supply_chain::gate;
+
+/// A number of things, with the first of them.
+#[derive(Debug)]
+pub(crate) struct Sample<T> {
+    pub(crate) total: u64,
+    pub(crate) first: Vec<T>,
+}
+
+impl<T> Default for Sample<T> {
+    fn default() -> Self {
+        Self {
+            total: 0,
+            first: Vec::new(),
+        }
+    }
+}
+
+impl<T> Sample<T> {
+    fn add(&mut self, item: T) {
+        self.total += 1;
+        if self.first.len() < PREVIEW_LISTED_MAX {
+            self.first.push(item);
+        }
+    }
+
+    pub(crate) fn omitted(&self) -> u64 {
+        self.total - self.first.len() as u64
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Removal {
+    pub(crate) repository: String,
+    pub(crate) reason: String,
+    pub(crate) tag: ExpiredTag,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Effects {
+    /// The tags and untagged images that retention would remove.
+    pub(crate) removed: Sample<Removal>,
+    pub(crate) removed_bytes: u64,
+    /// What would remain in the repositories that have a retention rule.
+    pub(crate) kept_tags: u64,
+    pub(crate) kept_bytes: u64,
+    /// The tags that `last` keeps because their push time is unknown.
+    pub(crate) undated_tags: u64,
+    /// Each as `REPOSITORY:TAG`.
+    pub(crate) immutable: Sample<String>,
+    pub(crate) denied: Sample<DeniedImage>,
+    /// Why rules would not work as intended.
+    pub(crate) warnings: Vec<String>,
+    /// Whether the time ran out, so that there may be more of everything.
+    pub(crate) is_partial: bool,
+}
+
+/// One preview while it is computed.
+struct Preview<'a> {
+    resources: &'a Resources,
+    /// Empty for the whole registry.
+    project: &'a str,
+    policy: &'a Policy,
+    deadline: Instant,
+    effects: Effects,
+}
+
+impl Resources {
+    /// Returns the file that manages the registry's policy, if one does.
+    pub(crate) fn policy_file(&self) -> Option<&Path> {
+        self.policies.file.as_deref()
+    }
+
+    /// Previews `policy` in place of that of a project, or of the registry. Retention includes the
+    /// rules of the other policies, because they decide together.
+    pub(crate) async fn preview_policy(
+        &self,
+        principal: &Principal,
+        project: Option<&str>,
+        policy: &Policy,
+    ) -> Result<Effects, ResourceError> {
+        let pass = match project {
+            Some(project) => {
+                let own = Some(policy.clone());
+                self.retention_pass(principal, project, own, None).await?
+            }
+            None => {
+                require(principal, Operation::PreviewRetention, None)?;
+                Pass::new(self.policies.clone(), policy.clone(), None)
+            }
+        };
+        let mut preview = Preview {
+            resources: self,
+            project: project.unwrap_or_default(),
+            policy,
+            deadline: Instant::now() + PREVIEW_TIMEOUT,
+            effects: Effects::default(),
+        };
+        preview.effects.warnings = rule_warnings(&self.metadata, policy)?;
+        let (shrinking, removed_tags) = Box::pin(preview.run_retention(pass)).await?;
+        preview.visit_repositories(&shrinking).await?;
+        Box::pin(preview.run_gate()).await?;
+        let mut effects = preview.effects;
+        effects.kept_tags = effects.kept_tags.saturating_sub(removed_tags);
+        effects.kept_bytes = effects.kept_bytes.saturating_sub(effects.removed_bytes);
+        Ok(effects)
+    }
+}
+
+impl Preview<'_> {
+    fn has_time(&mut self) -> bool {
+        self.effects.is_partial |= Instant::now() >= self.deadline;
+        !self.effects.is_partial
+    }
+
+    /// Returns the repositories that would shrink, and the number of tags that they would lose.
+    async fn run_retention(
+        &mut self,
+        mut pass: Pass,
+    ) -> Result<(BTreeSet<String>, u64), RegistryError> {
+        let (mut shrinking, mut tags) = (BTreeSet::new(), 0);
+        while self.has_time()
+            && let Some(groups) = pass.preview().await?
+        {
+            for group in groups {
+                self.effects.undated_tags += group.undated_tags;
+                for tag in group.tags {
+                    tags += u64::from(!tag.tag.is_empty()) + tag.attached_tags.len() as u64;
+                    self.effects.removed_bytes += tag.size;
+                    self.effects.removed.add(Removal {
+                        repository: group.repository.clone(),
+                        reason: group.reason.clone(),
+                        tag,
+                    });
+                }
+                shrinking.insert(group.repository);
+            }
+        }
+        Ok((shrinking, tags))
+    }
+
+    async fn visit_repositories(
+        &mut self,
+        shrinking: &BTreeSet<String>,
+    ) -> Result<(), ResourceError> {
+        let metadata = &self.resources.metadata;
+        let (mut names, mut last) = (Vec::new(), Some(String::new()));
+        if !self.project.is_empty() {
+            (names, last) = (
+                vec![self.project.to_owned()],
+                Some(format!("{}/", self.project)),
+            );
+        }
+        while let Some(after) = last.take().filter(|_| self.has_time()) {
+            let after = Some(after.as_str()).filter(|name| !name.is_empty());
+            let page = metadata.read_local(|view| read::repositories(view, after, SCAN_ROWS))?;
+            let is_inside =
+                |name: &String| self.project.is_empty() || is_within(name, self.project);
+            last = page.items.last().cloned().filter(is_inside);
+            names.extend(page.items.into_iter().filter(is_inside));
+            for name in std::mem::take(&mut names) {
+                if shrinking.contains(&name) || retention::rule_for(self.policy, &name).is_some() {
+                    let row = metadata.read_local(|view| read::repository(view, &name))?;
+                    let row = row.unwrap_or_default();
+                    self.effects.kept_tags += row.tags;
+                    self.effects.kept_bytes += row.size;
+                }
+                self.find_immutable(&name).await?;
+            }
+            yield_now().await;
+        }
+        Ok(())
+    }
+
+    async fn find_immutable(&mut self, repository: &str) -> Result<(), ResourceError> {
+        let (metadata, rules) = (&self.resources.metadata, &self.policy.immutability);
+        let immutability = Immutability::new(rules.clone(), repository);
+        let (mut has_more, mut last) = (!rules.is_empty(), None::<String>);
+        while has_more && self.has_time() {
+            let after = last.as_deref();
+            let page =
+                metadata.read_local(|view| read::tags(view, repository, after, SCAN_ROWS))?;
+            let Some(page) = page else {
+                break;
+            };
+            for tag in page.items.iter().filter(|tag| immutability.covers(tag)) {
+                self.effects.immutable.add(format!("{repository}:{tag}"));
+            }
+            (has_more, last) = (page.has_more, page.items.last().cloned());
+            yield_now().await;
+        }
+        Ok(())
+    }
+
+    async fn run_gate(&mut self) -> Result<(), RegistryError> {
+        let Some(registry) = self.resources.policies.registry.clone() else {
+            return Ok(());
+        };
+        let mut pass = gate::Preview::new(registry, self.policy, self.project)?;
+        while self.has_time()
+            && let Some(images) = pass.next().await?
+        {
+            for image in images {
+                self.effects.denied.add(image);
+            }
+        }
+        Ok(())
+    }
+}
