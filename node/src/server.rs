@@ -568,7 +568,8 @@ fn log_startup(url: &str, address: Option<std::net::SocketAddr>, environment: &E
     );
     let Some(address) = address else { return };
     let port = address.port();
-    let host = if address.ip().is_unspecified() {
+    // Docker keeps a login for each spelling of a host, and `init --local` prints this one.
+    let host = if address.ip().is_unspecified() || address.ip() == std::net::Ipv4Addr::LOCALHOST {
         format!("localhost:{port}")
     } else {
         address.to_string()

@@ -4,7 +4,7 @@ import os
 import unittest
 from pathlib import Path
 
-from chromium import ENTER, TAB
+from chromium import ENTER, TAB, until
 from showcase import PASSWORD, USER
 
 OVERFLOWING = "[...document.querySelectorAll('html, .card, .tabs')].filter(e => e.scrollWidth > e.clientWidth).length"
@@ -41,6 +41,23 @@ class PageTest(unittest.TestCase):
             self.assertEqual(self.browser.evaluate(COVERED_NAMES), 0, f"buttons cover a name at {width} pixels")
             backgrounds.add(self.browser.evaluate("getComputedStyle(document.body).backgroundColor"))
         self.assertEqual(len(backgrounds), 2)
+
+    def fill(self, **fields):
+        """Types into the fields with these labels. In a list, that selects the option."""
+        for label, text in fields.items():
+            self.browser.tab_to(label.replace("_", " "), "input, select, textarea")
+            self.browser.press(text.replace("\n", ENTER))
+
+    def submit(self, label, expected):
+        """Like `activate`, for a page that may already show the expected text."""
+        self.browser.evaluate("window.isOld = true")
+        self.browser.tab_to(label)
+        self.browser.press(ENTER)
+        until("the next page", lambda: not self.browser.evaluate("window.isOld"))
+        self.browser.wait_for(expected)
+
+    def expect_refusal(self, status):
+        self.assertRegex("".join(self.browser.errors()), f"status of {status}")
 
     def confirm(self, name, expected):
         self.browser.tab_to("Type the name to confirm")

@@ -35,23 +35,6 @@ class Teams(PageTest):
         cls.site, cls.receiver = Showcase(stack), receiver.start(stack)
         cls.browser = Chromium(stack)
 
-    def fill(self, **fields):
-        """Types into the fields with these labels. In a list, that selects the option."""
-        for label, text in fields.items():
-            self.browser.tab_to(label.replace("_", " "), "input, select, textarea")
-            self.browser.press(text.replace("\n", ENTER))
-
-    def submit(self, label, expected):
-        """Like `activate`, for a page that may already show the expected text."""
-        self.browser.evaluate("window.isOld = true")
-        self.browser.tab_to(label)
-        self.browser.press(ENTER)
-        until("the next page", lambda: not self.browser.evaluate("window.isOld"))
-        self.browser.wait_for(expected)
-
-    def expect_refusal(self, status):
-        self.assertRegex("".join(self.browser.errors()), f"status of {status}")
-
     def switch_to(self, user, page):
         self.submit("Sign out", "Sign in")
         self.sign_in(self.site.url, page, user)
@@ -128,9 +111,11 @@ class Teams(PageTest):
         self.check_layout("project-robots")
 
     def set_policy(self):
-        self.submit("Policy", "Example")
+        self.submit("Policy", "The whole policy")
+        self.browser.tab_to("Policy", "textarea")
+        self.browser.evaluate("document.activeElement.select()")
         self.fill(Policy='retention:\n- repositories: ["shop/**"]\n  keep: { last: 1 }')
-        self.submit("Preview retention", "would remove 2 tags")
+        self.submit("Preview policy", "would remove 2 tags")
         self.assertIn("shop/checkout:1.1", self.browser.text())
         self.check_layout("policy-preview")
         self.submit("Save policy", "was saved")

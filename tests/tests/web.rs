@@ -3,6 +3,7 @@
 
 mod access;
 mod actions;
+mod admin_pages;
 mod artifacts;
 mod charts;
 mod descriptions;
@@ -11,7 +12,9 @@ mod image_api;
 mod images;
 mod isolation;
 mod listings;
+mod policy_forms;
 mod project_pages;
+mod remote_forms;
 mod resource_api;
 mod serving;
 mod teams;

@@ -176,9 +176,9 @@ pub(super) async fn login(arguments: Login) -> Result<(), CliError> {
         // The port has accepted a connection, but does not speak gRPC without TLS.
         _ if !target.tls && std::error::Error::source(&status).is_some() => {
             CliError::unreachable(format!(
-                "{} is not an admin API endpoint; instead of the registry's port, use \
-                 http://127.0.0.1:{ADMINISTRATION_PORT} on a node, or \
-                 https://HOST:{REMOTE_ADMIN_PORT} from other machines",
+                "{} is not an admin API endpoint; instead of the registry's port, use that of \
+                 `cluster.admin.addr`, usually http://127.0.0.1:{ADMINISTRATION_PORT}. From other \
+                 machines, use that of `cluster.admin.listen`, usually https://HOST:{REMOTE_ADMIN_PORT}",
                 target.url()
             ))
         }

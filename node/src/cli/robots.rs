@@ -245,6 +245,7 @@ fn print_robots(output: Output, robots: &[Robot]) -> Result<(), CliError> {
     let mut table = Table::new(
         &[
             "NAME",
+            "LOGS IN AS",
             "GRANTS",
             "EXPIRES",
             "LAST USED",
@@ -281,6 +282,7 @@ fn print_robots(output: Output, robots: &[Robot]) -> Result<(), CliError> {
         };
         table.row([
             robot.name.clone(),
+            format!("{}{}", crate::config::ROBOT_PREFIX, robot.name),
             grants.join(" "),
             expiry(robot.expires_at_unix_ms)
                 + note

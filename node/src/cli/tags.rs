@@ -84,6 +84,11 @@ async fn delete(
     let deleted = client.delete_existing(&name, &Reference::Tag(parsed)).await;
     deleted.map_err(|error| match error.is_not_found() {
         true => CliError::not_found(format!("tag {repository}:{tag} not found")),
+        false if error.is_denied() => CliError::refused(
+            error
+                .to_string()
+                .replace("the remote registry", "the registry"),
+        ),
         false => registry::failed(&error),
     })?;
     print_either(

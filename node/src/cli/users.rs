@@ -303,7 +303,10 @@ fn print_users(output: Output, users: &[User]) -> Result<(), CliError> {
         ]);
     }
     let documents: Value = users.iter().map(document).collect();
-    print_either(output, &json!({ "users": documents }), &table.to_string())
+    let text = format!(
+        "{table}\nThese users have signed in. `roadstead get users` lists all local users."
+    );
+    print_either(output, &json!({ "users": documents }), &text)
 }
 
 fn print_user(output: Output, user: &User) -> Result<(), CliError> {

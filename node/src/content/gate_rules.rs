@@ -46,21 +46,33 @@ impl PullRules {
     /// them, so a project cannot weaken another document.
     pub(crate) fn matching(&self, repository: &str) -> Result<Vec<Arc<Rule>>, RegistryError> {
         let mut found = Vec::new();
-        let mut add = |rules: &Rules| {
-            found.extend(rules.iter().filter(|it| it.covers(repository)).cloned());
+        self.for_each_matching(repository, |_, rule| found.push(Arc::clone(rule)))?;
+        found.sort_by_key(|rule| rule.check());
+        Ok(found)
+    }
+
+    /// Visits the rules of a repository, each with its project. The registry's rules have none.
+    pub(crate) fn for_each_matching(
+        &self,
+        repository: &str,
+        mut visit: impl FnMut(Option<&str>, &Arc<Rule>),
+    ) -> Result<(), RegistryError> {
+        let mut add = |project: Option<&str>, rules: &Rules| {
+            for rule in rules.iter().filter(|it| it.covers(repository)) {
+                visit(project, rule);
+            }
         };
-        add(&self.global()?.1);
+        add(None, &self.global()?.1);
         let resources = self.metadata.resources();
         let resources = resources.map_err(RegistryError::metadata)?;
         for (entry, project) in resources.projects_of(repository) {
             if let Some(policy) = &project.policy
                 && (policy::has_gate_rules(policy) || !policy.signatures.is_empty())
             {
-                add(&self.of_project(entry, policy)?);
+                add(Some(entry.name()), &self.of_project(entry, policy)?);
             }
         }
-        found.sort_by_key(|rule| rule.check());
-        Ok(found)
+        Ok(())
     }
 
     fn global(&self) -> Result<Arc<(u64, Rules)>, RegistryError> {

@@ -6,6 +6,7 @@
 mod bandwidth;
 pub(crate) mod copier;
 mod copy;
+mod coverage;
 mod delete;
 mod follow;
 mod limits;

@@ -67,8 +67,8 @@ pub enum RestoreError {
     NoFolder,
     /// The store has no marker.
     #[error(
-        "the object store has no marker; it is the wrong store, empty, or not mounted. Configure \
-         the store that the backup belongs to, or a copy of it. If only the marker was lost, run \
+        "the object store has no marker; it is the wrong store, empty, or not mounted. Pass \
+         `--config` with the store that the backup belongs to, or a copy of it. If only the marker was lost, run \
          `roadstead cluster repair-marker --config FILE`"
     )]
     NoMarker,

@@ -25,6 +25,11 @@ def force(world, site, *options):
     """Deletes all unreferenced blobs and the trash now, which earlier restore points may need."""
     world.log(f"  {site.name} gc run --older-than 0s {' '.join(options)}")
     site.admin("gc", "run", "--older-than", "0s", "--yes", *options, allow=refusals(world, site))
+    note_forced(world, site)
+
+
+def note_forced(world, site):
+    """Tells the ledger what a forced collection may have destroyed."""
     for point in restores.points(world, site):
         point.may_lack_blobs = True
     for state in world.ledger.books[site.name].repositories.values():

@@ -89,7 +89,7 @@ def refuse_unscanned(world, rng):
     maybe_kill(world, rng, site)
     expect_pull(world, site, "unscanned", "waiting")
     if verdicts.has_overview(world):
-        doctor.require_named(world, site, "scanner_missing", "new images cannot be pulled")
+        doctor.require_named(world, site, "scanner_missing", "no scanner is running")
     set_rules(world, site, vulnerabilities=[])
     doctor.require_ended(world, site, "scanner_missing")
 

@@ -120,7 +120,7 @@ fn running_registry_is_not_taken_over() {
         let registry =
             Registry::start(setup.variable("REGISTRY_CLUSTER_DATADIR", "{folder}/running"));
         wait_until_archived(&registry);
-        restore(&registry, &[]).expect_failure(1, &["still running"]);
+        restore(&registry, &[]).expect_failure(1, &["Watching the store", "still running"]);
         assert!(!registry.metadata().exists());
         registry.repository("app").push_image("v1", 1);
     }

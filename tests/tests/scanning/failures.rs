@@ -221,8 +221,9 @@ fn a_rule_without_a_scanner_and_an_old_database_are_conditions() {
         "vulnerabilities: [{repositories: ['**'], deny: high}]",
     );
     let warnings = || json(&registry, &format!("policy apply {policy}"))["warnings"].to_string();
-    assert!(warnings().contains("no scanner is running, so new images cannot be pulled"));
+    assert!(warnings().contains("no scanner is running, so no image that it covers"));
     wait_for_condition(&registry, "scanner_missing", true);
+    cli(&registry, "doctor").expect_exit(8);
     let _worker = lab.worker(&registry, &[]);
     wait_for_condition(&registry, "scan_database_old", true);
     wait_for_condition(&registry, "scanner_missing", false);

@@ -20,9 +20,14 @@ rules:
 pub(super) const TRIVY: &str = "application/vnd.aquasec.trivy.report+json";
 pub(super) const TRIVY_REPORT: &[u8] =
     include_bytes!("../../../node/src/supply_chain/vulnerabilities/samples/trivy.json");
-pub(super) const ADMIN_PAGES: [&str; 5] = [
+pub(super) const ADMIN_PAGES: [&str; 10] = [
     "/ui/admin",
     "/ui/admin/storage",
+    "/ui/admin/storage/free",
+    "/ui/admin/policy",
+    "/ui/admin/caches",
+    "/ui/admin/replication",
+    "/ui/admin/access",
     "/ui/admin/delivery",
     "/ui/admin/audit",
     "/ui/admin/robots",
@@ -32,7 +37,8 @@ pub(super) fn with_users(setup: Setup) -> Registry {
     let mut registry =
         Registry::prepare(setup.with("auth", "htpasswd: {realm: test, path: '{folder}/htpasswd'}"));
     let hash = bcrypt::hash("password", 4).expect("a valid cost");
-    let users = ["admin", "owner", "cleaner", "reader"].map(|name| format!("{name}:{hash}\n"));
+    let users = ["admin", "owner", "cleaner", "reader", "viewer", "operator"]
+        .map(|name| format!("{name}:{hash}\n"));
     std::fs::write(registry.directory().join("htpasswd"), users.concat()).expect("a writable file");
     registry.run();
     registry

@@ -4,16 +4,27 @@ use roadstead_tests::client::Request;
 use roadstead_tests::visitor::{Visitor, attribute};
 use roadstead_tests::{Client, Registry, Response, Setup};
 use serde_json::{Value, json};
+use tempfile::NamedTempFile;
 
 use super::fixture::with_users;
 
 const ACCESS: &str = "\
 rules: [{repositories: ['**'], actions: [admin], users: [admin]}]
+roles: {viewer: {users: [viewer]}, operator: {users: [operator]}}
 projects: {creators: {users: [owner, cleaner]}, quota: 1GiB}";
 
 pub(super) fn start() -> Registry {
     let setup = Setup::default().with("access", ACCESS);
     with_users(setup.with("notifications", "allow: {networks: [127.0.0.1/32]}"))
+}
+
+/// Like [`start`], with a key for secrets. The key file lasts as long as the second value.
+pub(super) fn start_with_key() -> (Registry, NamedTempFile) {
+    let key = NamedTempFile::new().expect("a temporary file");
+    std::fs::write(&key, "key".repeat(12)).expect("a writable file");
+    let keyfile = format!("keyfile: {}", key.path().display());
+    let setup = Setup::default().with("access", ACCESS);
+    (with_users(setup.with("secrets", &keyfile)), key)
 }
 
 pub(super) fn request(client: &Client, method: &str, path: &str, body: &Value) -> Request {

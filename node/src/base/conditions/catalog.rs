@@ -200,8 +200,10 @@ kinds! {
          in-use source.",
         "resolve the cause; the job retries by itself";
     SCANNER_MISSING: "scanner_missing", "backlogs", Warning,
-        "A vulnerability rule applies, but no scanner is running.",
-        "start `roadstead scanner` (docs/guides/scanning.md), or remove the rule";
+        "A vulnerability rule applies, but no scanner is running. An error if none has ever run, and \
+         the registry's policy requires scans.",
+        "start `roadstead scanner --registry URL --secret-file FILE` (docs/guides/scanning.md), \
+         or remove the rule";
     SCANNER_BROKEN: "scanner_broken", "backlogs", Warning,
         "A scan worker has paused, because its scanner fails on a built-in test image.",
         "repair the scanner, its database or its temporary directory; the worker resumes by itself";

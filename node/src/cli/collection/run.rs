@@ -56,7 +56,7 @@ pub(super) async fn run(
             .client
             .run_collection(RunCollectionRequest { dry_run, sweep })
             .await;
-        return follow(&node, started, Some(output), dry_run).await;
+        return follow(&node, started, Some(output), dry_run, false).await;
     };
     let request = FreeSpaceRequest {
         older_than_ms: milliseconds(older_than),
@@ -92,7 +92,14 @@ pub(in crate::cli) async fn force(
     let started = SpaceClient::new(node.channel.clone())
         .free_space(request)
         .await;
-    follow(node, started, output, request.dry_run).await
+    follow(
+        node,
+        started,
+        output,
+        request.dry_run,
+        request.older_than_ms == 0,
+    )
+    .await
 }
 
 async fn follow(
@@ -100,6 +107,7 @@ async fn follow(
     started: Result<Response<Streaming<CollectionProgress>>, Status>,
     output: Option<Output>,
     is_dry: bool,
+    frees_all: bool,
 ) -> Result<(), CliError> {
     let mut events = started.map_err(|error| node.failed(&error))?.into_inner();
     let spinner = output.map_or_else(indicatif::ProgressBar::hidden, progress::spinner);
@@ -120,7 +128,7 @@ async fn follow(
     spinner.finish_and_clear();
     let last = ended?;
     if let Some(output) = output {
-        report(node, &last, output, is_dry).await?;
+        report(node, &last, output, is_dry, frees_all).await?;
     }
     match last.collected.unwrap_or_default().failures {
         0 => Ok(()),
@@ -141,6 +149,7 @@ async fn report(
     last: &CollectionProgress,
     output: Output,
     is_dry: bool,
+    frees_all: bool,
 ) -> Result<(), CliError> {
     // The run has succeeded even if this fails, as it does on a node of an older release.
     let pending = pending(node).await;
@@ -150,7 +159,7 @@ async fn report(
         return print_event(&event);
     }
     let waiting = match pending {
-        Ok(pending) => pending_text(&pending),
+        Ok(pending) => pending_text(&pending, frees_all),
         Err(status) => format!("Cannot measure the remaining garbage: {}", status.code()),
     };
     print(&format!("{}\n{waiting}", run_table(last, is_dry)))
@@ -170,7 +179,7 @@ fn pending_json(pending: &PendingGarbage) -> Value {
     })
 }
 
-fn pending_text(pending: &PendingGarbage) -> String {
+fn pending_text(pending: &PendingGarbage, frees_all: bool) -> String {
     let space = Space::of(pending);
     let total = size(space.waiting_bytes());
     let mut lines = vec![format!("Waiting to be freed: {total}")];
@@ -186,7 +195,7 @@ fn pending_text(pending: &PendingGarbage) -> String {
         ));
     }
     let forced = [pending.held, pending.delayed, pending.trash];
-    if forced.iter().flatten().any(|sum| sum.objects > 0) {
+    if !frees_all && forced.iter().flatten().any(|sum| sum.objects > 0) {
         lines.push(
             "To free space in the store now, run `roadstead gc run --older-than 0s`. It destroys \
              the trash and the blobs that older backups need."

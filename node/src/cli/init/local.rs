@@ -37,6 +37,7 @@ pub(super) fn generate(
     );
     let file = |name: &str| quoted(&arguments.directory.join(name).to_string_lossy());
     let (config, saved, user) = (file("config.yml"), file("admin-password"), quoted(admin));
+    let scanner_secret = file("scanner.secret");
     Ok(format!(
         "\
 Start the registry:
@@ -49,6 +50,9 @@ Then open http://localhost:{port}/ui/ and sign in:
 Log in to push images, and to use the command line:
   docker login localhost:{port} --username {user} --password-stdin < {saved}
   roadstead login http://127.0.0.1:{admin_port} --username {user} --password-stdin < {saved}
+
+To scan images, install Trivy and run the following. Until then, the registry shows a warning.
+  roadstead scanner --registry http://localhost:{port} --secret-file {scanner_secret}
 
 Only this machine can reach it. For other machines, run `roadstead init --host NAME`."
     ))
@@ -76,6 +80,8 @@ storage:
     rootdirectory: {blobs}
   delete:
     enabled: true
+gc:
+  backupretention: 48h
 auth:
   htpasswd:
     realm: Roadstead

@@ -101,7 +101,7 @@ pub(in crate::cli) async fn add_user(
     if let Some(password) = &generated {
         text += &format!("\npassword, which is not shown again: {password}");
     }
-    text += "\nto give access, make the user a member of a project";
+    text += "\nto give access, add the user on the Members tab of a project in the web UI";
     print_either(
         output,
         &json!({ "name": name, "password": generated }),

@@ -1,7 +1,8 @@
 //! Explains why an account may or may not use an image. `access_check.html` shows the answer.
 
 use roadstead_cluster::metadata::accounts;
-use roadstead_cluster::read;
+use roadstead_cluster::{policy, read};
+use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{ExplainProjectAccessRequest, Kind, ProjectAccess};
 use roadstead_proto::{Reference, RepositoryName};
 
@@ -11,6 +12,7 @@ use crate::auth::Principal;
 use crate::base::error::RegistryError;
 use crate::config::sign_in::Namespace;
 use crate::config::{ROBOT_PREFIX, Role};
+use crate::manage::resources::{Operation, allows};
 use crate::supply_chain::gate::Decision;
 
 pub(super) struct Answer {
@@ -21,12 +23,19 @@ pub(super) struct Answer {
     pub(super) access: ProjectAccess,
     /// Why the account may not be the one that was meant.
     pub(super) doubt: Option<String>,
-    /// `None` unless the account may pull from the repository.
+    /// A robot's own grants, if the client may read them.
+    pub(super) grants: Vec<String>,
+    /// The nearest project around the repository.
+    pub(super) project: Option<String>,
+    /// `None` if the account has no access, or if nothing else is known to matter.
     pub(super) content: Option<Content>,
 }
 
 pub(super) enum Content {
-    Stored(Decision),
+    /// The decision of each policy, with its project.
+    Stored(Vec<(Option<String>, Decision)>),
+    /// Why no account may change it.
+    Unchangeable(&'static str),
     /// A cache has yet to fetch it.
     Uncached,
     Missing,
@@ -38,13 +47,16 @@ impl Answer {
         match &self.content {
             _ if !self.access.is_allowed => ("bad", "Denied: the account has no access"),
             Some(Content::Missing) => ("bad", "Fails: the image does not exist"),
-            Some(Content::Stored(gate)) if gate.stops() => ("bad", "Denied by the policy"),
-            Some(Content::Stored(gate)) if gate.serves() => ("good", "Allowed"),
+            Some(Content::Unchangeable(_)) => ("bad", "Denied for every account"),
+            Some(Content::Stored(all)) if all.iter().any(|it| it.1.stops()) => {
+                ("bad", "Denied by the policy")
+            }
+            Some(Content::Stored(all)) if all.iter().all(|it| it.1.serves()) => ("good", "Allowed"),
             Some(_) => (
                 "warn",
                 "The account has access, but the image is not checked yet",
             ),
-            None => ("good", "Allowed"),
+            None => ("good", "The account has access"),
         }
     }
 }
@@ -62,11 +74,7 @@ pub(super) async fn ask<'a>(visit: &'a Visit<'a>) -> (Feedback<'a>, Option<Answe
 
 async fn answer(visit: &Visit<'_>) -> Result<Answer, WebError> {
     let (query, principal) = (&visit.query, visit.principal()?);
-    // People paste whole image references.
-    let host = format!("{}/", visit.layout("").host);
-    let image = query.text("image");
-    let image = image.split_once(&host).map_or(image, |(_, rest)| rest);
-    let (name, reference) = parse_image(image)?;
+    let (name, reference) = parse_image(visit.without_host(query.text("image")))?;
     let account = Namespace::canonical(query.text("account"));
     let request = ExplainProjectAccessRequest {
         user: account.clone(),
@@ -76,24 +84,55 @@ async fn answer(visit: &Visit<'_>) -> Result<Answer, WebError> {
         ..ExplainProjectAccessRequest::default()
     };
     let access = visit.web.resources.explain(principal, &request).await?;
-    let mut answer = Answer {
+    let snapshot = visit.web.metadata.resources()?;
+    let project = snapshot.projects_of(name.as_str()).next();
+    let project = project.map(|(entry, _)| entry.name().to_owned());
+    let reference = reference.map_or_else(|| "latest".parse(), Ok);
+    let reference = reference.map_err(RegistryError::reference)?;
+    let content = match request.action.as_str() {
+        _ if !access.is_allowed => None,
+        "pull" => Some(judge(visit, &account, &name, &reference).await?),
+        _ => obstacle(visit, &name, &reference)?.map(Content::Unchangeable),
+    };
+    Ok(Answer {
         doubt: doubt(visit, &account).await?,
-        image: name.to_string(),
-        content: None,
+        grants: grants(visit, &account).await,
+        image: match &reference {
+            Reference::Tag(tag) => format!("{name}:{tag}"),
+            Reference::Digest(digest) => format!("{name}@{digest}"),
+        },
+        project: project.filter(|it| allows(principal, Operation::ReadProject, Some(it))),
+        content,
         action: request.action,
         account,
         access,
-    };
-    if answer.action == "pull" && answer.access.is_allowed {
-        let reference = reference.map_or_else(|| "latest".parse(), Ok);
-        let reference = reference.map_err(RegistryError::reference)?;
-        answer.image += &match &reference {
-            Reference::Tag(tag) => format!(":{tag}"),
-            Reference::Digest(digest) => format!("@{digest}"),
-        };
-        answer.content = Some(judge(visit, &answer.account, &name, &reference).await?);
+    })
+}
+
+/// Returns why a push or a deletion would fail despite access.
+fn obstacle(
+    visit: &Visit<'_>,
+    name: &RepositoryName,
+    reference: &Reference,
+) -> Result<Option<&'static str>, WebError> {
+    if is_cached(visit, name) {
+        return Ok(Some(
+            "The repository is a cache, so clients cannot change it.",
+        ));
     }
-    Ok(answer)
+    let Reference::Tag(tag) = reference else {
+        return Ok(None);
+    };
+    let (name, tag) = (name.as_str(), tag.as_str());
+    let is_immutable = visit.web.metadata.read_local(|view| {
+        Ok(read::tag(view, name, tag)?.is_some() && policy::is_immutable(view, name, tag)?)
+    })?;
+    Ok(is_immutable.then_some("The tag is immutable, so it cannot be moved or deleted."))
+}
+
+fn is_cached(visit: &Visit<'_>, name: &RepositoryName) -> bool {
+    let cache = visit.shared.cache.as_ref();
+    cache.is_some_and(|cache| cache.covers(name.as_str()))
 }
 
 /// A client ignores the tag of a reference that also has a digest.
@@ -121,16 +160,28 @@ async fn judge(
             Ok(row.map(|_| digest.to_string()))
         }
     });
-    let cache = visit.shared.cache.as_ref();
     Ok(match found? {
         Some(digest) => {
             let gate = &visit.shared.gate;
-            let decision = gate.decision_for(account, name, reference, &digest);
+            let decision = gate.decisions_for(account, name, reference, &digest);
             Content::Stored(Box::pin(decision).await?)
         }
-        None if cache.is_some_and(|cache| cache.covers(name.as_str())) => Content::Uncached,
+        None if is_cached(visit, name) => Content::Uncached,
         None => Content::Missing,
     })
+}
+
+async fn grants(visit: &Visit<'_>, account: &str) -> Vec<String> {
+    let (Some(name), Ok(principal)) = (account.strip_prefix(ROBOT_PREFIX), visit.principal())
+    else {
+        return Vec::new();
+    };
+    let entry = visit.web.resources.get(principal, Kind::Robot, name).await;
+    let Some(Spec::Robot(robot)) = entry.ok().and_then(|entry| entry.resource?.spec) else {
+        return Vec::new();
+    };
+    let grants = robot.grants.iter();
+    Vec::from_iter(grants.map(|grant| format!("{}:{}", grant.repository, grant.actions.join(","))))
 }
 
 /// Points out a name that is probably misspelled. Only an administrative role learns who exists.

@@ -15,15 +15,16 @@ use askama::Template;
 
 use super::feedback::Feedback;
 use super::format::DigestText;
-use super::{Layout, Visit, WebError, access, audit, render};
+use super::{Layout, Visit, WebError, access, audit};
 use crate::http::web::console::{AuditEntry, Console};
 use crate::manage::browse::Batch;
 
 #[derive(Template)]
 #[template(path = "admin/audit.html")]
-struct AuditPage {
+struct AuditPage<'a> {
     layout: Layout,
-    entries: Batch<AuditEntry>,
+    feedback: &'a Feedback<'a>,
+    entries: Option<Batch<AuditEntry>>,
 }
 
 #[derive(Template)]
@@ -53,10 +54,14 @@ pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse,
                 answer,
             })
         }
-        (["audit"], false) => render(&AuditPage {
-            layout: visit.layout("Audit log"),
-            entries: Box::pin(audit::search(visit, None)).await?,
-        }),
+        (["audit"], false) => {
+            let (feedback, entries) = audit::search(visit, None).await?;
+            feedback.render(&AuditPage {
+                layout: visit.layout("Audit log"),
+                feedback: &feedback,
+                entries,
+            })
+        }
         (["robots"], _) => robots::serve(visit, &console, "").await,
         (["robots", rest], _) => robots::serve(visit, &console, rest).await,
         (["users"], _) => Box::pin(accounts::users(visit)).await,

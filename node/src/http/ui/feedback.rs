@@ -127,6 +127,15 @@ impl Visit<'_> {
         version.map_err(|_| WebError::BadRequest("the form has no version".to_owned()))
     }
 
+    /// Fails unless a field has the current version of what the form edits.
+    pub(super) fn require_version(&self, field: &str, current: u64) -> Result<(), WebError> {
+        if self.field(field).parse() == Ok(current) {
+            return Ok(());
+        }
+        let message = "someone made a change after you opened this page; nothing was saved";
+        Err(WebError::Stale(message.to_owned()))
+    }
+
     /// Returns the entries of a field that are separated by commas or white space.
     pub(super) fn list(&self, name: &str) -> Vec<String> {
         let is_separator = |it: char| it == ',' || it.is_whitespace();

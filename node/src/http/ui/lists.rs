@@ -117,21 +117,20 @@ struct Search {
 pub(super) async fn search(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     let layout = visit.layout("Search");
     let mut listing = visit.query.paging().listing(Sort::SEARCH)?;
-    // People paste whole image references.
-    if let Some((_, reference)) = listing.text.split_once(&format!("{}/", layout.host)) {
-        listing.text = reference.to_owned();
-    }
+    listing.text = visit.without_host(&listing.text).to_owned();
     if listing.text.is_empty() {
         return Ok(visit.redirect(""));
     }
-    let text = listing.text.clone();
-    let page = visit
-        .web
-        .browser
-        .search(visit.principal()?, listing)
-        .await?;
-    let is_advisory = ["cve-", "ghsa-"].iter().any(|it| text.starts_with(it));
-    if is_advisory && page.total == 0 {
+    let (browser, principal) = (&visit.web.browser, visit.principal()?);
+    let page = browser.search(principal, listing.clone()).await?;
+    let is_advisory = ["cve-", "ghsa-"].map(|it| listing.text.starts_with(it));
+    let has_findings = async {
+        let found = browser.affected(principal, listing, "", false).await;
+        found.is_ok_and(|affected| affected.images.total > 0)
+    };
+    if page.total == 0
+        && (is_advisory.contains(&true) || layout.has_scans && Box::pin(has_findings).await)
+    {
         let query = String::from_iter(byte_serialize(layout.parameter("q").as_bytes()));
         return Ok(visit.redirect(&format!("vulnerabilities?q={query}")));
     }

@@ -5,6 +5,7 @@
 
 mod rules;
 
+use roadstead_proto::Algorithm;
 use roadstead_proto::rpc::policy::Policy;
 use serde_json::Value;
 
@@ -50,6 +51,8 @@ pub(super) struct Form {
     pub(super) current: Option<Summary>,
     /// Empty if the rule is to be removed.
     pub(super) controls: Vec<Control>,
+    /// Identifies the values of a preview. Other values are previewed before they are saved.
+    pub(super) fingerprint: String,
 }
 
 /// The rule that a request is about.
@@ -73,6 +76,12 @@ impl Selection {
             index,
             is_removal: index.is_some() && visit.query.flag("remove")?,
         }))
+    }
+
+    fn fingerprint(self, visit: &Visit<'_>) -> String {
+        let values = self.section.fields().iter().map(|it| visit.field(it.key));
+        let values = Vec::from_iter(values).join("\n");
+        Algorithm::Sha256.digest(values.as_bytes()).to_string()
     }
 
     fn rule(self, policy: &Policy, project: Option<&str>) -> Result<Value, WebError> {
@@ -105,9 +114,19 @@ pub(super) async fn edit<'a>(
     };
     let is_removal = selection.is_some_and(|it| it.is_removal);
     let (mut feedback, mut effects) = (Feedback::none(visit), None);
-    if visit.field("action") == "preview" || is_removal && !visit.is_post() {
+    let is_unseen = selection.zip(visit.form.get("previewed"));
+    let is_unseen = is_unseen.is_some_and(|(it, seen)| it.fingerprint(visit) != seen);
+    let wants_preview = visit.field("action") == "preview";
+    if wants_preview || is_unseen || is_removal && !visit.is_post() {
         match Box::pin(session.preview()).await {
-            Ok(found) => effects = Some(found),
+            Ok(mut found) => {
+                if is_unseen && !wants_preview {
+                    let notice = "nothing was saved, because the rule has changed since its \
+                                  preview; check this one, and save again";
+                    found.warnings.insert(0, notice.to_owned());
+                }
+                effects = Some(found);
+            }
             Err(failure) => feedback = Feedback::failed(visit, &failure),
         }
     } else {
@@ -130,9 +149,8 @@ impl<T: Target> Session<'_, T> {
         let (visit, project) = (self.visit, self.target.project());
         let (mut policy, version) = self.target.load().await?;
         let is_pinned = self.selection.is_some() || visit.field("action") != "preview";
-        if visit.is_post() && is_pinned && visit.version()? != version {
-            let message = "someone made a change after you opened this page; nothing was saved";
-            return Err(WebError::Stale(message.to_owned()));
+        if visit.is_post() && is_pinned {
+            visit.require_version("version", version)?;
         }
         match (self.selection, visit.form.get("policy")) {
             (Some(selection), _) => {
@@ -189,6 +207,7 @@ impl<T: Target> Session<'_, T> {
             let mut summaries = section.summaries(&policy).into_iter();
             form = Some(Form {
                 section,
+                fingerprint: selection.fingerprint(visit),
                 current: selection.index.and_then(|index| summaries.nth(index)),
                 controls: match selection.is_removal {
                     true => Vec::new(),

@@ -58,7 +58,8 @@ struct RepositoriesPage<'a> {
 struct AuditPage<'a> {
     layout: Layout,
     frame: &'a Frame<'a>,
-    entries: Batch<AuditEntry>,
+    feedback: &'a Feedback<'a>,
+    entries: Option<Batch<AuditEntry>>,
 }
 
 #[derive(Template)]
@@ -103,11 +104,15 @@ pub(super) async fn serve(visit: &Visit<'_>, name: &str) -> Result<HttpResponse,
         "webhooks" => Box::pin(webhooks::serve(frame)).await,
         "settings" => Box::pin(settings(frame)).await,
         _ if visit.is_post() => Err(WebError::NotFound),
-        "audit" => render(&AuditPage {
-            layout: frame.layout(),
-            frame,
-            entries: audit::search(visit, Some(name)).await?,
-        }),
+        "audit" => {
+            let (feedback, entries) = audit::search(visit, Some(name)).await?;
+            feedback.render(&AuditPage {
+                layout: frame.layout(),
+                frame,
+                feedback: &feedback,
+                entries,
+            })
+        }
         "access" => {
             let (feedback, answer) = access::ask(visit).await;
             feedback.render(&AccessPage {

@@ -105,6 +105,19 @@ impl<'a> Visit<'a> {
         self.form.text(name)
     }
 
+    /// Removes the registry's host from an image reference that someone has pasted.
+    pub(super) fn without_host<'t>(&self, reference: &'t str) -> &'t str {
+        // It may be part of a command, such as `docker pull`.
+        let mut words = reference.split_whitespace();
+        let reference = words.find(|word| word.contains('/')).unwrap_or(reference);
+        let reference = reference.split_once("://").map_or(reference, |it| it.1);
+        match reference.split_once('/') {
+            // A name with dots, such as `docker.io`, can begin a repository's name. A port cannot.
+            Some((host, rest)) if host.contains(':') || host == self.layout("").host => rest,
+            _ => reference,
+        }
+    }
+
     /// Redirects to a path relative to the UI's root. Untrusted text cannot lead outside it.
     pub(super) fn redirect(&self, path: &str) -> HttpResponse {
         // Resolves dot segments and escapes as a browser would.

@@ -1,7 +1,7 @@
 //! What the gate would do with an ordinary pull, and why. Asking writes nothing.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use roadstead_cluster::read;
@@ -139,18 +139,29 @@ impl Gate {
         self.decision_under(&rules, &subject, reference).await
     }
 
-    /// Like [`Self::decision`], without the rules that exempt an account.
-    pub(crate) async fn decision_for(
+    /// Like [`Self::decision`], without the rules that exempt an account. Each policy that has rules
+    /// decides separately, and is named by its project. That of the registry has none.
+    pub(crate) async fn decisions_for(
         &self,
         account: &str,
         repository: &RepositoryName,
         reference: &Reference,
         digest: &str,
-    ) -> Result<Decision, RegistryError> {
-        let mut rules = self.registry.pull_rules().matching(repository.as_str())?;
-        rules.retain(|rule| !exempts(rule, account));
-        let subject = Subject::new(repository, digest);
-        self.decision_under(&rules, &subject, reference).await
+    ) -> Result<Vec<(Option<String>, Decision)>, RegistryError> {
+        let mut policies = BTreeMap::<_, Vec<_>>::from([(None, Vec::new())]);
+        let all = self.registry.pull_rules();
+        all.for_each_matching(repository.as_str(), |project, rule| {
+            if !exempts(rule, account) {
+                let rules = policies.entry(project.map(str::to_owned)).or_default();
+                rules.push(Arc::clone(rule));
+            }
+        })?;
+        let (subject, mut decisions) = (Subject::new(repository, digest), Vec::new());
+        for (project, rules) in policies {
+            let decision = self.decision_under(&rules, &subject, reference).await?;
+            decisions.push((project, decision));
+        }
+        Ok(decisions)
     }
 
     pub(crate) fn has_enforced_rule(&self, name: &RepositoryName) -> Result<bool, RegistryError> {

@@ -49,7 +49,9 @@ pub(crate) fn warning(metadata: &Metadata, policy: &Policy) -> Option<String> {
     if rules.is_empty() || queue(metadata).databases.values().any(is_active) {
         return None;
     }
-    let effect = if rules.iter().any(|it| !it.audit && !it.allows_unscanned) {
+    let effect = if blocks_everything(metadata, policy) {
+        "no image that it covers can be pulled"
+    } else if needs_scans(policy) {
         "new images cannot be pulled"
     } else {
         "new images are not checked"
@@ -57,6 +59,16 @@ pub(crate) fn warning(metadata: &Metadata, policy: &Policy) -> Option<String> {
     Some(format!(
         "a vulnerability rule applies, but no scanner is running, so {effect}"
     ))
+}
+
+fn needs_scans(policy: &Policy) -> bool {
+    let mut rules = policy.vulnerabilities.iter();
+    rules.any(|rule| !rule.audit && !rule.allows_unscanned)
+}
+
+/// Before the first scanner connects, no image has a verdict.
+fn blocks_everything(metadata: &Metadata, policy: &Policy) -> bool {
+    needs_scans(policy) && matches!(metadata.read_local(|view| scans::status(view)), Ok(None))
 }
 
 /// Adds the conditions that show in the cluster's state. `is_configured` is whether this node
@@ -72,7 +84,10 @@ pub(crate) fn check(metadata: &Metadata, is_configured: bool, found: &mut Found)
     let job = Job::of_leader(metadata.board(), "scanning");
     // Nothing is queued before the first worker connects.
     if queue.databases.is_empty() {
-        return job.failed("no worker has been seen; start `roadstead scanner`, or read its log");
+        return job.failed(
+            "no worker has been seen; start `roadstead scanner`, or read its log. To do without \
+             scans, remove `scanning` from the configuration",
+        );
     }
     job.succeeded();
     for (scanner, database) in &queue.databases {
@@ -83,8 +98,10 @@ pub(crate) fn check(metadata: &Metadata, is_configured: bool, found: &mut Found)
 fn check_rules(metadata: &Metadata, found: &mut Found) {
     let stored = metadata.read_local(|view| policy::current(view));
     let global = stored.ok().and_then(|it| it.policy);
-    if let Some(cause) = global.and_then(|it| warning(metadata, &it)) {
-        found.add(&SCANNER_MISSING, CLUSTER, cause);
+    if let Some(policy) = global
+        && let Some(cause) = warning(metadata, &policy)
+    {
+        found.add(&SCANNER_MISSING, CLUSTER, cause).is_error = blocks_everything(metadata, &policy);
     }
     let Ok(resources) = metadata.resources() else {
         return;

@@ -212,6 +212,9 @@ fn next_steps(config: &NodeConfig, outcome: &Outcome, is_rehearsal: bool) -> Vec
     }
     let mut steps = vec![if config.archive.is_only_copy {
         "The restored state is in the archive. Start the node."
+    } else if config.cluster.group.is_none() {
+        "Start the node. Garbage collection is suspended until you run `roadstead verify`, and so \
+         are replication, webhooks and retention."
     } else {
         "Stop any nodes of the old cluster; they stop serving within five seconds. Start this \
          node, then join the others with empty data directories. Garbage collection is suspended \

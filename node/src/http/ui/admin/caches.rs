@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use url::Url;
 
 use super::remotes::{self, PASSWORD, Remote, Test, USERNAME};
+use crate::base::remote_registry::without_quotations;
 use crate::config::resources::{parse_visibility, visibility_name};
 use crate::http::ui::confirm::Question;
 use crate::http::ui::feedback::{Changed, Feedback};
@@ -30,7 +31,7 @@ const UPSTREAM: &[Field] = &[
 ];
 
 const AUDIENCES: &[(&str, &str)] = &[
-    ("private", "Administrators, and the accounts below"),
+    ("private", "Only the accounts below"),
     ("internal", "Every user, and the robots below"),
     ("public", "Anyone, without logging in"),
 ];
@@ -46,9 +47,15 @@ const ACCESS: &[Field] = &[
 struct ListPage<'a> {
     layout: Layout,
     feedback: &'a Feedback<'a>,
-    /// Each with the visibility of its project, if it has one.
-    caches: Vec<(Remote, Option<&'static str>)>,
+    caches: Vec<Row>,
     controls: Vec<Control>,
+}
+
+struct Row {
+    cache: Remote,
+    /// That of its project, if it has one.
+    visibility: Option<&'static str>,
+    is_failing: bool,
 }
 
 #[derive(Template)]
@@ -65,6 +72,9 @@ struct CachePage<'a> {
     /// This registry's URL, without a final slash.
     url: String,
     is_public: bool,
+    /// The projects around its own, whose members may pull too.
+    enclosing: Vec<String>,
+    failure: Option<String>,
     image: &'a str,
     test: Option<Test>,
 }
@@ -136,7 +146,11 @@ pub(super) async fn serve(
         [NAME, UPSTREAM, ACCESS].map(|it| fields::controls(it, &suggestion, feedback.input()));
     let caches = caches.into_iter().map(|cache| {
         let project = snapshot.project(&cache.name);
-        (cache, project.map(|it| visibility_name(it.visibility())))
+        Row {
+            visibility: project.map(|it| visibility_name(it.visibility())),
+            is_failing: failure(visit, &cache.name).is_some(),
+            cache,
+        }
     });
     feedback.render(&ListPage {
         layout: visit.layout("Caches"),
@@ -155,14 +169,13 @@ async fn show(
 ) -> Result<HttpResponse, WebError> {
     let cache = remotes::get(visit, Kind::Upstream, name).await?;
     let (project, project_version) = project(visit, name).await?;
-    // The cache of `proxy.remoteurl` has no prefix.
-    let upstream_name = if name == "*" { "proxy" } else { name };
+    let upstream_name = upstream_name(name);
     let upstreams = visit.shared.cache.iter().flat_map(|it| it.upstreams());
     let upstreams = upstreams.filter(|upstream| upstream.name() == upstream_name);
     let namespaces = Vec::from_iter(upstreams.flat_map(|upstream| upstream.namespaces));
     let image = match visit.form.get("image") {
         None if cache.text("remoteurl") == DOCKER_HUB => "library/alpine:latest",
-        entered => entered.unwrap_or_default().trim(),
+        entered => visit.without_host(entered.unwrap_or_default().trim()),
     };
     let mut test = None;
     if visit.is_post() && feedback.errors.is_empty() {
@@ -179,7 +192,11 @@ async fn show(
         let submitted = feedback.input().map(|form| form.text(name).parse());
         submitted.and_then(Result::ok).unwrap_or(current)
     };
+    let snapshot = visit.web.metadata.resources()?;
+    let enclosing = snapshot.projects_of(name).map(|it| it.0.name().to_owned());
     feedback.render(&CachePage {
+        enclosing: enclosing.filter(|project| project != name).collect(),
+        failure: failure(visit, name),
         layout: visit.layout(&format!("Cache {name}")),
         feedback,
         version: kept("version", cache.version),
@@ -192,6 +209,19 @@ async fn show(
         image,
         test,
     })
+}
+
+/// The cache of `proxy.remoteurl` has no prefix to be named by.
+fn upstream_name(name: &str) -> &str {
+    if name == "*" { "proxy" } else { name }
+}
+
+/// Returns why real pulls from a cache's upstream have failed recently, on any node.
+fn failure(visit: &Visit<'_>, name: &str) -> Option<String> {
+    let subject = format!("upstream `{}`", upstream_name(name));
+    let facts = visit.web.metadata.board().facts();
+    let found = facts.current.iter().find(|it| it.key.contains(&subject))?;
+    Some(without_quotations(&found.cause).to_owned())
 }
 
 /// Returns the project of a cache and its version, which is 0 if there is none.
@@ -265,13 +295,18 @@ async fn save(visit: &Visit<'_>, edited: Option<&str>) -> Changed {
     )
     .await?;
     let name = upstream.name.clone();
-    let (mut project, mut project_version) = project(visit, &name).await?;
+    let (mut project, project_version) = project(visit, &name).await?;
     if project_version == 0 {
         project.description = format!("Cache of {}", visit.field("remoteurl"));
     }
     if edited.is_some() {
-        project_version = visit.field("project_version").parse().unwrap_or(0);
+        visit.require_version("project_version", project_version)?;
         project.members.retain(|member| !is_shown(member));
+    } else if !project.members.is_empty() {
+        return Err(WebError::Conflict(format!(
+            "the members of the existing project {name} could pull from the cache; choose another \
+             name, or remove them or the project first"
+        )));
     }
     for guest in guests(visit) {
         let is_same = |member: &Member| {

@@ -6,6 +6,7 @@ use roadstead_proto::rpc::replication::test_step::Verdict;
 use roadstead_proto::rpc::resources::{Entry, Kind, Resource};
 use serde_json::Value;
 
+use crate::config::resources::settings::secrets;
 use crate::config::resources::{from_json, to_json};
 use crate::http::ui::fields::{self, Field, Input};
 use crate::http::ui::{Visit, WebError};
@@ -15,6 +16,15 @@ use crate::manage::browse::limits::PAGE_MAX;
 
 pub(super) const USERNAME: Field = Field::new("username", "User name", Input::Text);
 pub(super) const PASSWORD: Field = Field::new("password", "Password or token", Input::Secret);
+
+/// Rewords the parts of a test's advice that are meant for the command line.
+const ADVICE: [(&str, &str); 2] = [
+    ("with --image", "and test again"),
+    (
+        "`username` and `password`, or the output of `exec.command`",
+        "the user name and the password",
+    ),
+];
 
 /// An upstream or a replication rule, without its secrets.
 pub(super) struct Remote {
@@ -75,11 +85,21 @@ pub(super) async fn edit(
     document["kind"] = kind_name(kind).into();
     match edited {
         Some(name) => {
-            (document, version) = (get(visit, kind, name).await?.document, visit.version()?)
+            let stored = get(visit, kind, name).await?;
+            visit.require_version("version", stored.version)?;
+            (document, version) = (stored.document, stored.version);
         }
         None => fields::read(visit, name_field, &mut document)?,
     }
+    let stored = secrets::destination(&document);
     fields::read(visit, fields, &mut document)?;
+    let is_kept = visit.form.given("password").is_none() && !document["password"].is_null();
+    if is_kept && !document["username"].is_null() && secrets::destination(&document) != stored {
+        return Err(WebError::Conflict(
+            "enter the password again, because the stored one is not sent to another URL or user"
+                .to_owned(),
+        ));
+    }
     if document["username"].is_null()
         && visit.form.given("password").is_none()
         && let Some(keys) = document.as_object_mut()
@@ -97,7 +117,9 @@ impl Test {
     pub(super) async fn run(console: &Console<'_>, name: &str, image: &str) -> Self {
         let mut steps = console.test_remote(name, image).await;
         for step in steps.iter_mut().flatten() {
-            step.advice = step.advice.replace("with --image", "and test again");
+            step.advice = ADVICE.iter().fold(step.advice.clone(), |text, (from, to)| {
+                text.replace(from, to)
+            });
         }
         Self(steps.map_err(|error| error.to_string()))
     }
@@ -105,6 +127,18 @@ impl Test {
     pub(super) fn has_failed(&self) -> bool {
         let is_failure = |step: &TestStep| step.verdict() == Verdict::Failed;
         !self.0.as_ref().is_ok_and(|it| !it.iter().any(is_failure))
+    }
+
+    /// Returns the class and the text of the conclusion.
+    pub(super) fn verdict(&self) -> (&'static str, &'static str) {
+        let mut steps = self.0.iter().flatten();
+        if self.has_failed() {
+            ("bad", "The test failed")
+        } else if steps.any(|step| step.name == "manifest" && step.verdict() == Verdict::Ok) {
+            ("good", "The test found no error")
+        } else {
+            ("warn", "Connected, but no image was tested")
+        }
     }
 
     /// Returns the class and the label of a step's result.

@@ -36,9 +36,9 @@ const RULE: &[Field] = &[
     Field::new("repositories", "Repositories", Input::List)
         .hint("Names or patterns at the source, such as `shop/**`. `**` is all of them")
         .required(),
-    Field::new("tags", "Tags", Input::List).hint("All, or patterns such as `v*`"),
+    Field::new("tags", "Tags", Input::List).hint("Such as `v*`. Leave it empty for every tag"),
     Field::new("targetprefix", "Prefix at the target", Input::Text)
-        .hint("None, or a name such as `west`"),
+        .hint("Such as `west`. Leave it empty to keep the names"),
 ];
 
 #[derive(Template)]
@@ -67,15 +67,28 @@ struct RulePage<'a> {
 struct Rule {
     remote: Remote,
     progress: RuleStatus,
+    /// Whether this registry has a tag that the rule copies.
+    has_content: bool,
 }
 
 impl Rule {
-    fn new(remote: Remote, all: &[RuleStatus]) -> Self {
+    async fn new(visit: &Visit<'_>, remote: Remote, all: &[RuleStatus]) -> Result<Self, WebError> {
         let progress = all.iter().find(|status| status.name == remote.name);
-        Self {
-            progress: progress.cloned().unwrap_or_default(),
-            remote,
+        let mut has_content = false;
+        if let Some(replicator) = &visit.shared.replicator {
+            has_content = replicator.has_content(&remote.name).await?;
         }
+        Ok(Self {
+            progress: progress.cloned().unwrap_or_default(),
+            has_content,
+            remote,
+        })
+    }
+
+    fn matches_nothing(&self) -> bool {
+        let is_push = self.remote.text("direction") == "push";
+        let has_run = self.progress.last_success_unix_ms > 0;
+        !self.has_content && (is_push || has_run)
     }
 
     /// Returns the class and the label of its state.
@@ -84,6 +97,7 @@ impl Rule {
         match progress.last_success_unix_ms {
             _ if !progress.waiting.is_empty() => ("warn", "Suspended"),
             _ if !progress.last_error.is_empty() => ("bad", "Failing"),
+            _ if self.matches_nothing() => ("warn", "Matches no image"),
             _ if is_manual => ("plain", "Manual"),
             0 => ("info", "First copy in progress"),
             _ if progress.backlog > 0 || progress.lag_ms > 0 => ("info", "Copying"),
@@ -122,12 +136,15 @@ pub(super) async fn serve(
         return Box::pin(show(visit, console, &feedback, name)).await;
     }
     let progress = console.rule_progress().await?;
-    let rules = remotes.into_iter().map(|it| Rule::new(it, &progress));
+    let mut rules = Vec::new();
+    for remote in remotes {
+        rules.push(Rule::new(visit, remote, &progress).await?);
+    }
     let controls = [NAME, RULE].map(|it| fields::controls(it, &json!({}), feedback.input()));
     feedback.render(&ListPage {
         layout: visit.layout("Replication"),
         feedback: &feedback,
-        rules: rules.collect(),
+        rules,
         controls: controls.into_iter().flatten().collect(),
     })
 }
@@ -140,7 +157,7 @@ async fn show(
     name: &str,
 ) -> Result<HttpResponse, WebError> {
     let remote = remotes::get(visit, Kind::ReplicationRule, name).await?;
-    let (image, mut test) = (visit.field("image"), None);
+    let (image, mut test) = (visit.without_host(visit.field("image")), None);
     if visit.is_post() && feedback.errors.is_empty() {
         test = Some(Test::run(console, name, image).await);
     }
@@ -151,7 +168,7 @@ async fn show(
         version: submitted.unwrap_or(remote.version),
         controls: fields::controls(RULE, &remote.document, feedback.input()),
         rest: fields::unshown(RULE, &remote.document),
-        rule: Rule::new(remote, &console.rule_progress().await?),
+        rule: Rule::new(visit, remote, &console.rule_progress().await?).await?,
         image,
         test,
     })

@@ -48,10 +48,25 @@ enum Step {
 }
 
 struct Estimate {
+    request: FreeSpaceRequest,
     totals: CollectionProgress,
     /// The most that deleting untagged images adds, which a dry run does not count.
     untagged_bytes: u64,
-    consequences: Vec<String>,
+}
+
+impl Estimate {
+    /// Identifies the options and what they would destroy. A confirmation is valid only for these.
+    fn subject(&self) -> String {
+        let (request, totals) = (self.request, &self.totals);
+        format!(
+            "{} {} {} {} {}",
+            request.older_than_ms,
+            request.delete_untagged,
+            totals.trashed_tags,
+            totals.trashed_manifests,
+            totals.collected.unwrap_or_default().manifests
+        )
+    }
 }
 
 pub(super) async fn serve(
@@ -109,17 +124,10 @@ pub(super) async fn free(
         return Err(WebError::Forbidden(message.to_owned()));
     }
     let (mut feedback, mut step) = (Feedback::none(visit), Step::Choosing);
-    if visit.is_post() {
-        let wants_to_destroy = visit.field("action") == "destroy";
-        let is_confirmed = wants_to_destroy && visit.field("confirm") == CONFIRMATION;
-        match Box::pin(run(visit, console, !is_confirmed)).await {
-            Ok(reached) => step = reached,
-            Err(failure) => feedback = Feedback::failed(visit, &failure),
-        }
-        if wants_to_destroy && !is_confirmed {
-            let message = format!("nothing was destroyed; type `{CONFIRMATION}` to confirm");
-            feedback = Feedback::failed(visit, &WebError::BadRequest(message));
-        }
+    if visit.is_post()
+        && let Err(failure) = Box::pin(advance(visit, console, &mut step)).await
+    {
+        feedback = Feedback::failed(visit, &failure);
     }
     feedback.render(&FreePage {
         layout: visit.layout("Free space now"),
@@ -130,31 +138,57 @@ pub(super) async fn free(
     })
 }
 
-async fn run(visit: &Visit<'_>, console: &Console<'_>, dry_run: bool) -> Result<Step, WebError> {
+/// Makes the estimate, and then frees the space if the user has confirmed that estimate.
+async fn advance(
+    visit: &Visit<'_>,
+    console: &Console<'_>,
+    step: &mut Step,
+) -> Result<(), WebError> {
+    let estimate = estimate(visit, console).await?;
+    let (mut request, subject) = (estimate.request, estimate.subject());
+    *step = Step::Previewed(estimate);
+    if visit.field("action") != "destroy" {
+        return Ok(());
+    } else if visit.field("previewed") != subject {
+        return Err(WebError::Stale(
+            "nothing was destroyed, because the options or the deleted images have changed since \
+             the preview; check the new one"
+                .to_owned(),
+        ));
+    } else if visit.field("confirm") != CONFIRMATION {
+        let message = format!("nothing was destroyed; type `{CONFIRMATION}` to confirm");
+        return Err(WebError::BadRequest(message));
+    }
+    request.dry_run = false;
+    let totals = console.free_space(request).await?;
+    *step = totals.map_or(Step::Running, Step::Finished);
+    Ok(())
+}
+
+async fn estimate(visit: &Visit<'_>, console: &Console<'_>) -> Result<Estimate, WebError> {
     let hours = visit.field("hours").parse::<u16>();
     let hours = hours.map_err(|_| WebError::BadRequest("choose what to delete".to_owned()))?;
     let request = FreeSpaceRequest {
         older_than_ms: u64::from(hours) * 3_600_000,
-        dry_run,
+        dry_run: true,
         delete_untagged: visit.field("untagged") == "true",
         ignore_read_only: false,
     };
-    Ok(match (console.free_space(request).await?, dry_run) {
-        (Some(totals), false) => Step::Finished(totals),
-        (None, false) => Step::Running,
-        (Some(totals), true) => Step::Previewed(Estimate {
-            totals,
-            untagged_bytes: Composition::measure(&visit.web.metadata)
-                .await?
-                .untagged_bytes,
-            consequences: space::consequences(request),
-        }),
-        (None, true) => {
-            return Err(WebError::Conflict(
-                "the estimate takes too long for a page; run `roadstead gc run --older-than 0s \
-                 --dry-run`"
-                    .to_owned(),
-            ));
-        }
+    let mut untagged_bytes = 0;
+    if request.delete_untagged {
+        let composition = Composition::measure(&visit.web.metadata).await?;
+        untagged_bytes = composition.untagged_bytes;
+    }
+    let totals = console.free_space(request).await?.ok_or_else(|| {
+        WebError::Conflict(
+            "the estimate takes too long for a page; run `roadstead gc run --older-than 0s \
+             --dry-run`"
+                .to_owned(),
+        )
+    })?;
+    Ok(Estimate {
+        request,
+        totals,
+        untagged_bytes,
     })
 }

@@ -17,6 +17,8 @@ const REPOSITORIES: Field = Field::new("repositories", "Repositories", Input::Li
 
 const RETENTION: &[Field] = &[
     REPOSITORIES,
+    Field::new("tags", "Only these tags", Input::List)
+        .hint("Such as `build-*`. Leave it empty to apply the rule to every tag"),
     Field::new("keep.last", "Keep the newest", Input::Number).hint("In each repository"),
     Field::new(
         "keep.count",

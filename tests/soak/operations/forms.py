@@ -1,0 +1,99 @@
+"""The administrator's forms, submitted through any node. Each changes only what it shows."""
+
+import random
+from typing import Optional
+
+import credentials
+from browser import Browser, attribute
+from failure import require
+from operations import SKIPPED, operation
+from operations.cache import ORIGIN, publish
+from operations.collection import is_paused, note_forced
+from servers import Site
+from world import DEVELOPER, World
+
+
+def sign_in(world: World, site: Site) -> Optional[Browser]:
+    """Returns None unless the site has the forms."""
+    if not world.is_at_least(0, 5) or site.status()["feature_level"] < 3:
+        return None
+    browser = Browser(site.client)
+    browser.submit("/ui/login", username=credentials.USER, password=credentials.PASSWORD)
+    return browser
+
+
+def edit(browser: Browser, path: str, fields: dict[str, str]) -> str:
+    version = attribute(browser.send("GET", path), 'name="version" value')
+    return str(browser.submit(path, version=version, **fields).body.decode())
+
+
+@operation("jsonapi")
+def add_and_remove_rule(world: World, rng: random.Random) -> Optional[str]:
+    site = rng.choice(world.sites)
+    if not (browser := sign_in(world, site)):
+        return SKIPPED
+    section, fields = rng.choice([("retention", {"keep.last": "1"}), ("immutability", {"tags": "*"})])
+    world.log(f"  {site.name}: a form adds and removes a rule for {section}")
+    before, path = site.json("policy", "show")["policy"], f"/ui/admin/policy?rule={section}"
+    fields["repositories"] = "forms/**"
+    require("Nothing was changed" in edit(browser, path, {**fields, "action": "preview"}), "there is no preview")
+    edit(browser, path, fields)
+    *others, added = site.json("policy", "show")["policy"][section]
+    is_added = others == before.get(section, []) and added["repositories"] == ["forms/**"]
+    require(is_added, f"{site.name}: the form turned {before} into {others} and {added}")
+    edit(browser, f"{path}&index={len(others)}&remove=true", {})
+    after = site.json("policy", "show")["policy"]
+    require(after == before, f"{site.name}: the forms turned {before} into {after}")
+    return None
+
+
+@operation("jsonapi")
+def cache_through_form(world: World, rng: random.Random) -> Optional[str]:
+    site = rng.choice(world.sites)
+    if not (browser := sign_in(world, site)):
+        return SKIPPED
+    world.log(f"  {site.name}: a form creates a cache")
+    image, tag = world.ledger.images.image(rng), f"form-{rng.getrandbits(32):x}"
+    publish(world, tag, image)
+    browser.submit("/ui/admin/caches", name="formed", remoteurl=world.upstream.front.url)
+    require(site.client.pull(f"formed/{ORIGIN}", tag) == image.digest, f"{site.name} serves another {tag}")
+    for account, verdict in ((credentials.USER, "Allowed"), (DEVELOPER, "the account has no access")):
+        page = browser.send("GET", f"/ui/admin/access?account={account}&image=formed/{ORIGIN}:{tag}")
+        require(verdict.encode() in page.body, f"{site.name} does not say {verdict!r} of {account}: {page}")
+    browser.submit("/ui/admin/caches?delete=formed", confirm="formed")
+    site.admin("repository", "delete", f"formed/{ORIGIN}", "--yes", "--purge")
+    site.admin("delete", "project", "formed", "--yes")
+    return None
+
+
+@operation("jsonapi")
+def save_replication_rule(world: World, rng: random.Random) -> Optional[str]:
+    """Saving a form as it is keeps the rule, with its secret and the keys that have no field."""
+    site = rng.choice(world.sites)
+    rules = [it for it in world.resources(site) if it["kind"] == "ReplicationRule"]
+    if not rules or not (browser := sign_in(world, site)):
+        return SKIPPED
+    rule = rng.choice(rules)
+    world.log(f"  {site.name}: a form saves rule {rule['name']}")
+    before = site.admin("get", "replicationrule", rule["name"], "-o", "yaml").stdout
+    fields = {key: rule.get(key, "") for key in ("direction", "url", "username")}
+    edit(browser, f"/ui/admin/replication?name={rule['name']}", {**fields, "repositories": rule["repositories"][0]})
+    after = site.admin("get", "replicationrule", rule["name"], "-o", "yaml").stdout
+    require(after == before, f"{site.name}: the form turned {before} into {after}")
+    return None
+
+
+@operation("jsonapi")
+def free_space_through_form(world: World, rng: random.Random) -> Optional[str]:
+    site = rng.choice(world.sites)
+    if is_paused(world, site) or not (browser := sign_in(world, site)):
+        return SKIPPED
+    world.log(f"  {site.name}: a form frees space")
+    browser.send("GET", "/ui/admin")
+    world.settle()
+    page = browser.submit("/ui/admin/storage/free", hours="0")
+    previewed = attribute(page, 'name="previewed" value')
+    browser.submit("/ui/admin/storage/free", hours="0", previewed=previewed, action="destroy", confirm="destroy")
+    note_forced(world, site)
+    world.settle()
+    return None
