@@ -209,8 +209,11 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 /// Not generic, because the caller's crate would then compile every command again.
 fn dispatch(arguments: Vec<OsString>) -> ExitCode {
-    let matches =
-        groups::attach(examples::attach(Arguments::command())).try_get_matches_from(arguments);
+    // Only help and usage errors need the examples and groups, which take a while to attach.
+    let matches = Arguments::command().try_get_matches_from(&arguments);
+    let matches = matches.or_else(|_| {
+        groups::attach(examples::attach(Arguments::command())).try_get_matches_from(arguments)
+    });
     let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
         Err(error) => {

@@ -78,7 +78,7 @@ class Pages(PageTest):
         self.browser.devtools("Browser.grantPermissions", permissions=["clipboardReadWrite"])
         command = self.browser.evaluate("navigator.clipboard.readText()").split()
         self.assertEqual(command[:3], ["helm", "pull", f"oci://{self.site.address}/charts/shop"])
-        self.site.stage.run(*command, "--plain-http", "--untar", "--untardir=pulled")
+        self.site.stage.run(*command, "--untar", "--untardir=pulled")
         self.assertTrue((self.site.directory / "pulled/shop/Chart.yaml").exists())
 
     def test_sort_page_and_copy_over_plain_http(self):

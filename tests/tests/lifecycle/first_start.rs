@@ -10,7 +10,7 @@ fn startup_logs_the_address_the_data_paths_and_a_push_hint() {
     registry.wait_for_log(&["listening on", &format!("http://{address}")]);
     registry.wait_for_log(&[&registry.data().display().to_string()]);
     registry.wait_for_log(&[&registry.metadata().display().to_string()]);
-    registry.wait_for_log(&["docker push", &address]);
+    registry.wait_for_log(&["docker push", &address.replace("127.0.0.1", "localhost")]);
 }
 
 #[test]

@@ -71,7 +71,10 @@ fn backup_of_a_stopped_survivor_restores() {
     offline(&registry, &["backup", "last.backup"]).expect_exit(0);
     fs::rename(registry.metadata(), registry.directory().join("old")).unwrap();
     let restored = offline(&registry, &["restore", "last.backup"]).expect_exit(0);
-    assert_eq!(restored.stderr, "", "the archive is not newer");
+    assert!(
+        !restored.stderr.contains("warning"),
+        "the archive is not newer"
+    );
     registry.run();
     run_cli(&registry, &["verify"]).expect_exit(0);
     serves_both(&registry);

@@ -134,6 +134,11 @@ fn a_form_sends_no_stored_secret_elsewhere_and_shows_no_response_body() {
     });
     assert!(other.deliveries().is_empty());
 
+    let site = Receiver::start(200);
+    let url = site.url().replace("/events", "");
+    let page = visitor.submit(CACHES, &[("name", "site"), ("remoteurl", &url)]);
+    assert!(text(&page.expect(200)).contains("no image was tested"));
+
     for name in ["viewer", "operator", "owner"] {
         let mut visitor = sign_in(&registry, name);
         for path in [CACHES, RULES] {

@@ -58,6 +58,8 @@ pub(super) struct Layout {
     pub(super) has_projects: bool,
     /// The conditions that are errors, for a client who has an administrative role.
     pub(super) errors: Vec<Condition>,
+    /// Elsewhere, a proxy may have removed TLS without saying so.
+    is_local_http: bool,
     query: Query,
 }
 
@@ -83,6 +85,9 @@ impl Visit<'_> {
         }
         Layout {
             errors,
+            is_local_http: url.as_ref().is_ok_and(|url| {
+                url.scheme() == "http" && matches!(url.host_str(), Some("localhost" | "127.0.0.1"))
+            }),
             title: title.to_owned(),
             root: shared.locations.path("ui/"),
             api: shared.locations.path("api/v1/"),
@@ -157,10 +162,15 @@ impl Layout {
             Some(tag) => format!(":{tag}"),
             None => format!("@{}", summary.digest),
         };
+        let option = if self.is_local_http {
+            " --plain-http"
+        } else {
+            ""
+        };
         match summary.kind {
             Kind::Image | Kind::Index => format!("docker pull {name}{reference}"),
-            Kind::Chart => format!("helm pull oci://{name}{reference}"),
-            _ => format!("oras pull {name}{reference}"),
+            Kind::Chart => format!("helm pull oci://{name}{reference}{option}"),
+            _ => format!("oras pull {name}{reference}{option}"),
         }
     }
 }
