@@ -4,7 +4,7 @@ import contextlib
 
 import receiver
 from case import PageTest
-from chromium import ENTER, Chromium, until
+from chromium import Chromium, until
 from showcase import PASSWORD, STEPS, Showcase
 
 DESCRIPTION = """\

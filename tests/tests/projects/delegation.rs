@@ -404,6 +404,32 @@ fn a_team_can_guard_its_own_document_with_a_version() {
 }
 
 #[test]
+fn a_version_on_the_platforms_document_removes_nothing_of_the_team() {
+    let registry = delegated(Setup::default());
+    apply_as(&login(&registry, "olga"), &team(&[("gus", "guest")]), "").expect_exit(0);
+    let stored = auth::user(&registry, "root").get("/api/v1/projects/lab");
+    let document = format!("{}version: {}", platform("olga"), stored.json()["version"]);
+    apply(&registry, &document, "")
+        .expect_failure(7, &["removal of guest", "leave the version out"]);
+    assert_eq!(members(&registry), ["gus guest", "olga owner"]);
+    apply(&registry, &(document + "\nvisibility: private"), "").expect_exit(0);
+    assert_eq!(members(&registry), ["olga owner"]);
+}
+
+#[test]
+fn a_leaver_and_a_namesake_are_pointed_out() {
+    let registry = delegated(Setup::default());
+    let deleted = admin(&registry, "delete user olga").expect_exit(0);
+    assert!(
+        deleted.stderr.contains("lab loses its last owner"),
+        "{deleted:?}"
+    );
+    apply(&registry, &platform("olga"), "").expect_exit(0);
+    let created = admin(&registry, "user add olga").expect_exit(0);
+    assert!(created.stderr.contains("is owner of lab"), "{created:?}");
+}
+
+#[test]
 fn the_json_api_obeys_or_refuses_each_safeguard() {
     let registry = delegated(Setup::default());
     let secret = robot(&registry, "create lab+ci --grant lab/**:pull");

@@ -8,7 +8,7 @@ use roadstead_tests::archive::{assert_pulls, wait_until_archived};
 use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
 use roadstead_tests::release::back_up;
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Registry, Setup, directory, process, tree};
+use roadstead_tests::{Registry, Setup, directory, fixture, process, tree};
 use serde_json::json;
 
 use super::scenario::{lose_metadata, now, offline, offline_json};
@@ -157,8 +157,13 @@ fn pause_survives_a_restore_and_keeps_later_points() {
         // Maintenance prunes before it writes a base.
         let index = registry.data().join("roadstead/v1/archive/index");
         let count = directory::files(&index).len();
+        let mut seeds = 0..;
         until("maintenance has run", LONG, || {
-            registry.repository("other").push_image("v1", 2);
+            // A new base is due once the log outweighs the last one.
+            let other = registry.repository("other");
+            let padding = json!({ "padding": format!("{:?}", fixture::random(seeds.next().unwrap(), 20_000)) });
+            let manifest = other.push_content(2).manifest.with("annotations", padding);
+            other.put_manifest("v1", &manifest).expect(201);
             (directory::files(&index).len() > count + 1).then_some(())
         });
         lose_metadata(&mut registry);

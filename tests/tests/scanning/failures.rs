@@ -223,6 +223,9 @@ fn a_rule_without_a_scanner_and_an_old_database_are_conditions() {
     let warnings = || json(&registry, &format!("policy apply {policy}"))["warnings"].to_string();
     assert!(warnings().contains("no scanner is running, so no image that it covers"));
     wait_for_condition(&registry, "scanner_missing", true);
+    push(&registry.repository("app"), "clean");
+    registry.repository("app").get_manifest("clean").expect(429);
+    assert!(warnings().contains("so no image that it covers"));
     cli(&registry, "doctor").expect_exit(8);
     let _worker = lab.worker(&registry, &[]);
     wait_for_condition(&registry, "scan_database_old", true);

@@ -97,6 +97,7 @@ fn the_storage_bar_counts_each_blob_once_and_freeing_needs_a_confirmation() {
     );
     let freed = destroy(&mut visitor, &preview, "0", "destroy").expect(200);
     assert_shows(text(&freed), &["Destroyed 2 tags"]);
+    assert_shows(&page(&mut visitor, "/ui/admin"), &["Space was freed early"]);
     client
         .repository("shop/app")
         .get_manifest(untagged.digest())

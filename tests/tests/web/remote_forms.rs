@@ -6,7 +6,7 @@ use roadstead_tests::{Response, Setup};
 use serde_json::json;
 
 use super::fixture::{api, basic, user, with_users};
-use super::teams::{call, edit, put, sign_in, start_with_key};
+use super::teams::{call, edit, put, sign_in, start, start_with_key};
 use crate::mirror::scenario::{eventually, pull, url};
 use crate::projects::fixture::{admin, admin_json};
 
@@ -210,4 +210,39 @@ fn a_new_rule_copies_and_deletes_nothing() {
         .submit(&format!("{RULES}?delete=west"), &[("confirm", "west")])
         .expect(303);
     call(&client, "GET", "replication-rules/west").expect(404);
+}
+
+#[test]
+fn a_pull_rule_that_loses_access_is_not_up_to_date() {
+    let (source, (registry, _key)) = (start(), start_with_key());
+    let client = user(&source, "admin");
+    let share = |project: &str, visibility: &str| {
+        let document = json!({ "visibility": visibility });
+        assert!(put(&client, &format!("projects/{project}"), &document).status < 300);
+    };
+    for project in ["vendor", "extra"] {
+        share(project, "internal");
+        client
+            .repository(&format!("{project}/app"))
+            .push_image("1", 1);
+    }
+    let (mut visitor, url) = (sign_in(&registry, "admin"), url(&source));
+    let fields = [
+        ("name", "in"),
+        ("direction", "pull"),
+        ("url", &url),
+        ("username", "reader"),
+        ("password", "password"),
+        ("repositories", "vendor/**, extra/**, future/**"),
+    ];
+    visitor.submit(RULES, &fields).expect(200);
+    for (visibility, state) in [
+        ("internal", "Up to date"),
+        ("private", "Incomplete"),
+        ("internal", "Up to date"),
+    ] {
+        share("vendor", visibility);
+        admin(&registry, "replication run in").expect_exit(0);
+        eventually(state, || text(&visitor.get(RULES)).contains(state));
+    }
 }

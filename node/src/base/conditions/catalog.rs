@@ -193,7 +193,8 @@ kinds! {
          `roadstead notifications test NAME`, or discard the oldest event with `roadstead \
          notifications skip NAME`, to which an operator can add `--all`";
     REPLICATION_FAILING: "replication_failing", "backlogs", Warning,
-        "A replication rule fails, is suspended or is more than 15 minutes behind.",
+        "A replication rule fails, is suspended, is more than 15 minutes behind, or no longer sees \
+         what it has copied from.",
         "check the remote with `roadstead upstream test NAME`, then run `roadstead replication run`";
     JOB_STUCK: "job_stuck", "backlogs", Warning,
         "A background job has failed for a minute, hangs, or waits for a silent scan worker or \

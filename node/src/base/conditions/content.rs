@@ -200,7 +200,7 @@ fn replication(rule: &RuleStatus, found: &mut Found) {
     };
     let cause = format!("replication rule `{}` {state}", rule.name);
     let condition = found.add(&REPLICATION_FAILING, CLUSTER, cause);
-    (condition.key, condition.remedy) = (rule.name.clone(), remedy.to_owned());
+    (condition.key, condition.remedy) = (rule.name.clone(), remedy.replace("NAME", &rule.name));
 }
 
 fn collection(status: &CollectionStatus, found: &mut Found) {

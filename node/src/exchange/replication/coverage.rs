@@ -1,13 +1,89 @@
-//! Whether a rule selects anything, so that a misspelled pattern does not pass for a finished copy.
+//! Whether a rule selects anything, so that a typo or lost access does not pass for a finished copy.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use roadstead_cluster::metadata::keys;
+use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::{Error, read};
+use roadstead_proto::RepositoryGlob;
 use tokio::task::yield_now;
 
-use super::Replicator;
+use super::{Replicator, Rule};
+use crate::base::conditions::catalog::REPLICATION_FAILING;
+use crate::base::conditions::{CLUSTER, Found, raise_for};
 use crate::config::{Direction, ReplicationRule};
 
 /// Repositories or tags that are read at a time.
 const PAGE: usize = 1_024;
+
+/// The longest that a condition lasts without another reconciliation.
+const CONDITION_TIME_MAX: Duration = Duration::from_hours(24 * 30);
+
+impl Rule {
+    /// Raises a condition for each pattern of a pull rule that has copies here, and no longer matches
+    /// anything in the source's catalog. A catalog silently omits what the account may not read.
+    pub(super) async fn check_patterns(&self, catalog: &BTreeSet<String>) -> Result<(), Error> {
+        let (name, mut found) = (&self.config.name, Found::default());
+        let wildcards = self.config.repositories.iter();
+        for glob in wildcards.filter(|glob| glob.as_str().contains(['*', '?'])) {
+            if !catalog.iter().any(|it| glob.matches(it)) && self.has_copies(glob).await? {
+                let pattern = glob.as_str();
+                let cause = format!(
+                    "replication rule `{name}` has copied from `{pattern}`, but the source no longer \
+                     lists such a repository"
+                );
+                let condition = found.add(&REPLICATION_FAILING, CLUSTER, cause);
+                condition.key = format!("{name} {pattern}");
+                condition.remedy =
+                    "give the rule's account access again, or remove the pattern".to_owned();
+            }
+        }
+        self.raise(found);
+        Ok(())
+    }
+
+    /// The conditions end by themselves if this node stops running the rule.
+    fn raise(&self, found: Found) {
+        let (board, rule) = (self.local.metadata().board(), &self.config);
+        let source = format!("patterns of rule {}", rule.name);
+        raise_for(
+            board,
+            &source,
+            found,
+            rule.interval.saturating_mul(2).min(CONDITION_TIME_MAX),
+        );
+    }
+
+    async fn has_copies(&self, glob: &RepositoryGlob) -> Result<bool, Error> {
+        let (metadata, mut last) = (self.local.metadata(), None::<String>);
+        loop {
+            let after = last.as_deref();
+            let page = metadata.read_local(|view| read::repositories(view, after, PAGE))?;
+            for name in &page.items {
+                let source = self.config.source_of(name);
+                if source.is_some_and(|source| glob.matches(&source)) {
+                    let tags =
+                        metadata.read_local(|view| view.rows(&keys::tags(name), &[], PAGE))?;
+                    if tags.iter().any(|(_, tag)| tag.is_replica) {
+                        return Ok(true);
+                    }
+                }
+            }
+            if !page.has_more {
+                return Ok(false);
+            }
+            last = page.items.last().cloned();
+            yield_now().await;
+        }
+    }
+}
+
+impl Drop for Rule {
+    fn drop(&mut self) {
+        self.raise(Found::default());
+    }
+}
 
 impl Replicator {
     /// Returns whether this registry has a tag that a rule sends, or that it would have fetched.

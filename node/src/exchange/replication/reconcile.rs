@@ -117,7 +117,12 @@ impl Pass<'_> {
         }
         if has_wildcards {
             match self.rule.source().repositories().await {
-                Ok(names) => listed.extend(names),
+                Ok(names) => {
+                    listed.extend(names);
+                    if self.rule.config.direction == Direction::Pull && !self.is_dry_run {
+                        self.rule.check_patterns(&listed).await?;
+                    }
+                }
                 Err(error) => self.note("_catalog".to_owned(), Err(error)).await?,
             }
         }

@@ -16,6 +16,7 @@ use super::{Context, Handler, ResourceError, Resources, imported};
 use crate::auth::{Authenticator, ClientAddress, Principal};
 use crate::base::error::RegistryError;
 use crate::config::Role;
+use crate::config::resources::role_name;
 use crate::config::resources::settings::secrets::STORED;
 use crate::config::sign_in::Namespace;
 
@@ -37,6 +38,9 @@ impl Handler for Users {
             _ => &User::default(),
         };
         let name = &wanted.name;
+        if current.is_none() {
+            warn_of_inheritance(context, name);
+        }
         let replacement = new_hash(context, name, stored, user)?;
         user.password.clear();
         user.password_hash.clone_from(&stored.password_hash);
@@ -71,6 +75,28 @@ impl Handler for Users {
         names
             .map(|name| (user(name), "auth.htpasswd".to_owned()))
             .collect()
+    }
+}
+
+/// Points out the roles that a new user gets, which may have been meant for an earlier one.
+fn warn_of_inheritance(context: &Context<'_>, name: &str) {
+    // A user who moves from `auth.htpasswd` to a resource keeps their roles.
+    if context
+        .in_files
+        .contains_key(&(Kind::User, name.to_owned()))
+    {
+        return;
+    }
+    let roles = context.snapshot.projects().filter_map(|(entry, project)| {
+        let member = project.members.iter().find(|member| member.user == name)?;
+        Some(format!("{} of {}", role_name(member.role()), entry.name()))
+    });
+    let roles = Vec::from_iter(roles).join(", ");
+    if !roles.is_empty() {
+        context.warn(format!(
+            "the new user {name} is {roles:.1000}, because that name was already a member; if it \
+             was meant for someone else, remove it"
+        ));
     }
 }
 
@@ -171,7 +197,7 @@ impl Resources {
         let (Some(entry), Some(Spec::User(user)), Some(accounts)) =
             (entry, entry.and_then(|it| it.spec()), accounts)
         else {
-            return Err(ResourceError::Conflict("only a local user who is logged in can change their password here; others change it where their account is kept".to_owned()));
+            return Err(ResourceError::Conflict("only a local user who is logged in can change their password here; others change it where their account is kept. For `auth.htpasswd`, replace the user's line in that file with the output of `roadstead htpasswd NAME`".to_owned()));
         };
         if matches!(request.password.as_str(), "" | STORED) {
             return Err(ResourceError::Invalid("enter a new password".to_owned()));

@@ -202,6 +202,33 @@ pub(super) fn keep_owners(
     members.extend(owners);
 }
 
+/// Refuses an edit that has only what the platform's document has, if it would remove settings of
+/// the team. Its author probably meant the version as a guard.
+fn refuse_platform_part(
+    context: &Context<'_>,
+    name: &str,
+    current: &Project,
+    document: &Project,
+) -> Result<(), ResourceError> {
+    let lacks = |key| context.lacks(Kind::Project, name, key);
+    let is_platforms = ["description", "visibility", "policy"]
+        .into_iter()
+        .all(lacks)
+        && !is_export(document)
+        && document.members.iter().all(is_owner);
+    let of_team = Project {
+        members: Parts::of(current).team,
+        ..current.clone()
+    };
+    match removals(&of_team, document).filter(|_| is_platforms) {
+        Some(removals) => Err(ResourceError::Conflict(format!(
+            "with a version, a document replaces both parts, which means {removals}. To apply the \
+             platform's part, leave the version out. To replace both, also write `visibility`"
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// Applies a whole project whose author has seen its version. Each owner stays in their part, and
 /// new members join the team's.
 pub(super) fn edit(
@@ -210,6 +237,7 @@ pub(super) fn edit(
     current: &Project,
     project: &mut Project,
 ) -> Result<(), ResourceError> {
+    refuse_platform_part(context, name, current, project)?;
     let before = Parts::of(current);
     let is_platforms = |member: &Member| match member.part() {
         _ if !is_owner(member) => false,

@@ -14,6 +14,7 @@ use roadstead_proto::rpc::resources::{DeleteResourceRequest, Kind, Part, Resourc
 use super::limits::COUNTED_ROWS;
 use super::operation::{Operation, require_visible};
 use super::ownership::owner;
+use super::parts::is_owner;
 use super::plan::{Plan, check_version, place};
 use super::{Context, ResourceError, ownership};
 use crate::base::format::count;
@@ -83,11 +84,21 @@ pub(super) fn plan(context: &Context<'_>, plan: &mut Plan) -> Result<(), Resourc
                 && !context.documents.contains_key(&name)
                 && let Some(rest) = without_members(resource, &deleted)
             {
+                if has_owner(resource) && !has_owner(&rest) {
+                    context.warn(format!(
+                        "project {} loses its last owner; give it another",
+                        resource.name
+                    ));
+                }
                 plan.add(context, kind, &resource.name, Some(rest))?;
             }
         }
     }
     Ok(())
+}
+
+fn has_owner(resource: &Resource) -> bool {
+    matches!(&resource.spec, Some(Spec::Project(project)) if project.members.iter().any(is_owner))
 }
 
 fn check_requested(

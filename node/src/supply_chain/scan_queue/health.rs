@@ -66,9 +66,9 @@ fn needs_scans(policy: &Policy) -> bool {
     rules.any(|rule| !rule.audit && !rule.allows_unscanned)
 }
 
-/// Before the first scanner connects, no image has a verdict.
+/// While no scanner is known, no image has a verdict that counts.
 fn blocks_everything(metadata: &Metadata, policy: &Policy) -> bool {
-    needs_scans(policy) && matches!(metadata.read_local(|view| scans::status(view)), Ok(None))
+    needs_scans(policy) && queue(metadata).databases.is_empty()
 }
 
 /// Adds the conditions that show in the cluster's state. `is_configured` is whether this node

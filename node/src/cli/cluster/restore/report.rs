@@ -39,7 +39,7 @@ pub(super) fn points(output: Output, spans: &[Span]) -> Result<(), CliError> {
     } else {
         format!(
             "{}\nTo see which tags a point would lose, run `roadstead cluster restore --from-store \
-             --at TIME --dry-run`.",
+             --at TIME --dry-run --config FILE`.",
             table.to_string().trim_end()
         )
     };
@@ -69,7 +69,7 @@ pub(super) fn newer_archive(preview: &Preview) -> Option<String> {
     Some(format!(
         "the archive is newer: it reaches {}, and this restore only {}. The restore drops {} and \
          rewinds {}{settings}. To get the newer state, now or later, run `roadstead cluster restore \
-         --from-store --at {}`. It stays restorable until {RETENTION_SOURCE} has passed after \
+         --from-store --at {} --config FILE`. It stays restorable until {RETENTION_SOURCE} has passed after \
          `roadstead verify`; `roadstead gc pause` keeps it longer.",
         describe(newer),
         describe(preview.position),

@@ -7,15 +7,18 @@ use actix_web::HttpResponse;
 use askama::Template;
 use tokio::time::timeout;
 
+use crate::auth::Principal;
 use crate::base::error::RegistryError;
 use crate::base::format::count;
+use crate::config::Role;
+use crate::content::audit::Filter;
 use crate::http::ui::chart::Chart;
 use crate::http::ui::format::Number;
 use crate::http::ui::{Layout, Visit, WebError, render};
 use crate::http::web::console::{Cluster, Console};
 use crate::maintenance::archive::restorable_times;
 use crate::maintenance::space::Composition;
-use crate::manage::browse::{Overview, OverviewQuery};
+use crate::manage::browse::{Overview, OverviewQuery, Parameters};
 
 /// Time for each figure. The health must be shown when the store is slow or the registry is large.
 const FIGURE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -27,8 +30,15 @@ struct OverviewPage {
     layout: Layout,
     cluster: Cluster,
     storage: Option<Storage>,
-    restorable: Option<Vec<RangeInclusive<u64>>>,
+    restorable: Option<Restorable>,
     vulnerabilities: Option<Overview>,
+}
+
+struct Restorable {
+    /// Newest first.
+    times: Vec<RangeInclusive<u64>>,
+    /// The last forced collection since the first of them. Earlier points may lack blobs.
+    freed_unix_ms: Option<u64>,
 }
 
 struct Storage {
@@ -100,11 +110,28 @@ async fn storage(visit: &Visit<'_>, console: &Console<'_>) -> Result<Storage, We
     })
 }
 
-async fn restorable(visit: &Visit<'_>) -> Result<Vec<RangeInclusive<u64>>, WebError> {
+async fn restorable(visit: &Visit<'_>) -> Result<Restorable, WebError> {
     let (metadata, store) = (&visit.web.metadata, visit.web.store.as_ref());
     let settings = metadata.settings().await?;
     let times = restorable_times(metadata, &settings, store).await;
-    Ok(times.map_err(|error| RegistryError::Internal(error.into()))?)
+    let times = times.map_err(|error| RegistryError::Internal(error.into()))?;
+    let filter = Filter {
+        repository: None,
+        user: None,
+        unix_ms: times.last().map_or(0, |oldest| *oldest.start())..u64::MAX,
+        action: "admin.freespace".to_owned(),
+        hides_layers: false,
+        hides_scanner: false,
+    };
+    // Only the time is shown, so a viewer needs no right to read the log.
+    let (reader, paging) = (Principal::trusted(Role::Operator), Parameters::default());
+    let calls = visit.web.audit(&reader, None, &filter, &paging).await?;
+    let mut runs = calls.items.iter().filter(|call| call.error.is_empty());
+    let run = runs.find(|call| call.detail.contains("dry_run=false"));
+    Ok(Restorable {
+        freed_unix_ms: run.map(|call| call.at_unix_ms),
+        times,
+    })
 }
 
 async fn findings(visit: &Visit<'_>) -> Result<Overview, WebError> {
