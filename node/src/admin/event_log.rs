@@ -111,7 +111,11 @@ impl Events for Service {
                      create it again instead",
                 ));
             }
+            let is_member = member.is_some();
             self.check_action(member, &name).await?;
+            if is_member {
+                self.resources.require_teams_webhook(&name)?;
+            }
             self.notifier.skip(&name, all).await.map_err(failed)
         };
         let result = skipping.await;

@@ -1,6 +1,7 @@
 //! A delegated project follows the latest documents of its platform and its team.
 
 use roadstead_tests::cli::CliOutput;
+use roadstead_tests::receiver::Receiver;
 use roadstead_tests::{Registry, Setup, fixture};
 use serde_json::{Value, json};
 
@@ -411,15 +412,40 @@ fn a_version_on_the_platforms_document_removes_nothing_of_the_team() {
     let document = format!("{}version: {}", platform("olga"), stored.json()["version"]);
     apply(&registry, &document, "")
         .expect_failure(7, &["removal of guest", "leave the version out"]);
+    apply(&registry, &platform("olga"), "--as-team lab").expect_failure(7, &["remove `delegated`"]);
     assert_eq!(members(&registry), ["gus guest", "olga owner"]);
     apply(&registry, &(document + "\nvisibility: private"), "").expect_exit(0);
     assert_eq!(members(&registry), ["olga owner"]);
 }
 
 #[test]
+fn a_delegation_names_what_it_hands_over_and_protects_the_platforms_events() {
+    let setup = Setup::default().with("notifications", "allow: {networks: [127.0.0.1/32]}");
+    let registry = auth::start(setup.with("access", ACCESS));
+    apply(&registry, &(documents() + &project("lab", "")), "").expect_exit(0);
+    robot(&registry, "create lab+deploy --grant lab/**:pull");
+    let receiver = Receiver::start(400);
+    let webhook = format!(
+        "---\nkind: Webhook\nname: lab+siem\nurl: {}\n",
+        receiver.url()
+    );
+    let applied = apply(&registry, &(platform("olga") + &webhook), "").expect_exit(0);
+    assert!(
+        applied.stderr.contains("prune robot lab+deploy;"),
+        "{applied:?}"
+    );
+    let skipped = login(&registry, "olga").run("notifications skip lab+siem");
+    skipped.expect_failure(7, &["belongs to the platform"]);
+}
+
+#[test]
 fn a_leaver_and_a_namesake_are_pointed_out() {
     let registry = delegated(Setup::default());
+    login(&registry, "olga")
+        .run("robot create lab+ci --grant lab/**:pull")
+        .expect_exit(0);
     let deleted = admin(&registry, "delete user olga").expect_exit(0);
+    assert!(deleted.stderr.contains("lab+ci (olga)"), "{deleted:?}");
     assert!(
         deleted.stderr.contains("lab loses its last owner"),
         "{deleted:?}"

@@ -99,6 +99,9 @@ impl<'a> Hook<'a> {
     /// request therefore discards no event that was never sent.
     pub(in crate::http) async fn skip(&self) -> Result<bool, WebError> {
         self.require_active()?;
+        if !self.is_operator {
+            self.web.resources.require_teams_webhook(self.name)?;
+        }
         self.web.metadata.read(|_| Ok(())).await?;
         if self.rejection()?.is_none() {
             return Ok(false);

@@ -2,6 +2,8 @@
 
 use roadstead_proto::rpc::resources::{Kind, Member, Part, Project, Visibility};
 
+use super::context::label;
+use super::ownership::owner;
 use super::parts::{Parts, is_owner, names, who};
 use super::{Context, ResourceError};
 use crate::config::resources::{role_name, show_size, visibility_name};
@@ -56,6 +58,7 @@ pub(super) fn set_platform_part(
     if !current.is_delegated {
         // These owners were in the administrator's document before, too.
         team.retain(|member| !stated.platform.contains(member));
+        warn_of_handover(context, name)?;
     }
     for former in &before.platform {
         if !stated.platform.contains(former) && names(&team, former) {
@@ -95,6 +98,28 @@ pub(super) fn set_platform_part(
             ignored.join(", ")
         );
         context.skip(Kind::Project, name, reason);
+    }
+    Ok(())
+}
+
+/// Names the robots and webhooks that become the team's when a delegation starts.
+fn warn_of_handover(context: &Context<'_>, project: &str) -> Result<(), ResourceError> {
+    let mut handed = Vec::new();
+    for kind in [Kind::Robot, Kind::Webhook] {
+        for entry in context.all_stored(kind)? {
+            let name = entry.name();
+            if owner(kind, name) == Some(project) && !context.documents.contains_key(&(kind, name))
+            {
+                handed.push(label(kind, name));
+            }
+        }
+    }
+    if !handed.is_empty() {
+        context.warn(format!(
+            "{project}: its team can now change and prune {:.1000}; to keep one for the platform, \
+             apply it with `part: platform`",
+            handed.join(", ")
+        ));
     }
     Ok(())
 }
@@ -202,31 +227,26 @@ pub(super) fn keep_owners(
     members.extend(owners);
 }
 
-/// Refuses an edit that has only what the platform's document has, if it would remove settings of
-/// the team. Its author probably meant the version as a guard.
-fn refuse_platform_part(
+/// Describes what a document would remove of the team's part, if it has only what the platform's
+/// document has. Its author then probably did not mean to replace that part.
+pub(super) fn removals_by_mistake(
     context: &Context<'_>,
     name: &str,
     current: &Project,
     document: &Project,
-) -> Result<(), ResourceError> {
+) -> Option<String> {
     let lacks = |key| context.lacks(Kind::Project, name, key);
     let is_platforms = ["description", "visibility", "policy"]
         .into_iter()
         .all(lacks)
+        && document.is_delegated
         && !is_export(document)
         && document.members.iter().all(is_owner);
     let of_team = Project {
         members: Parts::of(current).team,
         ..current.clone()
     };
-    match removals(&of_team, document).filter(|_| is_platforms) {
-        Some(removals) => Err(ResourceError::Conflict(format!(
-            "with a version, a document replaces both parts, which means {removals}. To apply the \
-             platform's part, leave the version out. To replace both, also write `visibility`"
-        ))),
-        None => Ok(()),
-    }
+    removals(&of_team, document).filter(|_| is_platforms)
 }
 
 /// Applies a whole project whose author has seen its version. Each owner stays in their part, and
@@ -237,7 +257,12 @@ pub(super) fn edit(
     current: &Project,
     project: &mut Project,
 ) -> Result<(), ResourceError> {
-    refuse_platform_part(context, name, current, project)?;
+    if let Some(removals) = removals_by_mistake(context, name, current, project) {
+        return Err(ResourceError::Conflict(format!(
+            "with a version, a document replaces both parts, which means {removals}. To apply the \
+             platform's part, leave the version out. To replace both, also write `visibility`"
+        )));
+    }
     let before = Parts::of(current);
     let is_platforms = |member: &Member| match member.part() {
         _ if !is_owner(member) => false,

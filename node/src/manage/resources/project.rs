@@ -152,6 +152,12 @@ fn by_member(
     // The team's own document may have a version too.
     let is_whole_edit = project.is_delegated && context.is_edit(Kind::Project, name);
     if let Some(current) = delegated.filter(|_| !is_whole_edit) {
+        if let Some(removals) = delegation::removals_by_mistake(context, name, current, project) {
+            return Err(ResourceError::Conflict(format!(
+                "this looks like the platform's document, and as the team's it means {removals}. \
+                 If it is the team's, remove `delegated`"
+            )));
+        }
         delegation::set_team_part(context, name, current, project);
         return Ok(());
     }

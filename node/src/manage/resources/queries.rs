@@ -6,7 +6,7 @@ use prost::Message;
 use roadstead_cluster::resources::{project_of, robot_entry};
 use roadstead_cluster::{read, usage};
 use roadstead_proto::rpc::resources::{
-    Entry, Kind, ListResourcesRequest, Member, Project, ProjectRole, ResourcePage, Visibility,
+    Entry, Kind, ListResourcesRequest, Member, Part, Project, ProjectRole, ResourcePage, Visibility,
 };
 use roadstead_proto::rpc::state::PrefixUsage;
 
@@ -99,6 +99,20 @@ impl Resources {
         };
         let found = self.present(kind, stored, |other| other == name)?.pop();
         found.ok_or_else(|| ResourceError::not_found(kind, name))
+    }
+
+    /// Fails if the platform keeps a webhook of a delegated project. Its team may not discard events.
+    pub(crate) fn require_teams_webhook(&self, name: &str) -> Result<(), ResourceError> {
+        let snapshot = self.metadata.resources()?;
+        let entry = snapshot.get(Kind::Webhook, name);
+        match entry.and_then(|entry| entry.resource.as_ref()) {
+            Some(webhook) if ownership::part_of(&snapshot, webhook) == Part::Platform => {
+                Err(ResourceError::Forbidden(format!(
+                    "webhook {name} belongs to the platform, so only an operator can skip its events"
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Adds the selected definitions of the configuration, removes secrets and sorts by name.

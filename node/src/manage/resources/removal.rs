@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use roadstead_cluster::metadata::limits::ROBOTS_MAX;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::policy::{self, Immutability};
 use roadstead_cluster::read;
@@ -50,6 +51,7 @@ pub(super) fn plan(context: &Context<'_>, plan: &mut Plan) -> Result<(), Resourc
     // The configuration's definition of the same name takes over the memberships.
     deleted.retain(|(kind, name)| !context.in_files.contains_key(&(*kind, (*name).to_owned())));
     check_documents(context, &deleted)?;
+    warn_of_known_secrets(context, &deleted)?;
     // The stored members of a delegated project are not in its document.
     for (index, result) in plan
         .results
@@ -93,6 +95,31 @@ pub(super) fn plan(context: &Context<'_>, plan: &mut Plan) -> Result<(), Resourc
                 plan.add(context, kind, &resource.name, Some(rest))?;
             }
         }
+    }
+    Ok(())
+}
+
+/// Names the robots that keep a secret which a deleted user has received.
+fn warn_of_known_secrets(context: &Context<'_>, deleted: &Names<'_>) -> Result<(), ResourceError> {
+    if deleted.iter().all(|(kind, _)| *kind != Kind::User) {
+        return Ok(());
+    }
+    let metadata = &context.resources.metadata;
+    let robots = metadata.read_local(|view| read::robots(view, None, ROBOTS_MAX as usize))?;
+    let known = robots.items.iter().filter_map(|(name, robot)| {
+        let user = match robot.rotated_by.as_str() {
+            "" => robot.created_by.as_str(),
+            user => user,
+        };
+        let is_known = deleted.contains(&(Kind::User, user));
+        (is_known && !deleted.contains(&(Kind::Robot, name))).then(|| format!("{name} ({user})"))
+    });
+    let known = Vec::from_iter(known).join(", ");
+    if !known.is_empty() {
+        context.warn(format!(
+            "these robots keep a secret that a deleted user may know: {known:.1000}; run \
+             `roadstead robot rotate` for each"
+        ));
     }
     Ok(())
 }
