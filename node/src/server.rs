@@ -15,6 +15,7 @@ mod maintenance;
 mod monitor;
 mod nfs;
 pub(crate) mod offline;
+mod opening;
 mod policies;
 pub(crate) mod recovery;
 mod reload;
@@ -23,6 +24,7 @@ mod resources;
 pub mod restore;
 mod scratch;
 mod serving;
+mod signals;
 mod spare;
 mod stateless;
 mod store_outage;
@@ -30,47 +32,39 @@ mod stores;
 mod unmounted;
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use actix_rt::System;
+use roadstead_cluster::Metadata;
 use roadstead_cluster::conditions::Board;
-use roadstead_cluster::{Cluster, Metadata, Options, Tls, TlsFiles};
-use roadstead_crash::bound;
-use roadstead_storage::BlobStore;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Runtime};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 
 use self::closing::Closing;
 use self::directories::{Directories, absolute};
-use self::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
 use self::listeners::Listeners;
+use self::opening::find_cluster;
 use self::reload::Reloader;
 pub(crate) use self::remotes::Remotes;
 use self::serving::Serving;
-use self::stores::Stores;
+use self::signals::{Signals, wait};
 use crate::auth::{Authenticator, Backend, enforcement};
 use crate::base::conditions::STARTING;
-use crate::base::error::{Source, with_causes};
-use crate::base::net::{Bound, ListenSocket, Listener};
+use crate::base::error::with_causes;
+use crate::base::net::ListenSocket;
 use crate::base::runtime::limits::{Capacity, FILE_DESCRIPTORS_MIN};
-use crate::base::runtime::quorum::with_quorum;
 use crate::base::secrets::Keyring;
 pub use crate::base::store::open as open_store;
 use crate::base::telemetry::Metrics;
 use crate::base::telemetry::logs::{self, Logs};
 use crate::base::telemetry::traces;
 pub use crate::compat::config::run;
-use crate::config::limits::PROPOSAL_TIMEOUT;
-use crate::config::{Group, LoadedConfig, NodeConfig};
+use crate::config::{LoadedConfig, NodeConfig};
 use crate::content::registry::Policy;
-use crate::exchange::import;
 use crate::exchange::notifications::Endpoints;
-use crate::http::{Guard, StartupListener};
+use crate::http::Guard;
 use crate::maintenance::archive;
-use crate::maintenance::gc;
 
 /// The reason why a node failed to start or stopped with an error.
 #[derive(Debug)]
@@ -124,17 +118,6 @@ pub(crate) fn run_node(board: Board, loaded: LoadedConfig) -> Result<(), Stopped
 
 fn start_error(error: &dyn std::error::Error) -> Stopped {
     Stopped::Start(with_causes(error))
-}
-
-/// No restart helps a node that its cluster has excluded, so it exits as for an invalid
-/// configuration, after which service managers leave it stopped.
-fn open_error(error: Source) -> Stopped {
-    match error.downcast_ref() {
-        Some(bootstrap::BootstrapError::Open(error)) if error.is_exclusion() => {
-            Stopped::Config(with_causes(error))
-        }
-        _ => start_error(&*error),
-    }
 }
 
 /// Returns a function that converts an OS error into a startup error naming the failed action.
@@ -289,254 +272,6 @@ async fn start_guard(
     ))
 }
 
-/// Opens the store and the metadata, and waits until the cluster has a quorum. Returns `None` if a
-/// signal interrupts the wait.
-async fn find_cluster(
-    environment: &Environment<'_>,
-    listeners: &mut Listeners,
-    signals: &mut Signals,
-) -> Result<Option<(Stores, Metadata)>, Stopped> {
-    let Environment {
-        config, capacity, ..
-    } = environment;
-    let group = config.cluster.group.clone().zip(listeners.group.take());
-    // A single node with a data directory has nothing to wait for.
-    let startup_listener = if group.is_some() || config.archive.is_only_copy {
-        let debug = listeners
-            .debug
-            .iter()
-            .chain(&listeners.metrics)
-            .map(Listener::plain);
-        let http = [listeners.http.try_clone()].into_iter().chain(debug);
-        let http = StartupListener::start_on(http, None, *capacity);
-        let admin = crate::admin::Waiting::start(
-            listeners.administration.as_ref(),
-            listeners.remote_administration.as_ref(),
-            environment.runtime.handle(),
-        );
-        let failed = system_error("start the startup listener");
-        Some((http.map_err(&failed)?, admin.map_err(&failed)?))
-    } else {
-        None
-    };
-    let mut opening = environment.runtime.spawn(open_or_restore(
-        environment.board.clone(),
-        config.clone(),
-        environment.directories.metadata.clone(),
-        group,
-        Arc::clone(&environment.metrics),
-        environment.closing.clone(),
-    ));
-    // Finding the peers can take indefinitely, so a signal must be able to interrupt it.
-    let opened = tokio::select! {
-        opened = &mut opening => opened.map_err(|error| start_error(&error))?,
-        () = signals.next() => {
-            opening.abort();
-            tracing::info!("stopped while waiting for the cluster");
-            return Ok(None);
-        }
-    };
-    let (stores, metadata) = opened.map_err(open_error)?;
-    let configured = async {
-        apply_ages(&metadata, config)
-            .await
-            .map_err(|error| start_error(&error))?;
-        schedule_import(config, &metadata, stores.serving.as_ref()).await?;
-        policies::apply_first(config, &metadata).await?;
-        remotes::register(config, &metadata).await?;
-        events::register(&environment.webhooks, &metadata).await
-    };
-    tokio::select! {
-        configured = configured => configured?,
-        () = signals.next() => {
-            tracing::info!("stopped while waiting for quorum");
-            return Ok(None);
-        }
-    }
-    if let Some((http, admin)) = startup_listener {
-        tokio::join!(http.stop(), admin.stop());
-    }
-    Ok(Some((stores, metadata)))
-}
-
-/// Like [`open`], but a node without a data directory first restores its metadata from the archive.
-async fn open_or_restore(
-    board: Board,
-    config: NodeConfig,
-    datadir: PathBuf,
-    group: Option<(Group, Bound)>,
-    metrics: Arc<Metrics>,
-    closing: Closing,
-) -> Result<(Stores, Metadata), Source> {
-    if config.archive.is_only_copy {
-        Box::pin(stateless::restore(&config, &datadir)).await?;
-    }
-    let existed = datadir.exists();
-    let opened = Box::pin(open(
-        &board,
-        &config,
-        datadir.clone(),
-        group,
-        metrics,
-        &closing,
-    ))
-    .await;
-    if let Err(bootstrap::BootstrapError::Open(roadstead_cluster::OpenError::Refused(_))) = &opened
-        && Metadata::discard_unused(&datadir).is_ok()
-        && !existed
-    {
-        // Fails if the node has metadata.
-        let _ = std::fs::remove_dir(&datadir);
-    }
-    let (stores, metadata) = opened?;
-    if config.archive.is_only_copy {
-        stateless::claim(metadata.clone(), Arc::clone(&stores.serving)).await?;
-    }
-    Ok((stores, metadata))
-}
-
-/// Opens the object store and the metadata, and checks that they belong to the same cluster.
-async fn open(
-    board: &Board,
-    config: &NodeConfig,
-    datadir: PathBuf,
-    group: Option<(Group, Bound)>,
-    metrics: Arc<Metrics>,
-    closing: &Closing,
-) -> Result<(Stores, Metadata), bootstrap::BootstrapError> {
-    let is_member = group.is_some() && Metadata::has_joined(&datadir);
-    let (mut stores, outage) = Stores::open(board, config, &datadir, is_member, metrics).await?;
-    let failure = stores.failure.take();
-    let main = stores.main.as_ref();
-    let proposal_timeout = group.as_ref().map(|(group, _)| group.proposal_timeout);
-    let allowed = group.as_ref().and_then(|(group, _)| group.feature_level);
-    let feature_level = bootstrap::feature_level(allowed);
-    let cluster = match group {
-        Some((group, bound)) => Some(cluster_of(board, group, bound, main, is_member).await?),
-        None if Metadata::is_fresh(&datadir) => {
-            bootstrap::check_fresh(main).await?;
-            None
-        }
-        None => None,
-    };
-    let options = Options {
-        datadir,
-        proposal_timeout: proposal_timeout.unwrap_or(PROPOSAL_TIMEOUT),
-        snapshot_after_entries: bound("ROADSTEAD_SNAPSHOT_AFTER", SNAPSHOT_AFTER_ENTRIES),
-        keep_entries: bound("ROADSTEAD_LOG_KEPT", LOG_ENTRIES_KEPT),
-        feature_level_max: feature_level,
-        cluster,
-    };
-    spare::release_if_needed(&options.datadir);
-    let metadata = Metadata::open_on(board, &options).await?;
-    closing.own_metadata(metadata.clone());
-    if let Some(error) = failure {
-        with_quorum(|| stores.check(&metadata)).await?;
-        if !stores.can_leave_main().await {
-            return Err(error.into());
-        }
-    }
-    let start = || async {
-        stores.check(&metadata).await?;
-        let joined = match &outage {
-            Some(outage) => outage.join_or_bootstrap(&metadata).await,
-            None => bootstrap::join_or_bootstrap(&metadata, stores.serving.as_ref()).await,
-        };
-        let is_emptied = matches!(joined, Err(bootstrap::BootstrapError::StoreEmptied { .. }));
-        if is_emptied && stores.can_leave_main().await {
-            bootstrap::start_node(&metadata, &metadata.settings().await?).await?;
-        } else {
-            joined?;
-        }
-        stores.check(&metadata).await
-    };
-    loop {
-        match with_quorum(start).await {
-            Err(bootstrap::BootstrapError::Store(error)) if is_member && error.is_outage() => {
-                store_outage::wait(with_causes(&error)).await;
-            }
-            started => break started?,
-        }
-    }
-    // Become a voter only after the store check. A node with the wrong store exits above, and the
-    // cluster would lose its vote.
-    metadata.vote().await?;
-    metadata.formed().await;
-    Ok((stores, metadata))
-}
-
-/// Builds the peer options for opening the metadata.
-async fn cluster_of(
-    board: &Board,
-    group: Group,
-    bound: Bound,
-    store: &dyn BlobStore,
-    is_member: bool,
-) -> Result<Cluster, bootstrap::BootstrapError> {
-    let found_refusal = match bootstrap::check_fresh(store).await {
-        Ok(()) => None,
-        Err(bootstrap::BootstrapError::Store(error)) if is_member => Some(error.to_string()),
-        // This prevents only bootstrapping: a joining node expects to find its cluster's marker.
-        Err(
-            error @ (bootstrap::BootstrapError::StoreInUse { .. }
-            | bootstrap::BootstrapError::StoreUnmarked),
-        ) => Some(error.to_string()),
-        Err(error) => return Err(error),
-    };
-    tracing::info!("advertising peer address {}", group.advertise);
-    let tls = group.tls.map(|files| {
-        Tls::open_on(
-            board,
-            TlsFiles {
-                ca: files.ca,
-                certificate: files.certificate,
-                key: files.key,
-            },
-        )
-    });
-    let tls = tls.transpose()?.map(Arc::new);
-    if let (Some(tls), Some(host)) = (&tls, group.advertise.host()) {
-        tls.check(host)?;
-    }
-    Ok(Cluster {
-        name: group.name,
-        tls,
-        listener: bound.into_listener(),
-        address: group.advertise.to_string(),
-        members: group.members.iter().map(ToString::to_string).collect(),
-        join: group.join.map(|address| address.to_string()),
-        found_refusal,
-        timing: group.timing,
-    })
-}
-
-/// Applies the configured ages to the cluster settings, waiting for a quorum if necessary.
-async fn apply_ages(metadata: &Metadata, config: &NodeConfig) -> Result<(), gc::CollectionError> {
-    let purging = &config.storage.upload_purging;
-    with_quorum(|| gc::sync_ages(metadata, &config.collection, purging)).await?;
-    if let Some(period) = config.collection.trash
-        && !with_quorum(|| gc::sync_trash(metadata, period)).await?
-    {
-        tokio::spawn(gc::sync_trash_later(metadata.clone(), period));
-    }
-    Ok(())
-}
-
-/// Applies `import.mode`, waiting for a quorum if necessary.
-async fn schedule_import(
-    config: &NodeConfig,
-    metadata: &Metadata,
-    store: &dyn BlobStore,
-) -> Result<(), Stopped> {
-    let scheduled = with_quorum(|| import::schedule(config.import, metadata, store)).await;
-    scheduled.map_err(|error| {
-        Stopped::Start(format!(
-            "set import.mode to `manual` until this is resolved: {}",
-            with_causes(&error)
-        ))
-    })
-}
-
 /// Raises the soft limit on open files to the hard limit. Fails if the resulting limit is too low.
 fn file_capacity() -> Result<Capacity, Stopped> {
     let limit = getrlimit(Resource::Nofile);
@@ -575,52 +310,4 @@ fn log_startup(url: &str, address: Option<std::net::SocketAddr>, environment: &E
         address.to_string()
     };
     tracing::info!("to push an image: docker tag IMAGE {host}/IMAGE && docker push {host}/IMAGE");
-}
-
-/// The signals that stop a node.
-struct Signals {
-    terminate: Signal,
-    interrupt: Signal,
-}
-
-impl Signals {
-    fn listen() -> std::io::Result<Self> {
-        let terminate = signal(SignalKind::terminate())?;
-        Ok(Self {
-            terminate,
-            interrupt: signal(SignalKind::interrupt())?,
-        })
-    }
-
-    /// Waits for SIGINT, by which an operator at a terminal cuts the shutdown short. A second
-    /// SIGTERM does not count, because a service manager may signal several processes of a group.
-    async fn interrupted(&mut self) {
-        self.interrupt.recv().await;
-    }
-
-    async fn next(&mut self) {
-        tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-        }
-    }
-}
-
-/// Waits for a signal, a drain request or a failure of the metadata.
-async fn wait(signals: &mut Signals, metadata: &Metadata) -> Result<(), Stopped> {
-    tokio::select! {
-        () = signals.next() => {
-            tracing::info!("stopping: waiting for requests in flight");
-            Ok(())
-        }
-        () = metadata.drained() => {
-            tracing::info!("draining: waiting for requests in flight before stopping");
-            Ok(())
-        }
-        error = metadata.failed() => {
-            let message = with_causes(&error);
-            tracing::error!("{message}");
-            Err(Stopped::Failed(message))
-        }
-    }
 }
