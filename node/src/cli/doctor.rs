@@ -68,6 +68,10 @@ impl Facts {
         let is_store_usable = !reported
             .iter()
             .any(|it| it.name == catalog::STORE_UNAVAILABLE.name);
+        // Only a node can tell what its own store lacks.
+        let is_local_damage = |condition: &Condition| {
+            condition.name == catalog::BLOB_DAMAGED.name && condition.node != CLUSTER
+        };
         for (kind, is_fresh) in [
             (catalog::VERIFICATION_REQUIRED, self.diagnostics.is_ok()),
             (catalog::BLOB_DAMAGED, self.diagnostics.is_ok()),
@@ -75,7 +79,9 @@ impl Facts {
             (catalog::WEBHOOK_FAILING, self.backlogs.endpoints.is_ok()),
             (catalog::REPLICATION_FAILING, self.backlogs.rules.is_ok()),
         ] {
-            found.0.retain(|it| !is_fresh || it.name != kind.name);
+            found.0.retain(|condition| {
+                !is_fresh || condition.name != kind.name || is_local_damage(condition)
+            });
         }
         found
             .0

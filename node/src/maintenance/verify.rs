@@ -8,6 +8,7 @@
 pub(crate) mod damaged;
 pub(crate) mod images;
 pub(crate) mod limits;
+pub(crate) mod recent;
 pub(crate) mod repair;
 pub(crate) mod scrub;
 

@@ -11,9 +11,9 @@ use crate::config::NodeConfig;
 use crate::content::registry::Transfers;
 use crate::exchange::pull_through::Cache;
 use crate::exchange::replication::Replicator;
-use crate::maintenance::verify::Verifier;
 use crate::maintenance::verify::repair::Repairer;
 use crate::maintenance::verify::scrub::Scrub;
+use crate::maintenance::verify::{Verifier, recent};
 
 pub(super) fn start_scrub(
     environment: &Environment<'_>,
@@ -29,6 +29,7 @@ pub(super) fn start_scrub(
     if let Some(worker) = scrub.worker(verifier) {
         environment.runtime.spawn(leader::run(metadata, worker));
     }
+    environment.runtime.spawn(recent::watch(guard.clone()));
     let repairer = Repairer {
         guard,
         scrub: scrub.clone(),

@@ -122,6 +122,39 @@ fn damage_and_paused_collection_are_conditions_without_running_doctor() {
 }
 
 #[test]
+fn a_reverted_store_is_reported_until_its_objects_return_or_are_pushed_again() {
+    let setup = Setup::default().variable("ROADSTEAD_RECENT_CHECK_MS", "100");
+    let mut registry = Registry::start(setup);
+    let image = registry.repository("team/app").push_image("v1", 1);
+    let layer = &image.layers[0];
+    let mut objects = registry.digests().into_iter();
+    let (path, _) = objects
+        .find(|(_, stored)| *stored == digest(layer))
+        .unwrap();
+    let words = ["error", "node 1", "outdated copy"];
+
+    assert!(registry.stop().success());
+    fs::remove_file(&path).unwrap();
+    registry.run();
+    registry.repository("team/app").push_image("v2", 2);
+    wait_for_finding(&registry, "blobs", &words);
+    assert!(registry.client().is_ready());
+    fs::write(&path, layer).unwrap();
+    wait_until_cleared(&registry, "blob_damaged");
+    // Nothing was marked.
+    run_cli(&registry, &["verify"]).expect_exit(0);
+
+    for (path, _) in registry.digests() {
+        fs::remove_file(path).unwrap();
+    }
+    wait_for_finding(&registry, "blobs", &words);
+    run_cli(&registry, &["verify"]).expect_exit(8);
+    registry.repository("team/app").push_image("v1", 1);
+    registry.repository("team/app").push_image("v2", 2);
+    wait_until_cleared(&registry, "blob_damaged");
+}
+
+#[test]
 fn a_failing_webhook_of_a_project_fails_no_check() {
     let registry = Registry::start(
         Setup::default()

@@ -47,8 +47,9 @@ kinds! {
         "A member does not respond. The cause repeats the errors that it last reported.",
         "start it and check the network, or replace it (docs/guides/operations.md)";
     NODE_FAILED: "node_failed", "quorum", Sickness,
-        "A node's metadata service has failed, and the node is exiting.",
-        "check the metadata disk and the node's log, and start it again";
+        "A node's metadata is damaged, or its metadata service has failed and it is exiting.",
+        "check the metadata disk and the node's log, and start it again; replace a node whose \
+         metadata is damaged";
     NODE_ISOLATED: "node_isolated", "quorum", Sickness,
         "A node has no contact with the leader, or most voters cannot connect to the leader.",
         "check the network between the peer ports, in both directions";
@@ -151,11 +152,14 @@ kinds! {
          lacks are then collected; see docs/runbook.md#roadsteadverificationrequired";
     DEPENDENCY_FAILING: "dependency_failing", "services", Warning,
         "Real calls to the store, LDAP, an OpenID Connect provider, an upstream or an ACME server \
-         keep failing. It ends when such a call succeeds on that node, or 15 minutes after the last.",
+         keep failing, or updates of a scanner's database do. \
+         It ends when such a call succeeds on that node, or 15 minutes after the last.",
         "resolve the cause that the service reports";
     BLOB_DAMAGED: "blob_damaged", "blobs", Error,
-        "A blob is missing or corrupt. A warning if only the trash needs it.",
-        "push one of the images again, or delete them all (docs/guides/integrity.md)";
+        "A blob is missing or corrupt, or a node's store lacks one of the newest. \
+         A warning if only the trash needs it.",
+        "push one of the images again, or delete them all; if the store was copied or reverted, \
+         recover its objects first (docs/guides/integrity.md)";
     IN_USE_TRASHED: "in_use_trashed", "blobs", Warning,
         "A source reports an image that was deleted. It cannot be pulled, and does not expire.",
         "restore it with `roadstead trash restore`, or stop the workloads that use it";

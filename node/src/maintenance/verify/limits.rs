@@ -50,3 +50,13 @@ pub(super) const DAMAGED_LISTED_MAX: usize = 50;
 /// Delay before failed repairs are repeated. It doubles up to the maximum.
 pub(super) const REPAIR_RETRY_MIN: Duration = Duration::from_secs(2);
 pub(super) const REPAIR_RETRY_MAX: Duration = Duration::from_secs(900);
+
+/// Number of the newest blobs that each node looks for in its store.
+pub(super) const RECENT_BLOBS: usize = 1_000;
+
+/// Delay between those checks, and before a missing blob is reported. It exceeds the minute for which
+/// an NFS client caches a file's absence by default.
+pub(super) const RECENT_CHECK_INTERVAL: Duration = Duration::from_secs(65);
+
+/// Interval at which a reported blob is checked again, so that its condition ends soon after a repair.
+pub(super) const MISSING_RECHECK_INTERVAL: Duration = Duration::from_secs(2);
