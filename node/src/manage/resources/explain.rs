@@ -123,6 +123,9 @@ impl Resources {
         }
         access.is_allowed = found.iter().any(|reason| reason.is_allowed);
         access.reasons = found.into_iter().map(|reason| reason.text).collect();
+        if !access.is_allowed {
+            access.reasons.extend(unknown_groups(&user));
+        }
         Ok(access)
     }
 
@@ -225,6 +228,17 @@ impl Resources {
         );
         Ok(())
     }
+}
+
+/// An LDAP user can log in to the registry without ever signing in to the UI, which records groups.
+fn unknown_groups(user: &User) -> Option<String> {
+    let name = &user.name;
+    let is_ldap = matches!(Namespace::split(name), Some((Namespace::Ldap, _)));
+    (is_ldap && user.groups.is_empty()).then(|| {
+        format!(
+            "the LDAP groups of {name} were not checked and may allow it; add them with --group"
+        )
+    })
 }
 
 fn with_file_groups(
