@@ -167,13 +167,38 @@ fn a_wrong_service_password_is_repeated_rarely_and_at_another_server() {
     for _ in 0..20 {
         exchange(&registry, "alice", PASSWORD).expect(503);
     }
-    assert!((1..4).contains(&stale.wrong_passwords(&dn("registry"))));
     assert!(findings(&registry, "services").contains("the password is wrong"));
 
-    let registry = start(&[stale.url(), current.url()], "0s");
+    let other = start(&[stale.url(), current.url()], "0s");
     eventually("the other server is used", || {
-        exchange(&registry, "alice", PASSWORD).status == 200
+        exchange(&other, "alice", PASSWORD).status == 200
     });
+    // By now, the first node's pause has ended too.
+    exchange(&registry, "alice", PASSWORD).expect(503);
+    assert!((1..=2).contains(&stale.wrong_passwords(&dn("registry"))));
+}
+
+#[test]
+fn a_wrong_password_is_not_sent_again_until_the_password_changes() {
+    let domain = domain();
+    let registry = start(&[domain.url()], "0s");
+    for _ in 0..3 {
+        exchange(&registry, "alice", OTHER_PASSWORD).expect(401);
+        exchange(&registry, "alice", PASSWORD).expect(200);
+    }
+    assert_eq!(domain.wrong_passwords(&dn("alice")), 1);
+    domain.add_user("alice", "alice@corp.example", OTHER_PASSWORD);
+    domain.set(&dn("alice"), "pwdLastSet", IN_2019);
+    exchange(&registry, "alice", OTHER_PASSWORD).expect(200);
+}
+
+#[test]
+fn a_denial_mentions_groups_that_are_unknown() {
+    let registry = start(&[domain().url()], "0s");
+    for (user, is_unknown) in [("ldap:bob", true), ("bob", false)] {
+        let output = run_cli(&registry, &["access", "test", user, "push", "team/app"]);
+        assert_eq!(output.expect_exit(8).stdout.contains("--group"), is_unknown);
+    }
 }
 
 #[test]

@@ -171,6 +171,17 @@ fn no_password_is_sent_without_verified_tls() {
 }
 
 #[test]
+fn a_changed_ca_file_is_used_without_a_restart() {
+    let directory = Directory::start(TLS);
+    let other = Authority::new();
+    let registry = directory.registry(&json!({ "ca": other.path() }));
+    exchange(&registry, "alice", PASSWORD).expect(503);
+    fs::copy(directory.ca.path(), other.path()).unwrap();
+    registry.wait_for_log(&["reloaded", "auth.ldap.ca"]);
+    exchange(&registry, "alice", PASSWORD).expect(200);
+}
+
+#[test]
 fn names_are_literal_unambiguous_and_separate_from_local_ones() {
     let directory = Directory::start(TLS);
     let registry = directory.registry(&json!({}));

@@ -84,9 +84,14 @@ pub(super) fn withheld(entry: &SearchEntry) -> Option<&'static str> {
 }
 
 /// Only Active Directory tells a wrong password from other invalid credentials.
+pub(super) fn is_wrong_password(result: &LdapResult) -> bool {
+    result.rc == INVALID_CREDENTIALS && result.text.contains("data 52e,")
+}
+
+/// Other servers give the same response for a locked account.
 pub(super) fn may_be_wrong_password(result: &LdapResult) -> bool {
-    result.rc == INVALID_CREDENTIALS
-        && (result.text.contains("data 52e,") || !result.text.contains(", data "))
+    is_wrong_password(result)
+        || (result.rc == INVALID_CREDENTIALS && !result.text.contains(", data "))
 }
 
 /// Returns the server's reason if it has refused the account of a bind.

@@ -1,14 +1,15 @@
 //! Connects to any server of a directory: to each address of each URL.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::path::PathBuf;
+use std::sync::Mutex;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, StdStream};
 use roadstead_cluster::conditions::Board;
-
-use roadstead_tls::{ServerVerifier, read_certificates};
+use roadstead_cluster::reload::Reloading;
+use roadstead_tls::{ServerVerifier, certificates};
 use rustls::ClientConfig;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
@@ -31,7 +32,7 @@ pub(super) struct Replica {
 pub(super) struct Replicas {
     urls: Vec<Url>,
     starttls: bool,
-    tls: Arc<ClientConfig>,
+    tls: Reloading<ClientConfig>,
     bind: Option<ServiceAccount>,
     /// The server of the last lookup, and whether it succeeded. It is tried first or last accordingly.
     last: Mutex<Option<(Replica, bool)>>,
@@ -39,13 +40,7 @@ pub(super) struct Replicas {
 
 impl Replicas {
     pub(super) fn load(board: &Board, config: &sign_in::Ldap) -> Result<Self, Source> {
-        let verifier = match &config.ca {
-            Some(path) => ServerVerifier::only(
-                &read_certificates(path).map_err(|error| format!("{}: {error}", path.display()))?,
-            ),
-            None => ServerVerifier::with_system(&[]),
-        };
-        let tls = verifier?.config(&[])?;
+        let tls = watch_ca(board, config.ca.clone())?;
         let bind = match &config.bind {
             Some((dn, password)) => Some(ServiceAccount::new(
                 dn.clone(),
@@ -56,7 +51,7 @@ impl Replicas {
         Ok(Self {
             urls: config.urls.clone(),
             starttls: config.starttls,
-            tls: Arc::new(tls),
+            tls,
             bind,
             last: Mutex::default(),
         })
@@ -107,7 +102,7 @@ impl Replicas {
             let stream = TcpStream::connect(replica.address).await?.into_std()?;
             let settings = LdapConnSettings::new()
                 .set_std_stream(StdStream::Tcp(stream))
-                .set_config(Arc::clone(&self.tls))
+                .set_config(self.tls.get())
                 .set_starttls(self.starttls);
             LdapConnAsync::with_settings(settings, url).await
         };
@@ -117,7 +112,7 @@ impl Replicas {
         // Ends when the connection is dropped.
         tokio::spawn(driver.drive());
         if let Some(account) = &self.bind {
-            let bound = account.bind(&mut connection).await;
+            let bound = account.bind(&mut connection, replica.address).await;
             bound.inspect_err(|_| self.record(replica, false))?;
         } else {
             // A silent server must not win the race. Any answer will do.
@@ -125,6 +120,25 @@ impl Replicas {
         }
         Ok((replica, connection))
     }
+}
+
+/// Trusts the current contents of `ca`, or without it the system's certificates.
+fn watch_ca(board: &Board, ca: Option<PathBuf>) -> Result<Reloading<ClientConfig>, String> {
+    let paths = Vec::from_iter(ca.clone());
+    Reloading::watch_on(board, "auth.ldap.ca", paths, move |files| {
+        trusting(files.first().map(Vec::as_slice)).map_err(|error| match &ca {
+            Some(path) => format!("{}: {error}", path.display()),
+            None => error.to_string(),
+        })
+    })
+}
+
+fn trusting(ca: Option<&[u8]>) -> Result<ClientConfig, Source> {
+    let verifier = match ca {
+        Some(contents) => ServerVerifier::only(&certificates(contents)?)?,
+        None => ServerVerifier::with_system(&[])?,
+    };
+    Ok(verifier.config(&[])?)
 }
 
 /// Starts the next attempt whenever one fails or has had its head start. Returns the first success.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use ldap3::{Ldap, SearchEntry};
 use roadstead_cluster::conditions::Board;
@@ -14,7 +15,8 @@ use super::replicas::Replicas;
 use super::search::{account_attributes, matches_nothing, search, values};
 use super::service_account::Refused;
 use super::{aliases, primary_group, refusal};
-use crate::auth::limits::{LDAP_CONNECTIONS_MAX, SOURCE_TIMEOUT};
+use crate::auth::cache::{Cache, Fingerprint, fingerprint};
+use crate::auth::limits::{LDAP_CONNECTIONS_MAX, LDAP_WRONG_PASSWORD_TTL, SOURCE_TIMEOUT};
 use crate::auth::{User, password_changes};
 use crate::base::conditions::Dependency;
 use crate::base::error::{RegistryError, Source};
@@ -32,6 +34,8 @@ pub(super) struct Server {
     has_users: AtomicBool,
     /// The last entry with a withheld attribute. Other entries may have other permissions.
     incomplete: Mutex<Option<String>>,
+    /// When a password was last called wrong, by the version of the account's password at that time.
+    wrong_passwords: Cache<(Fingerprint, u64), Instant>,
     slots: Semaphore,
 }
 
@@ -63,6 +67,7 @@ impl Server {
             ),
             has_users: AtomicBool::new(false),
             incomplete: Mutex::default(),
+            wrong_passwords: Cache::default(),
             lookups: Dependency::new(
                 board,
                 "LDAP lookups fail, so the directory's users cannot log in",
@@ -173,15 +178,7 @@ impl Server {
         }
         let groups = self.groups(connection, entry, spelling).await?;
         let is_authenticated = match password {
-            Some(password) => match connection.simple_bind(&entry.dn, password).await? {
-                result if result.rc == 0 => true,
-                result => {
-                    let failed = || format!("cannot bind as {}: {result}", entry.dn);
-                    let reason = refusal::of_bind(&result).ok_or_else(failed)?;
-                    tracing::info!(dn = entry.dn, reason, "LDAP bind refused");
-                    false
-                }
-            },
+            Some(password) => self.check_password(connection, entry, password).await?,
             None => false,
         };
         let user = User::qualified(&Namespace::Ldap.qualify(""), name, &groups);
@@ -192,6 +189,35 @@ impl Server {
             }),
             is_authenticated,
         }))
+    }
+
+    /// Binds as a user, unless the password is known to be wrong. A client that keeps sending an
+    /// outdated one would otherwise lock the account.
+    async fn check_password(
+        &self,
+        connection: &mut Ldap,
+        entry: &SearchEntry,
+        password: &str,
+    ) -> Result<bool, Source> {
+        let version = password_changes::version(entry);
+        let attempt = (fingerprint(&entry.dn, password.as_bytes()), version);
+        let refused_at = self.wrong_passwords.lock().get(&attempt).copied();
+        if refused_at.is_some_and(|time| time.elapsed() < LDAP_WRONG_PASSWORD_TTL) {
+            tracing::info!(dn = entry.dn, "wrong LDAP password repeated; not binding");
+            return Ok(false);
+        }
+        let result = connection.simple_bind(&entry.dn, password).await?;
+        if result.rc == 0 {
+            return Ok(true);
+        }
+        let failed = || format!("cannot bind as {}: {result}", entry.dn);
+        let reason = refusal::of_bind(&result).ok_or_else(failed)?;
+        tracing::info!(dn = entry.dn, reason, "LDAP bind refused");
+        // Without a version, nothing would show that the password has become the right one.
+        if version != 0 && refusal::is_wrong_password(&result) {
+            self.wrong_passwords.lock().put(attempt, Instant::now());
+        }
+        Ok(false)
     }
 
     /// Tells an unknown name from settings that can match nobody.

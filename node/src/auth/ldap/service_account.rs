@@ -1,5 +1,6 @@
 //! Binds as `binddn`, without locking that account for the other nodes.
 
+use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
@@ -9,9 +10,14 @@ use tokio::sync::MutexGuard;
 
 use super::refusal;
 use crate::auth::cache::{Fingerprint, fingerprint};
-use crate::auth::limits::{LDAP_PAUSE_FIRST, LDAP_PAUSE_MAX};
+use crate::auth::limits::{
+    LDAP_PAUSE_FIRST, LDAP_PAUSE_MAX, LDAP_PAUSE_WRONG, LDAP_WRONG_SERVERS_MAX,
+};
 use crate::base::error::Source;
 use crate::base::mutex::lock;
+
+const WRONG_PASSWORD_ADVICE: &str =
+    "; correct it, or restart the node to retry the same password before an hour has passed";
 
 /// The directory has refused the service account.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -34,6 +40,21 @@ struct WrongPassword {
     error: Refused,
     sent_at: Instant,
     pause: Duration,
+    /// The servers that have recently called it wrong, and when.
+    confirmed: Vec<(SocketAddr, Instant)>,
+}
+
+impl WrongPassword {
+    /// Fails if `server` must not get the password yet.
+    fn check(&mut self, server: SocketAddr) -> Result<(), Refused> {
+        self.confirmed
+            .retain(|(_, time)| time.elapsed() < LDAP_PAUSE_WRONG);
+        let is_repeated = self.confirmed.iter().any(|(other, _)| *other == server);
+        if is_repeated || self.confirmed.len() >= LDAP_WRONG_SERVERS_MAX {
+            return Err(self.error.clone());
+        }
+        Ok(())
+    }
 }
 
 impl ServiceAccount {
@@ -68,7 +89,14 @@ impl ServiceAccount {
         Ok(turn)
     }
 
-    pub(super) async fn bind(&self, connection: &mut Ldap) -> Result<(), Source> {
+    pub(super) async fn bind(
+        &self,
+        connection: &mut Ldap,
+        server: SocketAddr,
+    ) -> Result<(), Source> {
+        if let Some(wrong) = lock(&self.wrong).as_mut() {
+            wrong.check(server)?;
+        }
         let (dn, password) = (&self.dn, self.password.get());
         let failed = |error| format!("cannot bind as {dn}: {error}");
         let result = connection
@@ -81,16 +109,44 @@ impl ServiceAccount {
             *lock(&self.proven) = Some(fingerprint(dn, password.as_bytes()));
             return Ok(());
         };
-        let error = Refused(format!("cannot bind as {dn}: {reason}"));
+        let is_wrong = refusal::is_wrong_password(&result);
+        let advice = if is_wrong { WRONG_PASSWORD_ADVICE } else { "" };
+        let error = Refused(format!("cannot bind as {dn}: {reason}{advice}"));
         if refusal::may_be_wrong_password(&result) {
             *lock(&self.proven) = None;
-            lock(&self.wrong).get_or_insert_with(|| WrongPassword {
+            let mut known = lock(&self.wrong);
+            let wrong = known.get_or_insert_with(|| WrongPassword {
                 fingerprint: fingerprint(dn, password.as_bytes()),
                 error: error.clone(),
                 sent_at: Instant::now(),
                 pause: LDAP_PAUSE_FIRST,
+                confirmed: Vec::new(),
             });
+            if is_wrong {
+                wrong.confirmed.push((server, Instant::now()));
+            }
         }
         Err(error.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_password_goes_to_two_servers_once_each() {
+        let [first, second, third] = [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        let mut wrong = WrongPassword {
+            fingerprint: Fingerprint::default(),
+            error: Refused(String::new()),
+            sent_at: Instant::now(),
+            pause: Duration::ZERO,
+            confirmed: vec![(first, Instant::now())],
+        };
+        assert!(wrong.check(first).is_err());
+        assert!(wrong.check(second).is_ok());
+        wrong.confirmed.push((second, Instant::now()));
+        assert!(wrong.check(third).is_err());
     }
 }
