@@ -115,6 +115,22 @@ fn wait_for_request(receiver: &Receiver, what: &str) {
 }
 
 #[test]
+fn the_ca_of_an_issuer_is_reloaded() {
+    let files = Files::new();
+    let ca = files.self_signed("former", LOOPBACK);
+    let current = files.self_signed("server", LOOPBACK);
+    let (provider, issuer) = files.serve("server", "http/1.1");
+    let oidc = json!({"issuer": issuer, "clientid": "registry", "ca": ca});
+    let rules = "rules: [{repositories: ['**'], actions: [pull], anonymous: true}]";
+    let setup = Setup::default().with("auth", &format!("oidc: {oidc}"));
+    let registry = Registry::start(setup.with("access", rules));
+    std::fs::copy(current, ca).unwrap();
+    registry.wait_for_log(&["reloaded", "auth.oidc.ca"]);
+    registry.client().get("/ui/login/oidc");
+    wait_for_request(&provider, "a discovery request arrives");
+}
+
+#[test]
 fn a_self_signed_certificate_works_for_every_service() {
     let files = Files::new();
     let ca = files.self_signed("server", LOOPBACK);

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwapOption;
 use reqwest::{Client, RequestBuilder};
 use roadstead_cluster::conditions::Board;
+use roadstead_cluster::reload::Reloading;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -43,7 +44,7 @@ pub(super) struct Discovered {
 
 pub(super) struct Discovery {
     pub(super) provider: Provider,
-    pub(super) client: Client,
+    client: Reloading<Client>,
     latest: ArcSwapOption<Discovered>,
     fetches: Dependency,
     /// When the last fetch ended. Locked during a fetch.
@@ -51,12 +52,20 @@ pub(super) struct Discovery {
 }
 
 impl Discovery {
-    pub(super) fn new(board: &Board, provider: &Provider) -> Result<Self, String> {
+    pub(super) fn new(
+        board: &Board,
+        setting: &'static str,
+        provider: &Provider,
+    ) -> Result<Self, String> {
         let url = Url::parse(&provider.issuer).map_err(|error| error.to_string())?;
-        let client = outbound::client(&url, provider.ca.as_deref(), |builder| {
-            // A code can be redeemed only once, so a request must not fail on a stale connection.
-            builder.timeout(SOURCE_TIMEOUT).pool_max_idle_per_host(0)
-        });
+        let ca = provider.ca.clone();
+        let client = Reloading::watch_on(board, setting, Vec::from_iter(ca.clone()), move |_| {
+            let client = outbound::client(&url, ca.as_deref(), |builder| {
+                // A code can be redeemed only once, so a request must not fail on a stale connection.
+                builder.timeout(SOURCE_TIMEOUT).pool_max_idle_per_host(0)
+            });
+            client.map_err(|error| with_causes(&error))
+        })?;
         Ok(Self {
             fetches: Dependency::new(
                 board,
@@ -67,10 +76,15 @@ impl Discovery {
                 "check the issuer, its `ca` and the route to it; known keys stay in use for a while",
             ),
             provider: provider.clone(),
-            client: client.map_err(|error| with_causes(&error))?,
+            client,
             latest: ArcSwapOption::empty(),
             attempted_at: Mutex::default(),
         })
+    }
+
+    /// Returns a client that trusts the current contents of the provider's `ca`.
+    pub(super) fn client(&self) -> Arc<Client> {
+        self.client.get()
     }
 
     pub(super) async fn verify(&self, token: &str) -> Result<Value, AuthError> {
@@ -130,7 +144,7 @@ impl Discovery {
     async fn discover(&self) -> Result<Discovered, Source> {
         let base = self.provider.issuer.trim_end_matches('/');
         let request = self
-            .client
+            .client()
             .get(format!("{base}/.well-known/openid-configuration"));
         let document: Document = serde_json::from_value(fetch(request).await?)?;
         if document.issuer != self.provider.issuer {
@@ -140,7 +154,7 @@ impl Discovery {
             )
             .into());
         }
-        let set = fetch(self.client.get(endpoint(Some(&document.jwks_uri))?)).await?;
+        let set = fetch(self.client().get(endpoint(Some(&document.jwks_uri))?)).await?;
         Ok(Discovered {
             document,
             keys: Keys::parse(&set)?,

@@ -47,7 +47,7 @@ impl Oidc {
             scope: config.scope.clone(),
             uses_user_info: config.uses_user_info,
             client_secret: client_secret.transpose().map_err(named)?,
-            discovery: Discovery::new(board, &config.provider).map_err(named)?,
+            discovery: Discovery::new(board, "auth.oidc.ca", &config.provider).map_err(named)?,
             sign_ins: Dependency::new(
                 board,
                 "sign-ins with OpenID Connect fail",
@@ -167,7 +167,7 @@ impl Oidc {
             methods.is_none_or(|all| all.iter().any(|it| it == "client_secret_basic"));
         let mut request = self
             .discovery
-            .client
+            .client()
             .post(endpoint(document.token_endpoint.as_ref())?);
         // RFC 6749 requires form encoding inside the Basic header.
         let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
@@ -192,7 +192,7 @@ impl Oidc {
     ) -> Result<(), Source> {
         let request = self
             .discovery
-            .client
+            .client()
             .get(endpoint(document.userinfo_endpoint.as_ref())?);
         let access_token = tokens["access_token"].as_str().unwrap_or_default();
         match (fetch(request.bearer_auth(access_token)).await?, claims) {

@@ -70,7 +70,8 @@ impl Workloads {
 impl KeySource {
     fn load(board: &Board, provider: &Provider) -> Result<Self, String> {
         let Some(path) = provider.jwks.clone() else {
-            return Ok(Self::Discovery(Box::new(Discovery::new(board, provider)?)));
+            let discovery = Discovery::new(board, "auth.workloads", provider)?;
+            return Ok(Self::Discovery(Box::new(discovery)));
         };
         let keys = Reloading::watch_on(board, "auth.workloads", vec![path.clone()], move |files| {
             let set: Value = serde_json::from_str(&decode(&files[0]))
