@@ -117,6 +117,21 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn a_line_break_in_a_signed_value_is_refused() {
+        for (region, key, token) in [("r\n", "a", "t"), ("r", "a\n", "t"), ("r", "a", "t\r")] {
+            let mut options = options("http://127.0.0.1:1");
+            options.region = Some(region.to_owned());
+            options.credentials = Some(Credentials {
+                access_key: key.to_owned(),
+                secret_key: "s".to_owned(),
+                session_token: Some(token.to_owned()),
+            });
+            let error = Bucket::new(options).await.map(drop).unwrap_err();
+            assert!(error.to_string().contains("line break"), "{error}");
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn urls_never_outlive_their_credentials() {
         let expiring = |key: &str, seconds| {

@@ -58,12 +58,35 @@ pub(super) async fn connect(
     let credentials = credentials
         .map_err(|elapsed| no_credentials(Some(elapsed.into())))?
         .map_err(|error| no_credentials(Some(error.into())))?;
+    check_header_values(&region, &credentials)?;
     let builder = builder(options, &region)?
         .http_client(http)
         .region(Region::new(region))
         .credentials_provider(provider.clone());
     let presigner = Presigner::new(provider, credentials);
     Ok((Client::from_conf(builder.build()), presigner))
+}
+
+/// Refuses values that do not fit into a header, because the SDK panics when it signs with them.
+fn check_header_values(region: &str, credentials: &Credentials) -> Result<()> {
+    let token = credentials.session_token().unwrap_or_default();
+    for (name, variable, value) in [
+        ("region", "AWS_REGION", region),
+        (
+            "access key",
+            "AWS_ACCESS_KEY_ID",
+            credentials.access_key_id(),
+        ),
+        ("session token", "AWS_SESSION_TOKEN", token),
+    ] {
+        if value.contains(char::is_control) {
+            return Err(unsuitable(format!(
+                "the {name} contains a line break or another control character; remove it from \
+                 its source, such as {variable}"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn no_credentials(source: Option<Cause>) -> Error {
