@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,11 +13,14 @@ use crate::{
     BlobReader, BlobStore, BlobWriter, Checkpoint, Error, Marker, ObjectInfo, ObjectKey, Result,
 };
 
+const NOT_OPENED: &str = "not opened since this node started";
+
 /// Fails every call with [`Error::Unavailable`] until it is given the real store.
 #[derive(Debug)]
 pub struct Deferred {
     name: &'static str,
     store: OnceLock<Arc<dyn BlobStore>>,
+    reason: Mutex<String>,
 }
 
 impl Deferred {
@@ -26,6 +29,7 @@ impl Deferred {
         Self {
             name,
             store: OnceLock::new(),
+            reason: Mutex::new(NOT_OPENED.to_owned()),
         }
     }
 
@@ -34,12 +38,19 @@ impl Deferred {
         self.store.get_or_init(|| store);
     }
 
+    /// Records why the last attempt to open the store failed. Later errors include it.
+    pub fn record_failure(&self, cause: &str) {
+        let mut reason = self.reason.lock().unwrap_or_else(PoisonError::into_inner);
+        *reason = format!("{NOT_OPENED}: {cause}");
+    }
+
     fn store(&self) -> Result<&Arc<dyn BlobStore>> {
         self.store.get().ok_or_else(|| self.unavailable())
     }
 
     fn unavailable(&self) -> Error {
-        Error::unavailable(self.name, "not opened since this node started")
+        let reason = self.reason.lock().unwrap_or_else(PoisonError::into_inner);
+        Error::unavailable(self.name, reason.clone())
     }
 }
 

@@ -38,7 +38,11 @@ pub(super) async fn open_or_defer(
         error,
         "object store unavailable; rejoining the cluster without it"
     );
-    Ok(defer(driver))
+    let (store, outage) = defer(driver);
+    if let Some(outage) = &outage {
+        outage.deferred.record_failure(&error);
+    }
+    Ok((store, outage))
 }
 
 /// Returns a placeholder for a store that could not be opened.
@@ -79,7 +83,9 @@ impl Outage {
                 {
                     return metadata.halt(reason);
                 }
-                wait(with_causes(&error)).await;
+                let cause = with_causes(&error);
+                outage.deferred.record_failure(&cause);
+                wait(cause).await;
             }
             tracing::info!("object store connected");
         });

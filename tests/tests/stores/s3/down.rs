@@ -120,6 +120,7 @@ fn members_restarted_during_an_outage_rejoin() {
         repository
             .get_blob(&config)
             .expect_error(503, "UNAVAILABLE");
+        node.wait_for_log(&["not opened since this node started: "]);
     }
     proxy.heal();
     for node in &nodes {
