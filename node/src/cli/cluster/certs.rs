@@ -20,9 +20,10 @@ use x509_parser::parse_x509_certificate;
 
 use crate::cli::limits::{CA_DAYS, CERTIFICATE_DAYS};
 use crate::cli::remote::{CliError, print};
-use crate::cli::write_line;
+use crate::cli::{print_warning, write_line};
 
 const DAY: Duration = Duration::from_secs(86_400);
+const REPLACE_CA: &str = "replace the CA (docs/guides/operations.md)";
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -65,6 +66,16 @@ fn make(arguments: &Arguments) -> Result<(), Box<dyn Error>> {
     };
     fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     let authority = given.map_or_else(|| authority(folder), Ok)?;
+    let remaining = authority.expires.duration_since(SystemTime::now());
+    let days = remaining
+        .unwrap_or_default()
+        .as_secs()
+        .div_ceil(DAY.as_secs());
+    if days < u64::from(arguments.days) {
+        print_warning(&format!(
+            "the CA expires within {days}d, and so do the new certificates; {REPLACE_CA}"
+        ));
+    }
     for names in names {
         let usages = if names[0] == "operator" { CLIENT } else { PEER };
         let issued = authority.issue(&names, usages, arguments.days)?;
@@ -120,7 +131,10 @@ pub(in crate::cli) struct Issued {
 }
 
 /// A CA that can sign certificates.
-pub(in crate::cli) struct Authority(Issuer<'static, KeyPair>);
+pub(in crate::cli) struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    expires: SystemTime,
+}
 
 impl Authority {
     /// Generates a CA. `purpose` becomes part of its name.
@@ -136,7 +150,9 @@ impl Authority {
             certificate: params.self_signed(&key)?.pem(),
             key: key.serialize_pem(),
         };
-        Ok((Self(Issuer::new(params, key)), issued))
+        let expires = params.not_after.into();
+        let issuer = Issuer::new(params, key);
+        Ok((Self { issuer, expires }, issued))
     }
 
     /// Loads a key, and the certificate that belongs to it from a file that may have several.
@@ -147,20 +163,26 @@ impl Authority {
         let key = fs::read_to_string(key_path).map_err(|error| format!("{key_name}: {error}"))?;
         let key = KeyPair::from_pem(key.trim_start_matches('\u{feff}'));
         let key = key.map_err(|error| format!("{key_name}: {error}"))?;
-        let certificate = certificates.iter().find(|der| {
-            parse_x509_certificate(der).is_ok_and(|(_, it)| {
-                // Older self-signed CAs have no basic constraints.
-                (it.is_ca() || it.subject() == it.issuer())
-                    && *it.public_key().subject_public_key.data == *key.der_bytes()
-            })
+        let candidates = certificates.iter().filter_map(|der| {
+            let (_, parsed) = parse_x509_certificate(der).ok()?;
+            // Older self-signed CAs have no basic constraints.
+            let is_ca = parsed.is_ca() || parsed.subject() == parsed.issuer();
+            let has_key = *parsed.public_key().subject_public_key.data == *key.der_bytes();
+            let expires = SystemTime::from(parsed.validity().not_after.to_datetime());
+            (is_ca && has_key).then_some((der, expires))
         });
-        let certificate = certificate
+        let (certificate, expires) = candidates
+            .max_by_key(|(_, expires)| *expires)
             .ok_or_else(|| format!("{name} has no CA certificate for the key {key_name}"))?;
+        if expires <= SystemTime::now() {
+            return Err(format!("the CA in {name} has expired; {REPLACE_CA}"));
+        }
         let issuer = Issuer::from_ca_cert_der(certificate, key);
-        issuer.map(Self).map_err(|error| format!("{name}: {error}"))
+        let issuer = issuer.map_err(|error| format!("{name}: {error}"))?;
+        Ok(Self { issuer, expires })
     }
 
-    /// Issues a certificate for `names`, which must not be empty.
+    /// Issues a certificate for `names`, which must not be empty. It does not outlive the CA.
     pub(in crate::cli) fn issue(
         &self,
         names: &[String],
@@ -175,9 +197,10 @@ impl Authority {
         params.extended_key_usages = usages.to_vec();
         params.use_authority_key_identifier_extension = true;
         valid_for(&mut params, days);
+        params.not_after = params.not_after.min(self.expires.into());
         let key = KeyPair::generate()?;
         Ok(Issued {
-            certificate: params.signed_by(&key, &self.0)?.pem(),
+            certificate: params.signed_by(&key, &self.issuer)?.pem(),
             key: key.serialize_pem(),
         })
     }
@@ -245,4 +268,31 @@ pub(in crate::cli) fn write(path: &Path, text: &str, mode: u32) -> Result<(), Bo
     file.sync_all().map_err(named)?;
     fs::rename(&partial, path).map_err(named)?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_ends_with_its_ca_and_an_expired_ca_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, key_path) = files(directory.path(), "ca");
+        let key = KeyPair::generate().unwrap();
+        fs::write(&key_path, key.serialize_pem()).unwrap();
+        let load = |days| {
+            let mut params = CertificateParams::default();
+            valid_for(&mut params, days);
+            fs::write(&path, params.self_signed(&key).unwrap().pem()).unwrap();
+            Authority::load(&path, &key_path)
+        };
+        assert!(load(0).is_err_and(|error| error.contains("has expired")));
+
+        let authority = load(3).unwrap();
+        let issued = authority.issue(&["host".to_owned()], PEER, 365).unwrap();
+        let chain = roadstead_tls::certificates(issued.certificate.as_bytes()).unwrap();
+        let (_, parsed) = parse_x509_certificate(&chain[0]).unwrap();
+        let expires = SystemTime::from(parsed.validity().not_after.to_datetime());
+        assert_eq!(expires, authority.expires);
+    }
 }
