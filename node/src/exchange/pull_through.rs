@@ -10,6 +10,7 @@ mod flights;
 mod limits;
 mod manifests;
 pub(crate) mod metrics;
+mod pushed;
 mod quota;
 mod referrers;
 mod running;

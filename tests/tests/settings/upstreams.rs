@@ -3,6 +3,7 @@
 use roadstead_tests::archive::assert_pulls;
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::client::Image;
+use roadstead_tests::tree::Tree;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup, process};
 use serde_json::{Value, json};
@@ -111,6 +112,33 @@ fn pushed_images_are_never_shadowed_or_evicted() {
     });
     assert_pulls(&app, "v1", &pushed);
     assert_pulls(&local, "v1", &kept);
+}
+
+#[test]
+fn an_upstream_of_the_file_moves_every_tag_that_was_not_pushed() {
+    let origin = Registry::start(Setup::default());
+    let mut registry = Registry::start(Setup::default());
+    Tree::under(&registry.data()).image("app", "adopted", 1);
+    run_cli(&registry, &["import"]).expect_exit(0);
+    let pushed = registry.repository("app").push_image("pushed", 2);
+    registry.variable("REGISTRY_PROXY_REMOTEURL", &url(&origin));
+    registry.restart();
+    let app = registry.repository("app");
+    let follows = |tag: &str, seed: u64| {
+        let image = origin.repository("app").push_image(tag, seed);
+        eventually("the tag follows the upstream", || {
+            app.get_manifest(tag).body == image.manifest.bytes()
+        });
+    };
+    // These tags name the pushed image for a while.
+    for tag in ["adopted", "fetched"] {
+        follows(tag, 2);
+        follows(tag, 3);
+    }
+    origin.repository("app").push_image("pushed", 3);
+    assert_pulls(&app, "pushed", &pushed);
+    run_cli(&registry, &["image", "delete", "app:pushed", "--yes"]).expect_exit(0);
+    follows("pushed", 3);
 }
 
 #[test]

@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::limits::{PENDING_TAGS_MAX, STALE_AFTER};
 use super::{CacheError, CachedRepository, Lookup, Resolution};
+use crate::base::agent::CACHE_AGENT;
 use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
 
@@ -90,21 +91,6 @@ impl CachedRepository {
         lock(&self.link().fresh_tags)
             .get(key)
             .is_some_and(|at| at.elapsed() < self.upstream().tag_ttl)
-    }
-
-    /// Whether a client pushed the tag's image, for example while the upstream was being created.
-    /// Below an upstream of the file, such tags come from Distribution's cache and must still move.
-    fn is_pushed(&self, tag: &Tag) -> Result<bool, RegistryError> {
-        if self.link().version.is_none() {
-            return Ok(false);
-        }
-        self.registry().read_local(|view| {
-            let name = self.name.as_str();
-            let digest = read::tag(view, name, tag.as_str())?
-                .unwrap_or_default()
-                .digest;
-            Ok(read::manifest(view, name, &digest)?.is_some_and(|row| !row.is_cached))
-        })
     }
 
     fn is_immutable(&self, tag: &Tag) -> Result<bool, RegistryError> {
@@ -242,7 +228,10 @@ impl CachedRepository {
             return Ok(false);
         }
         lock(&tags.digests).pop(&self.tag_key(tag));
-        self.fetch_manifest(digest, slice::from_ref(tag)).await?;
+        // The tag's history must not record the move as a push by the client that pulls.
+        let context = self.state.transfers.context(CACHE_AGENT);
+        let moved = Box::pin(self.fetch_manifest(digest, slice::from_ref(tag)));
+        context.scope(moved).await?;
         Ok(true)
     }
 

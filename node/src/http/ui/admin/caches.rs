@@ -285,6 +285,19 @@ fn defaults(visit: &Visit<'_>) -> Value {
     }
 }
 
+/// Refuses a cache whose project would also give access to pushed images.
+fn check_project(visit: &Visit<'_>, name: &str) -> Result<(), WebError> {
+    if let Some(cache) = &visit.shared.cache
+        && let Some(repository) = cache.uncovered_repository(name)?
+    {
+        return Err(WebError::Conflict(format!(
+            "whoever may pull from the cache could also pull the existing repository \
+             {repository}; choose another name, or use `roadstead apply`"
+        )));
+    }
+    Ok(())
+}
+
 async fn save(visit: &Visit<'_>, edited: Option<&str>) -> Changed {
     let (upstream, version) = remotes::edit(
         visit,
@@ -296,6 +309,9 @@ async fn save(visit: &Visit<'_>, edited: Option<&str>) -> Changed {
     .await?;
     let name = upstream.name.clone();
     let (mut project, project_version) = project(visit, &name).await?;
+    if edited.is_none() || project_version == 0 {
+        check_project(visit, &name)?;
+    }
     if project_version == 0 {
         project.description = format!("Cache of {}", visit.field("remoteurl"));
     }
