@@ -83,6 +83,19 @@ fn a_cache_is_private_until_its_form_admits_someone() {
     );
     let second = [("name", "second"), ("remoteurl", url.as_str())];
     visitor.submit(CACHES, &second).expect(200);
+    user(&registry, "admin")
+        .repository("own")
+        .push_image("1", 2);
+    let refused = visitor.submit(CACHES, &[("name", "own"), ("remoteurl", &url)]);
+    assert!(text(&refused.expect(409)).contains("existing repository own"));
+
+    let rule = [
+        ("name", "out"),
+        ("direction", "push"),
+        ("url", &url),
+        ("repositories", "hub/**"),
+    ];
+    assert!(text(&visitor.submit(RULES, &rule).expect(200)).contains("No tag matches"));
 
     let confirm = [("confirm", "hub")];
     visitor
@@ -221,7 +234,7 @@ fn a_pull_rule_that_loses_access_is_not_up_to_date() {
         assert!(put(&client, &format!("projects/{project}"), &document).status < 300);
     };
     for project in ["vendor", "extra"] {
-        share(project, "internal");
+        share(project, "private");
         client
             .repository(&format!("{project}/app"))
             .push_image("1", 1);
@@ -235,7 +248,14 @@ fn a_pull_rule_that_loses_access_is_not_up_to_date() {
         ("password", "password"),
         ("repositories", "vendor/**, extra/**, future/**"),
     ];
+    user(&registry, "admin")
+        .repository("vendor/own")
+        .push_image("1", 2);
     visitor.submit(RULES, &fields).expect(200);
+    eventually("the rule finds nothing", || {
+        text(&visitor.get(RULES)).contains("Nothing copied")
+    });
+    share("extra", "internal");
     for (visibility, state) in [
         ("internal", "Up to date"),
         ("private", "Incomplete"),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::{Error, read};
-use roadstead_proto::RepositoryGlob;
+use roadstead_proto::{RepositoryGlob, Tag};
 use tokio::task::yield_now;
 
 use super::{Replicator, Rule};
@@ -86,21 +86,21 @@ impl Drop for Rule {
 }
 
 impl Replicator {
-    /// Returns whether this registry has a tag that a rule sends, or that it would have fetched.
+    /// Returns whether this registry has a tag that a rule sends, or that it has fetched.
     pub(crate) async fn has_content(&self, name: &str) -> Result<bool, Error> {
         let Some(rule) = self.rules(name).pop() else {
             return Ok(false);
         };
-        let (rule, mut last) = (&rule.config, None::<String>);
+        let mut last = None::<String>;
         loop {
             let after = last.as_deref();
             let page = (self.metadata).read_local(|view| read::repositories(view, after, PAGE))?;
             for repository in &page.items {
-                let counterpart = match rule.direction {
-                    Direction::Push => rule.target_of(repository),
-                    Direction::Pull => rule.source_of(repository),
+                let is_selected = match rule.config.direction {
+                    Direction::Push => matches!(rule.pair(repository), Ok(Some(_))),
+                    Direction::Pull => rule.config.source_of(repository).is_some(),
                 };
-                if counterpart.is_some() && self.has_selected_tag(rule, repository).await? {
+                if is_selected && self.has_selected_tag(&rule.config, repository).await? {
                     return Ok(true);
                 }
             }
@@ -113,21 +113,26 @@ impl Replicator {
     }
 
     async fn has_selected_tag(&self, rule: &ReplicationRule, name: &str) -> Result<bool, Error> {
-        let mut last = None::<String>;
+        let tags = keys::tags(name);
+        let mut from = Vec::new();
         loop {
             yield_now().await;
-            let after = last.as_deref();
-            let page = (self.metadata).read_local(|view| read::tags(view, name, after, PAGE))?;
-            let Some(page) = page else {
+            let rows = (self.metadata).read_local(|view| view.rows(&tags, &from, PAGE))?;
+            for (key, row) in &rows {
+                // A tag that was pushed here does not show that a pull rule works.
+                let is_copied = rule.direction == Direction::Push || row.is_replica;
+                if is_copied
+                    && keys::last_part(key)
+                        .parse::<Tag>()
+                        .is_ok_and(|tag| rule.selects(&tag))
+                {
+                    return Ok(true);
+                }
+            }
+            let Some((key, _)) = rows.last() else {
                 return Ok(false);
             };
-            let mut tags = page.items.iter().filter_map(|tag| tag.parse().ok());
-            if tags.any(|tag| rule.selects(&tag)) {
-                return Ok(true);
-            } else if !page.has_more {
-                return Ok(false);
-            }
-            last = page.items.last().cloned();
+            from = keys::after(key);
         }
     }
 }

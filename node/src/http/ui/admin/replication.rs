@@ -96,10 +96,13 @@ impl Rule {
         })
     }
 
+    fn is_push(&self) -> bool {
+        self.remote.text("direction") == "push"
+    }
+
     fn matches_nothing(&self) -> bool {
-        let is_push = self.remote.text("direction") == "push";
         let has_run = self.progress.last_success_unix_ms > 0;
-        !self.has_content && (is_push || has_run)
+        !self.has_content && (self.is_push() || has_run)
     }
 
     /// Returns the class and the label of its state.
@@ -109,7 +112,8 @@ impl Rule {
             _ if !progress.waiting.is_empty() => ("warn", "Suspended"),
             _ if !progress.last_error.is_empty() => ("bad", "Failing"),
             _ if !self.losses.is_empty() => ("warn", "Incomplete"),
-            _ if self.matches_nothing() => ("warn", "Matches no image"),
+            _ if self.matches_nothing() && self.is_push() => ("warn", "Matches no image"),
+            _ if self.matches_nothing() => ("warn", "Nothing copied"),
             _ if is_manual => ("plain", "Manual"),
             0 => ("info", "First copy in progress"),
             _ if progress.backlog > 0 || progress.lag_ms > 0 => ("info", "Copying"),
