@@ -174,7 +174,12 @@ impl policies_server::Policies for Service {
                 .await?
         } else {
             let document = policy.or(self.current().await?.policy).unwrap_or_default();
-            if own.is_some() {
+            let snapshot = self
+                .tools
+                .metadata
+                .resources()
+                .map_err(status::of_metadata)?;
+            if own.is_some() || snapshot.project(&repository).is_some() {
                 Pass::new(self.policies.clone(), document, None).within(&repository, own)
             } else {
                 Pass::new(self.policies.clone(), document, filter)

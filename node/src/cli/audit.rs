@@ -27,7 +27,7 @@ pub(super) struct Arguments {
 enum Command {
     /// List changes and administration calls, newest first.
     List {
-        /// Show only repositories that match this name or glob.
+        /// Show only this project, or repositories that match this name or glob.
         #[arg(long, value_name = "GLOB")]
         repository: Option<String>,
         /// Show only this user.

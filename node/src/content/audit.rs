@@ -9,6 +9,7 @@ use std::ops::Range;
 use prost::Message;
 use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View, project_events};
+use roadstead_cluster::resources::is_within;
 use roadstead_cluster::{CommandError, Error, Metadata, events, read};
 use roadstead_proto::rpc::metadata::SetTag;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -66,7 +67,7 @@ pub(crate) fn action(event: &Event) -> String {
 }
 
 /// Selects audit entries. All conditions must hold.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Filter {
     pub(crate) repository: Option<RepositoryGlob>,
     pub(crate) user: Option<String>,
@@ -139,14 +140,24 @@ impl Page {
     }
 }
 
-/// Searches a bounded range of the log, so a page may be empty without being the last.
+/// Searches a bounded range of the log, so a page may be empty without being the last. The name of
+/// a project selects all of its repositories.
 pub(crate) async fn search(
     metadata: &Metadata,
     filter: &Filter,
     before: Option<u64>,
     limit: usize,
 ) -> Result<Page, Error> {
-    search_by(metadata, None, |event| filter.matches(event), before, limit).await
+    let snapshot = metadata.resources()?;
+    let mut filter = filter.clone();
+    let project = filter
+        .repository
+        .take_if(|name| snapshot.project(name.as_str()).is_some());
+    let project = project.as_ref().map(RepositoryGlob::as_str);
+    let matches = |event: &Event| {
+        filter.matches(event) && project.is_none_or(|name| is_within(&event.repository, name))
+    };
+    search_by(metadata, None, matches, before, limit).await
 }
 
 /// Like [`search`], with any condition. If only events of one project can match, naming it lets the

@@ -16,7 +16,7 @@ pub(crate) use self::listing::{Filter, list};
 pub(crate) use self::purge::purge;
 pub(crate) use self::restore::{restore, restore_run};
 use crate::base::error::OperationError;
-use crate::content::image_deletion::ShortDigest;
+use crate::content::image_deletion::{ShortDigest, Target};
 
 /// Proposes a command for items until it has handled all of them, and reports each result.
 async fn propose_all(
@@ -52,6 +52,17 @@ async fn expand(
 fn not_found(what: &impl std::fmt::Display) -> OperationError {
     OperationError::NotFound(format!(
         "the trash has nothing of {what}; it may have expired or been restored"
+    ))
+}
+
+/// Like [`not_found`], but a name without a version may have been meant as a project.
+fn target_not_found(target: &Target) -> OperationError {
+    if target.version.is_some() {
+        return not_found(target);
+    }
+    OperationError::NotFound(format!(
+        "the trash has nothing of {target}; it may have expired or been restored. For a project, \
+         name each repository that `roadstead trash list '{target}/**'` shows"
     ))
 }
 

@@ -151,6 +151,13 @@ fn a_member_filters_by_any_repository_of_the_project() {
             whole.contains("shop/ci") && whole.contains("shop/web"),
             "{whole}"
         );
+        let whole = admin(&registry, &format!("{command} shop"))
+            .expect_exit(0)
+            .stdout;
+        assert!(
+            whole.contains("shop/ci") && !whole.contains("bank/ci"),
+            "{whole}"
+        );
         olga.run(&format!("{command} bank/ci")).expect_exit(5);
     }
     let listed = olga
@@ -162,6 +169,17 @@ fn a_member_filters_by_any_repository_of_the_project() {
         "{listed}"
     );
     olga.run("audit list --repository */ci").expect_exit(7);
+
+    admin(&registry, "retention run").expect_exit(0);
+    for command in ["trash restore shop", "trash purge shop --yes"] {
+        admin(&registry, command).expect_failure(5, &["shop/**"]);
+    }
+    for listed in [
+        olga.run("trash list shop"),
+        admin(&registry, "trash list shop"),
+    ] {
+        assert!(listed.stdout.contains("shop/ci:a"), "{listed:?}");
+    }
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::collections::HashSet;
 
 use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::resources::is_within;
 use roadstead_cluster::trash::Next;
 use roadstead_cluster::{Metadata, read, trash};
 use roadstead_proto::RepositoryGlob;
@@ -25,6 +26,7 @@ use crate::manage::browse::{Listing, Page, Queries, Selection};
 /// Selects entries. The listing's text must be part of the repository's name.
 #[derive(Debug, Default)]
 pub(crate) struct Filter {
+    /// The name of a project selects all of its repositories.
     pub(crate) repositories: Option<RepositoryGlob>,
     pub(crate) run: Option<u64>,
 }
@@ -40,7 +42,12 @@ pub(crate) async fn list(
     metadata.require_feature_level(level::TRASH).await?;
     let now_ms = metadata.cluster_time().await?;
     let (reader, principal) = (metadata.clone(), principal.clone());
-    let query = move |view: &dyn View| page(view, &principal, &filter, &listing, now_ms);
+    let snapshot = metadata.resources()?;
+    let query = move |view: &dyn View| {
+        let name = filter.repositories.as_ref().map(RepositoryGlob::as_str);
+        let project = name.filter(|name| snapshot.project(name).is_some());
+        page(view, &principal, &filter, project, &listing, now_ms)
+    };
     let page = queries.run(move || reader.read_local(query)).await??;
     confirm_overview(metadata).await?;
     Ok(page)
@@ -50,16 +57,19 @@ fn page(
     view: &dyn View,
     principal: &Principal,
     filter: &Filter,
+    project: Option<&str>,
     listing: &Listing,
     now_ms: u64,
 ) -> Result<Page<TrashedItem>, Fault> {
     let pattern = filter.repositories.as_ref();
     let pattern = pattern.map_or("**", RepositoryGlob::as_str);
-    let reach = principal.reach(Action::Delete).within(pattern);
+    let range = project.map_or_else(|| pattern.to_owned(), |name| format!("{name}*"));
+    let reach = principal.reach(Action::Delete).within(&range);
     let start = |passes_left| Search {
         view,
         principal,
         filter,
+        project,
         listing,
         selection: Selection::new(listing),
         deletions: HashSet::new(),
@@ -108,6 +118,8 @@ struct Search<'a> {
     view: &'a dyn View,
     principal: &'a Principal,
     filter: &'a Filter,
+    /// The project that the filter names.
+    project: Option<&'a str>,
     listing: &'a Listing,
     selection: Selection<'a>,
     /// The deleted repositories that have been offered, with their times.
@@ -151,8 +163,10 @@ impl Search<'_> {
             return Ok(Next::Entry);
         };
         let pattern = self.filter.repositories.as_ref();
+        let is_selected = pattern.is_none_or(|pattern| pattern.matches(name))
+            || self.project.is_some_and(|project| is_within(name, project));
         if !name.contains(&self.listing.text)
-            || pattern.is_some_and(|it| !it.matches(name))
+            || !is_selected
             || !self.principal.may(Action::Delete, name)
             || !self.principal.may(Action::Pull, name)
         {

@@ -13,7 +13,7 @@ use roadstead_proto::rpc::metadata::{PurgeTrash, TrashItem};
 use roadstead_proto::rpc::state::import::Phase;
 
 use super::limits::{DIGESTS_TRACED_MAX, PURGE_PASSES_MAX, SURVIVORS_MAX};
-use super::{expand, finished, not_found, propose_all};
+use super::{expand, finished, propose_all, target_not_found};
 use crate::base::error::OperationError;
 use crate::content::image_deletion::{Target, Version};
 use crate::content::registry::WriteAccess;
@@ -81,7 +81,7 @@ pub(crate) async fn purge(
         }
     }
     if !purger.has_items {
-        return Err(not_found(target));
+        return Err(target_not_found(target));
     }
     if let Some(Version::Tag(tag)) = &target.version {
         purger.present.extend(

@@ -13,7 +13,7 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{RestoreTrash, TrashItem, TrashProblem};
 
 use super::limits::PROBLEMS_MAX;
-use super::{expand, finished, not_found, propose_all};
+use super::{expand, finished, not_found, propose_all, target_not_found};
 use crate::auth::Principal;
 use crate::base::error::{OperationError, RegistryError};
 use crate::content::image_deletion::{Target, Version};
@@ -66,7 +66,7 @@ pub(crate) async fn restore(
             restorer.propose(name, &[record]).await?;
         }
     }
-    restorer.finish().ok_or_else(|| not_found(target))
+    restorer.finish().ok_or_else(|| target_not_found(target))
 }
 
 /// Restores what a retention run or an image deletion removed, where the principal may.

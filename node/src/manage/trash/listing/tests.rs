@@ -44,7 +44,7 @@ fn read(
         run: None,
     };
     let listing = parameters.listing(Sort::TRASH).unwrap();
-    state.count(|view| page(view, principal, &filter, &listing, 0))
+    state.count(|view| page(view, principal, &filter, None, &listing, 0))
 }
 
 fn names(page: &Page<TrashedItem>) -> Vec<String> {
