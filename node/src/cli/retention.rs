@@ -26,9 +26,10 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List the tags that retention would remove now, with the reason and size.
+    /// List the tags that retention would remove now, with the reason and size. Images that were
+    /// restored within `gc.trash` are kept until then, and are not listed.
     Preview {
-        /// Only repositories that match this name or pattern.
+        /// Only this project, or repositories that match this name or pattern.
         #[arg(long, value_name = "PATTERN")]
         repository: Option<String>,
         /// Evaluate this document instead of the cluster's policy.

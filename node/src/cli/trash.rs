@@ -19,6 +19,9 @@ use super::table::{Table, left, right};
 use super::{progress, prompt, write_line};
 use crate::manage::browse::{present, short_digest};
 
+const HOLD_NOTE: &str = "note: retention and its preview skip restored images only for `gc.trash` \
+                         (48 hours by default); if a rule removed them, change it before then";
+
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
 pub(super) struct Arguments {
@@ -32,7 +35,7 @@ pub(super) struct Arguments {
 enum Command {
     /// List what can be restored, most recently removed first.
     List {
-        /// A repository name or pattern. A name also lists the content of a deleted repository.
+        /// A project, a repository or a pattern. A name also lists the content of a deleted repository.
         repository: Option<String>,
         /// List only what this retention run or image deletion removed.
         #[arg(long, value_name = "ID")]
@@ -41,7 +44,7 @@ enum Command {
         limit: Limit,
     },
     /// Restore images with their tags, platforms and attachments. Exits with status 8 if some stay
-    /// in the trash or are incomplete.
+    /// in the trash or are incomplete. Rules can remove them again after `gc.trash`.
     Restore {
         /// REPOSITORY, REPOSITORY:TAG or REPOSITORY@DIGEST.
         #[arg(required_unless_present = "run", conflicts_with = "run")]
@@ -259,6 +262,9 @@ async fn restore(
         "problem_count": totals.problem_count,
     });
     print_either(output, &document, &lines.join("\n"))?;
+    if output == Output::Table && totals.tags + totals.manifests > 0 {
+        write_line(io::stderr(), HOLD_NOTE);
+    }
     match totals.problem_count {
         0 => Ok(()),
         _ => Err(CliError::found()),

@@ -66,7 +66,8 @@ fn a_retention_run_is_undone_and_then_left_alone() {
     assert_eq!(column(&items, "tag"), json!(["a", "v1"]));
     assert_eq!(column(&items, "cause"), json!(["retention", "retention"]));
 
-    cli(&registry, &format!("trash restore --run {run}")).expect_exit(0);
+    let restored = cli(&registry, &format!("trash restore --run {run}")).expect_exit(0);
+    assert!(restored.stderr.contains("only for `gc.trash`"));
     assert_eq!(json(&registry, "retention run")["tags"], 0);
     expect_signed(&app, &parts, 1, 200);
     assert_eq!(tags(&other), json!(["a", "b"]));
