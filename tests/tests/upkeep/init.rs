@@ -49,6 +49,7 @@ fn check(nodes: &[&str]) {
     let output = run_in(root, &arguments).expect_exit(0);
     let password = fs::read_to_string(setup.join("admin-password")).expect("a password");
     assert!(!output.stdout.contains(password.trim()));
+    assert!(output.stdout.contains("cluster.admin.requireauth"));
     for secret in ["admin-password", "ca/https-ca.key", "haproxy/registry.pem"] {
         let mode = fs::metadata(setup.join(secret))
             .expect(secret)

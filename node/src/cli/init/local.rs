@@ -54,6 +54,7 @@ Log in to push images, and to use the command line:
 To scan images, install Trivy and run the following. Until then, the registry shows a warning.
   roadstead scanner --registry http://localhost:{port} --secret-file {scanner_secret}
 
+Keep secrets.key with your backups: stored credentials cannot be read without it.
 Only this machine can reach it. For other machines, run `roadstead init --host NAME`."
     ))
 }

@@ -100,6 +100,9 @@ cluster:
   admin:
     # For `roadstead login`, with the certificate of http.tls.
     listen: {admin_addr}
+    # While this is false, every user and process on this machine is an administrator on
+    # 127.0.0.1:{ADMINISTRATION_PORT}. That port works even when nobody can log in.
+    requireauth: false
 {members}",
         config_dir = arguments.config_dir,
         store = store(arguments),
@@ -255,6 +258,10 @@ pub(super) fn steps(arguments: &Arguments) -> String {
      roadstead login https://{admin_api} --ca ca/https-ca.pem --username {admin} --password-stdin < admin-password
      roadstead doctor
 5. Scrape /metrics on port {metrics_port} of each node. It has no authentication, so open it only to Prometheus.
+
+Every user and process on a node is an administrator on 127.0.0.1:{ADMINISTRATION_PORT}, without a password, so that
+you can repair the registry when nobody can log in. If others use the machine, set
+cluster.admin.requireauth to true in its config.yml (docs/guides/administration.md).
 
 Keep ca/ and admin-password with your backups, not on the nodes. Back up one secrets.key too.
 The certificates expire in {CERTIFICATE_DAYS} days; renew them with `roadstead cluster certs --ca`.
