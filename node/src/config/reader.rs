@@ -43,6 +43,8 @@ pub(super) struct Section<'t> {
     keys: &'static [Key],
     /// The keys read so far.
     known: Vec<&'static str>,
+    /// Declared keys that messages do not offer.
+    hidden: Vec<&'static str>,
 }
 
 impl<'t> Section<'t> {
@@ -83,7 +85,13 @@ impl<'t> Section<'t> {
             is_broken: map.is_none() && !node.is_null(),
             keys,
             known: Vec::new(),
+            hidden: Vec::new(),
         }
+    }
+
+    /// Leaves a key that the caller refuses out of the valid keys and the suggestions.
+    pub(super) fn hide(&mut self, key: &'static str) {
+        self.hidden.push(key);
     }
 
     fn declared(&self, name: &str) -> Option<&'static Key> {
@@ -169,6 +177,7 @@ impl<'t> Section<'t> {
                 is_broken: self.is_broken,
                 keys,
                 known: Vec::new(),
+                hidden: Vec::new(),
             },
         }
     }
@@ -369,11 +378,15 @@ impl<'t> Section<'t> {
 
     fn unknown(&self, key: &str) -> String {
         let mut message = format!("{} is not a known key", self.name(key));
-        let supported = self.keys.iter().filter(|key| key.support == Support::Read);
+        let offered = self
+            .keys
+            .iter()
+            .filter(|key| !self.hidden.contains(&key.name));
+        let supported = offered.clone().filter(|key| key.support == Support::Read);
         let mut known: Vec<_> = supported.map(|key| key.name).collect();
         known.sort_unstable();
         // Writing into a string cannot fail.
-        let _ = if let Some(suggestion) = nearest(key, self.keys.iter().map(|key| key.name)) {
+        let _ = if let Some(suggestion) = nearest(key, offered.map(|key| key.name)) {
             write!(message, "; did you mean {}?", self.name(suggestion))
         } else if known.is_empty() {
             write!(message, "; {} takes no keys", self.path)

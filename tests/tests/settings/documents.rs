@@ -19,7 +19,8 @@ fn invalid_documents_are_refused_with_their_line() {
     for (start, line, problem) in [
         (&hook, "ca: ca.pem", "names a file"),
         (&hub, "exec: {command: helper}", "names a command"),
-        (&rule, "ca: ca.pem", "names a file"),
+        (&rule, "ca: ca.pem", "add the CA to the system's"),
+        (&hub, "certificate: x", "valid keys: namespaces"),
         (&hook, "timout: 5s", "did you mean timeout"),
         (&hook, "actions: [pushed]", "quota.exceeded"),
         (&hook, "actions: []", "lists no action"),

@@ -98,8 +98,18 @@ pub(super) const REPLICATION_RULE: Format = Format {
     validate: |name, spec| rule(name, json_of(spec)).map(drop),
 };
 
-/// Keys that name something on the node, which only the configuration file may do.
-const LOCAL_KEYS: [(&str, &str); 2] = [("ca", "a file"), ("exec", "a command")];
+/// Keys that name something on the node, and why a resource cannot have them.
+const LOCAL_KEYS: [(&str, &str); 2] = [
+    (
+        "ca",
+        "names a file, which only the configuration file may do; add the CA to the system's \
+         certificates on every node, and restart the nodes",
+    ),
+    (
+        "exec",
+        "names a command, which only the configuration file may do",
+    ),
+];
 
 /// Returns the keys that a kind's documents have besides those of its `Format`.
 pub(super) fn keys(kind: Kind) -> Vec<&'static Key> {
@@ -207,11 +217,9 @@ impl Setting {
             report.error(&origin, message);
         }
         if let Value::Map(map) = &mut node.value {
-            for (key, what) in LOCAL_KEYS {
+            for (key, problem) in LOCAL_KEYS {
                 if let Some(entry) = map.remove(key) {
-                    let message =
-                        format!("{key} names {what}, which only the configuration file may do");
-                    report.error(&entry.origin, message);
+                    report.error(&entry.origin, format!("{key} {problem}"));
                 }
             }
             let value = Value::Scalar(Scalar::string(name));
@@ -227,8 +235,11 @@ impl Setting {
             };
             map.put(self.name_key.to_owned(), Entry { origin, node });
         }
-        let read = read(&mut Section::document(&node, self.keys, report));
-        (json, read)
+        let mut section = Section::document(&node, self.keys, report);
+        for (key, _) in LOCAL_KEYS {
+            section.hide(key);
+        }
+        (json, read(&mut section))
     }
 
     /// Like [`Self::read`], for keys that are stored or came in a request.
