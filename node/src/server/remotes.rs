@@ -74,7 +74,11 @@ pub(super) fn start(
         (&remotes.upstreams, source.clone()),
         transfers.clone(),
         directories.metadata.clone(),
-        crate::supply_chain::gate::judge_upgrade,
+        pull_through::TagRules {
+            judge_upgrade: crate::supply_chain::gate::judge_upgrade,
+            find_fallback: crate::supply_chain::gate::find_fallback,
+            databases: config.scanning.databases.clone(),
+        },
         runtime.handle(),
     );
     cache.export_metrics(metrics);

@@ -26,7 +26,7 @@ pub(crate) use self::image::missing_platforms;
 use self::limits::SIGHTINGS_IN_FLIGHT_MAX;
 pub(crate) use self::preview::Preview;
 use self::results::{Proof, Results, Subject};
-pub(crate) use self::upgrade::judge_upgrade;
+pub(crate) use self::upgrade::{find_fallback, judge_upgrade};
 use crate::base::error::{RegistryError, with_causes};
 use crate::base::telemetry::Metrics;
 use crate::content::gate_rules::metrics::{Counters, Outcome};

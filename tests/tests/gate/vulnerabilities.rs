@@ -312,5 +312,13 @@ fn a_cached_tag_stays_on_the_image_that_runs_until_a_newer_one_passes() {
         // The workload has not restarted yet, so the image that the tag keeps does not run.
         publish("rebuilt");
         has(&app, "stable", &fixed);
+
+        // A new advisory denies that image too.
+        lab.publish(2, "fixed");
+        scan_when(&cache, "app:stable", |scan| scan["counts"]["critical"] == 1);
+        eventually("the tag returns to the image that runs", || {
+            fixture::digest(&app.get_manifest("stable").body) == running.digest()
+        });
+        denied(&app, fixed.digest(), CVE);
     }
 }

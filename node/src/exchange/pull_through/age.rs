@@ -21,6 +21,11 @@ impl CachedRepository {
         if is_attachment_tag(tag.as_str()) {
             return Ok(None);
         }
+        // A scanner's database changes more often than most ages, so it would never arrive.
+        let mut databases = self.state.tag_rules.databases.iter();
+        if databases.any(|(name, listed)| *name == self.name && listed == tag) {
+            return Ok(None);
+        }
         let rules = self.registry().pull_rules().matching(self.name.as_str())?;
         let ages = rules.iter().filter_map(|rule| match rule.condition {
             Condition::MinimumAge(age_ms) if !rule.is_audit => Some(age_ms),

@@ -61,7 +61,10 @@ impl CachedRepository {
     ) -> Result<Resolution, RegistryError> {
         let is_stored = self.stored(reference, 0).await?.is_some();
         let result = match reference {
-            Reference::Tag(tag) => Box::pin(self.refresh_tag(tag, is_stored)).await,
+            Reference::Tag(tag) => {
+                Box::pin(self.fall_back(tag)).await?;
+                Box::pin(self.refresh_tag(tag, is_stored)).await
+            }
             Reference::Digest(_) if is_stored => Ok(Lookup::Hit.into()),
             Reference::Digest(digest) => {
                 self.check_fetch(digest)?;

@@ -1,5 +1,7 @@
 //! Keeps a tag on an image that is served, while a `vulnerabilities` rule stops the upstream's newer one.
 
+use std::slice;
+
 use roadstead_cluster::metadata::sightings;
 use roadstead_cluster::{milliseconds, unix_ms};
 use roadstead_proto::digest_tag::is_attachment_tag;
@@ -20,11 +22,36 @@ pub(crate) enum Upgrade {
     Stopped,
 }
 
-/// Takes the digests of the current and the newer image. The gate is in a higher layer.
-pub(crate) type TagRules =
-    fn(&Registry, &RepositoryName, &str, &str) -> Result<Upgrade, RegistryError>;
+/// What the pull gate and the scanner, which are in a higher layer, require of cached tags.
+pub(crate) struct TagRules {
+    /// Takes the digests of the current and the newer image.
+    pub(crate) judge_upgrade:
+        fn(&Registry, &RepositoryName, &str, &str) -> Result<Upgrade, RegistryError>,
+    pub(crate) find_fallback:
+        fn(&Registry, &RepositoryName, &Tag) -> Result<Option<Digest>, RegistryError>,
+    /// `scanning.databases`
+    pub(crate) databases: Vec<(RepositoryName, Tag)>,
+}
 
 impl CachedRepository {
+    /// Moves a tag whose image is denied back to an earlier one that still runs. From then on,
+    /// [`Self::keeps_running`] holds it there. If the move fails, the pull is denied.
+    pub(super) async fn fall_back(&self, tag: &Tag) -> Result<(), RegistryError> {
+        let find_fallback = self.state.tag_rules.find_fallback;
+        let Some(earlier) = find_fallback(self.registry(), &self.name, tag)? else {
+            return Ok(());
+        };
+        let key = format!("{}:{tag}@{earlier}", self.name);
+        let this = self.clone();
+        let tag = tag.clone();
+        let moving = async move {
+            let moved = this.fetch_manifest(&earlier, slice::from_ref(&tag)).await;
+            moved.map(Into::into)
+        };
+        let _ = self.shared(key, true, moving).await;
+        Ok(())
+    }
+
     /// Returns whether the tag must not name `newer` yet, which is stored.
     pub(super) async fn keeps_running(
         &self,
@@ -36,8 +63,8 @@ impl CachedRepository {
         let Some(current) = current.filter(|_| !is_attachment_tag(tag.as_str())) else {
             return Ok(false);
         };
-        let judge =
-            || (self.state.tag_rules)(self.registry(), &self.name, &current.digest, newer.as_str());
+        let judge_upgrade = self.state.tag_rules.judge_upgrade;
+        let judge = || judge_upgrade(self.registry(), &self.name, &current.digest, newer.as_str());
         if judge()? == Upgrade::Unguarded {
             return Ok(false);
         }

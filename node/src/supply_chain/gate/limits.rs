@@ -10,6 +10,8 @@ pub(super) const RESULT_MS: u64 = 60_000;
 pub(super) const IMAGE_MANIFESTS_MAX: usize = 4_096;
 /// Platforms that a decision names for one rule.
 pub(super) const PLATFORMS_NAMED_MAX: usize = 32;
+/// Changes of a cached tag that are searched for an image that still runs.
+pub(super) const TAG_CHANGES_MAX: usize = 64;
 /// Findings that a denial names.
 pub(super) const FINDINGS_NAMED_MAX: usize = 10;
 /// Manifests of an index whose scans one pull moves to the front of the queue.

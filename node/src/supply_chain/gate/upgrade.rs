@@ -1,14 +1,16 @@
-//! Tells a pull-through cache whether moving a tag would keep a workload from starting again.
+//! Tells a pull-through cache which image a tag must name, so that its workload can start again.
 
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::scans::{self, State};
-use roadstead_cluster::unix_ms;
-use roadstead_proto::RepositoryName;
+use roadstead_cluster::{events, policy, read, unix_ms};
+use roadstead_proto::digest_tag::is_attachment_tag;
+use roadstead_proto::{Digest, RepositoryName, Tag};
 
 use super::exemptions::is_running;
-use super::vulnerabilities;
+use super::limits::TAG_CHANGES_MAX;
+use super::{Violation, vulnerabilities};
 use crate::base::error::RegistryError;
-use crate::content::gate_rules::{Condition, Vulnerabilities};
+use crate::content::gate_rules::{Condition, Rule, Vulnerabilities};
 use crate::content::registry::Registry;
 use crate::exchange::pull_through::Upgrade;
 use crate::supply_chain::scan_queue::health;
@@ -42,6 +44,78 @@ pub(crate) fn judge_upgrade(
         }
         Ok(upgrade)
     })
+}
+
+/// Returns the latest earlier image of a tag that still runs, if a rule with `inuse: allow` denies the
+/// present one.
+pub(crate) fn find_fallback(
+    registry: &Registry,
+    repository: &RepositoryName,
+    tag: &Tag,
+) -> Result<Option<Digest>, RegistryError> {
+    let name = repository.as_str();
+    let rules = registry.pull_rules().matching(name)?;
+    for rule in rules
+        .iter()
+        .filter(|rule| !rule.is_audit && rule.in_use_sources.is_some())
+    {
+        let denied = registry.read_local(|view| denied_image(view, rule, name, tag.as_str()))?;
+        let Some(denied) = denied else { continue };
+        let running = registry.read_local(|view| running_images(view, rule, name, tag.as_str()))?;
+        for earlier in running {
+            let digest: Digest = earlier.parse()?;
+            // Unless the upgrade is stopped, the next revalidation would move the tag forward again.
+            if !registry.pull_rules().is_blocked(repository, &digest)?
+                && judge_upgrade(registry, repository, &earlier, &denied)? == Upgrade::Stopped
+            {
+                return Ok(Some(digest));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the image of a tag that the cache may move, if a rule denies it for its findings.
+fn denied_image(
+    view: &dyn View,
+    rule: &Rule,
+    repository: &str,
+    tag: &str,
+) -> Result<Option<String>, Fault> {
+    let Condition::Vulnerabilities(limits) = &rule.condition else {
+        return Ok(None);
+    };
+    let digest = read::tag(view, repository, tag)?.unwrap_or_default().digest;
+    if is_attachment_tag(tag)
+        || !is_cached(view, repository, &digest)?
+        || policy::is_immutable(view, repository, tag)?
+        || is_running(view, rule, repository, &digest)?
+    {
+        return Ok(None);
+    }
+    let verdict = vulnerabilities::judge(view, limits, repository, &digest, unix_ms())?;
+    Ok(matches!(verdict, Err(Violation::Other(_))).then_some(digest))
+}
+
+/// Returns the cached images that a tag has had and that a rule exempts, latest first.
+fn running_images(
+    view: &dyn View,
+    rule: &Rule,
+    repository: &str,
+    tag: &str,
+) -> Result<Vec<String>, Fault> {
+    let mut running = Vec::new();
+    for change in events::tag_history(view, repository, tag, u64::MAX, TAG_CHANGES_MAX)? {
+        let digest = change.previous_digest;
+        if is_cached(view, repository, &digest)? && is_running(view, rule, repository, &digest)? {
+            running.push(digest);
+        }
+    }
+    Ok(running)
+}
+
+fn is_cached(view: &dyn View, repository: &str, digest: &str) -> Result<bool, Fault> {
+    Ok(read::manifest(view, repository, digest)?.is_some_and(|row| row.is_cached))
 }
 
 fn is_stopped(
