@@ -272,6 +272,17 @@ fn a_cache_fetches_what_a_copy_needs_and_is_no_target() {
     let upstreams = json!([{"prefix": "hub.test", "remoteurl": url(&upstream)}]).to_string();
     let registry =
         Registry::start(Setup::default().variable("REGISTRY_PROXY_UPSTREAMS", &upstreams));
+    apply_policy(
+        &registry,
+        "vulnerabilities: [{repositories: ['hub.test/**'], deny: high, unscanned: allow}]",
+    );
+    let planned = copy(&registry, "hub.test/base:1 approved/base --dry-run");
+    assert_eq!(planned["pull"]["result"], "unknown");
+    let inspect = format!(
+        "image inspect hub.test/base@{}",
+        platforms[0].manifest.digest()
+    );
+    assert_eq!(scanning::cli(&registry, &inspect).stdout, "");
     copy(&registry, "hub.test/base:1 approved/base");
     drop(upstream);
     let approved = registry.repository("approved/base");

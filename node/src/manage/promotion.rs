@@ -36,7 +36,7 @@ use crate::exchange::import::Importer;
 use crate::exchange::notifications::Notifier;
 use crate::exchange::pull_through::{Cache, CachedRepository};
 use crate::manage::resources::ResourceError;
-use crate::supply_chain::gate::{Admission, Decision, Gate};
+use crate::supply_chain::gate::{Admission, Decision, Gate, missing_platforms};
 use crate::supply_chain::manifest_pull::Puller;
 
 /// The result of a copy.
@@ -182,12 +182,12 @@ impl Promoter {
                 Reference::Digest(digest.parse().map_err(RegistryError::from)?)
             }
         };
-        let image = Box::pin(source::read(self, principal, from, &reference)).await?;
-        let image = image.ok_or_else(|| not_found(source))?;
+        let reading = source::read(self, principal, from, &reference, options.is_dry_run);
+        let image = Box::pin(reading).await?.ok_or_else(|| not_found(source))?;
         let digest = &image.root().digest;
         let mut forecast = None;
         if options.is_dry_run || options.requires_pullable {
-            forecast = Some(Box::pin(self.gate.forecast_of_copy(from, name, digest)).await?);
+            forecast = Some(Box::pin(self.forecast(from, name, &image)).await?);
         }
         let refusal = forecast
             .as_ref()
@@ -228,6 +228,23 @@ impl Promoter {
             pull,
             is_dry_run: options.is_dry_run,
         })
+    }
+
+    async fn forecast(
+        &self,
+        from: &RepositoryName,
+        name: &RepositoryName,
+        image: &source::Image,
+    ) -> Result<Decision, RegistryError> {
+        let digest = &image.root().digest;
+        let mut forecast = self.gate.forecast_of_copy(from, name, digest).await?;
+        if image.is_partial && forecast.serves() {
+            forecast.result = Admission::Unknown;
+            forecast.missing_platforms = self
+                .registry()
+                .read_local(|view| missing_platforms(view, from.as_str(), digest.as_str()))?;
+        }
+        Ok(forecast)
     }
 
     /// The copy has succeeded even if this fails.

@@ -38,6 +38,8 @@ pub(super) struct Image {
     pub(super) blobs: BTreeMap<Digest, u64>,
     /// The children that the source lacks, and that a push need not bring.
     pub(super) missing: Vec<String>,
+    /// Whether a dry run has left out children that a cache has yet to fetch.
+    pub(super) is_partial: bool,
 }
 
 impl Image {
@@ -52,12 +54,14 @@ pub(super) async fn read(
     principal: &Principal,
     name: &RepositoryName,
     reference: &Reference,
+    is_dry_run: bool,
 ) -> Result<Option<Image>, OperationError> {
     let mut reader = Reader {
         promoter,
         principal,
         name,
         cached: promoter.cached(name).await?,
+        is_dry_run,
         image: Image::default(),
         required: HashSet::new(),
         blobs: BTreeMap::new(),
@@ -98,6 +102,7 @@ struct Reader<'a> {
     principal: &'a Principal,
     name: &'a RepositoryName,
     cached: Option<CachedRepository>,
+    is_dry_run: bool,
     image: Image,
     /// The children that the target would not accept an index without.
     required: HashSet<Digest>,
@@ -145,6 +150,18 @@ impl Reader<'_> {
         }
     }
 
+    /// Returns whether a dry run must leave a child to the real copy. The gate judges an index by its
+    /// stored platforms, so fetching another one could deny the source to every client.
+    fn skips(&self, child: &Reference) -> Result<bool, RegistryError> {
+        let gate = &self.promoter.gate;
+        match child {
+            Reference::Digest(digest) if self.is_dry_run && self.cached.is_some() => {
+                Ok(gate.has_enforced_rule(self.name)? && !gate.is_stored(self.name, digest)?)
+            }
+            _ => Ok(false),
+        }
+    }
+
     fn explain(&self, refusal: String) -> String {
         match &self.attachment {
             Some(label) => describe_attachment(label, &refusal),
@@ -160,6 +177,9 @@ impl Reader<'_> {
     ) -> Result<(), OperationError> {
         while let Some(step) = walk.next() {
             match step {
+                Step::Read(link) if link.role == Role::Child && self.skips(&link.reference)? => {
+                    self.image.is_partial = true;
+                }
                 Step::Read(link) => {
                     if matches!(link.role, Role::AttachedTo(_)) {
                         let name = link.reference.to_string();

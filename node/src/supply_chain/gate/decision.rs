@@ -196,7 +196,7 @@ impl Gate {
         Ok(decision.why_stopped())
     }
 
-    pub(super) fn is_stored(
+    pub(crate) fn is_stored(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
