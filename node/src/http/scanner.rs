@@ -99,11 +99,12 @@ impl Call<'_> {
                 return Ok(HttpResponse::Ok().json(offer));
             }
             ("GET", "databases") => {
-                return Ok(HttpResponse::Ok().json(jobs.databases(shared.cache.as_ref()).await?));
+                let databases = jobs.databases.list(shared.cache.as_ref()).await?;
+                return Ok(HttpResponse::Ok().json(databases));
             }
             ("GET", "database") => {
                 let blob: Digest = self.parsed("blob")?;
-                let databases = jobs.databases(shared.cache.as_ref()).await?;
+                let databases = jobs.databases.list(shared.cache.as_ref()).await?;
                 let found = databases.iter().find(|it| it.layer.digest == blob);
                 let found = found.ok_or_else(|| RegistryError::BlobUnknown(blob.clone()))?;
                 return Ok(
@@ -135,6 +136,10 @@ impl Call<'_> {
                 &self.scanner()?,
                 self.query.text("reason"),
             ),
+            ("PUT", "update") => {
+                let failure = self.query.given("reason");
+                jobs.databases.record_update(&self.scanner()?, failure);
+            }
             ("PUT", "not-image") => jobs.skip(self.lease()?).await?,
             _ => return Err(WebError::NotFound),
         }

@@ -2,6 +2,7 @@
 //!
 //! `roadstead_cluster::scans` keeps the queue and the verdicts. [`crate::supply_chain::scan_worker`] is the worker.
 
+mod databases;
 pub(crate) mod health;
 mod inventory;
 mod jobs;

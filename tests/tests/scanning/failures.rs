@@ -6,7 +6,10 @@ use roadstead_tests::visitor::text;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup, process};
 
-use super::scenario::{Lab, PROGRAM, SECRET, cli, json, push, referrers, scan, scan_when, settled};
+use super::scenario::{
+    Lab, PROGRAM, SECRET, cli, image, json, push, put, referrers, scan, scan_when, settled,
+};
+use crate::mirror::scenario::{apply_policy, site, url};
 
 #[test]
 fn a_bad_run_fails_its_job_with_a_reason_and_never_counts_as_clean() {
@@ -136,6 +139,37 @@ fn wait_for_condition(registry: &Registry, name: &str, is_raised: bool) {
     until(&format!("{name} is raised: {is_raised}"), LONG, || {
         (cli(registry, "doctor --output json").stdout.contains(name) == is_raised).then_some(())
     });
+}
+
+#[test]
+fn a_failing_update_of_a_database_is_a_condition() {
+    let lab = Lab::new();
+    let registry = lab.registry();
+    lab.write("java", "2025-11-01T00:00:00Z");
+    let _worker = lab.worker(&registry, &[]);
+    wait_for_condition(&registry, "older than the main one", true);
+    lab.write("java", "2026-01-01T00:00:00Z");
+    wait_for_condition(&registry, "dependency_failing", false);
+}
+
+#[test]
+fn neither_a_minimum_age_nor_a_missing_database_stops_a_cached_one() {
+    let lab = Lab::new();
+    let upstream = site();
+    let proxy = format!("remoteurl: {}\nttl: 0", url(&upstream));
+    let setup = lab.setup().with("proxy", &proxy);
+    let cache = Registry::start(setup.with("scanning", "databases: ['java:1', 'db:1']"));
+    let origin = upstream.repository("db");
+    // Grype accepts a file of any type.
+    let _worker = lab.worker(&cache, &["--scanner=grype"]);
+    for content in ["first", "second"] {
+        put(&origin, "1", image(&origin, content));
+        until("the worker installs the database", LONG, || {
+            (lab.read("imported").trim() == content).then_some(())
+        });
+        apply_policy(&cache, "minimumage: [{repositories: ['**'], age: 72h}]");
+    }
+    wait_for_condition(&cache, "updates of the database java:1 fail", true);
 }
 
 #[test]

@@ -15,17 +15,17 @@ use roadstead_proto::rpc::metadata::finish_scan::Verdict;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{FinishScan, PutManifest};
 use roadstead_proto::rpc::scans::{Lease, LeaseScan, Leased, Priority, RenewScan, Scan, Summary};
-use roadstead_proto::{Digest, Manifest, Reference};
+use roadstead_proto::{Digest, Manifest};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
+use super::databases::Databases;
 use super::limits::{IDLE_CHECK, IDLE_WAIT, SUBMISSIONS_MAX};
-use super::protocol::{self, Database, Job, Offer};
+use super::protocol::{self, Job, Offer};
 use super::{inventory, referrers, secret};
 use crate::base::error::{OperationError, RegistryError, with_causes};
 use crate::config::Scanning;
 use crate::content::registry::Transfers;
-use crate::exchange::pull_through::Cache;
 use crate::supply_chain::vulnerabilities::{self, Recording};
 
 /// The media types of the config of a container image.
@@ -36,6 +36,7 @@ const IMAGE_CONFIGS: [&str; 2] = [
 
 /// The operations of workers. Each requires that [`Self::authenticate`] admitted the worker.
 pub(crate) struct Jobs {
+    pub(crate) databases: Databases,
     config: Scanning,
     transfers: Transfers,
     submissions: Semaphore,
@@ -61,6 +62,7 @@ fn refused(error: CommandError) -> OperationError {
 impl Jobs {
     pub(crate) fn new(config: Scanning, transfers: Transfers) -> Self {
         Self {
+            databases: Databases::new(&config, transfers.registry.clone()),
             config,
             transfers,
             submissions: Semaphore::new(SUBMISSIONS_MAX),
@@ -296,40 +298,6 @@ impl Jobs {
             tracing::warn!(repository, digest, error, "cannot store a scan's file");
         };
         uploaded.inspect_err(warn).ok()
-    }
-
-    /// Resolves `scanning.databases`. This counts as a pull, so that retention and cache eviction
-    /// see that the databases are needed.
-    pub(crate) async fn databases(
-        &self,
-        cache: Option<&Cache>,
-    ) -> Result<Vec<Database>, OperationError> {
-        let (registry, mut found) = (&self.transfers.registry, Vec::new());
-        for (name, tag) in &self.config.databases {
-            let missing = |error| match error {
-                RegistryError::ManifestUnknown(_) => OperationError::NotFound(format!(
-                    "{name}:{tag} of `scanning.databases` does not exist; push it"
-                )),
-                error => error.into(),
-            };
-            let mut reference = Reference::Tag(tag.clone());
-            if let Some(cached) = cache.and_then(|cache| cache.repository(name)) {
-                let refreshed = Box::pin(cached.refresh_manifest(&reference)).await;
-                let newer = refreshed.map_err(missing)?.newer;
-                reference = newer.map_or(reference, Reference::Digest);
-            }
-            let stored = registry.manifest(name, &reference, u64::MAX).await;
-            let stored = stored.map_err(missing)?;
-            registry.pulls().record(name.as_str(), &stored.digest);
-            let manifest = Manifest::parse(&stored.body, None).map_err(RegistryError::from)?;
-            let [layer] = manifest.layers() else {
-                return Err(OperationError::NotFound(format!(
-                    "{name}:{tag} of `scanning.databases` must consist of exactly one file"
-                )));
-            };
-            found.push(Database::new(name, layer));
-        }
-        Ok(found)
     }
 }
 

@@ -32,4 +32,4 @@ pub(super) const FAULT_TIME: Duration = Duration::from_secs(30);
 pub(super) const SILENCE_MAX: Duration = Duration::from_mins(15);
 
 /// The age from which a vulnerability database is a condition. It allows for a weekly transfer.
-pub(super) const DATABASE_AGE_MAX: Duration = Duration::from_hours(14 * 24);
+pub(crate) const DATABASE_AGE_MAX: Duration = Duration::from_hours(14 * 24);

@@ -6,6 +6,7 @@
 //! |---|---|---|
 //! | `POST jobs` | `scanner`, `database`, `lease_ms`, `accepts_retry`, `immediate` | [`Offer`] |
 //! | `PUT fault` | `scanner`, `reason` | Nothing. The worker has paused, because its scanner is broken |
+//! | `PUT update` | `scanner`, `reason` | Nothing. The worker's database is current, or its updates keep failing for `reason` |
 //! | `GET databases` | | A list of [`Database`] |
 //! | `GET database` | `blob` | The blob |
 //!

@@ -196,6 +196,16 @@ impl Client {
         self.send(request).await.map(drop)
     }
 
+    /// Tells the registry why updates of the database fail, or that one has succeeded. The response is
+    /// ignored, because older nodes do not know this request.
+    pub(super) async fn report_update(&self, failure: Option<&str>) {
+        let request = self
+            .request(Method::PUT, "update")
+            .query(&[("scanner", self.scanner)])
+            .query(&[("reason", failure.map(protocol::reason))]);
+        let _ = self.send(request.timeout(LEASE_TIMEOUT)).await;
+    }
+
     /// Returns at least the first `bytes` of a blob of a job's image, or else all of it.
     pub(super) async fn head(
         &self,

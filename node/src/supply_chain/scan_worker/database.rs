@@ -2,12 +2,16 @@
 
 use std::collections::HashMap;
 
+use roadstead_cluster::milliseconds;
 use roadstead_proto::Digest;
 use roadstead_storage::Backoff;
 use tokio::time::timeout;
 
 use super::Worker;
-use super::limits::{RETRY_MIN, UPDATE_RETRY_MAX, UPDATE_TIMEOUT};
+use super::limits::{RETRY_MIN, UPDATE_FAILURES_MAX, UPDATE_RETRY_MAX, UPDATE_TIMEOUT};
+use crate::base::format::age;
+use crate::supply_chain::scan_queue::limits::DATABASE_AGE_MAX;
+use crate::supply_chain::scan_queue::protocol::Database;
 
 /// The installed files of mirrored databases, by media type.
 type Installed = HashMap<String, Digest>;
@@ -21,10 +25,16 @@ impl Worker {
             let updated = timeout(UPDATE_TIMEOUT, self.update(&mut installed, is_outdated)).await;
             let mut delay = self.settings.update_interval;
             match updated.unwrap_or_else(|_| Err("the update timed out".to_owned())) {
-                Ok(()) => (failures, logged) = (0, String::new()),
+                Ok(()) => {
+                    (failures, logged) = (0, String::new());
+                    self.client.report_update(None).await;
+                }
                 Err(error) => {
                     if error != logged {
                         tracing::warn!(error, "cannot update the vulnerability database; retrying");
+                    }
+                    if failures >= UPDATE_FAILURES_MAX {
+                        self.client.report_update(Some(&error)).await;
                     }
                     delay = delay.min(Backoff::new(RETRY_MIN, UPDATE_RETRY_MAX).delay(failures));
                     (failures, logged) = (failures.saturating_add(1), error);
@@ -48,22 +58,12 @@ impl Worker {
                 "`scanning.databases` has no database for {scanner}"
             ));
         }
-        for database in mirrored {
-            let (digest, media_type) = (database.layer.digest, database.layer.media_type);
-            if installed.get(media_type.as_str()) != Some(&digest) {
-                let failed = |error: String| format!("{}: {error}", database.repository);
-                let directory = self.workspace.directory()?;
-                let file = directory.path().join("download");
-                let downloaded = self.client.download(None, &digest, &file, 0).await;
-                downloaded.map_err(|error| failed(error.to_string()))?;
-                program
-                    .install(&file, media_type.as_str())
-                    .await
-                    .map_err(failed)?;
-                installed.insert(media_type.to_string(), digest);
+        let mut updated = Ok(());
+        for database in &mirrored {
+            if let Err(error) = self.install(database, installed).await {
+                updated = Err(format!("{}: {error}", database.repository));
             }
         }
-        let mut updated = Ok(());
         if !program.is_offline() {
             updated = program
                 .update(self.workspace.directory()?.path(), is_outdated)
@@ -74,6 +74,38 @@ impl Worker {
         if self.database.send_replace(current) != current && current.is_some() {
             tracing::info!(built_unix_ms = current, "vulnerability database ready");
         }
-        updated.and(built.map(drop))
+        self.check_java_database(updated.and(built)?).await
+    }
+
+    async fn install(&self, database: &Database, installed: &mut Installed) -> Result<(), String> {
+        let digest = &database.layer.digest;
+        let media_type = database.layer.media_type.as_str();
+        if installed.get(media_type) == Some(digest) {
+            return Ok(());
+        }
+        let directory = self.workspace.directory()?;
+        let file = directory.path().join("download");
+        let downloaded = self.client.download(None, digest, &file, 0).await;
+        downloaded.map_err(|error| error.to_string())?;
+        self.program.install(&file, media_type).await?;
+        installed.insert(media_type.to_owned(), digest.clone());
+        Ok(())
+    }
+
+    /// Fails if Trivy's Java database has fallen behind. The registry knows only the main one's age.
+    async fn check_java_database(&self, main_unix_ms: u64) -> Result<(), String> {
+        // Otherwise Trivy updates it when a scan needs it.
+        if !self.program.is_offline() {
+            return Ok(());
+        }
+        let java_unix_ms = self.program.origin().await.unwrap_or_default().java_unix_ms;
+        let lag_ms = main_unix_ms.saturating_sub(java_unix_ms);
+        if java_unix_ms == 0 || lag_ms <= milliseconds(DATABASE_AGE_MAX) {
+            return Ok(());
+        }
+        let lag = age(lag_ms);
+        Err(format!(
+            "the Java database is {lag} older than the main one; copy a newer one"
+        ))
     }
 }

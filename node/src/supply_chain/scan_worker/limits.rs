@@ -51,5 +51,8 @@ pub(super) const UPDATE_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The longest delay before a failed update is repeated.
 pub(super) const UPDATE_RETRY_MAX: Duration = Duration::from_secs(60);
 
+/// Failed updates in a row that are not reported. Their retries outlast the restart of a node.
+pub(super) const UPDATE_FAILURES_MAX: u32 = 8;
+
 /// How long the scanner may take to print its version.
 pub(super) const VERSION_TIMEOUT: Duration = Duration::from_secs(60);
