@@ -90,6 +90,7 @@ class Rescans(ScanningCase):
         self.serve("trivy", "java")
         self.publish("java")
         images = self.check("trivy", "edge", "unnamed")
+        self.assertEqual([self.scans(images[it])[0]["lacks_packages"] for it in ("debian", "foreign")], [False, True])
         self.publish("java", day=3)
         self.publish("trivy", *ADVISORIES, day=3)
         self.assertEqual(self.rescanned("trivy", images, 3, rounds=4), {"jar", "edge", "unnamed"})

@@ -24,6 +24,8 @@ use crate::supply_chain::vulnerabilities::Counts;
 const NO_IMAGES: &str =
     "no image matches; to select a whole project, use --repository 'PROJECT/**'";
 
+const NONE_IN_USE: &str = "no image in use matches; see `roadstead in-use list`";
+
 /// Nicknames, product names and most advisories are in no verdict.
 const NO_NAME: &str = "no finding has this ID or package name; to be sure, search for the CVE";
 
@@ -106,6 +108,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             limit,
         } => {
             let is_cve = Query::new(id.trim()).is_cve();
+            let filter = Filter::new(repository.as_deref(), in_use);
             let request = ListAffectedImagesRequest {
                 id,
                 repository: repository.unwrap_or_default(),
@@ -113,7 +116,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 ..ListAffectedImagesRequest::default()
             };
             let page = search(&mut client, request, limit).await.map_err(failed)?;
-            show_affected(&page, is_cve)
+            show_affected(&page, is_cve, filter)
         }
         Command::Status { image: None } => {
             let status = client.get_scan_status(GetScanStatusRequest {}).await;
@@ -200,7 +203,36 @@ fn affected_json(image: &AffectedImage) -> Value {
     })
 }
 
-fn show_affected(page: &AffectedPage, is_cve: bool) -> (Value, String) {
+/// How a request narrows the images.
+#[derive(Clone, Copy)]
+struct Filter {
+    names_one_repository: bool,
+    only_in_use: bool,
+}
+
+impl Filter {
+    fn new(pattern: Option<&str>, only_in_use: bool) -> Self {
+        Self {
+            names_one_repository: pattern.is_some_and(|pattern| !pattern.contains('*')),
+            only_in_use,
+        }
+    }
+
+    /// A project's name selects nothing, even if running images of unknown origin are in doubt.
+    fn selects_nothing(self, coverage: &Coverage) -> bool {
+        coverage.is_empty() || self.names_one_repository && coverage.images == 0
+    }
+
+    fn hint(self) -> &'static str {
+        if self.only_in_use && !self.names_one_repository {
+            NONE_IN_USE
+        } else {
+            NO_IMAGES
+        }
+    }
+}
+
+fn show_affected(page: &AffectedPage, is_cve: bool, filter: Filter) -> (Value, String) {
     let columns = ["IMAGE", "TAGS", "SEVERITY", "FIX", "IN USE", "PACKAGES"].map(left);
     let has_packages = page.images.iter().any(|it| !it.packages.is_empty());
     let width = columns.len() - usize::from(!has_packages);
@@ -238,7 +270,9 @@ fn show_affected(page: &AffectedPage, is_cve: bool) -> (Value, String) {
         images: page.searched.unwrap_or_default(),
     };
     let mut text = match page.total {
-        0 if page.searched.is_some() && coverage.is_empty() => NO_IMAGES.to_owned(),
+        0 if page.searched.is_some() && filter.selects_nothing(&coverage) => {
+            filter.hint().to_owned()
+        }
         0 if !is_cve => NO_NAME.to_owned(),
         0 if coverage.doubts().is_empty() => "no scanned image is affected".to_owned(),
         0 => "none found so far".to_owned(),
@@ -308,7 +342,7 @@ fn show_scans(scans: &[ImageScan]) -> (Value, String) {
             let counts = counts.map(|(severity, count)| format!("{count} {}", severity.as_str()));
             let system = present(summary.unsupported_os.as_str());
             let counts = counts.chain(system.map(|it| format!("unsupported system ({it})")));
-            let counts = counts.chain(summary.lacks_packages.then(|| "no package database".into()));
+            let counts = counts.chain(summary.lacks_packages.then(|| "unchecked packages".into()));
             present(Vec::from_iter(counts).join(", ")).unwrap_or_else(|| "none".to_owned())
         });
         let is_queued = scan.is_pending && scan.status != "waiting";

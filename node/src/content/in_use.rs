@@ -257,12 +257,12 @@ impl Report {
                 images,
                 added: images - kept,
                 removed: removed.len() as u64,
-                unresolved,
+                unresolved: unresolved.all,
                 ..ReportInUseResponse::default()
             };
-            Ok((added, removed, response))
+            Ok((added, removed, unresolved.without_digest, response))
         };
-        let (added, removed, response) =
+        let (added, removed, unresolved, response) =
             tokio::task::spawn_blocking(move || reader.read_local(compare)).await??;
         if response.images == 0 && !may_be_empty {
             return Err(empty(
@@ -277,7 +277,7 @@ impl Report {
         } else {
             Vec::new()
         };
-        let unresolved = response.unresolved * u64::from(level >= level::UNRESOLVED_TAGS);
+        let unresolved = unresolved * u64::from(level >= level::UNRESOLVED_TAGS);
         let (mut added, mut removed) = (added.into_iter(), removed.into_iter());
         loop {
             let batch: BTreeMap<_, _> = added.by_ref().take(limits::DIGESTS_PER_COMMAND).collect();

@@ -164,6 +164,32 @@ fn a_running_tag_of_another_registry_is_in_doubt() {
     settled(&registry, "app:clean");
     report_running(&lab, &registry, "app:clean\nquay.io/other/tool:1");
     doubts(&registry, "not_stored", NOT_STORED);
+    let search = format!("vulnerabilities search {CVE} --repository");
+    assert!(
+        cli(&registry, &format!("{search} ap"))
+            .stdout
+            .starts_with("no image matches")
+    );
+
+    let unknown = fixture::unknown(1).to_string();
+    let foreign = format!("quay.io/other/tool@{unknown}");
+    // A foreign pod, one that has not started, and one that shows only the digest of its config.
+    for (image, id, in_app) in [
+        ("quay.io/other/tool:1", foreign.as_str(), 0),
+        (foreign.as_str(), "", 0),
+        ("app:clean", unknown.as_str(), 1),
+    ] {
+        let pod = json!({
+            "kind": "Pod",
+            "spec": { "containers": [{ "image": image }] },
+            "status": { "containerStatuses": [{ "image": image, "imageID": id }] },
+        });
+        report_running(&lab, &registry, &pod.to_string());
+        for (pattern, count) in [("**", 1), ("app", in_app)] {
+            let found = json(&registry, &format!("{search} {pattern}"));
+            assert_eq!(found["not_stored"], count, "{image} in {pattern}");
+        }
+    }
 }
 
 #[test]
@@ -173,6 +199,8 @@ fn a_source_without_a_report_leaves_the_images_in_use_in_doubt() {
     let _worker = lab.worker(&registry, &[]);
     push(&registry.repository("app"), "clean");
     settled(&registry, "app:clean");
+    let unreported = cli(&registry, "vulnerabilities overview --in-use").stdout;
+    assert!(unreported.contains("no image in use"), "{unreported}");
     report_running(&lab, &registry, "app:clean");
     cli(&registry, "in-use bind edge --repository **").expect_exit(0);
     let search = format!("vulnerabilities search {CVE}");
@@ -191,8 +219,29 @@ fn an_image_without_packages_is_in_doubt() {
     let _worker = lab.worker(&registry, &[]);
     push(&registry.repository("app"), "bare");
     assert_eq!(settled(&registry, "app:bare")["lacks_packages"], true);
-    doubts(&registry, "without_packages", "without a package database");
+    doubts(
+        &registry,
+        "without_packages",
+        "with unknown or unchecked packages",
+    );
     pages_say(&registry, "app:bare", "found no package database");
+}
+
+#[test]
+fn a_package_that_the_scanner_skips_stays_in_doubt_after_a_rescan() {
+    let lab = Lab::new();
+    let skipped = json!([{
+        "Name": "nginx", "Repository": {"Class": "third-party"}, "Identifier": {"PURL": "pkg:deb/nginx"},
+    }]);
+    lab.write("packages", &skipped.to_string());
+    let registry = lab.registry();
+    let _worker = lab.worker(&registry, &[]);
+    push(&registry.repository("app"), "web");
+    assert_eq!(settled(&registry, "app:web")["lacks_packages"], true);
+    lab.write("packages", "[]");
+    lab.publish(2, "web");
+    let scan = scan_when(&registry, "app:web", |scan| scan["counts"]["critical"] == 1);
+    assert_eq!(scan["lacks_packages"], true);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use clap::Args;
 use roadstead_proto::rpc::scans::GetOverviewRequest;
 use serde_json::json;
 
-use super::{Client, NO_IMAGES, trust};
+use super::{Client, Filter, trust};
 use crate::cli::format::count;
 use crate::cli::remote::{CliError, Node, Output, print, print_either};
 use crate::cli::table::{Table, left, right};
@@ -33,6 +33,7 @@ pub(super) struct Arguments {
 
 pub(super) async fn run(node: &Node, output: Output, arguments: Arguments) -> Result<(), CliError> {
     let all = arguments.csv.then_some(OVERVIEW_MAX as u32);
+    let filter = Filter::new(arguments.repository.as_deref(), arguments.in_use);
     let request = GetOverviewRequest {
         repository: arguments.repository.unwrap_or_default(),
         only_in_use: arguments.in_use,
@@ -47,10 +48,10 @@ pub(super) async fn run(node: &Node, output: Output, arguments: Arguments) -> Re
     if arguments.csv {
         return print(&overview.to_csv().replace("\r\n", "\n"));
     }
-    print_either(output, &json!(overview), &show(&overview))
+    print_either(output, &json!(overview), &show(&overview, filter))
 }
 
-fn show(overview: &Overview) -> String {
+fn show(overview: &Overview, filter: Filter) -> String {
     let (coverage, in_use) = (&overview.coverage, overview.in_use.images);
     let totals = format!("{}, {in_use} in use", count(coverage.images, "image"));
     let mut sections = vec![[totals, trust(coverage, overview.database_unix_ms)].join("\n")];
@@ -78,7 +79,7 @@ fn show(overview: &Overview) -> String {
         table.row(names.into_iter().chain(numbers));
     }
     sections.push(match overview.findings.len() {
-        0 if coverage.is_empty() => NO_IMAGES.to_owned(),
+        0 if filter.selects_nothing(coverage) => filter.hint().to_owned(),
         0 if coverage.doubts().is_empty() => "no findings".to_owned(),
         0 => "none found so far".to_owned(),
         listed => table.to_string() + &omitted(listed, overview.total_findings),

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::{in_use, read, trash};
-use roadstead_proto::Reference as Version;
 use roadstead_proto::rpc::admin::ImageUse;
 use roadstead_proto::rpc::state::{InUseImage, InUseSource};
+use roadstead_proto::{Reference as Version, RepositoryName};
 
 use super::limits::{ATTRIBUTED_MAX, REPOSITORIES_PER_PAGE, WORKLOAD_BYTES_MAX, WORKLOADS_MAX};
 use super::reference::Reference;
@@ -57,21 +58,34 @@ impl Repositories {
     }
 }
 
-/// Returns the digests with their workloads, and the number of tags that were not found.
+/// The numbers of reported tags that were not found.
+pub(super) struct Unresolved {
+    pub(super) all: u64,
+    /// A pod reports its image by tag and by digest. This leaves out the tag if both are absent.
+    pub(super) without_digest: u64,
+}
+
+/// Returns the digests with their workloads.
 pub(super) fn digests(
     view: &dyn View,
     source: &InUseSource,
     references: Vec<(Reference, ImageUse)>,
-) -> Result<(BTreeMap<String, InUseImage>, u64), Fault> {
+) -> Result<(BTreeMap<String, InUseImage>, Unresolved), Fault> {
     let repositories = Repositories::read(view, source)?;
-    let (mut images, mut unresolved) = (BTreeMap::new(), 0);
+    let mut images = BTreeMap::new();
+    let mut absent_tags = Vec::new();
+    let mut absent_digests = BTreeSet::new();
     for (Reference { names, version }, mut used) in references {
         used.workloads.retain(|it| {
             !it.is_empty() && it.len() <= WORKLOAD_BYTES_MAX && !it.contains(char::is_control)
         });
         let mut is_found = false;
         if let Version::Digest(digest) = &version {
-            add(&mut images, digest.as_str(), &used);
+            let image = add(&mut images, digest.as_str(), &used);
+            if !view.any(&keys::holders_of_manifest(digest.as_str()))? {
+                locate(image, source, names.iter().chain(repositories.like(&names)));
+                absent_digests.insert(names.clone());
+            }
             is_found = true;
         }
         for name in repositories.like(&names) {
@@ -101,9 +115,34 @@ pub(super) fn digests(
                 );
             }
         }
-        unresolved += u64::from(!is_found);
+        if !is_found {
+            absent_tags.push(names);
+        }
     }
+    let alone = absent_tags
+        .iter()
+        .filter(|names| !absent_digests.contains(*names));
+    let unresolved = Unresolved {
+        all: absent_tags.len() as u64,
+        without_digest: alone.count() as u64,
+    };
     Ok((images, unresolved))
+}
+
+/// Records where an absent image would be stored, so that a search of other repositories ignores it.
+fn locate<'a>(
+    image: &mut InUseImage,
+    source: &InUseSource,
+    names: impl Iterator<Item = &'a String>,
+) {
+    for name in names {
+        if name.parse::<RepositoryName>().is_ok()
+            && in_use::covers(source, name)
+            && image.by_repository.len() < ATTRIBUTED_MAX
+        {
+            image.by_repository.entry(name.clone()).or_default();
+        }
+    }
 }
 
 fn add<'a>(

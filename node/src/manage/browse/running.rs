@@ -108,7 +108,8 @@ fn is_whole(view: &dyn View, repository: &str, digest: &str) -> Result<bool, Fau
         || !platforms.is_empty() && missing_platforms(view, repository, digest)?.is_empty())
 }
 
-/// Counts the images that run, but that the scope does not have with every platform.
+/// Counts the images that run, but that the scope does not have with every platform. One that has
+/// not started counts only if it is absent, because a cache fetches a platform on its first pull.
 pub(super) fn not_stored(view: &dyn View, scope: &Scope) -> Result<u64, Fault> {
     let (mut absent, mut unresolved, principal) = (BTreeSet::new(), 0, &scope.principal);
     for (name, source) in in_use::sources(view)? {
@@ -120,16 +121,17 @@ pub(super) fn not_stored(view: &dyn View, scope: &Scope) -> Result<u64, Fault> {
         let mut candidates = Vec::new();
         in_use::for_each_image(view, &name, |digest, image| {
             let is_named = repositories(&image).any(|it| scope.selects(it));
-            let is_unnamed = sees_all && repositories(&image).next().is_none();
-            if !image.is_pending && (is_named || is_unnamed) {
-                candidates.push((digest, is_named));
+            let may_match = !scope.has_pattern() || repositories(&image).next().is_none();
+            if is_named || sees_all && may_match {
+                candidates.push((digest, is_named, image.is_pending));
             }
         })?;
-        for (digest, is_named) in candidates {
+        for (digest, is_named, is_pending) in candidates {
             let mut is_stored = false;
             for holder in holders(view, &source, &digest)? {
                 is_stored = is_stored
-                    || (!is_named || scope.selects(&holder)) && is_whole(view, &holder, &digest)?;
+                    || (!is_named || scope.selects(&holder))
+                        && (is_pending || is_whole(view, &holder, &digest)?);
             }
             if !is_stored {
                 absent.insert(digest);
@@ -139,7 +141,7 @@ pub(super) fn not_stored(view: &dyn View, scope: &Scope) -> Result<u64, Fault> {
     Ok(absent.len() as u64 + unresolved)
 }
 
-/// Returns the repositories that had an image when it was reported.
+/// Returns the repositories under which an image was reported.
 fn repositories(image: &InUseImage) -> impl Iterator<Item = &str> {
     let tagged = image.tags.iter().filter_map(|it| it.split(':').next());
     image.by_repository.keys().map(String::as_str).chain(tagged)

@@ -31,7 +31,7 @@ pub(crate) struct Coverage {
     pub(crate) outdated: u64,
     /// Images whose operating system is past its end of life, or unknown to the scanner.
     pub(crate) unsupported: u64,
-    /// Images in which the scanner recognized no package, or none of their operating system.
+    /// Images in which the scanner skipped a package, or found none of their operating system.
     #[serde(default)]
     pub(crate) without_packages: u64,
     /// Images that run, but that the selected repositories do not have with every platform.
@@ -102,7 +102,7 @@ impl Coverage {
             (self.outdated, "not checked against the current database"),
             (self.old_database, "checked against an old database"),
             (self.unsupported, "on an unsupported operating system"),
-            (self.without_packages, "without a package database"),
+            (self.without_packages, "with unknown or unchecked packages"),
             (
                 self.unsearchable,
                 "scanned without recording source packages or an advisory's CVEs",
@@ -166,6 +166,10 @@ impl Scope {
             pattern: pattern.map_err(|error| Error::Invalid(error.to_string()))?,
             only_in_use,
         })
+    }
+
+    pub(super) fn has_pattern(&self) -> bool {
+        self.pattern.is_some()
     }
 
     pub(super) fn selects(&self, repository: &str) -> bool {

@@ -30,7 +30,7 @@ pub(crate) struct Verdict {
     pub(crate) unsupported_os: Option<String>,
     /// Whether a verdict is from a database that is more than 14 days old, or that its scanner has lost.
     pub(crate) has_old_database: bool,
-    /// Whether the scanner recognized no package in an image, or none of its operating system.
+    /// Whether the scanner skipped a package of an image, or found none of its operating system.
     pub(crate) lacks_packages: bool,
     /// The platforms of an index that have no verdict, or are not stored.
     pub(crate) unscanned_platforms: Vec<String>,

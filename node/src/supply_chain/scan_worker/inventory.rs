@@ -124,6 +124,13 @@ impl Inventory {
         !self.packages().any(|it| !has_system || is_of_system(it))
     }
 
+    /// Returns whether the scanner lists a package without checking it: one of `unchecked`, or Conda's.
+    pub(super) fn has_unchecked_packages(&self, unchecked: &BTreeSet<String>) -> bool {
+        // RPM lists each trusted key as a package without a vendor.
+        unchecked.iter().any(|url| !url.contains("/gpg-pubkey@"))
+            || self.packages().any(|package| url_type(package) == "conda")
+    }
+
     /// Returns whether a system package has no URL, without which a rescan skips it.
     pub(super) fn has_nameless_packages(&self) -> bool {
         self.packages()
@@ -209,6 +216,13 @@ mod tests {
                 "{components}"
             );
         }
+    }
+
+    #[test]
+    fn conda_packages_are_unchecked_and_keys_are_no_packages() {
+        let keys = BTreeSet::from(["pkg:rpm/redhat/gpg-pubkey@1".to_owned()]);
+        assert!(!of(&json!([{ "purl": "pkg:rpm/a" }])).has_unchecked_packages(&keys));
+        assert!(of(&json!([{ "purl": "pkg:conda/a" }])).has_unchecked_packages(&keys));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Scans the image of one job, from its inventory where that finds the same as its layers.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use tokio::fs;
@@ -22,7 +23,8 @@ impl Worker {
         match stored {
             Some((inventory, stamp)) if stamp.is_complete => {
                 if let Some(scanned) = self.rescan(job, &inventory, &stamp).await {
-                    return Ok(outcome(job, scanned, Some(inventory.undated()), needs_sbom));
+                    let sbom = Some(inventory.undated());
+                    return Ok(outcome(job, scanned, sbom, &stamp.unchecked, needs_sbom));
                 }
                 needs_sbom = true;
             }
@@ -36,7 +38,8 @@ impl Worker {
             let stamp = self.new_stamp(job, directory, &scanned, sbom).await;
             sbom.set_stamp(&stamp);
         }
-        Ok(outcome(job, scanned, sbom, needs_sbom))
+        let unchecked = inventory::unchecked(&scanned.report);
+        Ok(outcome(job, scanned, sbom, &unchecked, needs_sbom))
     }
 
     fn deadline(&self) -> Instant {
@@ -112,8 +115,16 @@ impl Worker {
     }
 }
 
-fn outcome(job: &Job, scanned: Scanned, sbom: Option<Inventory>, submits_sbom: bool) -> Outcome {
-    let lacks_packages = sbom.as_ref().is_some_and(Inventory::lacks_packages);
+fn outcome(
+    job: &Job,
+    scanned: Scanned,
+    sbom: Option<Inventory>,
+    unchecked: &BTreeSet<String>,
+    submits_sbom: bool,
+) -> Outcome {
+    let lacks_packages = sbom
+        .as_ref()
+        .is_some_and(|sbom| sbom.lacks_packages() || sbom.has_unchecked_packages(unchecked));
     let name = format!("{}@{}", job.repository, job.digest);
     let sbom = sbom.filter(|_| submits_sbom).map(|it| it.named(&name));
     Outcome::Report {

@@ -54,6 +54,16 @@ impl Walk<'_> {
     }
 }
 
+/// Returns a reference for a container whose status has only the digest of its config. No manifest has
+/// that digest, so searches count the image as not stored instead of trusting its tag.
+fn by_config(image: Option<&str>, id: Option<&str>) -> Option<String> {
+    let digest = id?.trim_start_matches("docker://");
+    let name = image.filter(|image| !image.contains('@'))?;
+    digest
+        .starts_with("sha256:")
+        .then(|| format!("{name}@{digest}"))
+}
+
 impl<'de> DeserializeSeed<'de> for Walk<'_> {
     type Value = Option<String>;
 
@@ -92,7 +102,8 @@ impl<'de> Visitor<'de> for Walk<'_> {
             mut image,
             mut tag,
             mut digest,
-        ]: [Option<String>; 6] = Default::default();
+            mut id,
+        ]: [Option<String>; 7] = Default::default();
         while let Some(key) = map.next_key::<String>()? {
             self.images.refers_to_workload |= matches!(&*key, "workloadRef" | "scaleTargetRef");
             // These have keys that users choose, or an `image` that is a disk.
@@ -115,8 +126,12 @@ impl<'de> Visitor<'de> for Walk<'_> {
                 "tag" | "newTag" | "imageTag" => tag = text.or(tag),
                 "version" => tag = tag.or(text),
                 "digest" => digest = text,
+                "imageID" => id = text,
                 _ => {}
             }
+        }
+        if let Some(reference) = by_config(image.as_deref(), id.as_deref()) {
+            self.add(&reference)?;
         }
         // Image volumes, and the values of charts and operators, spell out the parts of a reference.
         // They disagree on which key holds the name, so each candidate counts.

@@ -103,7 +103,7 @@ fn announce(line: &mut Line, report: &Report<'_>, notice: &Notice) {
                 .say(format!(": {}", found.as_deref().unwrap_or("no findings")))
                 .quote("; the scanner does not support ", text("unsupported_os"));
             if text("lacks_packages") == "true" {
-                line.say("; the image has no package database, so it may have more");
+                line.say("; the image has unchecked packages, so it may have more");
             }
         }
         QUOTA_EXCEEDED => {
@@ -201,6 +201,6 @@ mod tests {
             ..Event::default()
         };
         let message = slack(&Report::new(&event, &Site::default(), None));
-        assert!(message.to_string().contains("has no package database"));
+        assert!(message.to_string().contains("has unchecked packages"));
     }
 }
