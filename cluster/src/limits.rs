@@ -183,6 +183,12 @@ pub(crate) const WRITE_AHEAD_BYTES: u64 = 128 << 20;
 /// Open files per database. The node's `FILES_RESERVED` covers both databases and a few more files.
 pub(crate) const OPEN_FILES_MAX: i32 = 256;
 
+/// The files that stay open while a copy of the state is verified. Each is read only once.
+pub(crate) const VERIFYING_FILES_MAX: i32 = 20;
+
+/// The block cache for verifying a copy of the state.
+pub(crate) const VERIFYING_CACHE_BYTES: usize = 1 << 20;
+
 /// The size of one RocksDB info log file in bytes.
 pub(crate) const INFO_LOG_BYTES_MAX: usize = 1 << 20;
 

@@ -46,7 +46,7 @@ impl Metadata {
     /// header followed by snapshot chunks. Later writes do not affect the copy.
     ///
     /// # Errors
-    /// As [`Self::read`], and [`Error::Fault`] if the copy cannot be written to disk.
+    /// As [`Self::read`], and [`Error::Fault`] if the copy is damaged or cannot be written.
     pub async fn backup(
         &self,
     ) -> Result<impl Stream<Item = BackupPiece> + Send + 'static + use<>, Error> {
@@ -54,7 +54,7 @@ impl Metadata {
         let kept = TempSnapshot::below(&self.shared.datadir.join(SENDING));
         let state = self.state.clone();
         let taken = spawn_blocking(move || {
-            let applied = state.checkpoint(&kept.prepare()?)?;
+            let applied = state.verified_checkpoint(&kept.prepare()?)?;
             Ok::<_, io::Error>((kept, applied))
         });
         let failed = |error: io::Error| Error::Fault(crate::metadata::Fault::Read(error.into()));
@@ -164,7 +164,7 @@ async fn apply_all(
         let entries = entries.into_iter().map(|entry| Ok((entry, None)));
         copy.apply(stream::iter(entries)).await?;
     }
-    let applied = copy.state().checkpoint(&kept.prepare()?)?;
+    let applied = copy.state().verified_checkpoint(&kept.prepare()?)?;
     let settings = copy.state().view(|view| read::settings(view));
     let settings = settings.map_err(io::Error::other)?.unwrap_or_default();
     Ok((settings, applied))

@@ -152,6 +152,13 @@ impl Metadata {
         Ok(members)
     }
 
+    /// Returns the damage that this process has found in the files of its state or its snapshot.
+    pub fn file_damage(&self) -> Option<String> {
+        self.state
+            .damage()
+            .or_else(|| self.shared.local.damage.get())
+    }
+
     /// This node's role, log positions and disk space.
     pub fn describe(&self) -> NodeStatus {
         self.describe_with(&[])

@@ -5,6 +5,7 @@
 //! nothing queues behind them.
 
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -288,7 +289,9 @@ impl NetSnapshot<TypeConfig> for Client {
         let directory = snapshot.snapshot;
         let kept = spawn_blocking(move || transfer::TempSnapshot::of(&sending, &directory)).await;
         let kept = kept.map_err(|error| unreachable(&error))?;
-        let pieces = transfer::pieces(head, or_unreachable(kept)?);
+        let local = Arc::clone(&self.local);
+        let check = move |database: &Path| local.damage.verify(database).map(drop);
+        let pieces = transfer::pieces(head, or_unreachable(kept)?, check);
         let call =
             async |mut raft: RaftClient<Channel>, request| raft.install_snapshot(request).await;
         let response = tokio::select! {

@@ -20,6 +20,7 @@ use crate::error::Error;
 use crate::metadata::FEATURE_LEVEL;
 use crate::rollback;
 use crate::statistics::Recorder;
+use crate::store::state::Damage;
 use crate::store::transfers::Transfers;
 
 const CLUSTER: &str = "roadstead-cluster";
@@ -41,6 +42,8 @@ pub(crate) struct LocalNode {
     pub(crate) sending: PathBuf,
     /// Tracks outgoing snapshot transfers.
     pub(crate) transfers: Arc<Transfers>,
+    /// Set if an outgoing snapshot was damaged.
+    pub(crate) damage: Damage,
     /// `cluster.tls`. `None` uses plaintext.
     pub(crate) tls: Option<Arc<Tls>>,
     /// The highest feature level that this node supports.
@@ -102,6 +105,7 @@ impl LocalNode {
             members,
             sending: PathBuf::new(),
             transfers: Arc::default(),
+            damage: Damage::default(),
             tls: None,
             slack: Duration::ZERO,
             recorder: Arc::default(),

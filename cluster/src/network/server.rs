@@ -47,7 +47,7 @@ use crate::limits::{
     BULK_KEEPALIVE_TIMEOUT, COMMAND_BYTES_MAX, KEEPALIVE_INTERVAL, MESSAGE_BYTES_MAX,
     SERVER_STOP_TIMEOUT,
 };
-use crate::store::state::position_in;
+use crate::store::state::verify;
 
 /// The implementation of the Raft and peer services.
 #[derive(Debug, Clone)]
@@ -252,7 +252,7 @@ fn check_forwarded(command: &Command, from: u64) -> Result<(), Status> {
     Ok(())
 }
 
-/// Checks that a snapshot matches its header. A mismatched snapshot must not reach Raft, which
+/// Checks that a snapshot is intact and matches its header. No other snapshot may reach Raft, which
 /// would replace the state with it.
 async fn check_snapshot(
     received: transfer::TempSnapshot,
@@ -266,7 +266,7 @@ async fn check_snapshot(
         ));
     }
     let directory = received.directory().database();
-    let position = tokio::task::spawn_blocking(move || position_in(&directory)).await;
+    let position = tokio::task::spawn_blocking(move || verify(&directory)).await;
     let position = position.map_err(|error| failed(&error))?;
     let position = position.map_err(|error| malformed(&error))?;
     if position != applied {

@@ -23,18 +23,20 @@ use crate::identity::FORMAT;
 use crate::limits::{SNAPSHOT_PIECE_BYTES, SNAPSHOT_PIECES_AHEAD};
 use crate::store::directory;
 use crate::store::snapshot::SnapshotDirectory;
-use crate::store::state::position_in;
+use crate::store::state::verify;
 
 /// Streams the chunks of a snapshot, and keeps its directory until they are sent. The stream ends
-/// early if a file cannot be read.
+/// early if a file cannot be read, or if `check` refuses the database. The check runs last, so that
+/// the attempts to reach a stopped node do not repeat it.
 pub(super) fn pieces(
     head: SnapshotHead,
     snapshot: TempSnapshot,
+    check: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
 ) -> impl Stream<Item = SnapshotPiece> + Send + 'static {
     let (sender, receiver) = mpsc::channel(SNAPSHOT_PIECES_AHEAD);
     tokio::spawn(async move {
         // The receiver rejects a stream without the final chunk.
-        if let Err(error) = send(head, &snapshot.directory().database(), &sender).await {
+        if let Err(error) = send(head, snapshot.directory().database(), check, &sender).await {
             tracing::warn!(%error, "failed to send snapshot");
         }
         drop(snapshot);
@@ -45,14 +47,19 @@ pub(super) fn pieces(
     })
 }
 
-async fn send(head: SnapshotHead, database: &Path, sender: &mpsc::Sender<Piece>) -> io::Result<()> {
+async fn send(
+    head: SnapshotHead,
+    database: PathBuf,
+    check: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
+    sender: &mpsc::Sender<Piece>,
+) -> io::Result<()> {
     let emit = async |piece| {
         let emitted = sender.send(piece).await;
         emitted.map_err(|_| io::Error::other("the receiver disconnected"))
     };
     emit(Piece::Head(head)).await?;
     let mut count = 0;
-    let mut entries = fs::read_dir(database).await?;
+    let mut entries = fs::read_dir(&database).await?;
     while let Some(entry) = entries.next_entry().await? {
         let Ok(name) = entry.file_name().into_string() else {
             return Err(io::Error::other("a snapshot file name is not valid UTF-8"));
@@ -72,6 +79,8 @@ async fn send(head: SnapshotHead, database: &Path, sender: &mpsc::Sender<Piece>)
         emit(Piece::FileEnd(hasher.finish().to_string())).await?;
         count += 1;
     }
+    let checked = spawn_blocking(move || check(&database)).await;
+    checked.map_err(io::Error::other)??;
     emit(Piece::End(count)).await
 }
 
@@ -177,7 +186,7 @@ pub(crate) async fn receive<E: std::fmt::Display>(
     }
 }
 
-/// Streams the chunks of a copy of the state, for a backup.
+/// Streams the chunks of a verified copy of the state, for a backup.
 pub(crate) fn sent(
     applied: &Applied,
     kept: TempSnapshot,
@@ -188,10 +197,10 @@ pub(crate) fn sent(
         applied: Some(applied_message(applied)),
         format: FORMAT,
     };
-    pieces(head, kept)
+    pieces(head, kept, |_| Ok(()))
 }
 
-/// Receives the state in a backup, and checks that it matches its header.
+/// Receives the state in a backup, and checks that it is intact and matches its header.
 pub(crate) async fn received(
     root: &Path,
     pieces: impl Stream<Item = io::Result<BackupPiece>> + Unpin,
@@ -211,7 +220,7 @@ pub(crate) async fn received(
         .ok_or_else(|| invalid("the snapshot header has no log position"))?;
     let applied = applied_of(applied)?;
     let database = kept.directory().database();
-    let found = spawn_blocking(move || position_in(&database)).await;
+    let found = spawn_blocking(move || verify(&database)).await;
     if found.map_err(io::Error::other)?? != applied {
         return Err(invalid(
             "the snapshot's log position does not match its header",
@@ -250,7 +259,7 @@ mod tests {
             format: FORMAT,
             ..SnapshotHead::default()
         };
-        let pieces = pieces(head, kept);
+        let pieces = pieces(head, kept, |_| Ok(()));
         let pieces = pieces.filter_map(|piece| async move { piece.piece });
         pieces.collect().await
     }
@@ -278,6 +287,15 @@ mod tests {
         }
         drop(received);
         assert_eq!(count(target.path()), 0);
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_that_fails_its_check_is_not_completed() {
+        let root = tempfile::tempdir().unwrap();
+        let kept = TempSnapshot::of(root.path(), &filled(root.path())).unwrap();
+        let pieces = pieces(SnapshotHead::default(), kept, |_| Err(invalid("damaged")));
+        let last = pieces.collect::<Vec<_>>().await.pop().unwrap();
+        assert!(matches!(last.piece, Some(Piece::FileEnd(_))));
     }
 
     #[tokio::test]

@@ -9,7 +9,7 @@ use crate::limits::{
     ARENA_BYTES, FILE_GROWTH, FIRST_LEVEL_BYTES, INDEX_PART_BYTES, INFO_LOG_BYTES_MAX,
     INFO_LOGS_KEPT, LOG_CACHE_BYTES, LOG_MEMTABLES_BYTES, MEMTABLE_BYTES, OPEN_FILES_MAX,
     QUEUE_ROWS, QUEUE_TOMBSTONES, STATE_CACHE_BYTES, STATE_MEMTABLES_BYTES, TABLE_FILE_BYTES,
-    TAGS_BLOCK_BYTES, WRITE_AHEAD_BYTES,
+    TAGS_BLOCK_BYTES, VERIFYING_CACHE_BYTES, VERIFYING_FILES_MAX, WRITE_AHEAD_BYTES,
 };
 use crate::metadata::Table;
 use crate::metadata::keys::{FilterPrefix, first_parts};
@@ -33,6 +33,21 @@ pub(crate) fn state_database(memtables: &WriteBufferManager) -> Options {
 /// Returns the options for inspecting an existing database without taking it over.
 pub(crate) fn reading() -> Options {
     Options::default()
+}
+
+/// Returns the options for reading a whole copy of the state once.
+pub(crate) fn verifying() -> Options {
+    let mut options = reading();
+    options.set_max_open_files(VERIFYING_FILES_MAX);
+    // The limit is rounded up to a multiple of the number of shards.
+    options.set_table_cache_num_shard_bits(0);
+    options.set_max_file_opening_threads(1);
+    options
+}
+
+/// Creates the block cache for [`verifying`].
+pub(crate) fn verifying_cache() -> Cache {
+    Cache::new_lru_cache(VERIFYING_CACHE_BYTES)
 }
 
 /// Creates the manager that accounts for the state's memtables and flushes them above a limit.

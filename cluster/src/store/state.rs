@@ -4,6 +4,7 @@
 //! state durable. Installing a snapshot creates a new generation, and the old one is removed after
 //! its readers finish.
 
+mod damage;
 mod views;
 
 use std::fmt;
@@ -21,6 +22,7 @@ use rocksdb::{
     WriteBatch, WriteBufferManager,
 };
 
+pub(crate) use self::damage::{Damage, verify};
 use super::recent::Version;
 use super::row_cache::RowCache;
 use super::{Database, Watch, database_error, directory, options, torn};
@@ -53,6 +55,7 @@ struct Generation {
     /// The rows that the writer has read. Every write updates them.
     writer_rows: Mutex<RowCache>,
     memtables: WriteBufferManager,
+    damage: Damage,
     files: Files,
 }
 
@@ -191,14 +194,14 @@ impl StateStore {
             at.set_total_order_seek(true);
             let rows = snapshot.iterator_cf_opt(family, at, IteratorMode::Start);
             for row in rows {
-                let (key, row) = row.map_err(|error| read(database_error(error)))?;
+                let (key, row) = row.map_err(|error| generation.fault(error))?;
                 part(&key);
                 part(&row);
             }
         }
         let table = generation.table(RAFT).map_err(read)?;
         let applied = snapshot.get_cf(table, APPLIED);
-        let applied = applied.map_err(|error| read(database_error(error)))?;
+        let applied = applied.map_err(|error| generation.fault(error))?;
         let applied = applied.map(|bytes| decode_applied(&bytes)).transpose();
         let index = applied.map_err(read)?.and_then(|(log_id, _)| log_id);
         Ok((index.map_or(0, |log_id| log_id.index), hasher.finish()))
@@ -239,12 +242,7 @@ impl StateStore {
     /// Writes a durable copy of the state to `target`, which must not exist. The state may change
     /// concurrently, so this returns the position of the copy.
     pub(crate) fn checkpoint(&self, target: &Path) -> io::Result<Applied> {
-        let generation = self.current();
-        let checkpoint = Checkpoint::new(&generation.database).map_err(database_error)?;
-        checkpoint
-            .create_checkpoint(target)
-            .map_err(database_error)?;
-        directory::sync_files(target)?;
+        self.current().checkpoint(target)?;
         position_in(target)
     }
 
@@ -270,7 +268,7 @@ impl StateStore {
 ///
 /// # Errors
 /// If the database cannot be opened or its position cannot be read.
-pub(crate) fn position_in(directory: &Path) -> io::Result<Applied> {
+fn position_in(directory: &Path) -> io::Result<Applied> {
     let database = DB::open_cf_for_read_only(&options::reading(), directory, [RAFT], false);
     applied_in(&database.map_err(database_error)?)
 }
@@ -366,8 +364,17 @@ impl Generation {
             version: Version::new(),
             writer_rows: Mutex::new(RowCache::new(MEMO_BYTES_MAX)),
             memtables,
+            damage: Damage::default(),
             files,
         })
+    }
+
+    fn checkpoint(&self, target: &Path) -> io::Result<()> {
+        let checkpoint = Checkpoint::new(&self.database).map_err(database_error)?;
+        checkpoint
+            .create_checkpoint(target)
+            .map_err(database_error)?;
+        directory::sync_files(target)
     }
 
     fn writer_rows(&self) -> MutexGuard<'_, RowCache> {

@@ -26,6 +26,7 @@ use crate::metadata::view::Memory;
 use crate::metadata::{Table, View, keys};
 
 mod bounds;
+mod damage;
 mod families;
 mod filters;
 mod reads;

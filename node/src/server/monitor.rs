@@ -83,7 +83,7 @@ impl Monitor {
         self.observe(shared, progress);
         conditions::expire(metadata.board());
         conditions::raise_stuck_jobs(metadata.board(), is_leader);
-        // An unreadable state stops the node.
+        // `observe` has reported an unreadable state to the peers.
         let cluster = cluster_status(metadata.polled_members().ok()?, metadata);
         let own = service::worst_sickness(&cluster, node);
         let sick_of = sickness.observe(own);
@@ -174,6 +174,7 @@ impl Monitor {
             (condition.key, condition.remedy) = ("blobs".to_owned(), disk.advice().to_owned());
         }
         self.check_log(progress, &mut found);
+        self.check_files(&mut found);
         self.writes.check(&mut found);
         if shared.traffic.is_withdrawn() {
             found
@@ -185,6 +186,17 @@ impl Monitor {
             tls.check(&mut found);
         }
         conditions::raise(board, "monitor", found);
+    }
+
+    /// A node with damaged files keeps running, because a restart would only hide the damage.
+    fn check_files(&self, found: &mut Found) {
+        if let Some(damage) = self.guard.metadata().file_damage() {
+            let cause = format!("its metadata is damaged: {damage}");
+            let remedy = "check the metadata disk, and replace the node \
+                (docs/guides/operations.md); recover a single node with `roadstead cluster \
+                restore`. A restart repairs nothing";
+            found.add(&NODE_FAILED, THIS_NODE, cause).remedy = remedy.to_owned();
+        }
     }
 
     fn check_log(&self, progress: &mut Progress, found: &mut Found) {

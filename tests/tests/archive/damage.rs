@@ -1,10 +1,12 @@
 //! An incomplete archive is reported with its last restorable point.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use roadstead_tests::archive::{assert_pulls, restore};
 use roadstead_tests::cli::run_cli;
+use roadstead_tests::release::back_up;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup, directory};
 
@@ -71,6 +73,34 @@ fn corrupt_base_is_replaced_by_an_older_one_and_its_segments() {
     );
     registry.run();
     assert_pulls(&app, "v1", &image);
+}
+
+#[test]
+fn damaged_metadata_is_reported_and_never_backed_up() {
+    let mut registry = Registry::start(synchronous());
+    let image = registry.repository("app").push_image("v1", 1);
+    // This writes the tag to a table file, whose properties name its column family.
+    back_up(&registry);
+    let mut files = directory::files(&registry.metadata().join("state")).into_iter();
+    let tags = files.find(|file| {
+        let content = fs::read(file).unwrap_or_default();
+        String::from_utf8_lossy(&content).contains("nametags")
+    });
+    let tags = fs::File::options().write(true).open(tags.unwrap()).unwrap();
+    tags.write_all_at(b"damage", 10).unwrap();
+
+    let file = registry.directory().join("second");
+    run_cli(&registry, &["cluster", "backup", &file.to_string_lossy()])
+        .expect_failure(1, &["checksum mismatch"]);
+    assert!(!file.exists());
+    until("doctor reports the damage", LONG, || {
+        let report = run_cli(&registry, &["doctor"]).stdout;
+        report.contains("its metadata is damaged").then_some(())
+    });
+    wipe(&mut registry);
+    restore(&registry, &["--take-over"]).expect_exit(0);
+    registry.run();
+    assert_pulls(&registry.repository("app"), "v1", &image);
 }
 
 #[test]

@@ -59,7 +59,7 @@ impl Generation {
         let table = self.home(table);
         let table = table.map_err(|error| Fault::Read(error.into()))?;
         let row = self.database.get_cf_opt(table, key, at);
-        row.map_err(|error| Fault::Read(error.into()))
+        row.map_err(|error| self.fault(error))
     }
 
     fn scan(
@@ -101,7 +101,7 @@ impl Generation {
                 rows.next();
             }
         }
-        rows.status().map_err(|error| Fault::Read(error.into()))?;
+        rows.status().map_err(|error| self.fault(error))?;
         Ok(found)
     }
 
@@ -132,7 +132,7 @@ impl Generation {
                 rows.prev();
             }
         }
-        rows.status().map_err(|error| Fault::Read(error.into()))?;
+        rows.status().map_err(|error| self.fault(error))?;
         Ok(found)
     }
 }
