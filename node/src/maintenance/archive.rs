@@ -22,6 +22,7 @@ mod readback;
 mod recovery;
 mod retained;
 mod segment;
+mod wall_clock;
 mod writer;
 
 pub(crate) use archiver::Archiver;

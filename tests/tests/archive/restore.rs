@@ -1,6 +1,7 @@
 //! Restoring the latest state or an earlier one.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::time::SystemTime;
 
 use roadstead_tests::archive::{assert_pulls, restore, wait_until_archived};
@@ -59,6 +60,39 @@ fn data_of_the_last_release_is_archived_at_its_feature_level() {
     registry.run();
     release::RELEASES[0].check(&registry);
     assert_eq!(release::levels(&registry)[0], 1);
+}
+
+#[test]
+fn clock_jumps_do_not_move_a_restore_point() {
+    let clock = tempfile::NamedTempFile::new().unwrap();
+    // The node reads the file all the time, so it must never be empty.
+    let set_clock = |offset: &str| clock.as_file().write_all_at(offset.as_bytes(), 0).unwrap();
+    set_clock("+0h");
+    let mut registry = Registry::start(synchronous().with_clock(clock.path()));
+    wait_until_archived(&registry);
+    let app = registry.repository("app");
+    set_clock("+2h");
+    app.push_image("ahead", 1);
+    set_clock("+0h");
+    let image = app.push_image("corrected", 2);
+    let time = now();
+    app.delete_manifest(image.manifest.digest()).expect(202);
+    set_clock("-2h");
+    app.push_image("behind", 3);
+    set_clock("+0h");
+    registry.stop();
+    wipe(&mut registry);
+
+    let restored = restore(&registry, &["--at", &time, "--take-over"]).expect_exit(0);
+    registry.run();
+    assert_pulls(&app, "corrected", &image);
+    app.get_manifest("behind").expect(404);
+
+    let offered = restored.stdout.rsplit("--at ").next().unwrap();
+    wipe(&mut registry);
+    restore(&registry, &["--at", &offered[..time.len()], "--take-over"]).expect_exit(0);
+    registry.run();
+    app.get_manifest("behind").expect(200);
 }
 
 #[test]

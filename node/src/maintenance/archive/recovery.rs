@@ -6,8 +6,9 @@ use std::path::Path;
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
-use roadstead_cluster::Replay;
+use roadstead_cluster::{Replay, read};
 use roadstead_proto::rpc::admin::{BackupHead, BackupPiece};
+use roadstead_proto::rpc::metadata::Command;
 use roadstead_proto::rpc::raft::Entry;
 use roadstead_proto::rpc::raft::entry::Payload;
 use roadstead_storage::{BlobStore, Marker};
@@ -16,6 +17,7 @@ use uuid::Uuid;
 use super::catalog::{Catalog, Chain};
 use super::layout::{Base, Segment, Timeline};
 use super::limits::SEGMENTS_PREFETCHED;
+use super::wall_clock::WallClock;
 use super::{Error, Position, base, segment};
 use crate::base::integrity::divergence;
 
@@ -65,10 +67,24 @@ struct State {
     replay: Replay,
     /// The time of the base or of the latest applied entry.
     unix_ms: u64,
+    clock: WallClock,
+    /// The entries before this index precede the requested time, whatever their own times are.
+    corrected_at: u64,
     damage: Vec<String>,
 }
 
 impl State {
+    fn new(replay: Replay, base: &Base, damage: Vec<String>) -> io::Result<Self> {
+        let now_ms = replay.read(|view| read::now_ms(view))?;
+        Ok(Self {
+            replay,
+            unix_ms: base.unix_ms,
+            clock: WallClock::new(base.unix_ms, now_ms),
+            corrected_at: 0,
+            damage,
+        })
+    }
+
     fn finish(self, timeline: Timeline) -> Rebuilt {
         Rebuilt {
             position: Position {
@@ -182,16 +198,7 @@ impl Recovery<'_> {
             )
             .await
             {
-                Ok(replay) => {
-                    return Ok((
-                        chain,
-                        State {
-                            replay,
-                            unix_ms: base.unix_ms,
-                            damage,
-                        },
-                    ));
-                }
+                Ok(replay) => return Ok((chain, State::new(replay, base, damage)?)),
                 Err(Error::Damaged(reason)) => damage.push(reason),
                 Err(error) => return Err(error),
             }
@@ -238,12 +245,11 @@ impl Recovery<'_> {
                 if index < next {
                     continue;
                 }
-                if let Some(Payload::Command(command)) = &entry.payload {
-                    if !self.includes(command.unix_ms) {
-                        state.replay.apply(batch).await?;
-                        return Ok(End::RequestedTime);
-                    }
-                    state.unix_ms = state.unix_ms.max(command.unix_ms);
+                if let Some(Payload::Command(command)) = &entry.payload
+                    && !self.admits(chain, state, index, command).await?
+                {
+                    state.replay.apply(batch).await?;
+                    return Ok(End::RequestedTime);
                 }
                 batch.push(entry);
             }
@@ -257,6 +263,65 @@ impl Recovery<'_> {
         } else {
             End::Timeline
         })
+    }
+
+    /// Returns whether the command at `index` precedes the requested time, and records its time.
+    async fn admits(
+        &self,
+        chain: &Chain,
+        state: &mut State,
+        index: u64,
+        command: &Command,
+    ) -> Result<bool, Error> {
+        let is_corrected = state.clock.observe(command);
+        if self.includes(command.unix_ms) {
+            let earliest_ms = if is_corrected {
+                chain.base.unix_ms
+            } else {
+                state.unix_ms
+            };
+            state.unix_ms = command.unix_ms.max(earliest_ms);
+            return Ok(true);
+        }
+        if index >= state.corrected_at {
+            let found = Box::pin(self.correction_after(chain, index, state.clock)).await?;
+            state.corrected_at = found.unwrap_or_default();
+        }
+        Ok(index < state.corrected_at)
+    }
+
+    /// Finds the first entry after `last` at which `clock` was corrected to the requested time or
+    /// earlier.
+    async fn correction_after(
+        &self,
+        chain: &Chain,
+        mut last: u64,
+        mut clock: WallClock,
+    ) -> Result<Option<u64>, Error> {
+        for segment in &chain.segments {
+            if !self.at_unix_ms.is_some_and(|at| clock.may_return_to(at)) {
+                break;
+            }
+            if segment.last <= last {
+                continue;
+            }
+            let entries = match segment::read(self.store, segment).await {
+                // The replay reports it, if it gets this far.
+                Err(Error::Damaged(_)) => continue,
+                entries => entries?,
+            };
+            for (index, entry) in (segment.first..).zip(entries) {
+                if let Some(Payload::Command(command)) = &entry.payload
+                    && index > last
+                    && clock.observe(command)
+                    && self.includes(command.unix_ms)
+                {
+                    return Ok(Some(index));
+                }
+            }
+            last = segment.last;
+        }
+        Ok(None)
     }
 
     /// Evidence that the metadata changed between the end of `timeline` and the requested time.
