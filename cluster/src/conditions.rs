@@ -46,6 +46,8 @@ pub struct Facts {
     pub current: Vec<Condition>,
     /// The background jobs that are running or failing, by name.
     pub jobs: BTreeMap<&'static str, JobState>,
+    /// Why a starting member has not caught up with its cluster.
+    pub wait_reason: Option<String>,
     settings: BTreeMap<String, String>,
     reloads: Vec<Weak<Mutex<ReloadStatus>>>,
 }

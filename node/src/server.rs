@@ -186,7 +186,7 @@ async fn serve(
     let mut signals = Signals::listen().map_err(system_error("listen for signals"))?;
     let mut listeners = Listeners::bind(&board, &config, inherited)?;
     let (url, address) = (listeners.http.to_string(), listeners.http.address());
-    let environment = Environment {
+    let mut environment = Environment {
         keyring: Keyring::load(&board, &config).map_err(Stopped::Config)?,
         remotes: Remotes::new(&config).map_err(Stopped::Config)?,
         webhooks: Endpoints::new(&config.notifications)
@@ -205,6 +205,7 @@ async fn serve(
         return Ok(());
     };
     stores.configured.former = former;
+    opening::isolate_rehearsal(&mut environment.config, &metadata);
     let guard = tokio::select! {
         guard = start_guard(&environment, backend, &policy, &metadata) => guard?,
         () = signals.next() => return Ok(()),

@@ -70,14 +70,34 @@ impl Metadata {
     async fn catch_up(&self, logged_at: &mut Option<Instant>) -> Result<(), OpenError> {
         loop {
             match self.barrier().await {
-                Ok(_) => return Ok(()),
+                Ok(_) => {
+                    self.board().facts().wait_reason = None;
+                    return Ok(());
+                }
                 Err(error @ (Error::Stopped(_) | Error::Removed(_))) => return Err(error.into()),
                 Err(error) => {
-                    let reason = self.leader_report().unwrap_or_else(|| with_source(&error));
+                    let reason = self
+                        .leader_report()
+                        .unwrap_or_else(|| self.quorum_report(&error));
+                    self.board().facts().wait_reason = Some(reason.clone());
                     formation::pause(logged_at, &reason).await;
                 }
             }
         }
+    }
+
+    /// Adds the members that do not respond to `error`.
+    fn quorum_report(&self, error: &Error) -> String {
+        let mut parts = vec![with_source(error)];
+        for (node, peer) in self.others() {
+            if let Err(failure) = self.polled_status(node) {
+                let address = peer.address;
+                parts.push(format!(
+                    "node {node} at {address} is unreachable ({failure})"
+                ));
+            }
+        }
+        parts.join("; ")
     }
 
     /// Says why this node has not caught up, if a member that it reaches leads a quorum.

@@ -7,6 +7,7 @@ use std::net::TcpListener;
 use std::task::{Context, Poll};
 
 use futures::future::{BoxFuture, join_all};
+use roadstead_cluster::conditions::Board;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -72,25 +73,22 @@ pub(crate) struct Waiting {
 impl Waiting {
     /// Serves on copies of the sockets, which stay open for the admin API.
     pub(crate) fn start(
+        board: &Board,
         local: Option<&Bound>,
         remote: Option<&RemoteListener>,
         runtime: &Handle,
     ) -> io::Result<Self> {
         let (stopping, stopped) = watch::channel(false);
-        let router = Routes::default().into_axum_router();
-        let routes = Routes::from(router.fallback_service(NotStarted));
         let local = local.map(|bound| (bound, None));
         let remote = remote.map(|remote| (&remote.bound, Some(remote.tls.clone())));
         let mut servers = Vec::new();
         for (bound, tls) in local.into_iter().chain(remote) {
             let listener = bound.clone_listener()?;
-            servers.push(serve(
-                listener,
-                tls,
-                routes.clone(),
-                stopped.clone(),
-                runtime,
-            )?);
+            // Remote callers cannot be authenticated yet, so they learn nothing about the peers.
+            let board = tls.is_none().then(|| board.clone());
+            let router = Routes::default().into_axum_router();
+            let routes = Routes::from(router.fallback_service(NotStarted { board }));
+            servers.push(serve(listener, tls, routes, stopped.clone(), runtime)?);
         }
         let task = runtime.spawn(join_all(servers));
         Ok(Self { stopping, task })
@@ -105,8 +103,22 @@ impl Waiting {
     }
 }
 
-#[derive(Debug, Clone, Copy)]
-struct NotStarted;
+#[derive(Debug, Clone)]
+struct NotStarted {
+    board: Option<Board>,
+}
+
+impl NotStarted {
+    fn message(&self) -> String {
+        let board = self.board.as_ref();
+        match board.and_then(|board| board.facts().wait_reason.clone()) {
+            Some(reason) => format!("the node is starting, and is waiting for its peers: {reason}"),
+            None => "the node is starting, and is waiting for its peers, a quorum or its store; \
+                its log says which"
+                .to_owned(),
+        }
+    }
+}
 
 impl Service<Request<AxumBody>> for NotStarted {
     type Response = Response<Body>;
@@ -118,10 +130,7 @@ impl Service<Request<AxumBody>> for NotStarted {
     }
 
     fn call(&mut self, _request: Request<AxumBody>) -> Self::Future {
-        let mut status = Status::unavailable(
-            "the node is starting, and is waiting for its peers, a quorum or its store; its log \
-             says which",
-        );
+        let mut status = Status::unavailable(self.message());
         let mark = MetadataValue::from_static("true");
         status.metadata_mut().insert(STARTING, mark);
         ready(Ok(status.into_http()))

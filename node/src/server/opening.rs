@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use roadstead_cluster::conditions::Board;
-use roadstead_cluster::{Cluster, Metadata, Options, Tls, TlsFiles};
+use roadstead_cluster::{Cluster, Metadata, Options, Tls, TlsFiles, read};
 use roadstead_crash::bound;
 use roadstead_storage::BlobStore;
 
@@ -18,6 +18,7 @@ use super::{
     store_outage, system_error,
 };
 use crate::base::error::{Source, with_causes};
+use crate::base::integrity::ownership;
 use crate::base::net::{Bound, Listener};
 use crate::base::runtime::quorum::with_quorum;
 use crate::base::telemetry::Metrics;
@@ -48,6 +49,7 @@ pub(super) async fn find_cluster(
         let http = [listeners.http.try_clone()].into_iter().chain(debug);
         let http = StartupListener::start_on(http, None, *capacity);
         let admin = crate::admin::Waiting::start(
+            &environment.board,
             listeners.administration.as_ref(),
             listeners.remote_administration.as_ref(),
             environment.runtime.handle(),
@@ -95,6 +97,17 @@ pub(super) async fn find_cluster(
         tokio::join!(http.stop(), admin.stop());
     }
     Ok(Some((stores, metadata)))
+}
+
+/// Makes a rehearsal ignore `http.host`. In a copy of the production configuration, it would send
+/// the rehearsal's clients to production for their tokens and uploads.
+pub(super) fn isolate_rehearsal(config: &mut NodeConfig, metadata: &Metadata) {
+    if let Ok(Some(settings)) = metadata.read_local(|view| read::settings(view))
+        && ownership::is_rehearsal(settings.incarnation)
+        && let Some(host) = config.http.host.take()
+    {
+        tracing::info!(%host, "ignoring http.host in a rehearsal");
+    }
 }
 
 /// Like [`open`], but a node without a data directory first restores its metadata from the archive.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use roadstead_tests::{Registry, Setup, process};
 
 use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
+use roadstead_tests::wait::{LONG, until};
 
 const DEFAULT: (&str, u16) = ("127.0.0.1", 5055);
 
@@ -108,4 +109,14 @@ fn a_node_that_waits_for_its_cluster_says_so() {
     group.nodes[1].spawn();
     group.wait_until_ready();
     run(&address).expect_exit(0);
+
+    let missing = format!("{} is unreachable", group.address(1));
+    for node in &mut group.nodes {
+        node.kill();
+    }
+    group.nodes[0].variable("REGISTRY_CLUSTER_PROPOSALTIMEOUT", "1s");
+    group.nodes[0].spawn();
+    until("the node names its missing peer", LONG, || {
+        run(&address).stderr.contains(&missing).then_some(())
+    });
 }

@@ -180,7 +180,15 @@ fn rehearsal_has_no_outside_effect_even_after_verify_and_another_restore() {
         .stdout;
     assert!(again.contains("This is a rehearsal"), "{again}");
     let sent = receiver.deliveries().len();
+    copy.variable(
+        "REGISTRY_HTTP_HOST",
+        &format!("http://{}", mirror.address()),
+    );
     copy.run();
+    let manifest = tree::image(1).manifest;
+    let pushed = copy.repository("app").put_manifest("again", &manifest);
+    let own = format!("http://{}/", copy.address());
+    assert!(pushed.header("location").starts_with(&own));
     run_cli(&copy, &["verify"]).expect_exit(0);
     let image = copy.repository("app").push_image("latest", 3);
     assert_pulls(&copy.repository("app"), "latest", &image);
