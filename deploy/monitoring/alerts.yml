@@ -134,7 +134,8 @@ groups:
       - alert: RoadsteadDamagedBlobs
         expr: |
           sum by (job) (increase(roadstead_damaged_reads_total[1h])) > 0
-            or sum by (job) (roadstead_verify_findings{kind!~"orphan|unreadable"}) > 0
+            or sum by (job) (roadstead_verify_findings{kind!~"orphan|unreadable"}
+              and on (job, instance) topk by (job) (1, roadstead_verify_end_time_seconds)) > 0
             or max by (job) (roadstead_damaged_blobs{holder="image"}) > 0
         labels: {severity: critical}
         annotations:

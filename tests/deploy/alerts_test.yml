@@ -249,8 +249,28 @@ tests:
     input_series:
       - {series: 'roadstead_damaged_reads_total{job="roadstead-ok",instance="a"}', values: '2x90'}
       - {series: 'roadstead_verify_findings{job="roadstead-ok",instance="a",kind="orphan"}', values: '4x90'}
+      - {series: 'roadstead_verify_end_time_seconds{job="roadstead-ok",instance="a"}', values: '100x90'}
       - {series: 'roadstead_damaged_reads_total{job="roadstead-bad",instance="a"}', values: '0x50 1x40'}
       - {series: 'roadstead_verify_findings{job="roadstead-bad",instance="a",kind="orphan"}', values: '0x90'}
+    alert_rule_test:
+      - alertname: RoadsteadDamagedBlobs
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: critical}
+            exp_annotations:
+              summary: Blobs are missing or damaged in the object store.
+              runbook_url: docs/runbook.md#roadsteaddamagedblobs
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_verify_findings{job="roadstead-ok",instance="a",kind="wrong_hash"}', values: '1x90'}
+      - {series: 'roadstead_verify_end_time_seconds{job="roadstead-ok",instance="a"}', values: '100x90'}
+      - {series: 'roadstead_verify_findings{job="roadstead-ok",instance="b",kind="wrong_hash"}', values: '0x90'}
+      - {series: 'roadstead_verify_end_time_seconds{job="roadstead-ok",instance="b"}', values: '200x90'}
+      - {series: 'roadstead_verify_findings{job="roadstead-bad",instance="a",kind="wrong_hash"}', values: '0x90'}
+      - {series: 'roadstead_verify_end_time_seconds{job="roadstead-bad",instance="a"}', values: '100x90'}
+      - {series: 'roadstead_verify_findings{job="roadstead-bad",instance="b",kind="wrong_hash"}', values: '1x90'}
+      - {series: 'roadstead_verify_end_time_seconds{job="roadstead-bad",instance="b"}', values: '200x90'}
     alert_rule_test:
       - alertname: RoadsteadDamagedBlobs
         eval_time: 1h
