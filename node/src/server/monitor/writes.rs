@@ -30,7 +30,8 @@ pub(in crate::server) struct Writes {
 
 impl Writes {
     pub(in crate::server) fn new(board: &Board, metrics: Arc<Metrics>) -> Self {
-        let remedy = "check the store's quota, free space and permissions, and read its log";
+        let remedy =
+            "check the store's quota, free space, permissions and network, and read its log";
         Self {
             uploads: Dependency::new(board, "uploads to the store fail", remedy),
             takeovers: Dependency::new(board, "interrupted uploads cannot be resumed", remedy),
