@@ -46,14 +46,14 @@ class PullApi:
         path = unquote(request.path)
         if path in ("/v2", "/v2/"):
             if self._token(request) is None and identify(self.state, request).is_anonymous:
-                raise challenge(request)
+                raise challenge(self.state, request)
             return json_response({})
         if path == "/v2/_catalog":
             if not identify(self.state, request).can("read", "catalog"):
-                raise challenge(request)
+                raise challenge(self.state, request)
             return listing(request, "repositories", [it.name for it in self.state.repositories() if it.artifacts])
         if not (match := PATH.fullmatch(path)):
-            raise challenge(request)
+            raise challenge(self.state, request)
         name, kind, reference = match.groups()
         project = self._authorize(request, name)
         if not (repository := project.repositories.get(name)):
@@ -74,12 +74,12 @@ class PullApi:
     def _authorize(self, request: Request, name: str) -> Project:
         project = self.state.projects.get(name.partition("/")[0])
         if "authorization" not in request.headers:
-            raise challenge(request, name)
+            raise challenge(self.state, request, name)
         if not project:
             raise Refusal(401, f"project of {name} not found", headers={"Www-Authenticate": ""})
         token = self._token(request)
         if not (identify(self.state, request).can("pull", "repository", project) if token is None else name in token):
-            raise challenge(request, name)
+            raise challenge(self.state, request, name)
         return project
 
     def _manifest(self, request: Request, project: Project, repository: Repository, reference: str) -> Response:
@@ -120,11 +120,14 @@ class PullApi:
         return f"current image with 1 vulnerability {policy}" if is_blocked else ""
 
 
-def challenge(request: Request, name: str = "") -> Refusal:
+def challenge(state: State, request: Request, name: str = "") -> Refusal:
     """A request with any credentials, even an expired token, gets a Basic challenge."""
     value = 'Basic realm="harbor"'
     if "authorization" not in request.headers and request.path != "/v2/_catalog":
-        value = f'Bearer realm="http://{request.headers["host"]}/service/token",service="{SERVICE}"'
+        # Harbor's `tokenSvcURL` follows the Host header from 2.14.
+        is_external = state.external_url and state.is_before(14)
+        origin = state.external_url if is_external else f"http://{request.headers['host']}"
+        value = f'Bearer realm="{origin}/service/token",service="{SERVICE}"'
         value += f',scope="repository:{name}:pull"' if name else ""
     message = f"unauthorized to access repository: {name}, action: pull" if name else "unauthorized"
     return Refusal(401, message, headers={"Www-Authenticate": value})

@@ -61,6 +61,10 @@ class State:
         # Requests hold it. Only `push` and `delete` take it, so seed settings before a client starts.
         self.lock = threading.RLock()
         self.version = "v2.15.2-1a2b3c4d"
+        # EXT_ENDPOINT, if it is not the address that a request names.
+        self.external_url = ""
+        # The DNs of the groups that the LDAP group filter or base DN rejects.
+        self.filtered_groups: set[str] = set()
         self.configuration: Json = {"auth_mode": "db_auth", "robot_name_prefix": "robot$"}
         self.projects: dict[str, Project] = {}
         self.projects_by_id: dict[int, Project] = {}

@@ -26,6 +26,17 @@ class Rehearsal(CopyTest):
         self.assertEqual([it.path for it in self.harbor.requests if it.path == "/v2/token"], [])
 
 
+class OtherAddress(CopyTest):
+    def test_the_password_goes_only_to_the_given_address(self):
+        external = self.stack.enter_context(Harbor())
+        self.harbor.version = "v2.13.0-1a2b3c4d"
+        self.harbor.external_url = external.url
+        self.add_shop()
+        self.harbor.push("shop/web:1")
+        self.assertEqual(self.copy()["copied_tags"], 1)
+        self.assertEqual(external.requests, [])
+
+
 class OldSecrets(unittest.TestCase):
     def start(self, is_enabled):
         stack = contextlib.ExitStack()

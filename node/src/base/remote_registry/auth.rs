@@ -10,10 +10,10 @@ use reqwest::header::{HeaderMap, HeaderValue};
 use tokio::time::Instant;
 use url::Url;
 
-use super::Error;
 use super::credentials::Credentials;
 use super::limits::TOKENS_MAX;
 use super::tokens::{Token, challenge, endpoint, is_trusted, parameter, untrusted};
+use super::{Client, Error};
 use crate::base::mutex::lock;
 use crate::config::{Login, Remote};
 
@@ -48,8 +48,10 @@ impl Slot {
 }
 
 pub(super) struct Authorizer {
-    /// See [`super::Client::direct`].
+    /// See [`Client::direct`].
     pub(super) is_direct: bool,
+    /// See [`Client::with_token_path`].
+    token_path: Option<&'static str>,
     remote: Remote,
     http: reqwest::Client,
     credentials: Credentials,
@@ -57,10 +59,22 @@ pub(super) struct Authorizer {
     slots: Mutex<LruCache<String, Arc<tokio::sync::Mutex<Slot>>>>,
 }
 
+impl Client {
+    /// Returns a client that requests tokens at this path of its own URL, whatever a challenge
+    /// names. No other origin receives its credentials, even in the same domain.
+    pub(crate) fn with_token_path(mut self, path: &'static str) -> Self {
+        let mut authorizer = Authorizer::new(self.authorizer.remote().clone(), self.http.clone());
+        authorizer.token_path = Some(path);
+        self.authorizer = Arc::new(authorizer);
+        self
+    }
+}
+
 impl Authorizer {
     pub(super) fn new(remote: Remote, http: reqwest::Client) -> Self {
         Self {
             is_direct: false,
+            token_path: None,
             credentials: Credentials::new(remote.login.clone()),
             remote,
             http,
@@ -194,7 +208,15 @@ impl Authorizer {
         credentials: Option<&HeaderValue>,
     ) -> Result<Token, Error> {
         let (http, remote) = (&self.http, &self.remote);
-        let token = Token::request(http, remote, endpoint.clone(), scopes, credentials);
+        let is_pinned = self.token_path.is_some();
+        let token = Token::request(
+            http,
+            remote,
+            endpoint.clone(),
+            scopes,
+            credentials,
+            is_pinned,
+        );
         Box::pin(token).await
     }
 
@@ -223,6 +245,11 @@ impl Authorizer {
             // Only the built-in token service is part of the registry.
             if parameter(&bearer, "service").as_deref() == Some("roadstead") {
                 endpoint = self.own(endpoint);
+            }
+            if let Some(path) = self.token_path {
+                let named = std::mem::replace(&mut endpoint, self.remote.url.clone());
+                endpoint.set_path(path);
+                endpoint.set_query(named.query());
             }
             if self.has_login() && !is_trusted(&self.remote, &endpoint) {
                 return Err(untrusted(&endpoint));

@@ -30,13 +30,15 @@ impl Token {
         self.requested.elapsed() < self.usable_for
     }
 
-    /// Requests a token for space-separated `scopes`. Only trusted hosts receive `credentials`.
+    /// Requests a token for space-separated `scopes`. Only trusted hosts receive `credentials`,
+    /// and with `is_pinned` only the registry itself does.
     pub(super) async fn request(
         http: &reqwest::Client,
         remote: &Remote,
         mut url: Url,
         scopes: &str,
         mut credentials: Option<&HeaderValue>,
+        is_pinned: bool,
     ) -> Result<Self, Error> {
         for scope in scopes.split_whitespace() {
             url.query_pairs_mut().append_pair("scope", scope);
@@ -46,7 +48,8 @@ impl Token {
             if !is_permitted(remote, &url) {
                 return Err(untrusted(&url));
             }
-            credentials = credentials.filter(|_| is_trusted(remote, &url));
+            let is_own = url.origin() == remote.url.origin();
+            credentials = credentials.filter(|_| is_own || !is_pinned && is_trusted(remote, &url));
             let headers = HeaderMap::from_iter(credentials.map(|it| (AUTHORIZATION, it.clone())));
             let response = http.get(url).headers(headers).send().await?;
             if !response.status().is_redirection() {

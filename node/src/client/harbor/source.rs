@@ -27,7 +27,8 @@ pub(crate) fn client(account: &Account) -> Result<Client, String> {
         ca: account.ca.clone(),
         trusted_realms: Vec::new(),
     };
-    Client::with_agent(&remote, USER_AGENT)
+    // Before 2.14, a challenge names the external URL, which may lead to another server by now.
+    Ok(Client::with_agent(&remote, USER_AGENT)?.with_token_path("/service/token"))
 }
 
 /// Lists a repository's tags. A 404 counts only with an error document, which a proxy omits.
@@ -77,9 +78,7 @@ fn failed(what: &str, error: Error) -> Error {
             let detail = format!("{what}: {reason}");
             remote_registry::Error::Status { status, detail }.into()
         }
-        Error::Remote(error) if error.is_not_found() => {
-            Error::Other(format!("Harbor has lost {what}"))
-        }
+        Error::Remote(error) if error.is_not_found() => lost(what),
         Error::Remote(remote_registry::Error::Status { status, detail }) => {
             let detail = format!("{detail} (for {what} in Harbor)");
             remote_registry::Error::Status { status, detail }.into()
@@ -87,6 +86,10 @@ fn failed(what: &str, error: Error) -> Error {
         error if error.is_outage() => error,
         error => Error::Other(format!("cannot read {what} from Harbor: {error}")),
     }
+}
+
+pub(super) fn lost(what: &str) -> Error {
+    Error::Other(format!("Harbor has lost {what}"))
 }
 
 fn read_only() -> Error {
