@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 import hashlib
 import io
+import time
 
 from state import Credential, State
 
@@ -28,5 +29,6 @@ def export(state: State) -> str:
     writer = csv.writer(output, lineterminator="\n")
     writer.writerow(("kind", "name", "version", "salt", "hash"))
     writer.writerows(row("robot", name, it) for name, it in state.robots.items())
+    writer.writerow(("time", int(time.time()), "", "", ""))
     writer.writerows(row("user", name, it) for name, it in state.users.items() if not it.row["deleted"])
     return output.getvalue()

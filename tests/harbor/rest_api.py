@@ -91,8 +91,8 @@ def system_info(call: Call) -> Response:
     info = {"auth_mode": call.state.configuration["auth_mode"], "banner_message": "", "oidc_provider_name": ""}
     info.update(primary_auth_mode=False, self_registration=False)
     if not call.identity.is_anonymous:
-        host = call.request.headers["host"]
-        info.update(harbor_version=call.state.version, registry_url=host, external_url=f"http://{host}")
+        url = call.state.external_url or f"http://{call.request.headers['host']}"
+        info.update(harbor_version=call.state.version, registry_url=url.partition("://")[2], external_url=url)
         info.update(current_time=timestamp(now()), has_ca_root=False, notification_enable=True, read_only=False)
         info.update(project_creation_restriction="everyone", registry_storage_provider_name="filesystem")
         if call.state.is_before(8):
@@ -144,6 +144,16 @@ def user(call: Call, key: str) -> Response:
 def groups(call: Call) -> Response:
     call.require("user-group")
     return call.rows(call.state.groups.values(), "", "")
+
+
+@route("/ldap/groups/search")
+def ldap_groups(call: Call) -> Response:
+    """Follows Harbor's `SearchLdapGroup`, for a directory that has every group."""
+    call.require("ldap-user")
+    name = call.request.query["groupdn"]
+    if name in call.state.filtered_groups:
+        raise Refusal(404, f"group name:, group DN:{name}")
+    return json_response([{"group_name": name.partition(",")[0].partition("=")[2], "ldap_group_dn": name}])
 
 
 @route("/robots")

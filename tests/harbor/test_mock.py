@@ -63,6 +63,8 @@ class Description(MockTest):
         projects, repositories = self.harbor.projects.values(), self.harbor.repositories()
         if template == "/labels":
             return ["/labels?scope=g&"]
+        if template == "/ldap/groups/search":
+            return [f"{template}?groupdn=cn%3Ddevs&"]
         if template == "/robots":
             return ["/robots?", *(f"/robots?q=Level%3Dproject,ProjectID%3D{it.id}&" for it in projects)]
         values = [{"project_name": it.name, "project_name_or_id": it.name} for it in projects]

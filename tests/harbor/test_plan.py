@@ -1,6 +1,8 @@
 """`roadstead import harbor --plan`: what the applied files allow and remove, and what the report says."""
 
 import json
+import os
+import re
 import ssl
 import stat
 import subprocess
@@ -11,7 +13,7 @@ import seed
 from case import SETTINGS, ImportTest, Node, basic, import_command
 from messages import json_response
 from mock_harbor import Harbor
-from repositories import days_ago
+from repositories import days_ago, timestamp
 from rules import retain
 from state import ADMIN_PASSWORD, LDAP_GROUP, OIDC_GROUP
 
@@ -127,6 +129,8 @@ class Settings(PlanTest):
         self.assertEqual([it for it in self.notes if it["topic"] == "conflict"], [])
         self.assertEqual(self.noted("An earlier import"), "robot shop+ci")
         self.assertIn("roadstead robot rotate shop+deploy", self.noted("no secret for these robots"))
+        self.assertIn("user alice", self.noted("no password for these users"))
+        self.assertEqual(self.noted("still none here"), "webhook shop+deployments\nreplicationrule to-standby: username replicator")
         self.apply("access", "rules")
         self.assertEqual(self.get("webhooks"), webhooks)
         self.assertEqual(self.can("robot$shop+deploy", secrets["robot$shop+deploy"], "shop/web"), "pull")
@@ -217,13 +221,17 @@ class Settings(PlanTest):
         for label, name in [("admins", "cn=Devs,ou=a"), ("one", "cn=ops,ou=a"), ("two", "cn=ops,ou=b"), ("odd", "cn=a\\,b,ou=a")]:
             self.harbor.add_group(label, LDAP_GROUP, ldap_group_dn=name)
             self.harbor.add_member("shop", label, "guest", group=True)
+        self.harbor.add_group("old", LDAP_GROUP, ldap_group_dn="cn=old,ou=a")
+        self.harbor.add_member("shop", "old", "guest", group=True)
+        self.harbor.filtered_groups.add("cn=old,ou=a")
         self.harbor.add_group("sso", OIDC_GROUP)
         self.harbor.add_member("shop", "sso", "guest", group=True)
         details = json_response({**alice, "oidc_user_meta": {"subiss": "4711https://login.example.com"}})
         self.harbor.faults.replace(f"/users/{alice['user_id']}$", details)
         oidc = {"auth_mode": "oidc_auth", "oidc_endpoint": "https://login.example.com", "oidc_user_claim": "email"}
         for number, (configuration, expected) in enumerate([
-            ({"auth_mode": "ldap_auth"}, {"ldap:alice", "group ldap:devs"}),
+            ({"auth_mode": "ldap_auth"}, {"ldap:alice"}),
+            ({"ldap_group_search_filter": "(!(cn=old))"}, {"ldap:alice", "group ldap:devs"}),
             (oidc, {"oidc:4711", "group oidc:sso"}),
             ({"oidc_auto_onboard": True}, {"oidc:4711", "group oidc:sso"}),
             ({"oidc_group_filter": "^harbor-"}, {"oidc:4711"}),
@@ -245,9 +253,31 @@ class Settings(PlanTest):
         self.harbor.add_project("shop")
         robot = self.harbor.add_robot("shop", "ci", "Withdrawn-secret-1")
         (self.node.directory / "old.csv").write_text(self.harbor.export_hashes())
-        robot["update_time"] = "2999-01-01T00:00:00.000Z"
+        robot["update_time"] = timestamp(days_ago(-1))
+        copied = days_ago(-2).timestamp()
+        os.utime(self.node.directory / "old.csv", (copied, copied))
         refused = self.run_import("--plan", "plan", "--hashes", "old.csv", status=3)
         self.assertIn("robot$shop+ci; export them again", refused.stderr)
+
+        (self.node.directory / "undated.csv").write_text(re.sub(r"(?m)^time,.*\n", "", self.harbor.export_hashes()))
+        self.run_import("--plan", "plan", "--hashes", "undated.csv", status=3)
+        robot["update_time"] = timestamp(days_ago(1))
+        self.assertIn("no `time` row", self.run_import("--plan", "plan", "--hashes", "undated.csv", "--output=json").stdout)
+
+    def test_switching_on_retention_keeps_the_edits_of_the_rules(self):
+        for name in ("shop", "plain"):
+            self.harbor.add_project(name, quota=1 << 20)
+            self.harbor.set_retention(name, [retain("latestPushedK", 5)])
+        self.harbor.add_immutability("shop", "!dev/**")
+        self.plan()
+        self.assertEqual(self.noted("uncomment"), "project plain\nproject shop")
+        path = self.directory / "rules/projects.yaml"
+        edited = path.read_text().replace("shop/**", "shop/prod/**", 1)
+        path.write_text(re.sub(r"(?m)^# ", "", edited))
+        self.apply("access", "rules")
+        projects = self.get("projects")
+        self.assertEqual([it["policy"]["retention"][0]["keep"]["last"] for it in projects.values()], [5, 5])
+        self.assertEqual(projects["shop"]["policy"]["immutability"][0]["repositories"], ["shop/prod/**"])
 
     def test_retention_of_an_old_harbor_spares_charts_and_what_its_patterns_miss(self):
         self.harbor.version = "v2.7.4-1a2b3c4d"

@@ -74,6 +74,11 @@ impl Error {
         self.has_status(404)
     }
 
+    /// Whether Harbor kept responding with 500, which may concern only one object.
+    pub(super) fn is_internal(&self) -> bool {
+        matches!(self, Self::Unavailable(reason) if reason.contains("returned 500"))
+    }
+
     fn invalid(path: &str, reason: impl ToString) -> Self {
         Self::Invalid {
             path: printable(path),
@@ -174,15 +179,27 @@ impl Harbor {
     /// Returns one user with the details of OpenID Connect, unless Harbor has none. It responds with
     /// 500 for a user from an earlier sign-in mode.
     pub(super) async fn user(&self, id: i64) -> Result<Option<Value>, Error> {
-        match optional(self.get(&format!("users/{id}"), &[]).await) {
-            Err(Error::Unavailable(reason)) if reason.contains("returned 500") => {
-                self.require_administrator().await.map(|()| None)
-            }
-            user => user,
+        self.look_up(&format!("users/{id}"), &[]).await
+    }
+
+    /// Returns whether an LDAP group passes the search that Harbor runs at each login. Harbor
+    /// responds with 500 for a group that the directory has deleted.
+    pub(super) async fn finds_ldap_group(&self, dn: &str) -> Result<bool, Error> {
+        let found = self
+            .look_up("ldap/groups/search", &[("groupdn", dn)])
+            .await?;
+        Ok(found.is_some_and(|groups| groups[0].is_object()))
+    }
+
+    /// Returns `None` for a 404, and for a 500 while Harbor otherwise works.
+    async fn look_up(&self, path: &str, query: &[(&str, &str)]) -> Result<Option<Value>, Error> {
+        match optional(self.get(path, query).await) {
+            Err(error) if error.is_internal() => self.require_administrator().await.map(|()| None),
+            found => found,
         }
     }
 
-    async fn require_administrator(&self) -> Result<(), Error> {
+    pub(super) async fn require_administrator(&self) -> Result<(), Error> {
         let refused = || Error::NotAdministrator(printable(&self.account.username));
         let user: Value = match self.get("users/current", &[]).await {
             // Harbor responds to a robot in this way.

@@ -24,7 +24,7 @@ const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 /// Hexadecimal digits in each of Harbor's hashes.
 const HASH_DIGITS: usize = 32;
 
-/// Some file systems round the time of a file down by this much.
+/// The time of an export may be rounded down by this much.
 const CLOCK_SKEW: TimeDelta = TimeDelta::seconds(2);
 
 /// Each hash is in the form that resource files take.
@@ -32,8 +32,10 @@ const CLOCK_SKEW: TimeDelta = TimeDelta::seconds(2);
 pub(crate) struct Hashes {
     robots: HashMap<String, String>,
     users: HashMap<String, String>,
-    /// When the file was written.
+    /// The time that the export states.
     exported: Option<DateTime<Utc>>,
+    /// When the file was written, which is later for a copy.
+    modified: Option<DateTime<Utc>>,
 }
 
 impl Hashes {
@@ -49,7 +51,7 @@ impl Hashes {
         let hashes = Self::parse(&bytes).map_err(|error| format!("{name}: {error}"))?;
         let modified = path.metadata().and_then(|it| it.modified());
         Ok(Self {
-            exported: modified.ok().map(DateTime::from),
+            modified: modified.ok().map(DateTime::from),
             ..hashes
         })
     }
@@ -58,8 +60,13 @@ impl Hashes {
     /// of a withdrawn secret.
     pub(crate) fn predate(&self, update_time: &str) -> bool {
         let updated = DateTime::parse_from_rfc3339(update_time).ok();
-        let times = updated.zip(self.exported);
+        let times = updated.zip(self.exported.or(self.modified));
         times.is_some_and(|(updated, exported)| updated > exported + CLOCK_SKEW)
+    }
+
+    /// Returns whether only the time of the file tells the age of the hashes.
+    pub(crate) fn is_undated(&self) -> bool {
+        self.exported.is_none() && self.modified.is_some()
     }
 
     /// Takes Harbor's name of a robot without the prefix, such as `shop+ci`.
@@ -95,7 +102,14 @@ impl Hashes {
         let accounts = match kind.as_str() {
             "robot" => &mut self.robots,
             "user" => &mut self.users,
-            _ => return Err("the kind must be `robot` or `user`"),
+            "time" => {
+                let seconds = name.parse::<u32>().map_err(|_| DAMAGED)?;
+                let time = DateTime::from_timestamp(i64::from(seconds), 0).ok_or(DAMAGED)?;
+                // A file with several exports is as old as the first.
+                self.exported = Some(self.exported.map_or(time, |other| other.min(time)));
+                return Ok(());
+            }
+            _ => return Err("the kind must be `robot`, `user` or `time`"),
         };
         // Robots from before Harbor 2.2 have a token, and no hash.
         if hex.is_empty() && salt.is_empty() {

@@ -301,18 +301,25 @@ impl Planner<'_> {
         let Some(stored) = self.inputs.here.get(kind, name).map(fields) else {
             return true;
         };
-        let other = stored["url"].as_str().or(stored["remoteurl"].as_str());
-        if other
-            .and_then(|it| Url::parse(it).ok())
-            .is_some_and(|it| it.origin() == url.origin())
-        {
+        if has_destination(&stored, url) {
             let advice = "These exist here with the same destination, and stay as they are. To import one again, delete it first.";
             self.note(Topic::Difference, advice, subject);
         } else {
-            let advice = "These names belong to settings with another destination. Create them by hand, under other names.";
+            let advice = "These names belong to settings with another destination. If the destination has changed in Harbor, delete them here and plan again. Otherwise, create Harbor's under other names.";
             self.note(Topic::Conflict, advice, subject);
         }
         false
+    }
+
+    /// Reports a setting from an earlier plan that still lacks the credentials for `url`.
+    fn check_credentials(&mut self, kind: Kind, name: &str, url: &Url, subject: &str) {
+        let keys = ["username", "exec", "headers"];
+        let stored = self.inputs.here.get(kind, name).map(fields);
+        let stored = stored.filter(|stored| has_destination(stored, url));
+        if stored.is_some_and(|stored| keys.iter().all(|key| stored[*key].is_null())) {
+            let advice = "These have credentials in Harbor, and still none here. Export each with `roadstead get KIND NAME --output yaml`, add `username` and `password` (for a webhook, `headers` and `disabled: false`), and apply it.";
+            self.note(Topic::Action, advice, subject);
+        }
     }
 
     /// Reports what concerns Harbor or this registry as a whole.
@@ -324,6 +331,10 @@ impl Planner<'_> {
         }
         for chart in source.projects.iter().flat_map(|it| &it.charts) {
             self.note(Topic::Action, CHARTS, chart);
+        }
+        if self.inputs.hashes.is_undated() {
+            let advice = "This file has no `time` row, so a copy of an old export would pass and keep withdrawn secrets. Export the hashes with the query in the guide, and plan again.";
+            self.note(Topic::Action, advice, "the export of hashes");
         }
         self.stale_secrets();
         let advice = "These also apply to the imported projects and accounts. Check that they grant and remove no more than you want.";
@@ -346,6 +357,13 @@ impl Planner<'_> {
             self.note(Topic::LeftOut, advice, subject);
         }
     }
+}
+
+/// Returns whether the fields of a webhook, upstream or rule name the origin of `url`.
+fn has_destination(fields: &Value, url: &Url) -> bool {
+    let text = fields["url"].as_str().or(fields["remoteurl"].as_str());
+    let stored = text.and_then(|text| Url::parse(text).ok());
+    stored.is_some_and(|stored| stored.origin() == url.origin())
 }
 
 /// Joins Harbor's text and the mark of the import into one line.

@@ -21,6 +21,8 @@ pub(crate) struct Source {
     pub(super) vanished: Vec<String>,
     pub(super) users: BTreeMap<i64, User>,
     pub(super) groups: BTreeMap<i64, Group>,
+    /// The LDAP groups among the members that Harbor puts no user in.
+    pub(super) inactive_groups: BTreeSet<i64>,
     /// The system robots.
     pub(super) robots: Vec<Robot>,
     /// Bytes by project. Harbor writes -1 for no limit.
@@ -333,7 +335,30 @@ impl Source {
         if source.text("auth_mode") == "oidc_auth" {
             source.read_subjects(harbor).await?;
         }
+        if source.text("auth_mode") == "ldap_auth" {
+            let inactive = Box::pin(source.read_inactive_groups(harbor)).await?;
+            source.inactive_groups = inactive;
+        }
         Ok(source)
+    }
+
+    /// Harbor ignores the groups that its base DN or filter rejects, and all if it has no filter.
+    async fn read_inactive_groups(&self, harbor: &Harbor) -> Result<BTreeSet<i64>, Error> {
+        let has_filter = !self.text("ldap_group_search_filter").is_empty();
+        let members = self.projects.iter().flat_map(|project| &project.members);
+        let members = members.filter(|member| member.entity_type == "g");
+        let ids = BTreeSet::from_iter(members.map(|member| member.entity_id));
+        let groups = ids.iter().filter_map(|id| self.groups.get(id));
+        let groups = groups.filter(|group| !group.ldap_group_dn.is_empty());
+        let reads = stream::iter(groups).map(|group| async move {
+            let is_active = has_filter && harbor.finds_ldap_group(&group.ldap_group_dn).await?;
+            Ok::<_, Error>((!is_active).then_some(group.id))
+        });
+        let inactive: Vec<Option<i64>> = reads
+            .buffer_unordered(PROJECTS_IN_FLIGHT)
+            .try_collect()
+            .await?;
+        Ok(inactive.into_iter().flatten().collect())
     }
 
     /// Reads the `sub` claim of each member and administrator, which Harbor stores joined with the issuer.

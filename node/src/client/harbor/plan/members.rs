@@ -74,13 +74,14 @@ impl Planner<'_> {
                 self.note(Topic::Difference, advice, "local users");
             }
             "ldap_auth" => {
-                let advice = "Set up `auth.ldap` with the same directory and user attribute. A group is named by the first part of its DN, so `groupbasedn` must not contain another group of that name.";
+                let advice = "Set up `auth.ldap` with the same directory and user attribute. A group is named by the first part of its DN, so `groupbasedn` and `groupfilter` must not match another group of that name.";
                 for key in [
                     "ldap_url",
                     "ldap_base_dn",
                     "ldap_filter",
                     "ldap_uid",
                     "ldap_group_base_dn",
+                    "ldap_group_search_filter",
                 ] {
                     self.note(
                         Topic::Action,
@@ -119,8 +120,8 @@ impl Planner<'_> {
             return None;
         }
         self.plan.add(&document);
-        if hash.is_none() && self.inputs.here.get(Kind::User, name).is_none() {
-            let advice = "These users have no password here. Plan again with --hashes, or add a `password` to each in access/users.yaml.";
+        if hash.is_none() {
+            let advice = "The plan has no password for these users. Any password here stays as it is. Plan again with --hashes, or add a `password` to each in access/users.yaml.";
             self.note(Topic::Action, advice, subject);
         }
         Some(name.clone())
@@ -151,6 +152,12 @@ impl Planner<'_> {
     }
 
     fn member(&mut self, project: &str, member: &Member, users: &Users) -> Option<Value> {
+        if member.entity_type == "g" && self.source.inactive_groups.contains(&member.entity_id) {
+            let advice = "These groups are left out, because Harbor's LDAP group filter is empty or its search does not find them. They grant nothing in Harbor. If its directory was unavailable, plan again.";
+            let subject = format!("project {project}: group {}", member.entity_name);
+            self.note(Topic::Action, advice, subject);
+            return None;
+        }
         let (key, name) = match member.entity_type.as_str() {
             "u" => ("user", users.get(&member.entity_id).cloned()),
             "g" => ("group", self.group(member.entity_id)),

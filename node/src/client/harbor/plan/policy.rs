@@ -16,6 +16,14 @@ const NO_END: &str = "9999-12-31";
 
 const NOTARY: &str = "These projects require Docker Content Trust, whose signatures are not copied and cannot be checked here. Their rules DENY EVERY PULL until you sign the images with cosign and replace keys/PROJECT.pub, or remove the rule from rules/projects.yaml. Clients must unset DOCKER_CONTENT_TRUST.";
 
+const PREVIEW_HEADER: &str =
+    "# If you edit immutability or retention in rules/, repeat the edit here.\n";
+
+const RETENTION_HEADER: &str = "\
+# This file replaces all of the project's rules, which undoes any edit in rules/.
+# After such an edit, uncomment `retention` there instead.
+";
+
 /// Metadata that the plan translates, or that has no effect by itself.
 const KNOWN: [&str; 8] = [
     "public",
@@ -31,6 +39,19 @@ const KNOWN: [&str; 8] = [
 /// Checks a project's policy.
 pub(super) fn check(project: &str, policy: &Value) -> Result<(), String> {
     Document::new(Kind::Project, project, json!({ "policy": policy })).map(drop)
+}
+
+/// Writes a project's rules with its retention as a comment, so that one document has every edit.
+fn rules_yaml(name: &str, fields: &Value, retention: &[Value]) -> String {
+    let mut yaml = to_yaml(Kind::Project, name, fields.clone());
+    let mut addition = json!({ "policy": { "retention": retention } });
+    prune(&mut addition);
+    // The policy is the last key of a document, so the comment continues it.
+    let has_policy = yaml.contains("\npolicy:\n");
+    for line in block(&addition, 0).lines().skip(usize::from(has_policy)) {
+        yaml.extend(["# ", line, "\n"]);
+    }
+    yaml
 }
 
 impl Planner<'_> {
@@ -74,25 +95,28 @@ impl Planner<'_> {
                 .files
                 .insert(path, self.inputs.placeholder_key.to_owned());
         }
-        let mut fields = json!({ "only": "rules", "quota": self.quota(project), "policy": policy });
-        self.plan.append(
-            "rules/projects",
-            &to_yaml(Kind::Project, name, fields.clone()),
-        );
+        let fields = json!({ "only": "rules", "quota": self.quota(project), "policy": policy });
+        self.plan
+            .append("rules/projects", &rules_yaml(name, &fields, &retention));
         if !retention.is_empty() {
-            let mut preview =
-                json!({ "immutability": fields["policy"]["immutability"], "retention": retention });
-            prune(&mut preview);
-            self.plan
-                .files
-                .insert(format!("preview/{name}.yaml"), block(&preview, 0));
-            fields["policy"]["retention"] = json!(retention);
-            self.plan.files.insert(
-                format!("retention/{name}.yaml"),
-                to_yaml(Kind::Project, name, fields),
-            );
+            self.retention_files(name, fields, &retention);
         }
         self.other_metadata(project);
+    }
+
+    fn retention_files(&mut self, name: &str, mut fields: Value, retention: &[Value]) {
+        let mut preview =
+            json!({ "immutability": fields["policy"]["immutability"], "retention": retention });
+        prune(&mut preview);
+        let preview = format!("{PREVIEW_HEADER}{}", block(&preview, 0));
+        self.plan
+            .files
+            .insert(format!("preview/{name}.yaml"), preview);
+        fields["policy"]["retention"] = json!(retention);
+        let whole = format!("{RETENTION_HEADER}{}", to_yaml(Kind::Project, name, fields));
+        self.plan
+            .files
+            .insert(format!("retention/{name}.yaml"), whole);
     }
 
     fn quota(&mut self, project: &Project) -> Option<String> {
@@ -138,7 +162,7 @@ impl Planner<'_> {
                 Selection::of_tags(tags),
             );
             if !matches!(repositories, Selection::Only(_)) || tags == Selection::Unknown {
-                let advice = "These rules have a selector without an equivalent, so here they cover all repositories or all tags of the project. Narrow them in rules/projects.yaml, or pushes that move such a tag fail.";
+                let advice = "These rules have a selector without an equivalent, so here they cover all repositories or all tags of the project. Narrow them in rules/projects.yaml and preview/, or pushes that move such a tag fail.";
                 self.note(Topic::Action, advice, &subject);
             }
             let repositories = match repositories {
@@ -166,7 +190,7 @@ impl Planner<'_> {
     fn vulnerabilities(&mut self, project: &Project) -> Option<Value> {
         project.switch("prevent_vul").filter(|it| *it)?;
         let (name, subject) = (&project.name, format!("project {}", project.name));
-        let advice = "These projects deny vulnerable and unscanned images. Set up scanning, and let it finish before you apply the rules.";
+        let advice = "These projects deny vulnerable and unscanned images. Set up scanning, and let it finish before you apply the rules. A proxy cache starts empty, so each first pull waits for its scan. Unlike Harbor, the rules also deny WebAssembly and Singularity images, which cannot be scanned: `roadstead apply --dry-run` lists them, and their repositories need `unscanned: allow`.";
         self.note(Topic::Action, advice, &subject);
         let severity = project.metadata.get("severity").map(|it| it.to_lowercase());
         let severity =

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use roadstead_cluster::resources::kind_name;
 use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::wildcard;
 use serde_json::{Value, json};
@@ -64,6 +65,18 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Like [`Self::connection`], for an upstream or a rule that exists here.
+    fn stored_connection(&mut self, kind: Kind, name: &str, url: &Url, registry: &Registry) {
+        let username = &registry.credential.access_key;
+        if !username.is_empty() {
+            let subject = format!(
+                "{} {name}: username {username}",
+                kind_name(kind).to_lowercase()
+            );
+            self.check_credentials(kind, name, url, &subject);
+        }
+    }
+
     /// Adds the upstream of a proxy cache. Without one, the project must be left out: its members
     /// could push to names that clients take for the remote registry's.
     pub(super) fn upstream(&mut self, settings: &ProjectSettings) -> bool {
@@ -71,7 +84,8 @@ impl<'a> Planner<'a> {
         let subject = format!("proxy cache {name}");
         let is_stored = self.inputs.here.get(Kind::Upstream, name).is_some();
         let upstream = self.source.registries.get(&project.registry_id);
-        if upstream.is_some_and(Registry::is_unhealthy) {
+        let outlives_upstream = project.switch("proxy_cache_local_on_not_found") == Some(true);
+        if outlives_upstream || upstream.is_some_and(Registry::is_unhealthy) {
             self.note(Topic::Action, ONLY_COPIES, &subject);
         }
         let filter = project.metadata.get("proxy_cache_filter_pattern");
@@ -93,6 +107,7 @@ impl<'a> Planner<'a> {
             }
         };
         if !self.is_new(Kind::Upstream, name, &url, &subject) {
+            self.stored_connection(Kind::Upstream, name, &url, registry);
             return true;
         }
         let days = eviction_days(&settings.retention);
@@ -158,6 +173,7 @@ impl<'a> Planner<'a> {
         let has_wildcard = fields["repositories"].to_string().contains(['*', '?']);
         let name = slug(&policy.name, policy.id);
         if !self.is_new(Kind::ReplicationRule, &name, &url, subject) {
+            self.stored_connection(Kind::ReplicationRule, &name, &url, registry);
             return Ok(());
         }
         if !self.has_room(Kind::ReplicationRule, RULES_MAX) {

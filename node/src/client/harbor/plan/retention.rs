@@ -143,10 +143,10 @@ impl Planner<'_> {
         }
         // A rule for "all but `pr-*`" has nothing to protect if the others remove only `pr-*`.
         rules.retain(|(_, spared)| !removable.iter().all(|it| spared.contains(it)));
-        let advice = "Retention is switched off. After the rules, run `roadstead retention preview --policy preview/PROJECT.yaml`, and then apply retention/PROJECT.yaml. Untagged images stay, and so do tags that no rule selects.";
+        let advice = "Retention is switched off. After the rules, run `roadstead retention preview --policy preview/PROJECT.yaml`, then uncomment the project's `retention` in rules/projects.yaml and apply that file again. Untagged images stay, and so do tags that no rule selects.";
         self.note(Topic::Difference, advice, &subject);
         if self.source.quotas.get(&settings.project.id) > Some(&0) {
-            let advice = "These projects have a quota, which their untagged images will fill. Harbor's retention may have removed those. To do that here, add a rule with `untagged: 7d` to retention/PROJECT.yaml.";
+            let advice = "These projects have a quota, which their untagged images will fill. Only if Harbor's retention removes those, add a retention rule with `untagged: 7d` in rules/projects.yaml.";
             self.note(Topic::Action, advice, &subject);
         }
         if !retention.is_scheduled() {

@@ -67,6 +67,9 @@ impl Planner<'_> {
             );
             return None;
         };
+        if !target.auth_header.is_empty() {
+            self.check_credentials(Kind::Webhook, name, &url, &subject);
+        }
         self.is_new(Kind::Webhook, name, &url, &subject)
             .then_some(())?;
         let format = match (target.kind.as_str(), target.payload_format.as_str()) {
