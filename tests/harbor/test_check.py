@@ -3,7 +3,10 @@
 import artifacts
 from content import to_json
 from copying import PROBLEMS, CopyTest, names
+from kit.waiting import until
 from messages import Refusal, json_response
+from mock_harbor import Harbor
+from state import ADMIN, ADMIN_PASSWORD
 
 
 class Check(CopyTest):
@@ -105,6 +108,41 @@ class Check(CopyTest):
         upstream["status"] = "unhealthy"
         report = self._report("--check", PROBLEMS, "--exclude=late")
         self.assertEqual(names(report["problems"]), [("only_copies", "early")])
+
+    def test_cached_images_that_the_upstream_does_not_offer_fail(self):
+        upstream = self.stack.enter_context(Harbor())
+        upstream.add_project("private")
+        self.harbor.add_registry("site", upstream.url, username=ADMIN)
+        self.harbor.add_project("cache", proxy="site", proxy_cache_local_on_not_found="true")
+        self.harbor.push("cache/private/app:1", upstream.push("private/app:1"))
+        self.harbor.push("cache/private/app:gone")
+        self.harbor.push("cache/private/app")
+        self.apply_access()
+        self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("only_copies", "cache/private/app")])
+        reminder = "upstream cache: username admin"
+        self.assertIn(reminder, self.run_import("--plan", "without", "--output=json").stdout)
+
+        self.apply({**self.node.json("get", "upstream", "cache"), "username": ADMIN, "password": ADMIN_PASSWORD})
+        self.assertNotIn(reminder, self.run_import("--plan", "with", "--output=json").stdout)
+        until("the upstream has the password", lambda: self.node.tags("cache/private/app"))
+        self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("only_copies", "cache/private/app:gone")])
+        report = self._report("--check", 0, "--exclude=cache/private/app:gone")
+        self.assertEqual(report["notes"][-1]["detail"], "1 untagged image not examined")
+        self.assertEqual([it.path for it in upstream.requests if "/manifests/" in it.path], [])
+
+    def test_an_image_that_harbor_has_lost_can_be_excluded_alone(self):
+        self.add_shop()
+        lost = self.harbor.push("shop/web:lost")
+        self.harbor.sign("shop/web", lost)
+        del self.harbor.repository("shop/web").blobs[lost.layers[0]]
+        self.assertEqual(self.copy(PROBLEMS)["problems"], self.check(PROBLEMS)["problems"])
+        self.harbor.push("shop/web:new")
+        report = self._report("--check", PROBLEMS, "--exclude=shop/web:lost")
+        self.assertEqual(names(report["problems"]), [("missing", "shop/web:new")])
+        self._report("--images", 0, "--prune", "--exclude=shop/web:lost")
+        self._report("--check", 0, f"--exclude=shop/web@{lost.digest}")
+        for name in ("shop/web", "shop/web:typo"):
+            self.run_import("--check", "--exclude", name, status=2)
 
     def test_a_page_of_only_accessories_hides_nothing_in_harbor_2_5(self):
         self.harbor.version = "v2.5.0-1a2b3c4d"

@@ -32,7 +32,7 @@ class Site(CopyTest):
         self.harbor.projects["payments"].metadata["enable_content_trust_cosign"] = "false"
         self.harbor.projects["scanned"].metadata["prevent_vul"] = "false"
         self.assertEqual(self.copy()["copied_tags"], 2)
-        self.check()
+        self._report("--check", 0, "--exclude=dockerhub")
         self.assertEqual(self.harbor.pull_times(), pull_times)
         self.assertEqual([it.target for it in self.harbor.requests if "dockerhub/" in it.target and "/v2/" in it.target], [])
 

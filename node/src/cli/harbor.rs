@@ -54,8 +54,8 @@ pub(super) struct Arguments {
     /// Compare both registries, and succeed only if every image has the same digest and is complete.
     #[arg(long, group = "step")]
     check: bool,
-    /// With --images or --check: leave out this project. Can be repeated.
-    #[arg(long, value_name = "PROJECT", conflicts_with = "plan")]
+    /// With --images or --check: leave out this project or image. Can be repeated.
+    #[arg(long, value_name = "NAME", conflicts_with = "plan")]
     exclude: Vec<String>,
     /// With --check: accept that the charts in Harbor's ChartMuseum are not here.
     #[arg(long, conflicts_with_all = ["plan", "images"])]

@@ -10,14 +10,15 @@ use crate::base::format::{count, size};
 
 pub(super) const CHARTS: &str = "Charts in Harbor's ChartMuseum are not copied. Fetch each version with `helm pull`, push it with `helm push FILE oci://REGISTRY/PROJECT/charts`, and change its users to that address.";
 
-pub(super) const ONLY_COPIES: &str = "Proxy caches whose upstream Harbor cannot reach, so that it may have the only copies of their images. Copy those that you need to an ordinary project with `crane copy`, and then pass --exclude for the cache.";
+pub(super) const ONLY_COPIES: &str = "Harbor's proxy caches may have the only copies of these. Check the address and credentials of the upstream. Copy the images that it no longer has to an ordinary project with `crane copy`, and then pass --exclude for them or for the cache.";
 
 /// What no check compares.
-const NOT_EXAMINED: [&str; 4] = [
+const NOT_EXAMINED: [&str; 5] = [
     "settings and accounts",
     "the bytes of blobs",
     "Notary v1 signatures",
     "labels and scan results",
+    "images that are pulled by digest from proxy caches",
 ];
 
 /// The report lists findings in this order.
@@ -56,12 +57,14 @@ impl Kind {
     /// Says what the findings of this kind mean, and what to do.
     fn heading(self) -> &'static str {
         match self {
-            Self::Excluded => "Left out with --exclude. Their images were not examined.",
+            Self::Excluded => "Left out with --exclude, and not examined.",
             Self::ChartsNotCopied => CHARTS,
             Self::Charts => {
                 "Charts in Harbor's ChartMuseum, which are gone after the switch. Fetch each version with `helm pull`, push it with `helm push FILE oci://REGISTRY/PROJECT/charts`, and change its users to that address. Then pass --without-chartmuseum."
             }
-            Self::ProxyCache => "Skipped proxy caches. Their upstreams fill them again on demand.",
+            Self::ProxyCache => {
+                "Skipped proxy caches. Here they serve only what their upstreams still have."
+            }
             Self::Pruned => "Moved to the trash, because Harbor has deleted them.",
             Self::OnlyHere => {
                 "No longer in Harbor, or never there. Retention counts their tags. --images --prune moves the import's copies to the trash, unless they are in use."
@@ -88,9 +91,11 @@ impl Kind {
             }
             Self::InvalidName => "Names that are invalid here. Rename or delete them in Harbor.",
             Self::Withheld => {
-                "Withheld by Harbor's gate. While Harbor is writable, sign, scan or delete them there. Or turn off Deployment security in the project's configuration, run --images, and turn it on again before the next --plan."
+                "Withheld by Harbor's gate, which also judges each platform and SBOM. While Harbor is writable, sign, scan or delete them there. Or turn off Deployment security in the project's configuration, run --images, and turn it on again before the next --plan."
             }
-            Self::Failed => "Failed. Correct the cause, and run the command again.",
+            Self::Failed => {
+                "Failed. Correct the cause, and run the command again. If an image is damaged in Harbor or has schema 1, replace or delete it there while Harbor is writable, or pass --exclude IMAGE."
+            }
             Self::Missing => "Missing here. Run --images.",
             Self::Incomplete => "Incomplete here. Run --images.",
             Self::Different => {
@@ -182,8 +187,15 @@ impl Findings {
             text.push('\n');
         }
         let kept = self.list.iter().filter(|it| it.kind == Kind::Kept).count();
+        let has_exclusions = self
+            .list
+            .iter()
+            .any(|finding| finding.kind == Kind::Excluded);
         let verdict = match (error, problems) {
             (Some(_), _) => "Stopped before the end. Run the command again.".to_owned(),
+            (None, 0) if is_check && has_exclusions => {
+                "Each that is not excluded has the same digest here, and is complete.".to_owned()
+            }
             (None, 0) if is_check => "Each has the same digest here, and is complete.".to_owned(),
             (None, 0) if kept > 0 => {
                 format!(
@@ -191,9 +203,7 @@ impl Findings {
                     count(kept as u64, "tag")
                 )
             }
-            (None, 0) if self.list.iter().any(|it| it.kind == Kind::Excluded) => {
-                "All images of the other projects are here.".to_owned()
-            }
+            (None, 0) if has_exclusions => "All other images are here.".to_owned(),
             (None, 0) => "All images are here.".to_owned(),
             (None, _) => format!("Not complete: {}.", count(problems as u64, "problem")),
         };

@@ -1,7 +1,9 @@
 //! `--images` and `--check`. Both compare each repository at the two registries, and the first then
 //! copies what differs. Nothing else is remembered, so the next run continues an interrupted one.
 
+mod caches;
 mod causes;
+mod exclusions;
 mod prune;
 
 use std::cell::{Cell, RefCell};
@@ -11,7 +13,6 @@ use futures::future::LocalBoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use roadstead_cluster::metadata::level;
-use roadstead_proto::rpc::resources;
 use roadstead_proto::{RepositoryName, Tag};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::sleep;
@@ -51,7 +52,7 @@ impl<F: AsyncFn() -> Result<Client, CliError>> Connect for F {
 pub(crate) struct Step<'a> {
     pub(crate) is_check: bool,
     pub(crate) prunes: bool,
-    /// The projects to leave out.
+    /// The projects and images to leave out.
     pub(crate) excluded: &'a [String],
     /// Whether a check may pass although ChartMuseum has charts.
     pub(crate) accepts_charts: bool,
@@ -119,11 +120,9 @@ pub(crate) async fn run(
         copier: Copier::new(&source, client, Conflict::KeepPushed),
     });
     let projects = harbor.projects().await?;
-    let is_unknown = |name: &&String| !projects.iter().any(|it| it.name == **name);
-    if let Some(name) = step.excluded.iter().find(is_unknown) {
-        return Err(CliError::usage(format!(
-            "--exclude: Harbor has no project {name}"
-        )));
+    for name in BTreeSet::from_iter(step.excluded) {
+        exclusions::validate(harbor, &projects, name).await?;
+        step.findings.borrow_mut().add(Kind::Excluded, name, "");
     }
     let deleted_projects = here::deleted_projects(&here, harbor, &projects).await?;
     let registries: Vec<Registry> = harbor.walk("registries", &[]).all().await?;
@@ -195,21 +194,12 @@ impl Run<'_> {
         {
             self.note(Kind::Exposed, &project.name, "");
         }
-        if self.step.excluded.contains(&project.name) {
-            self.note(Kind::Excluded, &project.name, "");
+        if self.is_excluded(&project.name) {
             return Ok(());
         }
         self.charts(project).await;
         if project.is_proxy_cache() {
-            self.note(self.cache(project), &project.name, "");
-            if let Ok(name) = format!("{}/probe", project.name).parse()
-                && self.step.is_check
-                && !self.open_projects.contains(&project.name)
-                && self.is_exposed(project, &name).await?
-            {
-                self.note(Kind::Exposed, &project.name, "");
-            }
-            return Ok(());
+            return Box::pin(self.cache(project)).await;
         }
         let mut walk = self.harbor.repositories(project);
         loop {
@@ -243,17 +233,6 @@ impl Run<'_> {
             self.seen.borrow_mut().insert(project.name.clone());
         }
         Ok(())
-    }
-
-    /// A proxy cache is not copied, which is no loss only if its upstream can fill it again.
-    fn cache(&self, project: &Project) -> Kind {
-        let upstream = self.here.get(resources::Kind::Upstream, &project.name);
-        match upstream {
-            _ if !self.step.is_check => Kind::ProxyCache,
-            _ if self.unreachable.contains(&project.registry_id) => Kind::OnlyCopies,
-            None => Kind::NoUpstream,
-            Some(_) => Kind::ProxyCache,
-        }
     }
 
     async fn charts(&self, project: &Project) {
@@ -291,7 +270,7 @@ impl Run<'_> {
             harbor: &harbor,
             here: &here,
         };
-        let mut differences = listed.differences();
+        let mut differences = self.differences(&name, &listed);
         if let Some(writer) = &self.writer
             && differences.iter().any(|it| !it.work().is_empty())
         {
@@ -316,11 +295,11 @@ impl Run<'_> {
             {
                 harbor = again;
             }
-            differences = Comparison {
+            let copied = Comparison {
                 harbor: &harbor,
                 here: &here,
-            }
-            .differences();
+            };
+            differences = self.differences(&name, &copied);
         }
         let listed = Comparison {
             harbor: &harbor,
@@ -334,7 +313,7 @@ impl Run<'_> {
             {
                 self.note(Kind::Exposed, name.as_str(), "");
             }
-            failures = Box::pin(self.withheld(project, &name, &listed, &differences)).await?;
+            failures = Box::pin(self.obstacles(project, &name, &listed, &differences)).await?;
         }
         self.report(&name, &listed, &differences, &failures).await?;
         Box::pin(self.unlisted_images(&name, &listed)).await?;
@@ -370,10 +349,7 @@ impl Run<'_> {
                 };
                 format!("Harbor lists the tag {tag}, but not its image")
             }
-            Err(error @ (api::Error::Status { .. } | api::Error::Invalid { .. })) => {
-                error.to_string()
-            }
-            Err(error) => return Err(error.into()),
+            Err(error) => return self.unreadable(name.as_str(), error).await.map(|()| None),
         };
         self.note(Kind::Failed, name.as_str(), &reason);
         Ok(None)
@@ -387,6 +363,20 @@ impl Run<'_> {
             self.note(Kind::Failed, name.as_str(), &reason);
         };
         Ok(tags.await?.inspect_err(failed).ok())
+    }
+
+    /// Reports a list that Harbor cannot return. Fails if other lists would fail too.
+    async fn unreadable(&self, name: &str, error: api::Error) -> Result<(), CliError> {
+        let reason = match &error {
+            api::Error::Status { .. } | api::Error::Invalid { .. } => error.to_string(),
+            _ if error.is_internal() => {
+                self.harbor.require_administrator().await?;
+                "Harbor returned 500 for its content; see the log of Harbor's core".to_owned()
+            }
+            _ => return Err(error.into()),
+        };
+        self.note(Kind::Failed, name, &reason);
+        Ok(())
     }
 
     /// Asks as a stranger would, because the access rules of a node's file add to its projects.
@@ -499,8 +489,8 @@ impl Run<'_> {
         let (kind, detail) = match normalize(theirs) {
             Ok(theirs) if theirs == ours => return Ok(()),
             _ if !ours.is_empty() => (Kind::Description, "the one here was kept".to_owned()),
+            Err(error) => (Kind::Description, error.to_string()),
             _ if self.writer.is_none() => (Kind::Description, "there is none here".to_owned()),
-            Err(error) => (Kind::Failed, error.to_string()),
             Ok(theirs) => match self.target.describe(name, &theirs).await {
                 Ok(()) => return Ok(()),
                 Err(error) if error.is_unreachable() => return Err(error),

@@ -77,6 +77,9 @@ pub(crate) const COPIES_MAX: usize = 16;
 /// Concurrent lookups of one repository's accessories.
 pub(super) const LOOKUPS_MAX: usize = 4;
 
+/// Missing images of one repository whose cause a check looks up, unless the project has a gate.
+pub(super) const DIAGNOSED_MAX: usize = 32;
+
 /// Images in a row that may exhaust their retries before the copy stops.
 pub(crate) const INTERRUPTED_MAX: u32 = 8;
 

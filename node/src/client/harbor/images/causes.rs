@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use roadstead_proto::digest_tag::lists_signatures;
-use roadstead_proto::{Reference, RepositoryName};
+use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use super::Run;
 use crate::base::image::Signatures;
@@ -12,6 +12,7 @@ use crate::client::error::CliError;
 use crate::client::harbor::api::Project;
 use crate::client::harbor::comparison::{Comparison, Difference, State};
 use crate::client::harbor::findings::Kind;
+use crate::client::harbor::limits::DIAGNOSED_MAX;
 use crate::client::harbor::source::{self, Source};
 use crate::exchange::replication::copier::{Error, Site};
 
@@ -21,6 +22,22 @@ const GATES: [&str; 3] = [
     "enable_content_trust",
     "prevent_vul",
 ];
+
+/// Fails if Harbor does not serve a manifest, or has lost one of its blobs.
+async fn probe(harbor: &Source<'_>, name: &RepositoryName, digest: &Digest) -> Result<(), Error> {
+    let Some(document) = harbor.manifest(name, digest).await? else {
+        return Ok(());
+    };
+    for (digest, _) in document.blobs().filter(|(_, blob)| !blob.is_optional) {
+        match harbor.has_blob(name, digest).await {
+            Ok(true) => {}
+            Ok(false) => return Err(source::lost(&format!("blob {digest}"))),
+            // A check needs no access to the store that Harbor redirects to.
+            Err(_) => break,
+        }
+    }
+    Ok(())
+}
 
 impl Run<'_> {
     pub(super) async fn report(
@@ -67,34 +84,34 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Returns the refusals of Harbor's gate that a copy would meet, by image.
-    pub(super) async fn withheld(
+    /// Returns the errors that a copy would meet in Harbor, by image.
+    pub(super) async fn obstacles(
         &self,
         project: &Project,
         name: &RepositoryName,
         listed: &Comparison<'_>,
         differences: &[Difference],
     ) -> Result<HashMap<String, Error>, CliError> {
-        let mut refusals = HashMap::new();
-        if !GATES.iter().any(|it| project.switch(it) == Some(true)) {
-            return Ok(refusals);
-        }
+        let mut obstacles = HashMap::new();
+        let is_gated = GATES.iter().any(|key| project.switch(key) == Some(true));
+        let limit = if is_gated { usize::MAX } else { DIAGNOSED_MAX };
         let harbor = Source {
             client: self.source,
             listed,
         };
-        for difference in differences.iter().filter(|it| !it.work().is_empty()) {
+        let pending = differences
+            .iter()
+            .filter(|difference| !difference.work().is_empty());
+        for difference in pending.take(limit) {
             for digest in listed.absent_parts(&difference.digest) {
-                let read = self.persist(async || harbor.manifest(name, digest).await);
-                if let Err(error) = read.await?
-                    && source::withheld(&error).is_some()
-                {
-                    refusals.insert(difference.image(name), error);
+                let read = self.persist(async || probe(&harbor, name, digest).await);
+                if let Err(error) = read.await? {
+                    obstacles.insert(difference.image(name), error);
                     break;
                 }
             }
         }
-        Ok(refusals)
+        Ok(obstacles)
     }
 
     /// Returns whether one of cosign's tags differs only by the signatures that were added here.
