@@ -63,6 +63,10 @@ impl Query {
         self.get(name).filter(|value| !value.is_empty())
     }
 
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(name, _)| name.as_str())
+    }
+
     pub(super) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
         let name = name.to_owned();
         self.0

@@ -44,6 +44,20 @@ pub(super) fn collection(kind: Kind) -> String {
     path + "s"
 }
 
+/// Returns the safeguard that a parameter is a misspelling of. Other unknown parameters are ignored,
+/// because released clients may send them.
+fn misspelled_safeguard(parameter: &str) -> Option<&'static str> {
+    let letters = |name: &str| name.to_ascii_lowercase().replace(['_', '-', ' '], "");
+    let given = letters(parameter);
+    ["dry_run", "as_team"].into_iter().find(|safeguard| {
+        let meant = letters(safeguard);
+        let is_close = given.len().abs_diff(meant.len()) <= 1
+            && strsim::damerau_levenshtein(&given, &meant) <= 1;
+        let is_shortened = given.len() > 2 && meant.starts_with(&given);
+        parameter != *safeguard && (is_close || is_shortened || given.contains(&meant))
+    })
+}
+
 impl<'a> Route<'a> {
     pub(in crate::http) fn of(path: &'a str) -> Self {
         match path {
@@ -133,6 +147,11 @@ impl<'a> Route<'a> {
 
     /// Refuses a parameter that the client relies on to limit a write, if this route would ignore it.
     fn check_safeguards(self, call: &Call<'_>) -> Result<(), WebError> {
+        if let Some(meant) = call.query.names().find_map(misspelled_safeguard) {
+            return Err(WebError::BadRequest(format!(
+                "a parameter is misspelled, so nothing was changed; write `{meant}`"
+            )));
+        }
         let has_documents = matches!(self, Self::Apply | Self::Resource(..));
         let has_dry_run = has_documents || matches!(self, Self::Image | Self::RetentionPreview);
         let has_as_team = has_documents && call.request.method() != Method::DELETE;
