@@ -38,6 +38,10 @@ pub(crate) const BY_SUBJECT: &str = "Users are named by their OIDC subject";
 
 type Checked = Result<(), String>;
 
+/// Tells the author of a pipeline which identities can manage a project.
+pub(crate) const ROBOT_AS_OWNER: &str = "a robot cannot be an owner; in a pipeline, use a `workload:` \
+    identity as an owner, an owner's personal token, or an administrator with `apply --as-team`";
+
 /// The document of one kind.
 struct Format {
     /// Includes [`KIND`], [`NAME`] and [`VERSION`].

@@ -282,7 +282,7 @@ fn validate_member(project: &str, member: &Member) -> Checked {
         (Some(user), None) if let Some(robot) = user.strip_prefix(ROBOT_PREFIX) => {
             super::validate_owned_name("robot", robot)?;
             if member.role() == ProjectRole::Owner {
-                return Err("a robot cannot be an owner".to_owned());
+                return Err(super::ROBOT_AS_OWNER.to_owned());
             }
         }
         (Some(name), None) | (None, Some(name)) => validate_identity(name)?,

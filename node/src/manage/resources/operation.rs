@@ -4,8 +4,8 @@ use roadstead_proto::rpc::resources::{Kind, ProjectRole};
 
 use super::ResourceError;
 use crate::auth::Principal;
-use crate::config::Role;
-use crate::config::resources::role_name;
+use crate::config::resources::{ROBOT_AS_OWNER, role_name};
+use crate::config::{ROBOT_PREFIX, Role};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation {
@@ -153,9 +153,14 @@ pub(crate) fn require(
         (Others::Creators, _) => "an entry in `access.projects.creators`, or ".to_owned(),
         _ => String::new(),
     };
-    Err(ResourceError::Forbidden(format!(
-        "{what} requires {alternative}the {role} role"
-    )))
+    let mut reason = format!("{what} requires {alternative}the {role} role");
+    let is_robot = principal
+        .name()
+        .is_some_and(|name| name.starts_with(ROBOT_PREFIX));
+    if is_robot && project.is_some() && matches!(others, Others::Members(ProjectRole::Owner)) {
+        reason = format!("{reason}, and {ROBOT_AS_OWNER}");
+    }
+    Err(ResourceError::Forbidden(reason))
 }
 
 /// Like [`require`], but reports a project that the principal cannot see as missing.
