@@ -33,7 +33,7 @@ class Team:
         self._run = functools.partial(site.run, ROADSTEAD_CONTEXTS=str(world.directory / f"{self.name}-contexts.json"))
 
     def log_in(self):
-        self.apply_as_administrator(self.user)
+        self.apply_as_administrator({**self.user, "disabled": False})
         url = f"http://{text(self.rng.choice(self.site.running()).admin)}"
         login = ["login", url, "--username", CREATOR, "--password-stdin", "--name", CREATOR]
         until(

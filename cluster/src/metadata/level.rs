@@ -84,6 +84,8 @@ pub const TEAMS: u64 = 4;
 /// A webhook resource can have a format.
 pub const WEBHOOK_FORMATS: u64 = 4;
 
+/// The names of deleted users and groups are recorded.
+pub const DELETED_NAMES: u64 = 5;
 /// A user remembers the passwords that administrators have replaced.
 pub const FORMER_PASSWORDS: u64 = 5;
 /// Each scanner keeps its own SBOM to rescan from, and a verdict says which packages it covers.

@@ -5,6 +5,7 @@
 
 pub(super) mod change;
 pub mod cursors;
+pub mod deleted;
 mod names;
 pub(super) mod policies;
 mod snapshot;

@@ -265,3 +265,30 @@ fn the_fields_of_level_5_keep_their_encoding_and_need_that_level() {
         );
     }
 }
+
+#[test]
+fn deleted_names_keep_their_encoding_and_are_recorded_from_level_5() {
+    let change = |revision, changes| Action::ChangeResources(ChangeResources { revision, changes });
+    let mut lines = String::new();
+    for feature_level in [4, 5] {
+        let found = Action::FoundCluster(rpc::FoundCluster {
+            cluster_id: "c".into(),
+            grace_ms: 100,
+            feature_level,
+        });
+        let deletions = changes().into_iter().take(2).map(|creation| Change {
+            resource: None,
+            ..creation
+        });
+        let (state, _) = replay([found, change(0, changes()), change(1, deletions.collect())]);
+        let rows = state.scan(Table::Counters, b"deleted_name", &[], usize::MAX);
+        for (key, row) in rows.unwrap() {
+            lines += &format!("{feature_level}: {} = {}\n", key.escape_ascii(), hex(&row));
+        }
+    }
+    expect![[r"
+        5: deleted_name\x002\x00u = 0a01751a04b22c0168
+        5: deleted_name\x003\x00g = 0a01672200
+    "]]
+    .assert_eq(&lines);
+}

@@ -13,6 +13,7 @@ pub(crate) mod expiry;
 mod explain;
 mod idle_rules;
 mod imported;
+mod inheritance;
 pub(crate) mod limits;
 mod operation;
 mod ownership;

@@ -186,6 +186,8 @@ fn a_team_cannot_change_what_the_platform_keeps() {
     let secret = super::fixture::robot_header(&olga.json("robot rotate lab+k8s"));
     let pruned = apply_as(&olga, &robot_document("ci", ""), "--prune-kind webhook");
     assert!(pruned.stdout.contains("0 deleted"), "{pruned:?}");
+    let listed = apply_as(&olga, &robot_document("k8s", ""), "").expect_exit(0);
+    assert!(listed.stderr.contains("`--prune` keeps it"), "{listed:?}");
     assert_skipped(
         &apply_as(&olga, &robot_document("k8s", "disabled: true"), ""),
         "belongs to the platform",
@@ -392,6 +394,40 @@ fn an_export_that_cannot_be_carried_out_is_not_unchanged() {
     let robots = admin(&registry, "get robots -o yaml").stdout;
     apply_as(&olga, &files.replace("first", "second"), "").expect_exit(0);
     assert_skipped(&apply(&registry, &robots, ""), "is the team's");
+    apply(&registry, &format!("{robots}disabled: true"), "").expect_exit(0);
+    let stored = admin_json(&registry, "get robot lab+ci");
+    assert!(
+        stored["disabled"] == true && stored["description"] == "second",
+        "{stored}"
+    );
+    olga.run("robot revoke lab+ci").expect_exit(0);
+    assert_skipped(&apply(&registry, &robots, ""), "the team has no robot");
+}
+
+#[test]
+fn the_platforms_document_gives_no_access_that_it_cannot_withdraw() {
+    let registry = start();
+    let document =
+        team(&[("olga", "owner"), ("gus", "guest")]) + "delegated: true\nvisibility: public";
+    let created = apply(&registry, &document, "").expect_exit(0);
+    assert!(
+        created
+            .stderr
+            .contains("not applied: guest gus, visibility public"),
+        "{created:?}"
+    );
+    assert_eq!(members(&registry), ["olga owner"]);
+    registry
+        .repository("lab/app")
+        .get_manifest("v1")
+        .expect(401);
+    apply(&registry, &document, "--as-team lab").expect_exit(0);
+    assert_eq!(members(&registry), ["gus guest", "olga owner"]);
+    let repeated = apply(&registry, &document, "").expect_exit(0);
+    assert!(
+        repeated.stderr.contains("only the team's document"),
+        "{repeated:?}"
+    );
 }
 
 #[test]
@@ -452,7 +488,7 @@ fn a_leaver_and_a_namesake_are_pointed_out() {
     );
     apply(&registry, &platform("olga"), "").expect_exit(0);
     let created = admin(&registry, "user add olga").expect_exit(0);
-    assert!(created.stderr.contains("is owner of lab"), "{created:?}");
+    assert!(created.stderr.contains("owner of lab"), "{created:?}");
 }
 
 #[test]
@@ -462,6 +498,10 @@ fn the_json_api_obeys_or_refuses_each_safeguard() {
     for (method, path, status) in [
         ("POST", "robots/lab+ci/secret?dry_run=true", 400),
         ("DELETE", "robots/lab+ci?as_team=lab", 400),
+        ("DELETE", "robots/lab+ci?dryrun=true", 400),
+        ("DELETE", "robots/lab+ci?Dyr-Run=true", 400),
+        ("DELETE", "robots/lab+ci?dry_run=true&run=7", 200),
+        ("PUT", "users/eve?as-team=lab", 400),
         ("PUT", "users/eve?as_team=lab", 403),
         ("PUT", "projects/lab?as_team=lab", 200),
     ] {
@@ -469,5 +509,9 @@ fn the_json_api_obeys_or_refuses_each_safeguard() {
         request.body("{}").send().expect(status);
     }
     client(&registry, &secret).get("/v2/").expect(200);
+    let request = client(&registry, &secret).request("PUT", "/api/v1/robots/lab+cd");
+    let body = r#"{"grants": [{"repository": "lab/**", "actions": ["pull"]}]}"#;
+    let refusal = request.body(body).send().expect(403).json().to_string();
+    assert!(refusal.contains("an owner's personal token"), "{refusal}");
     assert_eq!(admin_json(&registry, "get project lab")["quota"], "1GiB");
 }

@@ -75,6 +75,15 @@ fn pruning_spares_what_creators_made_unless_told_otherwise() {
             names(&admin_json(&registry, "get projects")),
             ["bank", "lab", "shop"]
         );
+        for (query, expected) in [
+            ("projects --part platform", "bank shop"),
+            ("projects --part team", "lab"),
+            ("robots --part platform", ""),
+            ("robots --part team", "lab+ci"),
+        ] {
+            let exported = admin_json(&registry, &format!("get {query}"));
+            assert_eq!(names(&exported).join(" "), expected);
+        }
         for tag in ["v1", "latest"] {
             ci.repository("lab/app").push_image(tag, 1);
         }
@@ -102,7 +111,11 @@ fn each_side_of_a_delegated_project_applies_its_own_file() {
     );
     let olga = login(&registry, "olga");
     apply_as(&olga, &shop("delegated: true"), "").expect_failure(7, &["admin role"]);
-    apply(&registry, &platform("100Gi"), "").expect_exit(0);
+    let converted = apply(&registry, &platform("100Gi"), "").expect_exit(0);
+    assert!(
+        converted.stderr.contains("its team's part has guest gus"),
+        "{converted:?}"
+    );
     apply_as(&olga, &team, "").expect_exit(0);
     olga.run("robot create shop+ci --grant shop/**:pull")
         .expect_exit(0);

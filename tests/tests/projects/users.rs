@@ -4,7 +4,7 @@ use roadstead_tests::cli::CliOutput;
 use roadstead_tests::visitor::Visitor;
 use roadstead_tests::{Registry, Setup, process};
 
-use super::fixture::{admin, admin_json, apply, project, start, user};
+use super::fixture::{admin, admin_json, apply, documents, project, start, user};
 use crate::auth::fixture::{self as auth, PASSWORD, basic, bearer, client};
 
 #[test]
@@ -73,7 +73,9 @@ fn a_disabled_user_has_no_access_and_a_recreated_one_inherits_nothing() {
     assert_eq!(statuses(), [401; 3]);
     apply(
         &registry,
-        &(user("dev", PASSWORD) + &user("mia", PASSWORD)),
+        &["dev", "mia"]
+            .map(|name| user(name, PASSWORD) + "disabled: false\n")
+            .concat(),
         "",
     )
     .expect_exit(0);
@@ -92,6 +94,54 @@ fn a_disabled_user_has_no_access_and_a_recreated_one_inherits_nothing() {
 }
 
 #[test]
+fn a_deleted_name_gives_access_only_after_an_explicit_act() {
+    let registry = start();
+    let status = |name: &str, password: &str| {
+        let repository = client(&registry, &basic(name, password)).repository("shop/app");
+        repository.get_manifest("v1").status
+    };
+    auth::user(&registry, "dev")
+        .repository("shop/app")
+        .push_image("v1", 1);
+    let group = "kind: Group\nname: shop-devs\nmembers: [dev]\n";
+    admin(&registry, "delete user dev").expect_exit(0);
+    apply(&registry, group, "").expect_exit(0);
+    let added = admin(&registry, "user add dev --output json").expect_exit(0);
+    assert!(added.stderr.contains("is in group shop-devs"), "{added:?}");
+    let added: serde_json::Value = serde_json::from_str(&added.stdout).unwrap();
+    let password = added["password"].as_str().unwrap();
+    assert_eq!(status("dev", password), 401);
+    apply(&registry, "kind: User\nname: dev\ndisabled: false", "").expect_exit(0);
+    let leaver = format!("kind: User\nname: dev\npassword: '{PASSWORD}'");
+    apply(&registry, &leaver, "").expect_exit(0);
+    assert_eq!(
+        [status("dev", password), status("dev", PASSWORD)],
+        [200, 401]
+    );
+
+    for name in ["user mia", "group shop-devs"] {
+        admin(&registry, &format!("delete {name}")).expect_exit(0);
+    }
+    let files = documents();
+    for _ in 0..2 {
+        apply(&registry, &files, "").expect_exit(0);
+        assert_eq!(
+            [status("mia", PASSWORD), status("dev", PASSWORD)],
+            [401, 403]
+        );
+    }
+    apply(&registry, &format!("{group}version: 0"), "").expect_exit(0);
+    assert_eq!(status("dev", PASSWORD), 200);
+
+    apply(&registry, &group.replace("[dev]", "[eve]"), "").expect_exit(0);
+    apply(&registry, &user("eve", PASSWORD), "").expect_exit(0);
+    assert_eq!(status("eve", PASSWORD), 200);
+    for command in ["user show eve", "user revoke eve", "user revoke reader"] {
+        admin(&registry, command).expect_exit(0);
+    }
+}
+
+#[test]
 fn an_unknown_member_is_a_warning() {
     let registry = start();
     let members = "members: [{user: olag, role: owner}, {group: devs, role: guest}, {user: 'oidc:x', role: guest}]";
@@ -100,6 +150,16 @@ fn an_unknown_member_is_a_warning() {
         .stderr;
     assert_eq!(warnings.lines().count(), 2, "{warnings}");
     assert!(warnings.contains("no local user olag") && warnings.contains("no local group devs"));
+
+    auth::user(&registry, "dev")
+        .repository("shop/app")
+        .push_image("v1", 1);
+    let members = (0..103).map(|index| format!("{{user: u{index}, role: guest}},"));
+    let crowded = project("a", &format!("members: [{}]", String::from_iter(members)));
+    let pruned = apply(&registry, &crowded, "--prune").expect_exit(0);
+    for warning in ["not shown: 3", "the images of project shop remain"] {
+        assert!(pruned.stderr.contains(warning), "{pruned:?}");
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Keys of replicated resources, which share the table of counters. Robots have their own table.
 
 use roadstead_proto::rpc::policy::StoredPolicy;
-use roadstead_proto::rpc::resources::{ChangedResources, Entry, Kind, ResourceName};
+use roadstead_proto::rpc::resources::{ChangedResources, Entry, Kind, Resource, ResourceName};
 use roadstead_proto::rpc::state::{Counter, Presence};
 
 use super::{Key, Prefix, Table, counter, join, join_prefix};
@@ -60,4 +60,15 @@ pub(crate) fn withdrawn(fingerprint: &str) -> Key<Presence> {
 /// Returns the prefix of all withdrawn hashes.
 pub(crate) fn withdrawals() -> Prefix<Presence> {
     Prefix::new(TABLE, join_prefix(["withdrawn_hash"]))
+}
+
+/// Returns the key that records the deletion of a user or group.
+pub(crate) fn deleted(kind: Kind, name: &str) -> Key<Resource> {
+    let kind = i32::from(kind).to_string();
+    Key::new(TABLE, join(["deleted_name", &kind, name]))
+}
+
+/// Returns the prefix of all deleted users and groups.
+pub(crate) fn deletions() -> Prefix<Resource> {
+    Prefix::new(TABLE, join_prefix(["deleted_name"]))
 }

@@ -12,7 +12,7 @@ use roadstead_proto::rpc::resources::{
 };
 use roadstead_proto::rpc::state::{AdminCall, Counter, Credential, Event, Robot, event};
 
-use super::{cursors, has_content, kind_name, kind_of, policies, project_of, robot_entry};
+use super::{cursors, deleted, has_content, kind_name, kind_of, policies, project_of, robot_entry};
 use crate::metadata::level;
 use crate::metadata::limits::{RESOURCE_BYTES_MAX, RESOURCE_CHANGES_MAX, ROBOTS_MAX};
 use crate::metadata::moment::Moment;
@@ -196,6 +196,9 @@ fn store<V: View + ?Sized>(
         policies::store(transaction, moment, global, &change.name, project)?;
     }
     if change.resource.is_none() {
+        if let Some(old) = old {
+            deleted::record(transaction, old)?;
+        }
         transaction.delete(&key);
         return Ok(());
     }

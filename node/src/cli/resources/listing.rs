@@ -1,7 +1,9 @@
 //! `roadstead get`: prints resources as a table, or as documents that `apply` reads.
 
+use std::collections::BTreeSet;
+
 use clap::{Args, ValueEnum};
-use roadstead_cluster::resources::kind_name;
+use roadstead_cluster::resources::{kind_name, kind_of, project_of};
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Entry, GetResourceRequest, Kind, Part, Project, Resource};
 use serde_json::Value;
@@ -74,16 +76,25 @@ struct Item<'a> {
 }
 
 impl<'a> Item<'a> {
-    /// Returns `None` if the resource is only the other party's. Outside delegated projects,
-    /// everything is the platform's.
-    fn new(entry: &'a Entry, party: Option<Party>) -> Option<Self> {
+    /// Returns `None` if the resource is only the other party's. Outside delegated projects
+    /// and `teams_projects`, everything is the platform's.
+    fn new(
+        entry: &'a Entry,
+        party: Option<Party>,
+        teams_projects: &BTreeSet<String>,
+    ) -> Option<Self> {
         let resource = entry.resource.as_ref()?;
+        let project = project_of(kind_of(resource), &resource.name);
+        let is_teams = match mark_of(resource) {
+            Part::Unspecified => project.is_some_and(|name| teams_projects.contains(name)),
+            mark => mark == Part::Team,
+        };
         let fields = match (party, &resource.spec) {
             (None, _) => fields(resource),
             (Some(party), Some(Spec::Project(project))) if project.is_delegated => {
                 project_part(project, party)
             }
-            (Some(party), _) if (party == Party::Team) == (mark_of(resource) == Part::Team) => {
+            (Some(party), _) if (party == Party::Team) == is_teams => {
                 without(fields(resource), "part")
             }
             (Some(_), _) => return None,
@@ -132,7 +143,12 @@ fn project_part(project: &Project, party: Party) -> Value {
 }
 
 pub(in crate::cli) async fn get(arguments: Get) -> Result<(), CliError> {
-    let entries = fetch(&arguments).await?;
+    let node = Node::open(&arguments.connection.target()?).await?;
+    let entries = fetch(&node, &arguments).await?;
+    let teams_projects = match arguments.part {
+        Some(_) => self_created_projects(&node).await?,
+        None => BTreeSet::new(),
+    };
     let kind = kind_name(arguments.kind);
     for entry in entries
         .iter()
@@ -151,7 +167,7 @@ pub(in crate::cli) async fn get(arguments: Get) -> Result<(), CliError> {
     let items = Vec::from_iter(
         entries
             .iter()
-            .filter_map(|entry| Item::new(entry, arguments.part)),
+            .filter_map(|entry| Item::new(entry, arguments.part, &teams_projects)),
     );
     if let (Some(name), []) = (&arguments.name, items.as_slice()) {
         return Err(CliError::general(format!(
@@ -174,8 +190,17 @@ pub(in crate::cli) async fn get(arguments: Get) -> Result<(), CliError> {
     }
 }
 
-async fn fetch(arguments: &Get) -> Result<Vec<Entry>, CliError> {
-    let node = Node::open(&arguments.connection.target()?).await?;
+/// Returns the names of the projects that creators made.
+async fn self_created_projects(node: &Node) -> Result<BTreeSet<String>, CliError> {
+    let mut projects = node.list_resources(Kind::Project, "").await?;
+    projects.retain(|entry| entry.is_self_created == Some(true));
+    Ok(projects
+        .iter()
+        .map(|entry| entry.name().to_owned())
+        .collect())
+}
+
+async fn fetch(node: &Node, arguments: &Get) -> Result<Vec<Entry>, CliError> {
     let (mut client, kind) = (node.resources(), arguments.kind.into());
     if let Some(name) = arguments.name.clone() {
         let entry = client.get_resource(GetResourceRequest { kind, name }).await;

@@ -12,11 +12,10 @@ use roadstead_proto::rpc::resources::{Group, Kind, Resource, User};
 
 use super::limits::{FORMER_PASSWORDS_MAX, PASSWORD_COST, PASSWORDS_MAX};
 use super::plan::Request;
-use super::{Context, Handler, ResourceError, Resources, imported};
+use super::{Context, Handler, ResourceError, Resources, imported, inheritance};
 use crate::auth::{Authenticator, ClientAddress, Principal};
 use crate::base::error::RegistryError;
 use crate::config::Role;
-use crate::config::resources::role_name;
 use crate::config::resources::settings::secrets::STORED;
 use crate::config::sign_in::Namespace;
 
@@ -38,9 +37,6 @@ impl Handler for Users {
             _ => &User::default(),
         };
         let name = &wanted.name;
-        if current.is_none() {
-            warn_of_inheritance(context, name);
-        }
         let replacement = new_hash(context, name, stored, user)?;
         user.password.clear();
         user.password_hash.clone_from(&stored.password_hash);
@@ -51,6 +47,13 @@ impl Handler for Users {
             replace_password(context, name, user, hash);
         } else if user.password_hash.is_empty() {
             context.warn(format!("user {name} has no password and cannot log in"));
+        }
+        if current.is_none() {
+            inheritance::guard_user(context, name, user)?;
+        }
+        // The first is the most likely to be in a file.
+        if user.former_hashes.len() > FORMER_PASSWORDS_MAX {
+            user.former_hashes.remove(1);
         }
         Ok(())
     }
@@ -75,28 +78,6 @@ impl Handler for Users {
         names
             .map(|name| (user(name), "auth.htpasswd".to_owned()))
             .collect()
-    }
-}
-
-/// Points out the roles that a new user gets, which may have been meant for an earlier one.
-fn warn_of_inheritance(context: &Context<'_>, name: &str) {
-    // A user who moves from `auth.htpasswd` to a resource keeps their roles.
-    if context
-        .in_files
-        .contains_key(&(Kind::User, name.to_owned()))
-    {
-        return;
-    }
-    let roles = context.snapshot.projects().filter_map(|(entry, project)| {
-        let member = project.members.iter().find(|member| member.user == name)?;
-        Some(format!("{} of {}", role_name(member.role()), entry.name()))
-    });
-    let roles = Vec::from_iter(roles).join(", ");
-    if !roles.is_empty() {
-        context.warn(format!(
-            "the new user {name} is {roles:.1000}, because that name was already a member; if it \
-             was meant for someone else, remove it"
-        ));
     }
 }
 
@@ -170,13 +151,16 @@ fn replace_password(context: &Context<'_>, name: &str, user: &mut User, hash: St
             level::FORMER_PASSWORDS
         ));
     }
-    // The first is the most likely to be in a file.
-    if user.former_hashes.len() > FORMER_PASSWORDS_MAX {
-        user.former_hashes.remove(1);
-    }
 }
 
 impl Resources {
+    /// Returns whether a resource or the htpasswd file defines a user.
+    pub(crate) fn has_user(&self, name: &str) -> Result<bool, ResourceError> {
+        let in_file = self.handler(Kind::User)?.in_files();
+        let is_stored = self.metadata.resources()?.get(Kind::User, name).is_some();
+        Ok(is_stored || in_file.iter().any(|(user, _)| user.name == name))
+    }
+
     /// Changes the password of the principal, who must know the current one. Guesses are limited like
     /// those at a login.
     pub(crate) async fn change_password(
@@ -240,6 +224,9 @@ impl Handler for Groups {
         wanted: &mut Resource,
     ) -> Result<(), ResourceError> {
         context.rules()?;
+        if current.is_none() {
+            inheritance::warn(context, Kind::Group, &wanted.name);
+        }
         if let Some(Spec::Group(Group { members, .. })) = &mut wanted.spec {
             *members = members.iter().map(|it| Namespace::canonical(it)).collect();
             members.sort_unstable();

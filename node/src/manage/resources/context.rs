@@ -1,6 +1,6 @@
 //! What a request is planned against: the caller, the documents and one revision of the store.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -37,6 +37,7 @@ pub(crate) struct Context<'a> {
     /// The resources whose documents are not carried out in full.
     partial: RefCell<BTreeSet<(Kind, String)>>,
     warnings: RefCell<Vec<String>>,
+    omitted_warnings: Cell<usize>,
 }
 
 /// Each robot with the ID of its credential, by name.
@@ -63,6 +64,7 @@ impl<'a> Context<'a> {
             robots: OnceCell::new(),
             partial: RefCell::default(),
             warnings: RefCell::default(),
+            omitted_warnings: Cell::default(),
         })
     }
 
@@ -128,8 +130,14 @@ impl<'a> Context<'a> {
         self.partial.borrow().contains(&(kind, name.to_owned()))
     }
 
-    pub(super) fn into_warnings(self) -> Vec<String> {
-        self.warnings.into_inner()
+    /// Returns the warnings since the last call. The last one counts those that exceeded the limit.
+    pub(super) fn take_warnings(&self) -> Vec<String> {
+        let mut warnings = self.warnings.take();
+        let omitted = self.omitted_warnings.take();
+        if omitted > 0 {
+            warnings.push(format!("further warnings that are not shown: {omitted}"));
+        }
+        warnings
     }
 
     /// Returns the resources of a kind that the request contains.
@@ -152,6 +160,8 @@ impl<'a> Context<'a> {
         let mut warnings = self.warnings.borrow_mut();
         if warnings.len() < WARNINGS_MAX {
             warnings.push(warning);
+        } else {
+            self.omitted_warnings.set(self.omitted_warnings.get() + 1);
         }
     }
 

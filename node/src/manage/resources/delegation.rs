@@ -1,5 +1,7 @@
 //! Turns the document of one party into the part of a delegated project that it sets.
 
+use std::mem::{replace, take};
+
 use roadstead_proto::rpc::resources::{Kind, Member, Part, Project, Visibility};
 
 use super::context::label;
@@ -16,19 +18,43 @@ fn split_by_platform(document: &Project) -> Parts {
     Parts::new(platform, team)
 }
 
-/// Takes both parts from one document, because the project has none yet.
+/// Creates the parts of a project that has none yet. Only a whole document gives access in the team's
+/// part, because the platform's could not withdraw it again.
 pub(super) fn start(context: &Context<'_>, name: &str, project: &mut Project) {
-    let parts = split_by_platform(project);
+    let mut parts = split_by_platform(project);
+    if !is_export(project) && !context.is_edit(Kind::Project, name) {
+        let access = Project {
+            members: take(&mut parts.team),
+            visibility: take(&mut project.visibility),
+            ..Project::default()
+        };
+        if let Some(settings) = only_in(&access, &Project::default()) {
+            skip_teams_settings(context, name, &settings);
+        }
+    }
     let for_team = Project {
         members: parts.team.clone(),
         ..project.clone()
     };
-    if let Some(settings) = only_in(&for_team, &Project::default()) {
+    warn_of_teams_settings(context, name, &for_team);
+    parts.store(project);
+}
+
+fn skip_teams_settings(context: &Context<'_>, name: &str, settings: &str) {
+    let reason = format!(
+        "{name} is delegated, so its team decides this and it was not applied: {settings}; change the \
+         team's document, and apply that with `--as-team {name}`"
+    );
+    context.skip(Kind::Project, name, reason);
+}
+
+/// Names the settings that the platform's document seems to control, but does not.
+fn warn_of_teams_settings(context: &Context<'_>, name: &str, for_team: &Project) {
+    if let Some(settings) = only_in(for_team, &Project::default()) {
         context.warn(format!(
-            "{name}: its team starts with {settings}; from now on, only the team's document changes that"
+            "{name}: its team's part has {settings}; only the team's document can change or remove that"
         ));
     }
-    parts.store(project);
 }
 
 /// Returns whether a document with `delegated: true` began as an export of the whole project.
@@ -76,7 +102,7 @@ pub(super) fn set_platform_part(
         is_delegated: true,
         ..current.clone()
     };
-    let document = std::mem::replace(project, whole);
+    let document = replace(project, whole);
     let of_team = Project {
         members: team.clone(),
         ..current.clone()
@@ -92,12 +118,12 @@ pub(super) fn set_platform_part(
         ignored.extend(removals(&of_team, &document));
     }
     if !ignored.is_empty() {
-        let reason = format!(
-            "{name} is delegated, so its team decides this and it was not applied: {}; change the \
-             team's document, and apply that with `--as-team {name}`",
-            ignored.join(", ")
-        );
-        context.skip(Kind::Project, name, reason);
+        skip_teams_settings(context, name, &ignored.join(", "));
+    }
+    if !current.is_delegated {
+        warn_of_teams_settings(context, name, &of_team);
+    } else if !is_export && ignored.is_empty() {
+        warn_of_teams_settings(context, name, &for_team);
     }
     Ok(())
 }

@@ -15,13 +15,9 @@ pub(super) fn is_disabled(resource: &Resource) -> bool {
     fields(resource)[KEY] == true
 }
 
-/// Disables `wanted` if the stored resource is disabled and its document does not say otherwise.
-pub(super) fn keep(context: &Context<'_>, current: Option<&Resource>, wanted: &mut Resource) {
-    let (kind, name) = (kind_of(wanted), &wanted.name);
-    if !context.omits(kind, name, KEY) || !current.is_some_and(is_disabled) {
-        return;
-    }
-    match &mut wanted.spec {
+/// Disables a user, robot or webhook.
+pub(super) fn set(resource: &mut Resource) {
+    match &mut resource.spec {
         Some(Spec::User(user)) => user.is_disabled = true,
         Some(Spec::Robot(robot)) => robot.is_disabled = true,
         Some(Spec::Webhook(webhook)) => {
@@ -29,11 +25,20 @@ pub(super) fn keep(context: &Context<'_>, current: Option<&Resource>, wanted: &m
             keys.insert(KEY.to_owned(), true.into());
             webhook.json = Value::Object(keys).to_string();
         }
-        _ => return,
+        _ => {}
+    }
+}
+
+/// Disables `wanted` if the stored resource is disabled and its document does not say otherwise.
+pub(super) fn keep(context: &Context<'_>, current: Option<&Resource>, wanted: &mut Resource) {
+    let (kind, name) = (kind_of(wanted), &wanted.name);
+    if !context.omits(kind, name, KEY) || !current.is_some_and(is_disabled) {
+        return;
     }
     let reason = format!(
         "{} stays disabled; to enable it, apply it once with `disabled: false`",
         label(kind, name)
     );
     context.skip(kind, name, reason);
+    set(wanted);
 }

@@ -33,7 +33,7 @@ pub(crate) const PROJECT_WEBHOOKS_MAX: usize = 10;
 /// Rows in one read of the search for pushed images below a new upstream.
 pub(super) const SCAN_ROWS: usize = 256;
 
-/// Warnings in one response.
+/// Warnings about the documents of one request. Its deletions can add as many.
 pub(super) const WARNINGS_MAX: usize = 100;
 
 /// Times that a change is planned before it gives way to concurrent ones.

@@ -6,7 +6,7 @@ use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Entry, Kind, Part, Resource};
 
 use super::context::label;
-use super::{Context, ResourceError, disabled};
+use super::{Context, ResourceError, Resources, disabled};
 use crate::auth::User;
 use crate::config::Role;
 use crate::config::resources::fields;
@@ -61,6 +61,24 @@ fn will_be_delegated(context: &Context<'_>, project: &str) -> bool {
     match document.and_then(|it| it.resource.as_ref()?.spec.as_ref()) {
         Some(Spec::Project(pending)) => pending.is_delegated,
         _ => (context.snapshot.project(project)).is_some_and(|stored| stored.is_delegated),
+    }
+}
+
+/// Returns why a party must not create a resource from its copy of what the other has since deleted.
+pub(super) fn objection_to_creation(context: &Context<'_>, wanted: &Resource) -> Option<String> {
+    let kind = kind_of(wanted);
+    let label = label(kind, &wanted.name);
+    let project = owner(kind, &wanted.name)?;
+    let stays_delegated = part_of(context.snapshot, wanted) != Part::Unspecified
+        && will_be_delegated(context, project);
+    match mark_of(wanted) {
+        Part::Platform if !context.is_admin() => Some(format!(
+            "the platform has no {label}; to create it for the team, remove `part: platform`"
+        )),
+        Part::Team if context.is_admin() && stays_delegated => Some(format!(
+            "the team has no {label}; to create it for the team, use `--as-team {project}`"
+        )),
+        _ => None,
     }
 }
 
@@ -130,16 +148,28 @@ pub(super) fn next_mark(
     Part::Platform
 }
 
-/// Returns whether the author of an earlier change is not known to be an administrator.
+/// Like [`lacks_admin_role`], in the request of an administrator.
 pub(super) fn is_member(context: &Context<'_>, author: &str) -> Result<bool, ResourceError> {
-    let Ok(rules) = context.rules() else {
-        return Ok(false);
-    };
-    if author.is_empty() || context.principal.name() == Some(author) {
+    if context.principal.name() == Some(author) {
         return Ok(false);
     }
-    let account = context
-        .resources
+    lacks_admin_role(context.resources, context.snapshot, author)
+}
+
+/// Returns whether the author of an earlier change is not known to be an administrator.
+pub(super) fn lacks_admin_role(
+    resources: &Resources,
+    snapshot: &Snapshot,
+    author: &str,
+) -> Result<bool, ResourceError> {
+    let rules = resources
+        .authenticator
+        .as_ref()
+        .and_then(|known| known.rules());
+    let Some(rules) = rules.filter(|_| !author.is_empty()) else {
+        return Ok(false);
+    };
+    let account = resources
         .metadata
         .read_local(|view| accounts::get(view, author))?;
     let user = User {
@@ -147,7 +177,7 @@ pub(super) fn is_member(context: &Context<'_>, author: &str) -> Result<bool, Res
         groups: account.unwrap_or_default().groups,
         ..User::default()
     };
-    Ok(rules.role(&user, Some(context.snapshot)) != Some(Role::Admin))
+    Ok(rules.role(&user, Some(snapshot)) != Some(Role::Admin))
 }
 
 /// Returns whether a creator made a project.

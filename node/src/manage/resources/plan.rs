@@ -15,8 +15,8 @@ use super::context::label;
 use super::limits::{DOCUMENTS_MAX, REQUEST_BYTES_MAX, RESOURCES_MAX};
 use super::operation::{Operation, allows};
 use super::{
-    Context, ResourceError, Resources, accounts, difference, disabled, imported, ownership,
-    removal, robots,
+    Context, ResourceError, Resources, accounts, difference, disabled, imported, inheritance,
+    ownership, removal, robots,
 };
 use crate::auth::Principal;
 use crate::config::resources::validate;
@@ -63,12 +63,14 @@ pub(super) fn make(
             planned.map_err(|error| error.at(&place(document)))?;
         }
     }
+    // The warnings about documents must not displace those about deletions.
+    plan.results.warnings = context.take_warnings();
     removal::plan(&context, &mut plan)?;
     robots::check_counts(&context, &plan)?;
     imported::check_logins(&context, &plan)?;
     plan.check_size(snapshot)?;
     plan.results.is_as_team = !request.as_team.is_empty();
-    plan.results.warnings = context.into_warnings();
+    plan.results.warnings.extend(context.take_warnings());
     Ok(plan)
 }
 
@@ -125,9 +127,13 @@ impl Plan {
         check_version(current, expected)?;
         let current = current.and_then(|it| it.resource.as_ref());
         let name = wanted.name.clone();
-        if current.is_none() && !context.is_admin() && ownership::mark_of(&wanted) == Part::Platform
+        if current.is_none()
+            && let Some(reason) = objection_to_creation(context, &wanted)?
         {
-            self.skip_creation(context, kind, name);
+            if context.is_edit(kind, &name) {
+                return Err(ResourceError::Conflict(reason));
+            }
+            self.skip_creation(context, kind, name, reason);
             return Ok(());
         }
         prepare(context, current, &mut wanted)?;
@@ -138,12 +144,7 @@ impl Plan {
         self.add(context, kind, &name, Some(wanted))
     }
 
-    /// Passes over a team's copy of a resource that the platform has since deleted.
-    fn skip_creation(&mut self, context: &Context<'_>, kind: Kind, name: String) {
-        let reason = format!(
-            "the platform has no {}; to create it for the team, remove `part: platform`",
-            label(kind, &name)
-        );
+    fn skip_creation(&mut self, context: &Context<'_>, kind: Kind, name: String, reason: String) {
         context.skip(kind, &name, reason);
         self.results.results.push(ResourceResult {
             kind: kind.into(),
@@ -234,6 +235,17 @@ impl Plan {
     }
 }
 
+/// Returns why a document must not create its resource, which someone has probably deleted.
+fn objection_to_creation(
+    context: &Context<'_>,
+    wanted: &Resource,
+) -> Result<Option<String>, ResourceError> {
+    match kind_of(wanted) {
+        Kind::Group => inheritance::objection_to_group(context, &wanted.name),
+        _ => Ok(ownership::objection_to_creation(context, wanted)),
+    }
+}
+
 /// Turns a document into the resource to store. That is `current` if the other party keeps it.
 fn prepare(
     context: &Context<'_>,
@@ -244,13 +256,21 @@ fn prepare(
     let is_for_team = ownership::mark_of(wanted) == Part::Team;
     let mark = ownership::next_mark(context, current, wanted);
     disabled::keep(context, current, wanted);
+    let must_disable = is_for_team && context.is_admin() && disabled::is_disabled(wanted);
+    let is_withheld = current.is_some_and(|current| ownership::is_withheld(context, current));
     let handler = context.resources.handler(kind)?;
     let prepared = handler.prepare(context, current, wanted);
     ownership::set_mark(wanted, mark);
     let Some(current) = current.filter(|current| prepared.is_err() || *current != &*wanted) else {
+        if is_withheld && context.omits(kind, &name, "part") {
+            context.warn(format!(
+                "{}; `--prune` keeps it, unless an administrator applies it with `part: team`",
+                ownership::withheld(kind, &name)
+            ));
+        }
         return prepared;
     };
-    let reason = if ownership::is_withheld(context, current) {
+    let reason = if is_withheld {
         ownership::withheld(kind, &name)
     } else if is_for_team && ownership::is_outdated_export(context, current, wanted) {
         format!(
@@ -265,6 +285,9 @@ fn prepare(
     }
     context.skip(kind, &name, reason);
     wanted.clone_from(current);
+    if must_disable && !disabled::is_disabled(current) {
+        disabled::set(wanted);
+    }
     Ok(())
 }
 

@@ -138,6 +138,10 @@ impl Resources {
         }
         for (name, entry) in entries.iter_mut().filter(|_| kind == Kind::Project) {
             entry.problems = super::problems::of_project(&self.metadata, name)?;
+            if entry.is_self_created.is_none() {
+                let is_teams = ownership::lacks_admin_role(self, &snapshot, &entry.created_by)?;
+                entry.is_self_created = is_teams.then_some(true);
+            }
         }
         Ok(entries.into_values().collect())
     }

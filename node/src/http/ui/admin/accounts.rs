@@ -81,7 +81,7 @@ pub(super) async fn users(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
         let question = Question {
             action: "Delete user",
             subject: name,
-            consequence: "The user can no longer sign in, and leaves all groups and projects. This cannot be undone. If the configuration file names the user, remove the name there too, or a new user of that name gets its rights.",
+            consequence: "The user can no longer sign in, and leaves all groups and projects. This cannot be undone. If the configuration file or a resource file names the user, remove the name there too.",
             back: "admin/users",
             ..Question::default()
         };
