@@ -11,13 +11,15 @@ use roadstead_proto::rpc::metadata::ChangeAccount;
 use roadstead_proto::rpc::metadata::change_account::{Change, Delete, RevokeAll};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::state::Account;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use super::{RpcResult, audit, page_length, status};
 use crate::auth::accounts::is_expired;
 use crate::auth::robots::show_grant;
 use crate::config::sign_in::Namespace;
+use crate::manage::resources::Resources;
 
 /// A page of the largest accounts still fits in a 4 MiB gRPC message.
 const PAGE_MAX: usize = 40;
@@ -26,7 +28,7 @@ const USER_UNKNOWN: &str = "user not found; see `roadstead user list`";
 const TOKEN_UNKNOWN: &str = "personal token not found; see `roadstead user show`";
 
 #[derive(Debug)]
-pub(super) struct Service(pub(super) Metadata);
+pub(super) struct Service(pub(super) Metadata, pub(super) Resources);
 
 #[tonic::async_trait]
 impl Users for Service {
@@ -47,10 +49,7 @@ impl Users for Service {
     async fn get_user(&self, request: Request<GetUserRequest>) -> RpcResult<User> {
         super::members::require_self(&request, &request.get_ref().name)?;
         let name = Namespace::canonical(&request.into_inner().name);
-        let row = self.0.read(|view| accounts::get(view, &name)).await;
-        let row = row
-            .map_err(status::of_metadata)?
-            .ok_or_else(|| Status::not_found(USER_UNKNOWN))?;
+        let row = self.account(&name).await?;
         Ok(Response::new(user(name, row)))
     }
 
@@ -60,11 +59,23 @@ impl Users for Service {
     ) -> RpcResult<RevokeUserCredentialsResponse> {
         super::members::require_self(&request, &request.get_ref().name)?;
         let request = request.into_inner();
-        let (change, unknown) = match request.token_id {
-            Some(id) => (Change::RevokeToken(id), TOKEN_UNKNOWN),
-            None => (Change::RevokeAll(RevokeAll {}), USER_UNKNOWN),
+        let name = Namespace::canonical(&request.name);
+        if let Some(id) = request.token_id {
+            audit::arguments(format!("user={name} token={id}"));
+            self.change(&name, Change::RevokeToken(id), TOKEN_UNKNOWN)
+                .await?;
+            return Ok(Response::new(RevokeUserCredentialsResponse {}));
+        }
+        audit::arguments(format!("user={name}"));
+        let subject = self.account(&name).await?.subject;
+        let names = if subject.is_empty() || request.only_this_name {
+            vec![name]
+        } else {
+            self.names_of(&subject).await?
         };
-        self.change(request.name, change, unknown).await?;
+        for name in names {
+            self.revoke_all(&name).await?;
+        }
         Ok(Response::new(RevokeUserCredentialsResponse {}))
     }
 
@@ -72,22 +83,72 @@ impl Users for Service {
         &self,
         request: Request<ForgetUserRequest>,
     ) -> RpcResult<ForgetUserResponse> {
-        let name = request.into_inner().name;
-        self.change(name, Change::Delete(Delete {}), USER_UNKNOWN)
+        let ForgetUserRequest { name, keep_roles } = request.into_inner();
+        let name = Namespace::canonical(&name);
+        audit::arguments(format!("user={name} keep_roles={keep_roles}"));
+        // Only the account keeps other subjects from signing in with this name.
+        let is_bound = !self.account(&name).await?.subject.is_empty();
+        let snapshot = self.0.resources().map_err(status::of_metadata)?;
+        let held = self.1.holdings(&snapshot, Kind::User, &name);
+        if let Some(held) = held.filter(|_| is_bound && !keep_roles) {
+            self.revoke_all(&name).await?;
+            return Err(Status::failed_precondition(format!(
+                "the credentials of {name} are revoked, but the name is not freed, because the next \
+                 account would be {held}; remove the name there and from your files, or use \
+                 `--keep-roles` if it is the same person"
+            )));
+        }
+        self.change(&name, Change::Delete(Delete {}), USER_UNKNOWN)
             .await?;
         Ok(Response::new(ForgetUserResponse {}))
     }
 }
 
 impl Service {
-    async fn change(&self, user: String, change: Change, unknown: &str) -> Result<(), Status> {
-        let user = Namespace::canonical(&user);
-        audit::arguments(match &change {
-            Change::RevokeToken(id) => format!("user={user} token={id}"),
-            _ => format!("user={user}"),
-        });
+    /// Returns a user's account, which is empty for a local user who has never signed in.
+    async fn account(&self, name: &str) -> Result<Account, Status> {
+        let row = self.0.read(|view| accounts::get(view, name)).await;
+        match row.map_err(status::of_metadata)? {
+            Some(account) => Ok(account),
+            None if self.1.has_user(name)? => Ok(Account::default()),
+            None => Err(Status::not_found(USER_UNKNOWN)),
+        }
+    }
+
+    /// Returns every name with which an OpenID Connect subject has signed in.
+    async fn names_of(&self, subject: &str) -> Result<Vec<String>, Status> {
+        let mut names = Vec::new();
+        let mut last = String::new();
+        loop {
+            let page = self
+                .0
+                .read_local(|view| accounts::list(view, &last, PAGE_MAX));
+            let page = page.map_err(status::of_metadata)?;
+            for (name, account) in page.items {
+                if account.subject == subject {
+                    names.push(name.clone());
+                }
+                last = name;
+            }
+            if !page.has_more {
+                return Ok(names);
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Revokes the sessions and personal tokens of a name, if it has any.
+    async fn revoke_all(&self, name: &str) -> Result<(), Status> {
+        let change = Change::RevokeAll(RevokeAll {});
+        match self.change(name, change, USER_UNKNOWN).await {
+            Err(status) if status.code() == Code::NotFound => Ok(()),
+            result => result,
+        }
+    }
+
+    async fn change(&self, user: &str, change: Change, unknown: &str) -> Result<(), Status> {
         let action = Action::ChangeAccount(ChangeAccount {
-            user,
+            user: user.to_owned(),
             change: Some(change),
         });
         let executed = self.0.execute(action).await;

@@ -62,6 +62,9 @@ enum Command {
     Forget {
         /// User name.
         name: String,
+        /// Free the name even if it has roles. The next account that signs in with it gets them.
+        #[arg(long)]
+        keep_roles: bool,
     },
     /// Give one of your personal tokens a new lifetime, and keep its secret.
     Renew {
@@ -122,6 +125,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             let request = RevokeUserCredentialsRequest {
                 name,
                 token_id: Some(id),
+                only_this_name: true,
             };
             client
                 .revoke_user_credentials(request)
@@ -135,6 +139,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             let request = RevokeUserCredentialsRequest {
                 name: name.clone(),
                 token_id: None,
+                only_this_name: false,
             };
             let revoked = client.revoke_user_credentials(request).await;
             let robots = robots_of(&node, |user| user == Namespace::canonical(&name)).await?;
@@ -152,8 +157,11 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         Command::Revoke { prefix, .. } => {
             revoke_many(&node, options.output, &prefix.unwrap_or_default()).await
         }
-        Command::Forget { name } => {
-            let request = ForgetUserRequest { name: name.clone() };
+        Command::Forget { name, keep_roles } => {
+            let request = ForgetUserRequest {
+                name: name.clone(),
+                keep_roles,
+            };
             client.forget_user(request).await.map_err(failed)?;
             let robots = robots_of(&node, |user| user == Namespace::canonical(&name)).await?;
             let document = json!({ "name": name, "is_forgotten": true });
@@ -222,6 +230,7 @@ async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), Cl
         let request = RevokeUserCredentialsRequest {
             name: user.name.clone(),
             token_id: None,
+            only_this_name: true,
         };
         match client.revoke_user_credentials(request).await {
             Err(status) if status.code() != Code::NotFound => return Err(node.failed(&status)),

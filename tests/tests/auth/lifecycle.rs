@@ -107,7 +107,7 @@ fn revoking_a_user_lists_the_robots_whose_secret_they_received() {
         .expect_exit(0)
         .stdout;
     assert!(forgotten.contains("created, rotated"), "{forgotten}");
-    run_cli(&registry, &words("user revoke reader")).expect_failure(5, &["user not found"]);
+    run_cli(&registry, &words("user revoke nobody")).expect_failure(5, &["user not found"]);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, get_current_timestamp};
 use rcgen::KeyPair;
 use reqwest::Url;
-use roadstead_tests::cli::run_cli_json;
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::visitor::{Visitor, exchange, push_status, text};
 use roadstead_tests::{Registry, Response};
 use serde_json::{Value, json};
@@ -170,6 +170,28 @@ fn okta_sends_groups_in_user_info_and_its_outage_changes_nothing() {
     }
     assert_eq!(account(), before);
     provider.assert_pushes(&token);
+}
+
+#[test]
+fn revoking_covers_every_name_of_an_account_and_forgetting_passes_on_no_role() {
+    let provider = Provider::start("Microsoft Entra ID", &[]);
+    let run = |line: &str| run_cli(&provider.registry, &Vec::from_iter(line.split(' ')));
+    let sign_in = |name: &str| {
+        let (visitor, response) =
+            provider.sign_in(json!({"preferred_username": name}), 200, json!({}));
+        response.expect(303);
+        visitor
+    };
+    let mut visitors = ["old", "new"].map(sign_in);
+    run("user revoke oidc:new").expect_exit(0);
+    assert!(!visitors.iter_mut().any(|visitor| visitor.is_signed_in()));
+
+    let mut owner = sign_in("new");
+    run("project create shop --owner oidc:new").expect_exit(0);
+    run("user forget oidc:new").expect_failure(7, &["owner of shop"]);
+    assert!(!owner.is_signed_in());
+    run("user forget oidc:new --keep-roles").expect_exit(0);
+    run("user forget oidc:old").expect_exit(0);
 }
 
 #[test]
