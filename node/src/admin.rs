@@ -94,7 +94,6 @@ use self::limits::{
     ADMINISTRATION_PAGE, ADMINISTRATION_STOP, PUBLIC_MESSAGE_BYTES_MAX, REPORT_MESSAGE_BYTES_MAX,
 };
 pub(crate) use self::listener::{RemoteListener, STARTING, Waiting};
-use self::reflection::reflection;
 use crate::base::net::Bound;
 use crate::base::net::traffic::Traffic;
 use crate::base::telemetry::{Metrics, logs};
@@ -372,13 +371,9 @@ impl Administration {
             registry_url,
         }));
         let probe = ProbeServer::new(sessions::Quorum(metadata.clone()));
-        let v1 = reflection().build_v1().map_err(io::Error::other)?;
-        let v1alpha = reflection().build_v1alpha().map_err(io::Error::other)?;
-        let routes = routes
+        let routes = reflection::add_to(routes)
             .add_service(probe.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX))
-            .add_service(health_service.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX))
-            .add_service(v1.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX))
-            .add_service(v1alpha.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX));
+            .add_service(health_service.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX));
         let services = Gateway::new(routes, metadata.clone(), identities, traffic.clone());
         metadata.administer(
             services
