@@ -11,6 +11,7 @@ mod fallbacks;
 mod limits;
 mod lists;
 mod manifests;
+pub(crate) mod mirror;
 mod referrers;
 mod response;
 pub(crate) mod retention;

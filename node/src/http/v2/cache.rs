@@ -9,6 +9,7 @@ use actix_web::http::header::{
 use actix_web::http::{Method, StatusCode};
 use actix_web::{HttpRequest, HttpResponse};
 use futures::StreamExt;
+use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::read;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 use tokio::time::timeout_at;
@@ -16,6 +17,7 @@ use tokio::time::timeout_at;
 use super::{blobs, lists, manifests, ollama, ranges};
 use crate::base::agent::Product;
 use crate::base::error::RegistryError;
+use crate::base::remote_registry::mirror;
 use crate::base::remote_registry::sites::STORED;
 use crate::exchange::pull_through::metrics::{BLOB, MANIFEST};
 use crate::exchange::pull_through::{CachedRepository, Lookup, Resolution, UPSTREAM};
@@ -66,38 +68,41 @@ pub(in crate::http) fn apply_namespace(
 }
 
 /// Returns the repository that has the name behind its registry's host, as a bundle brings it from a
-/// cache. What the plain name has wins, so that pushing to the other cannot redirect its pulls.
+/// cache. Returns `None` if the plain name has what is wanted.
 fn stored_under(
     shared: &Shared,
     (name, wanted): (&RepositoryName, Option<&Reference>),
     namespace: &str,
 ) -> Result<Option<RepositoryName>, RegistryError> {
-    let host = namespace.to_ascii_lowercase();
-    if !host.contains('.') || host.contains('/') {
+    let names = mirror::candidates(&namespace.to_ascii_lowercase(), name.as_str());
+    let Some((plain, others)) = names.split_first() else {
         return Ok(None);
-    }
-    // A cache of Docker Hub also accepts the short name of an official image.
-    let short = name.as_str().strip_prefix("library/");
-    let names = [Some(name.as_str()), short.filter(|_| host == "docker.io")];
+    };
     shared.registry.read_rows(|view| {
-        let plain = name.as_str();
-        if match wanted {
-            Some(Reference::Tag(tag)) => read::tag(view, plain, tag.as_str())?.is_some(),
-            Some(Reference::Digest(digest)) => {
-                read::manifest(view, plain, digest.as_str())?.is_some()
-                    || read::blob(view, plain, digest.as_str())?.is_some()
-            }
-            None => read::repository(view, plain)?.is_some(),
-        } {
+        if has(view, plain, wanted)? {
             return Ok(None);
         }
-        for name in names.into_iter().flatten() {
-            let stored = format!("{host}/{name}");
-            if read::repository(view, &stored)?.is_some() {
-                return Ok(stored.parse().ok());
+        // If none has the reference, one that exists reports that.
+        for wanted in [wanted, None] {
+            for stored in others {
+                if has(view, stored, wanted)? {
+                    return Ok(stored.parse().ok());
+                }
             }
         }
         Ok(None)
+    })
+}
+
+/// Returns whether a repository has a reference, or whether it exists if none is wanted.
+fn has(view: &dyn View, name: &str, wanted: Option<&Reference>) -> Result<bool, Fault> {
+    Ok(match wanted {
+        Some(Reference::Tag(tag)) => read::tag(view, name, tag.as_str())?.is_some(),
+        Some(Reference::Digest(digest)) => {
+            read::manifest(view, name, digest.as_str())?.is_some()
+                || read::blob(view, name, digest.as_str())?.is_some()
+        }
+        None => read::repository(view, name)?.is_some(),
     })
 }
 
