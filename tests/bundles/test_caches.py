@@ -8,6 +8,22 @@ from case import CONTENTS, INCOMPLETE, BundleCase, reasons, shared_site, statuse
 from sites import ADMIN, Site
 
 
+class MirrorNames(BundleCase):
+    def test_each_tag_is_served_from_the_first_name_that_has_it(self) -> None:
+        plain = f"library/{self.project}"
+        short, full = f"docker.io/{self.project}", f"docker.io/{plain}"
+        for repository, tag in ((short, "1"), (full, "2"), (full, "3")):
+            self.sender.push(self.layout, self.image(), repository, tag)
+        self.receiver.push(self.layout, self.image(), plain, "3")
+        self.sender.run("bundle", "create", short, full, "-o", "bundle")
+        for options in (["--dry-run"], []):
+            report = self.load("bundle", "--require-pullable", *options, status=INCOMPLETE)
+            self.assertEqual(list(reasons(report)), [f"{full}:3"])
+        self.assertRegex(self.receiver.run("bundle", "import", "bundle").stdout, f"pull shadowed: .* from {plain}:3")
+        self.assertEqual(self.receiver.ask("DELETE", f"/v2/{plain}/manifests/3")[0], 202)
+        self.assertEqual([self.receiver.pull(plain, f"{tag}?ns=docker.io")[0] for tag in "1234"], [200, 200, 200, 404])
+
+
 class Caches(BundleCase):
     def sites(self) -> tuple[Site, Site]:
         self.upstream = self.stack.enter_context(contextlib.ExitStack())

@@ -203,13 +203,20 @@ class Policies(BundleCase):
         report = self.load("bundle", "--require-pullable", status=INCOMPLETE)
         self.assert_statuses(report, {"app:signed": "imported", "app:newer": "failed"})
 
-    def test_a_pending_scan_is_only_reported(self) -> None:
-        self.push("app:1")
+    def test_a_pending_scan_stops_only_a_tag_that_would_move(self) -> None:
+        before = self.push("app:stable", site=self.receiver)
+        digests = {name: self.push(name) for name in ("app:1", "app:stable")}
         self.create("bundle")
         self.apply(self.receiver, vulnerabilities=[{"repositories": [self.everything], "deny": "high"}])
-        for options in (["--dry-run"], [], []):
-            self.assertRegex(self.load("bundle", "--require-pullable", *options)["images"][0]["pull"], "^waiting: ")
-        self.assertEqual(self.receiver.tags(self.app), ["1"])
+        for options, status in ((["--dry-run"], "imported"), ([], "imported"), ([], "unchanged")):
+            report = self.load("bundle", "--require-pullable", *options, status=INCOMPLETE)
+            self.assert_statuses(report, {"app:1": status, "app:stable": "failed"})
+            self.assertRegex(report["images"][0]["pull"], "^waiting: ")
+            self.assertIn("run the import again", reasons(report)[f"{self.app}:stable"])
+        self.receiver.apply()
+        self.assert_received({"app:stable": before})
+        self.assertEqual(self.load("bundle", "--require-pullable")["uploaded_blobs"], 0)
+        self.assert_received(digests)
 
     @slow
     def test_a_refused_attachment_is_named(self) -> None:

@@ -138,9 +138,58 @@ class Whole(BundleCase):
         self.create("first")
         self.assert_statuses(self.load("first"), {"app:b1": "expired", "app:b2": "imported"})
         self.push("app:v1", old)
-        self.create("second", "--since=first")
+        self.push("other:1")
+        self.sender.run("bundle", "create", f"{self.project}/other:1", "--since=first", "-o", "hotfix")
+        self.load("hotfix")
+        self.assertEqual(self.create("second", "--since=hotfix")["blobs"], 2)
         self.load("second")
         self.assert_received({"app:v1": old["digest"]})
+
+    def test_a_new_or_named_image_does_not_rely_on_one_that_the_receiver_skipped(self) -> None:
+        self.apply(self.receiver, retention=[{"repositories": [self.everything], "keep": {"last": 1}}])
+        base = self.layer()
+        pinned = self.push("app:1.0", self.image(base, self.layer()))
+        self.push("app:2.0")
+        self.create("first")
+        self.load("first")
+        patched = self.push("app:1.1", self.image(base, self.layer()))
+        self.create("second", "--since=first")
+        self.load("second")
+        self.assert_received({"app:1.1": patched})
+
+        self.create("lost", f"{self.app}@{pinned}", "--since=second")
+        self.create("third", f"{self.app}@{pinned}", "--since=lost")
+        for options in (["--dry-run"], []):
+            found = statuses(self.load("third", *options))
+            self.assertEqual((found[f"{self.app}:1.0"], found[f"{self.app}@{pinned}"]), ("expired", "imported"))
+        self.assert_received({f"app:{pinned}": pinned})
+
+    def test_an_image_that_the_receiver_runs_does_not_expire(self) -> None:
+        self.apply(self.receiver, retention=[{"repositories": [self.everything], "keep": {"last": 1}}])
+        platform = self.image()
+        self.push("app:1", self.layout.index([platform]))
+        self.push("app:2")
+        (self.directory / "running").write_text(f"{self.app}@{platform['digest']}\n")
+        self.receiver.run("in-use", "report", "--source", self.project, "running")
+        self.create("bundle")
+        self.assert_statuses(self.load("bundle"), {"app:1": "imported", "app:2": "imported"})
+
+    def test_a_repeated_push_undoes_no_decision_of_the_receiver(self) -> None:
+        images = {name: self.image() for name in ("app:fixed", "app:forced", "app:reverted")}
+        expected = {"app:forced": self.push("app:forced"), "app:reverted": self.push("app:reverted", images["app:reverted"])}
+        self.create("first")
+        self.load("first")
+        for name, image in (images | {"app:reverted": self.image()}).items():
+            self.push(name, image)
+        self.create("second")
+        self.load("second")
+        expected["app:fixed"] = self.push("app:fixed", site=self.receiver)
+        self.load("first", "--force", f"--only={self.app}:forced")
+        for name, image in images.items():
+            self.push(name, image)
+        self.create("third")
+        self.assert_statuses(self.load("third"), {"app:fixed": "kept", "app:forced": "kept", "app:reverted": "imported"})
+        self.assert_received(expected)
 
     def test_tags_that_have_not_arrived_push_no_other_out_of_a_bundle(self) -> None:
         self.apply(self.receiver, retention=[{"repositories": [self.everything], "keep": {"last": 1}}])

@@ -8,6 +8,7 @@ import time
 import content
 from case import INCOMPLETE, BundleCase, statuses
 from kit.waiting import until
+from sites import Site
 
 SEED = int(os.environ.get("SEED", "1"))
 WEEKS = 52 if os.environ.get("FULL") == "1" else 12
@@ -45,7 +46,9 @@ class Year(BundleCase):
 
     def carry(self, path: str, selector: str, news: int, *options: str) -> None:
         created = self.sender.json("bundle", "create", selector, "-o", path, *options)
-        self.assertLessEqual(created["bytes"], news * NEWS_BYTES + BASE_BYTES * 1.1 * (path == "week-0"), (SEED, path))
+        # A hotfix travels whole, and again if the next bundle gives it the tag `latest`.
+        is_whole = path == "week-0" or any("hotfix" in it for it in (path, *options))
+        self.assertLessEqual(created["bytes"], news * NEWS_BYTES + BASE_BYTES * 1.2 * is_whole, (SEED, path))
         planned = self.load(path, "--dry-run")
         self.assertEqual(statuses(self.load(path)), statuses(planned), (SEED, path))
 
@@ -94,8 +97,37 @@ class Year(BundleCase):
         self.assert_statuses(self.load("increment", status=INCOMPLETE), {"web:2.0": "failed", "web:hotfix": "imported"})
         self.assertEqual(statuses(self.create("next", "--without", self.inventory()))[f"{self.project}/web:2.0"], "included")
 
+    def test_an_old_tag_that_the_receiver_never_had_is_sent(self) -> None:
+        self.apply(self.receiver, retention=[{"repositories": [self.everything], "keep": {"pushedwithin": "7d"}}])
+        old = self.build("web")
+        self.sender.run("bundle", "create", self.build("web"), "-o", "narrow")
+        self.load("narrow")
+        self.create("wide", "--without", self.inventory())
+        self.assertEqual(statuses(self.load("wide"))[old], "imported")
+
+    def test_a_new_image_does_not_rely_on_one_from_long_ago(self) -> None:
+        self.build("web")
+        self.create("first")
+        self.clock_ms += 5 * WEEK_MS
+        self.build("web")
+        self.assertGreater(self.create("second", "--since=first")["bytes"], BASE_BYTES)
+
+    def test_a_longer_window_brings_back_a_tag_but_no_replaced_image(self) -> None:
+        for name in ("app:plain", "app:fixed"):
+            self.push(name)
+        self.create("bundle")
+        self.load("bundle")
+        self.push("app:fixed", site=self.receiver)
+        self.apply(self.receiver, retention=[{"repositories": [self.everything], "keep": {"pushedwithin": "1s"}}])
+        until("the tags expire", lambda: self.receiver.run("retention", "run") and not self.receiver.tags(self.app), 60)
+        self.assert_statuses(self.load("bundle"), {"app:plain": "expired", "app:fixed": "expired"})
+        self.receiver.apply(retention=[{"repositories": [self.everything], "keep": {"pushedwithin": "100d"}}])
+        self.assert_statuses(self.load("bundle"), {"app:plain": "imported", "app:fixed": "expired"})
+
     def test_the_receiver_needs_no_history_of_what_it_removed(self) -> None:
         """The receiver never had the old tags, which is how it looks once its history has expired."""
+        self.receiver = self.stack.enter_context(Site(self.directory / "forgetful", "audit: {retention: 1s}\n"))
+        self.receiver.directory = self.directory
         old = [self.build("web") for _ in range(2)]
         self.create("lost")
         self.clock_ms += 4 * WEEK_MS
@@ -103,6 +135,8 @@ class Year(BundleCase):
         self.push("base:1", self.image(self.base), self.receiver)
         self.create("increment", "--since=lost")
         self.retain("receiver", pulledwithin="7d")
+        until("the history expires", lambda: '"history_unix_ms":0' not in (self.directory / self.inventory()).read_text(), 60)
+        self.assertIn("may never have had 2", self.receiver.run("bundle", "import", "increment", "--dry-run").stdout)
         found = statuses(self.load("increment"))
         self.assertEqual([found[it] for it in old + new], ["expired"] * 2 + ["imported"] * 3)
 

@@ -68,10 +68,10 @@ struct Create {
     /// New directory to write, or a file if the name ends with .tar.
     #[arg(short = 'o', long, value_name = "PATH")]
     to: PathBuf,
-    /// Omit the blobs in the receiver's inventory, and what its retention would remove. Can be repeated.
+    /// Omit the blobs in the receiver's inventory, and what its retention would remove. Can be repeated for one receiver.
     #[arg(long, value_name = "INVENTORY")]
     without: Vec<PathBuf>,
-    /// Omit the blobs that an earlier bundle has or omits. Can be repeated.
+    /// Omit the blobs that an earlier bundle has or omits, except for an image that is an argument. Can be repeated.
     #[arg(long, value_name = "BUNDLE")]
     since: Vec<PathBuf>,
     /// Write parts of this size, such as 4GiB.
@@ -110,7 +110,7 @@ struct Import {
     /// Also replace tags that are newer in the registry, and set those that retention would remove.
     #[arg(long)]
     force: bool,
-    /// Fail an image that the pull gate refuses, and leave its tag unchanged.
+    /// Fail an image that the pull gate refuses, and move a tag only after its new image is scanned.
     #[arg(long)]
     require_pullable: bool,
     /// Show what would change without changing it.
@@ -207,6 +207,7 @@ impl Arguments {
     async fn create(&self, create: &Create, bar: &ProgressBar) -> Result<report::Report, CliError> {
         let mut creation = Creation {
             selectors: create.selectors.clone(),
+            arguments: create.selectors.clone(),
             known: Inventory::default(),
             destination: Destination::new(&create.to, create.split)?,
             signer: create.sign.as_deref().map(Signer::load).transpose()?,

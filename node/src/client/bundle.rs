@@ -22,6 +22,8 @@ mod plan;
 mod quotas;
 mod retention;
 mod selection;
+mod sent;
+mod shadows;
 mod signing;
 mod source;
 #[cfg(test)]
@@ -96,7 +98,7 @@ pub(crate) enum Status {
     Included,
     Imported,
     Unchanged,
-    /// The registry's tag is newer than the bundle's.
+    /// The registry's tag is newer than the bundle's, or has replaced this image.
     Kept,
     /// The receiver's retention has removed this push of the tag, or would.
     Expired,
@@ -109,9 +111,9 @@ pub(crate) struct Row {
     pub(crate) name: String,
     pub(crate) digest: Option<Digest>,
     pub(crate) status: Status,
-    /// Why it failed or may fail, or why the image of a kept tag is not stored.
+    /// Why it failed or may fail, why the image of a kept tag is not stored, or that expiry is a guess.
     pub(crate) reason: Option<String>,
-    /// Why the registry's pull gate stops the image.
+    /// Why the registry's pull gate stops the image, or which tag shadows it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) pull: Option<String>,
 }

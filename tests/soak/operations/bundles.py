@@ -122,10 +122,12 @@ def is_permitted(world, site, bundle, tag, status, was_interrupted):
     ours, theirs = state.permitted(tag), bundle.tags[tag]
     is_same = next(iter(theirs)).digest in state.digests(tag)
     may_move = not book.is_frozen(REPOSITORY, tag) and any(new.may_follow(old) for new in theirs for old in ours)
+    # A tag does not return to an image that the site has replaced, however new the sender's push is.
+    was_replaced = any(ours) and any(old.digest == new.digest for new in theirs for old in state.former[tag])
     return {
         "imported": may_move or is_same,
         "unchanged": is_same or (was_interrupted and may_move),
-        "kept": any(old and old.may_follow(new) for new in theirs for old in ours),
+        "kept": was_replaced or any(old and old.may_follow(new) for new in theirs for old in ours),
         "expired": any(name == tag for name, _ in state.expired) or book.rules("retention", REPOSITORY),
         "failed": bundle.is_guess or book.has_quota(REPOSITORY) or book.is_immutable(REPOSITORY, tag),
     }[status]

@@ -12,7 +12,8 @@ use uuid::Uuid;
 
 use super::response::{body, header};
 use super::sites::{
-    EXPIRED, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, STATE, State, TAG_TIME, TagTimes,
+    EXPIRED, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, REPLACED, STATE, State, TAG_TIME,
+    TagTimes,
 };
 use super::transport::Call;
 use super::{Client, Error, optional};
@@ -161,7 +162,23 @@ impl Client {
     ) -> Result<Option<String>, Error> {
         let mut call = self.pusher_call(name, &Reference::Digest(digest.clone()));
         call.headers.push((GATE, question.as_str().to_owned()));
-        match self.send(&call).await {
+        self.answer_to(&call).await
+    }
+
+    /// Whether a Roadstead site has itself moved a tag away from this digest.
+    pub(crate) async fn has_replaced(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+    ) -> Result<bool, Error> {
+        let mut call = self.pusher_call(name, &Reference::Tag(tag.clone()));
+        call.headers.push((REPLACED, digest.to_string()));
+        Ok(self.answer_to(&call).await?.is_some())
+    }
+
+    async fn answer_to(&self, call: &Call) -> Result<Option<String>, Error> {
+        match self.send(call).await {
             Ok(response) => Ok(header(&response, GATE).map(str::to_owned)),
             Err(error) if error.is_transient() => Err(error),
             Err(_) => Ok(None),

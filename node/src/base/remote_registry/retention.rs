@@ -22,7 +22,7 @@ pub(crate) struct Retention {
     pub(crate) immutable: Vec<Selection>,
     /// The tags that fill the slots of `last`, and at least the newest of each rule.
     pub(crate) tags: BTreeMap<String, Dated>,
-    /// When the site's history of tags begins.
+    /// When the site's history of tags begins, or 0 if none of it has expired.
     pub(crate) history_unix_ms: u64,
     /// The digests of the tags that the history shows as removed by retention.
     pub(crate) removed: BTreeMap<String, String>,

@@ -20,6 +20,10 @@ pub(crate) const PULLED: &str = "roadstead-pulled";
 /// the same header if it did, or if a deletion of the tag has yet to be replicated.
 pub(crate) const EXPIRED: &str = "roadstead-expired";
 
+/// In a pusher's `HEAD`, asks whether the site itself has moved the tag away from this digest. The
+/// response has the header [`GATE`] if it has.
+pub(crate) const REPLACED: &str = "roadstead-replaced";
+
 /// Makes a pull-through cache answer a read with what it has stored, without asking its upstream.
 pub(crate) const STORED: &str = "roadstead-stored";
 
@@ -65,10 +69,18 @@ pub(crate) enum Question {
     Stopped,
     /// Which quotas would count this blob? The answer is a JSON object of their free bytes by prefix.
     Quotas,
+    /// Does a source report that it runs this manifest?
+    InUse,
 }
 
 impl Question {
-    pub(crate) const ALL: [Self; 4] = [Self::Rules, Self::Blocked, Self::Stopped, Self::Quotas];
+    pub(crate) const ALL: [Self; 5] = [
+        Self::Rules,
+        Self::Blocked,
+        Self::Stopped,
+        Self::Quotas,
+        Self::InUse,
+    ];
 
     pub(crate) fn as_str(self) -> &'static str {
         match self {
@@ -76,6 +88,7 @@ impl Question {
             Self::Blocked => "blocked",
             Self::Stopped => "stopped",
             Self::Quotas => "quotas",
+            Self::InUse => "in-use",
         }
     }
 }

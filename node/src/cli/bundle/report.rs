@@ -36,11 +36,24 @@ fn outcome(row: &Row, is_dry_run: bool) -> String {
     };
     let status = match (row.status, &row.reason) {
         (Status::Included | Status::Imported, Some(doubt)) => format!("{status}, but {doubt}"),
+        (Status::Expired, Some(doubt)) => format!("expired: {doubt}"),
         _ => status,
     };
     match &row.pull {
         Some(pull) => format!("{status}; pull {pull}"),
         None => status,
+    }
+}
+
+/// Counts the expired images that the receiver may never have had, because a long table omits them.
+fn guesses(rows: &[Row]) -> String {
+    let is_guess = |row: &&Row| row.status == Status::Expired && row.reason.is_some();
+    match rows.iter().filter(is_guess).count() as u64 {
+        0 => String::new(),
+        images => format!(
+            "\nthe receiver may never have had {}; a bundle without --since and --without brings them",
+            count(images, "expired image")
+        ),
     }
 }
 
@@ -117,6 +130,7 @@ pub(super) fn created(created: &Created) -> Report {
             "\nleft out {images} that the receiver's retention would remove; name a tag to send it"
         );
     }
+    text += &guesses(rows);
     let failed = number(rows, Status::Failed);
     if failed > 0 {
         text += &format!("\n{} failed and left out", count(failed, "image"));
@@ -173,6 +187,7 @@ pub(super) fn imported(mut imported: Imported) -> Report {
     if number(rows, Status::Expired) > 0 {
         text += "\nto import an expired tag, pass --force --only REPOSITORY:TAG";
     }
+    text += &guesses(rows);
     if imported.is_dry_run {
         text += "\na dry run cannot predict scans, and does not check read-only mode";
     }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Error;
 use super::limits::{ENTRIES_MAX, HOLDERS_MAX, PARTS_MAX};
+use super::sent::Sent;
 
 pub(super) const CONTENTS: &str = "roadstead-contents.json";
 pub(super) const SIGNATURE: &str = "roadstead-contents.sig";
@@ -37,6 +38,9 @@ pub(super) struct Contents {
     /// that did not need them either.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) carried: Vec<Holders>,
+    /// What else the next `--since` must know of this bundle and the earlier ones.
+    #[serde(default)]
+    pub(super) sent: Sent,
     /// The manifests that an index lists and the source did not have.
     pub(super) absent: BTreeSet<Digest>,
     /// Empty unless the bundle is split.

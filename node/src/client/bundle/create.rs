@@ -19,8 +19,9 @@ use super::limits::{
     PARTS_MAX, TRANSFERS_MAX,
 };
 use super::output::{Output, too_many_parts};
-use super::retention::{unwanted, was_removed};
+use super::retention::{doubt, unwanted, was_removed};
 use super::selection::{NO_MATCH, select};
+use super::sent::Selected;
 use super::{Destination, Error, Inventory, Row, Selector, Signer, Status, source, unthrottled};
 use crate::base::remote_registry::Blob;
 use crate::base::remote_registry::{Client, declared_sizes};
@@ -31,6 +32,8 @@ const NOT_STORED: &str = "the registry has no intact copy";
 #[derive(Debug)]
 pub(crate) struct Creation {
     pub(crate) selectors: Vec<Selector>,
+    /// Those of the selectors that are on the command line.
+    pub(crate) arguments: Vec<Selector>,
     /// The blobs to omit.
     pub(crate) known: Inventory,
     pub(crate) destination: Destination,
@@ -72,6 +75,11 @@ impl Image {
         let documents = self.manifests.iter().filter_map(|it| all.get(it));
         documents.flat_map(|it| it.blobs())
     }
+
+    fn selected<'a>(&'a self, all: &'a Manifests) -> Selected<'a> {
+        let digests = self.blobs(all).map(|(digest, _)| digest);
+        (&self.entries[0], digests.collect())
+    }
 }
 
 /// For each requested blob, its size or why it is not in the bundle.
@@ -102,7 +110,7 @@ pub(crate) async fn create(
     let output = output.transpose()?.map(Arc::new);
     let images = creator.find().await?;
     let copied = creator.copy_blobs(&images, output.as_ref()).await?;
-    let (contents, manifests) = creator.settle(images, &copied);
+    let (contents, manifests) = creator.settle(&images, &copied);
     if let Some(output) = output.filter(|_| !contents.entries.is_empty()) {
         progress.set_message("finishing");
         for document in manifests.iter().filter_map(|it| creator.manifests.get(it)) {
@@ -191,7 +199,7 @@ impl Creator<'_> {
             let name = image.entries[0].repository.as_str();
             repositories.entry(name).or_default().push(image);
         }
-        let mut left_out = BTreeSet::new();
+        let mut left_out = BTreeMap::new();
         for (name, images) in repositories {
             // The receiver may import with a prefix, or have other images under this name.
             let copies = images.iter().filter_map(|it| holders(it)).flatten();
@@ -214,39 +222,15 @@ impl Creator<'_> {
             let lacking = BTreeSet::from_iter(lacking.map(|it| &it.entries[0]));
             for root in unwanted(retention, images.iter().map(|it| &it.entries[0]).collect()) {
                 if lacking.contains(root) && !selectors.iter().any(|it| it.names(root)) {
-                    left_out.insert(root.clone());
+                    left_out.insert(root.clone(), doubt(retention, root));
                 }
             }
         }
-        images.retain(|it| !left_out.contains(&it.entries[0]));
-        let row = |it: &Entry| Row::new(&it.name(), Some(&it.digest), Ok(Status::Expired));
-        self.report.images.extend(left_out.iter().map(row));
-    }
-
-    /// Returns the blobs of earlier images that have got a new tag, as in a promotion. The receiver's
-    /// retention may have removed such an image, unless it was the newest of its repository.
-    fn promoted<'i>(&'i self, images: &'i [Image]) -> BTreeSet<&'i Digest> {
-        let known = &self.creation.known;
-        let Some(sent_unix_ms) = known.sent_unix_ms else {
-            return BTreeSet::new();
-        };
-        let (mut promoted, mut newest) = (BTreeSet::new(), BTreeMap::<_, &Image>::new());
-        let blobs = |image: &'i Image| image.blobs(&self.manifests).map(|it| it.0);
-        for image in images {
-            let root = &image.entries[0];
-            if root.push_time <= Some(sent_unix_ms) {
-                let other = newest.entry(&root.repository).or_insert(image);
-                if other.entries[0].push_time < root.push_time {
-                    *other = image;
-                }
-            } else if blobs(image)
-                .next()
-                .is_some_and(|it| known.blobs.contains_key(it))
-            {
-                promoted.extend(blobs(image));
-            }
+        images.retain(|image| !left_out.contains_key(&image.entries[0]));
+        for (root, reason) in left_out {
+            let row = Row::new(&root.name(), Some(&root.digest), Ok(Status::Expired));
+            self.report.images.push(Row { reason, ..row });
         }
-        &promoted - &newest.into_values().flat_map(blobs).collect()
     }
 
     async fn copy_blobs(
@@ -255,10 +239,12 @@ impl Creator<'_> {
         output: Option<&Arc<Output>>,
     ) -> Result<Copied, Error> {
         let (destination, mut wanted) = (&self.creation.destination, BTreeMap::new());
-        let promoted = self.promoted(images);
+        let known = &self.creation.known;
+        let selected = Vec::from_iter(images.iter().map(|image| image.selected(&self.manifests)));
+        let resent = known.sent.needed_again(&selected, &self.creation.arguments);
         for image in images {
             for (digest, blob) in image.blobs(&self.manifests) {
-                if !self.creation.known.blobs.contains_key(digest) || promoted.contains(digest) {
+                if !known.blobs.contains_key(digest) || resent.contains(digest) {
                     let repository = &image.entries[0].repository;
                     wanted.entry(digest).or_insert((repository, blob.size));
                 }
@@ -323,10 +309,11 @@ impl Creator<'_> {
     }
 
     /// Lists the images that have all their blobs. Also returns their manifests.
-    fn settle(&mut self, images: Vec<Image>, copied: &Copied) -> (Contents, BTreeSet<Digest>) {
+    fn settle(&mut self, images: &[Image], copied: &Copied) -> (Contents, BTreeSet<Digest>) {
         let (mut blobs, mut omitted) = (Holders::new(), Holders::new());
         let (mut entries, mut manifests, mut absent) =
             (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+        let mut included = Vec::new();
         for image in images {
             let problem = |(digest, blob): (&Digest, Blob)| match copied.get(digest)? {
                 Err(reason) if blob.is_optional && reason == NOT_STORED => None,
@@ -370,9 +357,15 @@ impl Creator<'_> {
                 }
                 add_holder(holders, digest, root.repository.as_str());
             }
-            entries.extend(image.entries.into_iter().map(|it| (it.name(), it)));
-            manifests.extend(image.manifests);
-            absent.extend(image.absent);
+            entries.extend(
+                image
+                    .entries
+                    .iter()
+                    .map(|entry| (entry.name(), entry.clone())),
+            );
+            manifests.extend(image.manifests.iter().cloned());
+            absent.extend(image.absent.iter().cloned());
+            included.push(image.selected(&self.manifests));
         }
         (self.report.blobs, self.report.omitted_blobs) = (blobs.len() as u64, omitted.len() as u64);
         let is_listed = |it: &Digest| blobs.contains_key(it) || omitted.contains_key(it);
@@ -381,6 +374,7 @@ impl Creator<'_> {
         } = self.creation;
         let contents = Contents {
             carried: known.carried(is_listed, selectors),
+            sent: known.sent.passed_on(&included, selectors),
             bundle_version: contents::VERSION,
             created_at_unix_ms: unix_ms(),
             index: Algorithm::Sha256.digest(&[]),

@@ -24,8 +24,8 @@ const CONFIG_TYPES: [&str; 2] = [
     "application/vnd.docker.container.image.v1+json",
 ];
 
-/// Returns whether an answer of the gate fails `--require-pullable`. A pending scan does not.
-pub(super) fn is_obstacle(answer: &str) -> bool {
+/// Returns whether an answer of the gate is more than a pending scan.
+pub(super) fn is_refusal(answer: &str) -> bool {
     !answer.starts_with("waiting")
 }
 

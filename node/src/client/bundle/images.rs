@@ -198,12 +198,15 @@ pub(super) fn group(
     }
     // Tags come first and attachments last, so that what belongs to another image is covered.
     roots.sort();
+    roots.dedup();
     let (mut images, mut covered, mut used) = (Vec::new(), HashSet::new(), HashSet::new());
     let unnamed: HashSet<_> = unnamed.iter().collect();
-    for (.., root) in roots {
-        let is_placed =
-            root.tag.is_none() && unnamed.contains(&root.digest) && used.contains(&root.digest);
-        if is_placed || covered.contains(&root.name()) {
+    for (is_attached, is_untagged, root) in roots {
+        let is_unnamed = unnamed.contains(&root.digest);
+        let is_placed = is_untagged && is_unnamed && used.contains(&root.digest);
+        // An image that is named by its digest must arrive even if its tag does not.
+        let is_pinned = is_untagged && !is_unnamed && !is_attached;
+        if is_placed || (covered.contains(&root.name()) && !is_pinned) {
             continue;
         }
         let image = grouping.image(root)?;

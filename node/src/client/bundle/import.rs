@@ -12,18 +12,20 @@ use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Serialize;
 
 use super::contents::Entry;
-use super::gate::{Gate, is_obstacle};
+use super::gate::{Gate, is_refusal};
 use super::images::Image;
 use super::limits::TRANSFERS_MAX;
 use super::quotas::{self, Demand, Ledger};
-use super::retention::{Arrivals, priority};
+use super::retention::{Arrivals, doubt, priority};
 use super::uploads::{Totals, Transfer, Uploads};
-use super::{Bundle, Error, Row, Signature, Status, printable, unthrottled};
+use super::{Bundle, Error, Row, Signature, Status, printable, shadows, unthrottled};
 use crate::base::remote_registry::retention::Fate;
 use crate::base::remote_registry::{Blob, Client, Error as RemoteError};
 
 const SHORT_LIVED: &str = "retention will remove it at its next run; copy it to another tag with \
                            `roadstead image copy`, or add it to `keep.tags`";
+
+const UNSCANNED: &str = "its tag moves only after its scan; run the import again then";
 
 /// How to import.
 #[derive(Debug)]
@@ -31,7 +33,8 @@ pub(crate) struct Import {
     pub(crate) prefix: Option<RepositoryName>,
     /// Whether the bundle's tags also replace newer ones and those that retention would remove.
     pub(crate) is_forced: bool,
-    /// Whether an image that the pull gate refuses fails, and gets no tag.
+    /// Whether an image that the pull gate refuses fails, and gets no tag. A tag that exists also
+    /// waits for the scan.
     pub(crate) requires_pullable: bool,
     pub(crate) is_dry_run: bool,
 }
@@ -74,7 +77,8 @@ pub(crate) async fn import(
     let importers = stream::iter(repositories).map(|(name, mut images)| {
         let (bundle, uploads) = (&bundle, &uploads);
         async move {
-            images.sort_by_key(|it| priority(&it.root));
+            // A digest precedes its tag, which would leave it nothing to import, unlike in a dry run.
+            images.sort_by_key(|image| (image.root.tag.is_some(), priority(&image.root)));
             let retention = unthrottled(|| client.retention(&name)).await?;
             Ok::<_, Error>(Importer {
                 client,
@@ -92,8 +96,14 @@ pub(crate) async fn import(
     let excess = Box::pin(over_quota(&importers)).await?;
     // The images of one repository share manifests, so they are imported one at a time.
     let imports = stream::iter(&importers).map(|it| it.run(&excess));
-    let mut images: Vec<_> = imports.buffer_unordered(TRANSFERS_MAX).try_concat().await?;
+    let mut images: Vec<Row> = imports.buffer_unordered(TRANSFERS_MAX).try_concat().await?;
     drop((excess, importers));
+    Box::pin(shadows::mark(
+        client,
+        &mut images,
+        options.requires_pullable,
+    ))
+    .await?;
     let totals = uploads.into_totals();
     images.extend(bundle.rejected);
     images.sort_by(|a, b| a.name.cmp(&b.name));
@@ -119,8 +129,8 @@ async fn over_quota<'a>(importers: &[Importer<'a>]) -> Result<HashMap<&'a Entry,
 /// What became of an image.
 struct Outcome {
     status: Status,
-    /// Why the image of a kept tag is not stored.
-    unstored: Option<String>,
+    /// Why the image of a kept tag is not stored, or that expiry is a guess.
+    reason: Option<String>,
     /// The answer of the pull gate, if that kept the tag from moving.
     obstacle: Option<String>,
 }
@@ -129,7 +139,7 @@ impl From<Status> for Outcome {
     fn from(status: Status) -> Self {
         Self {
             status,
-            unstored: None,
+            reason: None,
             obstacle: None,
         }
     }
@@ -140,6 +150,8 @@ struct Work<'a> {
     steps: Vec<&'a Entry>,
     blobs: BTreeMap<&'a Digest, Blob>,
     transfers: Vec<Transfer<'a>>,
+    /// Whether its tag would leave another image.
+    moves_tag: bool,
     /// Why its tag is not set.
     withheld: Option<Status>,
 }
@@ -152,7 +164,7 @@ pub(super) struct Importer<'a> {
     pub(super) name: RepositoryName,
     uploads: &'a Uploads<'a>,
     gate: Gate<'a>,
-    arrivals: Arrivals<'a>,
+    pub(super) arrivals: Arrivals<'a>,
     images: Vec<&'a Image>,
 }
 
@@ -177,7 +189,7 @@ impl<'a> Importer<'a> {
                             .gate
                             .forecast(image)
                             .await
-                            .is_some_and(|it| is_obstacle(&it));
+                            .is_some_and(|answer| is_refusal(&answer));
                     demands.push((
                         &image.root,
                         is_refused,
@@ -215,7 +227,11 @@ impl<'a> Importer<'a> {
                 }
                 Err(error) => row(Err(error.into_reason(self.client).await?)),
             };
-            if self.options.is_forced && fate == Fate::Removed && row.status == Status::Imported {
+            if self.options.is_forced
+                && fate == Fate::Removed
+                && row.status == Status::Imported
+                && !self.is_protected(&image.root).await.unwrap_or(false)
+            {
                 row.reason = Some(SHORT_LIVED.to_owned());
             }
             if matches!(row.status, Status::Imported | Status::Unchanged) {
@@ -228,16 +244,18 @@ impl<'a> Importer<'a> {
 
     /// Adds what the pull gate says.
     async fn describe(&self, image: &Image, mut row: Row, outcome: Outcome) -> Row {
-        row.reason = outcome.unstored.as_deref().map(printable);
+        row.reason = outcome.reason.as_deref().map(printable);
         row.pull = match (outcome.obstacle, row.status) {
             (Some(obstacle), _) => Some(obstacle),
             (_, Status::Imported) if self.options.is_dry_run => self.gate.forecast(image).await,
             (_, Status::Imported | Status::Unchanged) => self.gate.stop(image).await,
             _ => None,
         };
-        if self.options.requires_pullable && row.pull.as_deref().is_some_and(is_obstacle) {
+        if self.options.requires_pullable && row.pull.as_deref().is_some_and(is_refusal) {
             row.status = Status::Failed;
             row.reason = Some("it is not pullable".to_owned());
+        } else if row.status == Status::Failed {
+            row.reason = Some(UNSCANNED.to_owned());
         }
         match self.options.is_dry_run {
             true => row.lacking(&image.absent),
@@ -254,21 +272,16 @@ impl<'a> Importer<'a> {
     ) -> Result<Result<Work<'a>, Outcome>, Error> {
         let plan = self.plan(&image.root).await?;
         let withheld = plan.withheld;
-        let may_expire = plan.is_new && !self.options.is_forced;
+        let may_expire = plan.is_new
+            && !self.options.is_forced
+            && fate != Fate::Kept
+            && !self.is_protected(&image.root).await?;
         let fate = if may_expire { fate } else { Fate::Kept };
         if let Some(status) = withheld.filter(|it| *it != Status::Kept) {
             return Ok(Err(status.into()));
         }
         if fate == Fate::Removed {
-            let head = self
-                .resolve(&Reference::Digest(image.root.digest.clone()))
-                .await?;
-            if !head
-                .and_then(|it| it.state)
-                .is_some_and(|it| it.is_protected)
-            {
-                return Ok(Err(Status::Expired.into()));
-            }
+            return Ok(Err(Status::Expired.into()));
         }
         for digest in self.bundle.lost_manifests(image) {
             if self
@@ -307,15 +320,19 @@ impl<'a> Importer<'a> {
         Ok(match transfers.await {
             // No tag depends on an image that the registry has replaced.
             Err(Error::Image(reason)) if withheld.is_some() => Err(Outcome {
-                unstored: Some(reason),
+                reason: Some(reason),
                 ..Status::Kept.into()
             }),
             transfers => transfers?
-                .ok_or(Status::Expired.into())
+                .ok_or_else(|| Outcome {
+                    reason: doubt(&self.arrivals.retention, &image.root),
+                    ..Status::Expired.into()
+                })
                 .map(|transfers| Work {
                     steps,
                     blobs,
                     transfers,
+                    moves_tag: plan.moves_tag,
                     withheld,
                 }),
         })
@@ -333,13 +350,12 @@ impl<'a> Importer<'a> {
         };
         self.uploads.transfer(&self.name, work.transfers).await?;
         let mut withheld = work.withheld;
-        for step in work.steps.into_iter().filter(|_| !self.options.is_dry_run) {
+        for step in work.steps {
             let is_root = *step == image.root;
             if is_root && self.options.requires_pullable && withheld.is_none() {
-                // The gate judges only what is stored. That also starts a scan and a minimum age.
-                self.write(&Entry::new(&step.repository, None, &step.digest))
-                    .await?;
-                let obstacle = self.gate.stop(image).await.filter(|it| is_obstacle(it));
+                let answer = Box::pin(self.judge(image)).await?;
+                // A pending scan may end in a refusal, which must not break a working tag.
+                let obstacle = answer.filter(|answer| work.moves_tag || is_refusal(answer));
                 if obstacle.is_some() {
                     return Ok(Outcome {
                         obstacle,
@@ -347,12 +363,26 @@ impl<'a> Importer<'a> {
                     });
                 }
             }
+            if self.options.is_dry_run {
+                continue;
+            }
             let reason = self.write(step).await?;
             if is_root {
                 withheld = reason;
             }
         }
         Ok(withheld.unwrap_or(Status::Imported).into())
+    }
+
+    /// Returns why the gate would stop an image whose tag has yet to be set.
+    async fn judge(&self, image: &Image) -> Result<Option<String>, Error> {
+        if self.options.is_dry_run {
+            return Ok(self.gate.forecast(image).await);
+        }
+        // The gate judges only what is stored. That also starts a scan and a minimum age.
+        let untagged = Entry::new(&image.root.repository, None, &image.root.digest);
+        self.write(&untagged).await?;
+        Ok(self.gate.stop(image).await)
     }
 
     /// Plans a step again, because the registry may have changed during the uploads. Returns why its

@@ -12,6 +12,7 @@ use super::contents::{CONTENTS, Contents, Holders, add_holder};
 use super::files::Files;
 use super::limits::{CARRIED_MAX, CONTENTS_BYTES_MAX, LIST_BYTES_MAX, LOOKUPS_MAX};
 use super::selection::{NO_MATCH, Wanted, catalog, select};
+use super::sent::Sent;
 use super::{Error, Row, Selector, read_text, source, unthrottled};
 use crate::base::remote_registry::{Client, Retention, optional};
 
@@ -26,8 +27,8 @@ pub(crate) struct Inventory {
     pub(super) retention: BTreeMap<RepositoryName, Retention>,
     /// For each blob that only [`Contents::carried`] lists, the bundles in a row that did not need it.
     unneeded: BTreeMap<Digest, usize>,
-    /// When the newest earlier bundle was created. The receiver may not have kept what that lists.
-    pub(super) sent_unix_ms: Option<u64>,
+    /// What earlier bundles had. The receiver may not have kept it.
+    pub(super) sent: Sent,
 }
 
 async fn intact_blobs(client: &Client, wanted: &Wanted) -> Result<Vec<Digest>, Error> {
@@ -164,7 +165,7 @@ impl Inventory {
             list.ok_or_else(|| files.invalid(format!("not a bundle: {CONTENTS} is missing")))?
         };
         let contents = Contents::parse(&list)?;
-        self.sent_unix_ms = self.sent_unix_ms.max(Some(contents.created_at_unix_ms));
+        self.sent.add(contents.entries, contents.sent);
         let listed = [(0, &contents.blobs), (0, &contents.omitted)].into_iter();
         for (unneeded, holders) in listed.chain((1..).zip(&contents.carried)) {
             for (digest, names) in holders {

@@ -53,6 +53,9 @@ pub(super) const OFFERED_BYTES_MAX: u64 = 2 << 20;
 /// Bundles in a row that pass on a blob which none of their images has.
 pub(super) const CARRIED_MAX: usize = 8;
 
+/// How long after an image's push an increment relies on its blobs for new images.
+pub(super) const RELIED_ON_MS: u64 = 28 * 86_400_000;
+
 /// Bytes in an inventory or a file of references.
 pub(super) const LIST_BYTES_MAX: u64 = 256 << 20;
 

@@ -4,13 +4,14 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use roadstead_proto::digest_tag::{cosign_subject, lists_signatures};
-use roadstead_proto::{Digest, Reference};
+use roadstead_proto::{Digest, Reference, Tag};
 
 use super::contents::Entry;
 use super::import::Importer;
+use super::retention::is_kept_again;
 use super::{Error, Status, unthrottled};
 use crate::base::image::{Signatures, Update};
-use crate::base::remote_registry::sites::TagTimes;
+use crate::base::remote_registry::sites::{Question, TagTimes};
 use crate::base::remote_registry::{Document, Head, optional};
 
 /// What one step has to do.
@@ -23,6 +24,8 @@ pub(super) struct Plan {
     pub(super) is_damaged: bool,
     /// Whether the registry lacks the tag.
     pub(super) is_new: bool,
+    /// Whether the tag would leave another image.
+    pub(super) moves_tag: bool,
     /// Why the tag is not set.
     pub(super) withheld: Option<Status>,
 }
@@ -43,6 +46,39 @@ impl<'a> Importer<'a> {
     pub(super) fn document(&self, step: &Entry) -> Result<&'a Rc<Document>, Error> {
         let document = self.bundle.manifests.get(&step.digest);
         document.ok_or_else(|| Error::Image(format!("the layout lacks {}", step.digest)))
+    }
+
+    /// Returns whether retention spares an image, which the registry need not have.
+    pub(super) async fn is_protected(&self, root: &Entry) -> Result<bool, Error> {
+        let reference = Reference::Digest(root.digest.clone());
+        if let Some(head) = self.resolve(&reference).await? {
+            return Ok(head.state.is_some_and(|state| state.is_protected));
+        }
+        for digest in self.document(root)?.children().chain([&root.digest]) {
+            let ask = || self.client.ask_gate(Question::InUse, &self.name, digest);
+            if unthrottled(ask).await?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns whether the site has replaced this image. The sender's time cannot tell, because a
+    /// repeated push renews it.
+    async fn was_replaced(&self, tag: &Tag, digest: &Digest) -> Result<bool, Error> {
+        Ok(unthrottled(|| self.client.has_replaced(&self.name, tag, digest)).await?)
+    }
+
+    /// Returns whether retention removed an absent tag and would again, or removed its replacement.
+    async fn has_expired(&self, tag: &Tag, step: &Entry) -> Result<bool, Error> {
+        let ask = || {
+            self.client
+                .has_expired(&self.name, tag, &step.digest, step.push_time)
+        };
+        if !unthrottled(ask).await? {
+            return self.was_replaced(tag, &step.digest).await;
+        }
+        Ok(!is_kept_again(&self.arrivals.retention, step) && !self.is_protected(step).await?)
     }
 
     pub(super) async fn plan_manifest(&self, step: &Entry) -> Result<Plan, Error> {
@@ -77,12 +113,10 @@ impl<'a> Importer<'a> {
         let is_cosign = cosign_subject(tag.as_str()).is_some();
         let head = self.resolve(&reference).await?;
         let is_new = head.is_none();
+        let follows_history = times.is_some() && !is_forced && !is_cosign;
         match head {
-            None if times.is_some() && !is_forced && !is_cosign => {
-                let (name, digest) = (&self.name, &step.digest);
-                if unthrottled(|| self.client.has_expired(name, tag, digest, step.push_time))
-                    .await?
-                {
+            None if follows_history => {
+                if Box::pin(self.has_expired(tag, step)).await? {
                     return Ok(withhold(Status::Expired));
                 }
             }
@@ -119,6 +153,7 @@ impl<'a> Importer<'a> {
                     times = None;
                 } else if times
                     .is_some_and(|it| may_be_older || theirs > (Some(it.tag), &step.digest))
+                    || (follows_history && self.was_replaced(tag, &step.digest).await?)
                 {
                     // Deployments may pin the digest, and later increments may omit its blobs.
                     return Ok(Plan {
@@ -136,6 +171,7 @@ impl<'a> Importer<'a> {
             put: Some((reference, document, times)),
             config,
             is_new,
+            moves_tag: !is_new,
             ..Plan::default()
         })
     }

@@ -11,6 +11,8 @@ use super::contents::Entry;
 use crate::base::remote_registry::Retention;
 use crate::base::remote_registry::retention::{Dated, Fate};
 
+const GUESS: &str = "assumed from its age, because the receiver has no record of it";
+
 /// Sorts the newest first, so that they get the slots of a rule and the space of a quota.
 pub(super) fn priority(root: &Entry) -> impl Ord + use<> {
     Reverse(root.push_time.or(root.tag_time))
@@ -19,7 +21,7 @@ pub(super) fn priority(root: &Entry) -> impl Ord + use<> {
 /// The tags that arrive in one repository, in the order of [`priority`].
 #[derive(Clone)]
 pub(super) struct Arrivals<'a> {
-    retention: Retention,
+    pub(super) retention: Retention,
     /// The tags of each image, with their push times.
     aliases: HashMap<&'a Digest, Vec<(&'a str, Option<u64>)>>,
 }
@@ -76,6 +78,24 @@ pub(super) fn was_removed(retention: &Retention, root: &Entry) -> bool {
         .as_ref()
         .and_then(|it| retention.removed.get(it.as_str()));
     removed.is_some_and(|it| it == root.digest.as_str())
+}
+
+/// Returns how long the rules keep a tag after its arrival.
+fn window_ms(retention: &Retention, root: &Entry) -> u64 {
+    let tag = root.tag.as_ref().map_or("", |tag| tag.as_str());
+    let rules = retention.rules.iter().filter(|rule| rule.selects(tag));
+    rules.map(|rule| rule.within_ms).max().unwrap_or(0)
+}
+
+/// Returns whether retention removed a tag under a shorter window, and would keep it now.
+pub(super) fn is_kept_again(retention: &Retention, root: &Entry) -> bool {
+    let age_ms = root.push_time.map(|time| unix_ms().saturating_sub(time));
+    was_removed(retention, root) && age_ms.is_some_and(|age_ms| age_ms < window_ms(retention, root))
+}
+
+/// Returns a note for an expired tag if the receiver may never have had it, and would keep it.
+pub(super) fn doubt(retention: &Retention, root: &Entry) -> Option<String> {
+    (window_ms(retention, root) > 0 && !was_removed(retention, root)).then(|| GUESS.to_owned())
 }
 
 /// Returns the tags of one repository that the receiver would not keep, so that a sender omits them.

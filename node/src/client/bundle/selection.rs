@@ -87,6 +87,11 @@ impl Selector {
         (is_exact || self.digest.is_some()) && self.matches(entry)
     }
 
+    /// Like [`Self::names`], without a pattern for the repository either.
+    pub(super) fn names_only(&self, entry: &Entry) -> bool {
+        self.repositories.as_str() == entry.repository.as_str() && self.names(entry)
+    }
+
     /// Selects a digest that an in-use source reports.
     pub(crate) fn in_use(reference: &str) -> Result<Self, Error> {
         Ok(Self {

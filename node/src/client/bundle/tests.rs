@@ -194,6 +194,7 @@ fn write_split(path: &Path, signer: &Signer) {
             blobs: [(config.clone(), Vec::new())].into(),
             omitted: [].into(),
             carried: Vec::new(),
+            sent: Default::default(),
             absent: [].into(),
             parts,
         });

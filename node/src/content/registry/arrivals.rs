@@ -1,15 +1,17 @@
-//! Describes a repository's retention to those who bring tags from another site.
+//! Describes a repository's retention and history to those who bring tags from another site.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, Table, View, keys};
-use roadstead_cluster::{events, policy, resources, retention, unix_ms};
+use roadstead_cluster::{events, policy, read, resources, retention, unix_ms};
 use roadstead_proto::digest_tag::cosign_subject;
+use roadstead_proto::rpc::state::Event;
 use roadstead_proto::wildcard;
 
-use super::limits::TAG_CHANGES_SEARCHED_MAX;
+use super::limits::{REPLACEMENTS_SEARCHED_MAX, TAG_CHANGES_SEARCHED_MAX};
+use crate::base::agent::Agent;
 use crate::base::remote_registry::retention::{Dated, Retention, Rule, Selection};
 
 fn removed(view: &dyn View, repository: &str) -> Result<BTreeMap<String, String>, Fault> {
@@ -35,6 +37,36 @@ fn removed(view: &dyn View, repository: &str) -> Result<BTreeMap<String, String>
     Ok(removed)
 }
 
+fn is_copy(change: &Event) -> bool {
+    let caller = change.caller.as_ref();
+    caller.is_some_and(|caller| Agent::parse(&caller.user_agent).is_copier())
+}
+
+/// Returns whether this site has moved a tag away from `digest` since a copy last moved it, as with a
+/// hotfix or a rollback. Deleting the tag by hand withdraws that decision.
+pub(crate) fn has_replaced(
+    view: &dyn View,
+    repository: &str,
+    tag: &str,
+    digest: &str,
+) -> Result<bool, Fault> {
+    let history = events::tag_history(view, repository, tag, u64::MAX, REPLACEMENTS_SEARCHED_MAX)?;
+    let Some((last, earlier)) = history.split_first() else {
+        return Ok(false);
+    };
+    let mut own_changes = earlier.iter().take_while(|change| !is_copy(change));
+    let was_replaced_earlier = own_changes.any(|change| change.previous_digest == digest);
+    let was_last = last.previous_digest == digest;
+    Ok(match read::tag(view, repository, tag)? {
+        Some(row) => {
+            // Only a forced import gives a copy the time of its arrival.
+            let is_own = !row.is_replica || row.updated_at_unix_ms == last.at_unix_ms;
+            is_own && (was_last || was_replaced_earlier)
+        }
+        None => retention::caused(last) && !was_last && was_replaced_earlier,
+    })
+}
+
 /// Reads all tags of a repository that has a rule.
 pub(crate) fn retention_of(view: &dyn View, repository: &str) -> Result<Retention, Fault> {
     let mut document = policy::current(view)?.policy.unwrap_or_default();
@@ -54,8 +86,11 @@ pub(crate) fn retention_of(view: &dyn View, repository: &str) -> Result<Retentio
         return Ok(answer);
     }
     if answer.rules.iter().any(|it| it.within_ms > 0) {
-        let oldest = events::after(view, events::bounds(view)?.trimmed, 1)?.pop();
-        answer.history_unix_ms = oldest.map_or_else(unix_ms, |it| it.at_unix_ms);
+        let trimmed = events::bounds(view)?.trimmed;
+        if trimmed > 0 {
+            let oldest = events::after(view, trimmed, 1)?.pop();
+            answer.history_unix_ms = oldest.map_or_else(unix_ms, |event| event.at_unix_ms);
+        }
         answer.removed = removed(view, repository)?;
     }
     for rule in document.immutability {

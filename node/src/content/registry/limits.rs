@@ -97,5 +97,8 @@ pub(super) const DAMAGE_SEARCHED_MAX: usize = 4_096;
 /// Changes of a repository's tags that are searched for those that retention has removed.
 pub(super) const TAG_CHANGES_SEARCHED_MAX: usize = 20_000;
 
+/// Changes of one tag that are searched for an image that this site has replaced.
+pub(super) const REPLACEMENTS_SEARCHED_MAX: usize = 32;
+
 /// Links that are searched for a blob that an upload beyond its quota may repeat.
 pub(super) const REPEATED_LINKS_MAX: usize = 5_000;

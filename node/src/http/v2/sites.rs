@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use actix_web::dev::Payload;
 use actix_web::http::header::CACHE_CONTROL;
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
-use roadstead_cluster::usage;
-use roadstead_proto::{Digest, Reference, RepositoryName};
+use roadstead_cluster::{in_use, usage};
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::sites::{
-    EXPIRED, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, RETENTION, STATE, TAG_TIME, TagTimes,
+    EXPIRED, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, REPLACED, RETENTION, STATE, TAG_TIME,
+    TagTimes,
 };
 use crate::content::registry::{Provenance, arrivals, replicas};
 use crate::http::agent;
@@ -86,13 +87,39 @@ pub(super) async fn expiry(
     }))
 }
 
-/// Returns the response to a `HEAD` that has a pusher's question for the pull gate.
+/// Returns the response to a pusher who asks whether this site has replaced the image of a tag.
+async fn replacement(
+    shared: &Shared,
+    request: &HttpRequest,
+    name: &RepositoryName,
+    tag: &Tag,
+) -> Result<Option<HttpResponse>, RegistryError> {
+    if !guard::principal(request)?.is_pusher(name.as_str()) {
+        return Ok(None);
+    }
+    let header = request.headers().get(REPLACED);
+    let Some(digest) = header.and_then(|value| value.to_str().ok()) else {
+        return Ok(None);
+    };
+    let registry = &shared.registry;
+    registry.check_metadata().await?;
+    let has_replaced = registry
+        .read_local(|view| arrivals::has_replaced(view, name.as_str(), tag.as_str(), digest))?;
+    Ok(Some(answered(has_replaced.then(|| "true".to_owned()))))
+}
+
+/// Returns the response to a `HEAD` that has a pusher's question.
 pub(super) async fn gate_answer(
     shared: &Shared,
     request: &HttpRequest,
     name: &RepositoryName,
     reference: &Reference,
 ) -> Result<Option<HttpResponse>, RegistryError> {
+    if let Reference::Tag(tag) = reference
+        && request.headers().contains_key(REPLACED)
+    {
+        return Box::pin(replacement(shared, request, name, tag)).await;
+    }
     let question = request.headers().get(GATE).and_then(|value| {
         let mut known = Question::ALL.into_iter();
         known.find(|it| it.as_str().as_bytes() == value.as_bytes())
@@ -110,6 +137,11 @@ pub(super) async fn gate_answer(
         Question::Rules => gate.has_enforced_rule(name)?.then(|| "true".to_owned()),
         Question::Blocked => gate.why_blocked(name, digest)?,
         Question::Stopped => Box::pin(gate.why_stopped(name, digest)).await?,
+        Question::InUse => {
+            let users =
+                registry.read_local(|view| in_use::users(view, name.as_str(), digest.as_str()))?;
+            (!users.is_empty()).then(|| "true".to_owned())
+        }
         Question::Quotas => {
             let (name, digest) = (name.as_str(), digest.as_str());
             let quotas = registry.read_local(|view| usage::room_for(view, name, digest))?;
