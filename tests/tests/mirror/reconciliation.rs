@@ -68,6 +68,16 @@ fn signers(site: &Registry, subject: &Document) -> Vec<Value> {
         .collect()
 }
 
+/// Waits for the first exchange. A merge can untag a site's list while that site reconciles, so the
+/// next reconciliation may still copy that list by digest.
+fn settle_after_merge(sites: &[Registry; 2]) {
+    settle(sites);
+    for change in sites.iter().flat_map(changes) {
+        assert!(change.starts_with("copy app@"), "{change}");
+    }
+    settle(sites);
+}
+
 #[test]
 fn two_sites_that_sign_one_image_keep_both_signatures() {
     let (mut sites, image) = ([site(), site()], note("image"));
@@ -76,7 +86,7 @@ fn two_sites_that_sign_one_image_keep_both_signatures() {
         sign(&site.repository("app"), &image, &[signer]);
     }
     connect(&mut sites, "push", &json!({ "delete": true }));
-    settle(&sites);
+    settle_after_merge(&sites);
     for site in &sites {
         assert_eq!(signers(site, &image), ["east", "west"]);
         assert!(changes(site).is_empty());
@@ -109,7 +119,7 @@ fn a_newer_list_gets_the_signatures_that_its_site_never_had() {
         sign(&site.repository("app"), &image, signers);
     }
     connect(&mut sites, "push", &json!({}));
-    settle(&sites);
+    settle_after_merge(&sites);
     for site in &sites {
         assert!(changes(site).is_empty());
         assert_eq!(signers(site, &image), ["east", "west"]);
