@@ -306,6 +306,16 @@ impl Repository {
             .send()
     }
 
+    /// Gives a manifest many tags, in few requests.
+    #[track_caller]
+    pub fn put_tags(&self, tags: impl IntoIterator<Item = String>, manifest: &Document) {
+        const TAGS_PER_REQUEST: usize = 50;
+        for batch in Vec::from_iter(tags).chunks(TAGS_PER_REQUEST) {
+            let reference = format!("{}?tag={}", manifest.digest(), batch.join("&tag="));
+            self.put_manifest(reference, manifest).expect(201);
+        }
+    }
+
     /// Pulls a manifest (end-3).
     #[track_caller]
     pub fn get_manifest(&self, reference: impl fmt::Display) -> Response {

@@ -19,16 +19,14 @@ const READ_ONLY: Duration = Duration::from_secs(3);
 /// Pushes an image with many tags, and many additional manifests.
 fn fill(repository: &Repository, tags: usize) {
     let image = repository.push_image("tag-0", 1);
-    for number in 1..tags {
-        let manifest = image.manifest.clone();
-        // Every fourth tag points to a distinct manifest.
-        let manifest = if number % 4 == 0 {
-            manifest.with("annotations", json!({ "number": number.to_string() }))
-        } else {
-            manifest
-        };
-        let tag = format!("tag-{number}");
-        repository.put_manifest(&tag, &manifest).expect(201);
+    let tag = |number| format!("tag-{number}");
+    // Every fourth tag points to a distinct manifest.
+    let (distinct, shared): (Vec<_>, Vec<_>) = (1..tags).partition(|number| number % 4 == 0);
+    repository.put_tags(shared.into_iter().map(tag), &image.manifest);
+    for number in distinct {
+        let annotations = json!({ "number": number.to_string() });
+        let manifest = image.manifest.clone().with("annotations", annotations);
+        repository.put_manifest(tag(number), &manifest).expect(201);
     }
 }
 

@@ -164,10 +164,7 @@ fn another_node_finishes_an_interrupted_repository_deletion() {
     let mut group = Group::start(3);
     let repository = group.client(0).repository("going/away");
     let manifest = repository.push_image("t0", 1).manifest;
-    for number in 1..1_600 {
-        let tag = format!("t{number}");
-        repository.put_manifest(tag, &manifest).expect(201);
-    }
+    repository.put_tags((1..1_600).map(|number| format!("t{number}")), &manifest);
     let lost = (group.leader() + 1) % 3;
     let id = group.id(lost);
     let node = &mut group.nodes[lost];
