@@ -115,10 +115,8 @@ impl<'a> Importer<'a> {
         let is_new = head.is_none();
         let follows_history = times.is_some() && !is_forced && !is_cosign;
         match head {
-            None if follows_history => {
-                if Box::pin(self.has_expired(tag, step)).await? {
-                    return Ok(withhold(Status::Expired));
-                }
+            None if follows_history && Box::pin(self.has_expired(tag, step)).await? => {
+                return Ok(withhold(Status::Expired));
             }
             None => {}
             Some(head) if head.digest == step.digest => {

@@ -288,7 +288,7 @@ impl Planner<'_> {
             self.note(Topic::Difference, advice, format!("robot {login}"));
             return true;
         } else {
-            "Harbor has deleted these accounts and created them again, so the ones here are disabled. Delete them here, and plan again with --hashes."
+            "Harbor has deleted these accounts and created them again, so the ones here are disabled. Delete them here, and plan again with --hashes. Apply each such user once with `disabled: false`."
         };
         let kind = kind_name(kind).to_lowercase();
         self.note(Topic::Conflict, advice, format!("{kind} {login}: {reason}"));
