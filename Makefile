@@ -25,12 +25,13 @@ volatile := --locked --manifest-path tests/volatile/Cargo.toml
 # deploy/cargo reads it. Targets that are limited by the CPU need some optimization.
 models fuzz fuzz-guided: export OPT_LEVEL ?= 1
 # Many tests wait for timers, so more of them run concurrently than there are cores.
-THREADS ?= $(shell cores=$$(nproc); echo $$((cores < 12 ? 2 * cores + 1 : 24)))
+THREADS ?= $(shell cores=$$(nproc); echo $$((cores < 8 ? 3 * cores + 1 : 24)))
 
 cargo := deploy/cargo
 build_run := $(cargo) build $(workspace) --bin roadstead --target-dir "$(CARGO_TARGET_DIR)/run"
 build_release := $(cargo) build $(workspace) --release --bin roadstead
-build_test := $(cargo) build $(selection) --bin roadstead
+# A suite that is given a binary builds none.
+build_test := $(if $(ROADSTEAD),,$(cargo) build $(selection) --bin roadstead)
 cargo_test := $(cargo) test $(selection)
 suite := tests/suite
 with_test_binary := env ROADSTEAD="$(or $(ROADSTEAD),$(test_binary))"
@@ -86,7 +87,7 @@ ifdef SUITE
 	$(build_test)
 	$(suite) "$(SUITE)" $(ONLY)
 else
-	$(build_test) --examples --tests
+	$(cargo) build $(selection) --bin roadstead --examples --tests
 	$(cargo_test) --tests --no-fail-fast -- $(ONLY)
 endif
 
@@ -166,12 +167,12 @@ chaos: ## Check linearizability under node and network faults; requires root (SE
 
 sick: ## Check that clients do not notice a sick node, and that it is reported; requires root
 	@deploy/setup sick $(if $(ROADSTEAD),,build)
-	$(if $(ROADSTEAD),,$(build_test))
+	$(build_test)
 	tests/sick/run $(ONLY)
 
 soak: ## Run random operations from all features and check that no image is lost (SEED, SEEDS, JOBS, STEPS)
 	@deploy/setup soak
-	$(if $(ROADSTEAD),,$(build_test))
+	$(build_test)
 	@tests/soak/run
 
 # Runs a suite against three nodes behind HAProxy.
@@ -227,7 +228,7 @@ mirror: ## Test the cache and replication with Docker, containerd, cosign and Di
 
 harbor: ## Test the import from Harbor against a mock of it
 	@deploy/setup harbor $(if $(ROADSTEAD),,build)
-	$(if $(ROADSTEAD),,$(build_test))
+	$(build_test)
 	tests/harbor/run $(addprefix -k ,$(ONLY))
 
 supply-chain: ## Test the pull gate with cosign, notation, Trivy, Grype, BuildKit and Ollama; requires root
@@ -237,7 +238,7 @@ supply-chain: ## Test the pull gate with cosign, notation, Trivy, Grype, BuildKi
 
 bundles: ## Carry signed images between two registries, and exchange layouts with other tools (FULL=1 adds the slow tests)
 	@deploy/setup bundles $(if $(ROADSTEAD),,build)
-	$(if $(ROADSTEAD),,$(build_test))
+	$(build_test)
 	tests/bundles/run $(ONLY)
 
 deploy-test: ## Test the image, Compose files, Helm chart, monitoring and packages; requires root
@@ -277,7 +278,7 @@ keycloak: ## Test the documented sign-in with Keycloak, which takes minutes to s
 
 active-directory: ## Test sign-in against Samba as a domain controller; requires root
 	@deploy/setup active-directory $(if $(ROADSTEAD),,build)
-	$(if $(ROADSTEAD),,$(build_test))
+	$(build_test)
 	tests/active-directory/run $(addprefix -k ,$(ONLY))
 
 models: SEED := $(shell date +%s)
@@ -311,7 +312,7 @@ nightly: $(nightly_parts) ## Run all of the following parts; takes hours
 nightly-models: ## Run the model checks and the fuzzers
 	$(MAKE) models
 	$(MAKE) fuzz CASES=1000000
-	$(MAKE) fuzz-guided
+	$(MAKE) fuzz-guided SECONDS=600
 
 nightly-crash: ## Run the crash suite
 	ROADSTEAD_CRASH_KILLS=3000 $(MAKE) crash
