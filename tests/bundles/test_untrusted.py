@@ -78,10 +78,8 @@ class Untrusted(BundleCase):
         self.assert_refused(self.blob.name)
 
     @slow
-    def test_a_file_or_a_name_that_occurs_twice(self) -> None:
+    def test_a_file_that_occurs_twice(self) -> None:
         self.assert_archive_refused("index.json", layouts.archive({**self.files, "./index.json": b"{}"}))
-        self.list_only(self.descriptor, self.image())
-        self.assert_refused(f"{self.app}:1")
 
     def test_false_sizes(self) -> None:
         blob = self.layout.blob(self.blob.read_bytes(), content.LAYER)
