@@ -123,15 +123,8 @@ pub(super) const LDAP_PAUSE_FIRST: Duration = Duration::from_secs(5);
 /// The longest such wait.
 pub(super) const LDAP_PAUSE_MAX: Duration = Duration::from_mins(10);
 
-/// The wait after Active Directory has called that password wrong. It exceeds the usual 30 minutes
-/// after which a domain resets its count of failures.
-pub(super) const LDAP_PAUSE_WRONG: Duration = Duration::from_hours(1);
-
-/// Servers that get that password in this time. The first may not have received a change yet.
-pub(super) const LDAP_WRONG_SERVERS_MAX: usize = 2;
-
-/// How long a user's wrong password is not sent again. The attempts of seven nodes still leave a gap
-/// of 30 minutes.
+/// How long a password that Active Directory has called wrong is not sent again. The attempts of
+/// seven nodes still leave the gap of 30 minutes after which a domain usually resets its count.
 pub(super) const LDAP_WRONG_PASSWORD_TTL: Duration = Duration::from_hours(4);
 
 /// Time for one LDAP server to accept a bind. It ends before the lookup does, so that the error can

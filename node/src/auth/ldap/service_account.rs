@@ -10,14 +10,12 @@ use tokio::sync::MutexGuard;
 
 use super::refusal;
 use crate::auth::cache::{Fingerprint, fingerprint};
-use crate::auth::limits::{
-    LDAP_PAUSE_FIRST, LDAP_PAUSE_MAX, LDAP_PAUSE_WRONG, LDAP_WRONG_SERVERS_MAX,
-};
+use crate::auth::limits::{LDAP_PAUSE_FIRST, LDAP_PAUSE_MAX, LDAP_WRONG_PASSWORD_TTL};
 use crate::base::error::Source;
 use crate::base::mutex::lock;
 
 const WRONG_PASSWORD_ADVICE: &str =
-    "; correct it, or restart the node to retry the same password before an hour has passed";
+    "; correct it, or restart the node to retry the same password before 4 hours have passed";
 
 /// The directory has refused the service account.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -28,8 +26,8 @@ pub(super) struct ServiceAccount {
     dn: String,
     password: Reloading<String>,
     wrong: Mutex<Option<WrongPassword>>,
-    /// The password with which the last bind succeeded.
-    proven: Mutex<Option<Fingerprint>>,
+    /// The password with which the last bind succeeded, and its server.
+    proven: Mutex<Option<(Fingerprint, SocketAddr)>>,
     /// Lets one connection at a time try any other.
     trial: tokio::sync::Mutex<()>,
 }
@@ -42,15 +40,18 @@ struct WrongPassword {
     pause: Duration,
     /// The servers that have recently called it wrong, and when.
     confirmed: Vec<(SocketAddr, Instant)>,
+    /// The server that last accepted it. Another one may not have received a change yet.
+    accepted_by: Option<SocketAddr>,
 }
 
 impl WrongPassword {
     /// Fails if `server` must not get the password yet.
     fn check(&mut self, server: SocketAddr) -> Result<(), Refused> {
         self.confirmed
-            .retain(|(_, time)| time.elapsed() < LDAP_PAUSE_WRONG);
+            .retain(|(_, time)| time.elapsed() < LDAP_WRONG_PASSWORD_TTL);
         let is_repeated = self.confirmed.iter().any(|(other, _)| *other == server);
-        if is_repeated || self.confirmed.len() >= LDAP_WRONG_SERVERS_MAX {
+        let may_accept = self.confirmed.is_empty() || self.accepted_by == Some(server);
+        if is_repeated || !may_accept {
             return Err(self.error.clone());
         }
         Ok(())
@@ -72,7 +73,7 @@ impl ServiceAccount {
     /// has worked, callers take turns, and must keep the result until they have bound.
     pub(super) async fn admit(&self) -> Result<Option<MutexGuard<'_, ()>>, Refused> {
         let current = fingerprint(&self.dn, self.password.get().as_bytes());
-        let is_proven = || lock(&self.proven).as_ref() == Some(&current);
+        let is_proven = || lock(&self.proven).is_some_and(|(proven, _)| proven == current);
         let mut turn = None;
         if !is_proven() {
             turn = Some(self.trial.lock().await).filter(|_| !is_proven());
@@ -98,6 +99,7 @@ impl ServiceAccount {
             wrong.check(server)?;
         }
         let (dn, password) = (&self.dn, self.password.get());
+        let sent = fingerprint(dn, password.as_bytes());
         let failed = |error| format!("cannot bind as {dn}: {error}");
         let result = connection
             .simple_bind(dn, &password)
@@ -106,21 +108,22 @@ impl ServiceAccount {
         let Some(reason) = refusal::of_bind(&result) else {
             result.success().map_err(failed)?;
             *lock(&self.wrong) = None;
-            *lock(&self.proven) = Some(fingerprint(dn, password.as_bytes()));
+            *lock(&self.proven) = Some((sent, server));
             return Ok(());
         };
         let is_wrong = refusal::is_wrong_password(&result);
         let advice = if is_wrong { WRONG_PASSWORD_ADVICE } else { "" };
         let error = Refused(format!("cannot bind as {dn}: {reason}{advice}"));
         if refusal::may_be_wrong_password(&result) {
-            *lock(&self.proven) = None;
+            let proven = lock(&self.proven).take();
             let mut known = lock(&self.wrong);
             let wrong = known.get_or_insert_with(|| WrongPassword {
-                fingerprint: fingerprint(dn, password.as_bytes()),
+                fingerprint: sent,
                 error: error.clone(),
                 sent_at: Instant::now(),
                 pause: LDAP_PAUSE_FIRST,
                 confirmed: Vec::new(),
+                accepted_by: proven.and_then(|(accepted, by)| (accepted == sent).then_some(by)),
             });
             if is_wrong {
                 wrong.confirmed.push((server, Instant::now()));
@@ -135,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wrong_password_goes_to_two_servers_once_each() {
+    fn a_wrong_password_is_repeated_only_where_it_has_worked() {
         let [first, second, third] = [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         let mut wrong = WrongPassword {
             fingerprint: Fingerprint::default(),
@@ -143,10 +146,12 @@ mod tests {
             sent_at: Instant::now(),
             pause: Duration::ZERO,
             confirmed: vec![(first, Instant::now())],
+            accepted_by: Some(second),
         };
         assert!(wrong.check(first).is_err());
+        assert!(wrong.check(third).is_err());
         assert!(wrong.check(second).is_ok());
         wrong.confirmed.push((second, Instant::now()));
-        assert!(wrong.check(third).is_err());
+        assert!(wrong.check(second).is_err());
     }
 }
