@@ -24,8 +24,14 @@ const CREATE_TOKEN: &str = "CreatePersonalToken";
 const RENEW_TOKEN: &str = "RenewPersonalToken";
 const REVOKE_TOKEN: &str = "RevokePersonalToken";
 
+/// Starts the subject of an LDAP user. That of an OpenID Connect user starts with a URL.
+pub const DIRECTORY_SUBJECT: &str = "ldap#";
+
 pub(super) fn required_level(command: &ChangeAccount) -> u64 {
     match &command.change {
+        Some(Change::SignIn(sign_in)) if sign_in.subject.starts_with(DIRECTORY_SUBJECT) => {
+            level::DIRECTORY_SUBJECTS
+        }
         Some(
             Change::Adopt(_)
             | Change::SignIn(SignIn {
@@ -160,6 +166,15 @@ fn audit_entry(change: &Change, has_provenance: bool) -> Option<(&'static str, S
     })
 }
 
+/// The directory decides who has a name, but a successor gets no credential of the former entry.
+fn tie_to_entry(account: &mut Account, subject: &str) {
+    if !account.subject.is_empty() && account.subject != subject {
+        account.sessions.clear();
+        account.tokens.clear();
+    }
+    subject.clone_into(&mut account.subject);
+}
+
 /// Returns the account after a change, or `None` if the change deletes it.
 fn changed(account: Option<Account>, change: &Change) -> Result<Option<Account>, Reason> {
     let mut account = match (account, change) {
@@ -172,7 +187,9 @@ fn changed(account: Option<Account>, change: &Change) -> Result<Option<Account>,
     };
     match change {
         Change::SignIn(sign_in) => {
-            if account.subject != sign_in.subject {
+            if sign_in.subject.starts_with(DIRECTORY_SUBJECT) {
+                tie_to_entry(&mut account, &sign_in.subject);
+            } else if account.subject != sign_in.subject {
                 return Err(Reason::IdentityMismatch);
             }
             let session = sign_in.session.clone().ok_or(Reason::Invalid)?;

@@ -86,11 +86,15 @@ pub const WEBHOOK_FORMATS: u64 = 4;
 
 /// The names of deleted users and groups are recorded.
 pub const DELETED_NAMES: u64 = 5;
+/// The account of an LDAP user is tied to a directory entry.
+pub const DIRECTORY_SUBJECTS: u64 = 5;
 /// A user remembers the passwords that administrators have replaced.
 pub const FORMER_PASSWORDS: u64 = 5;
+/// A webhook, upstream or replication rule can contain the certificates that it trusts.
+pub const INLINE_CA: u64 = 5;
 /// Each scanner keeps its own SBOM to rescan from, and a verdict says which packages it covers.
 pub const INVENTORIES: u64 = 5;
-/// A robot or webhook can belong to the platform's part of a delegated project.
+/// A delegated project records which robots, webhooks and settings came from the platform.
 pub const PLATFORM_PARTS: u64 = 5;
 /// An in-use source counts the reported tags that no repository has.
 pub const UNRESOLVED_TAGS: u64 = 5;

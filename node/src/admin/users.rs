@@ -16,7 +16,7 @@ use roadstead_proto::rpc::state::Account;
 use tonic::{Code, Request, Response, Status};
 
 use super::{RpcResult, audit, page_length, status};
-use crate::auth::accounts::is_expired;
+use crate::auth::accounts::{is_expired, is_oidc};
 use crate::auth::robots::show_grant;
 use crate::config::sign_in::Namespace;
 use crate::manage::resources::Resources;
@@ -87,7 +87,7 @@ impl Users for Service {
         let name = Namespace::canonical(&name);
         audit::arguments(format!("user={name} keep_roles={keep_roles}"));
         // Only the account keeps other subjects from signing in with this name.
-        let is_bound = !self.account(&name).await?.subject.is_empty();
+        let is_bound = is_oidc(&self.account(&name).await?);
         let snapshot = self.0.resources().map_err(status::of_metadata)?;
         let held = self.1.holdings(&snapshot, Kind::User, &name);
         if let Some(held) = held.filter(|_| is_bound && !keep_roles) {
@@ -115,7 +115,7 @@ impl Service {
         }
     }
 
-    /// Returns every name with which an OpenID Connect subject has signed in.
+    /// Returns every name with which a subject has signed in.
     async fn names_of(&self, subject: &str) -> Result<Vec<String>, Status> {
         let mut names = Vec::new();
         let mut last = String::new();

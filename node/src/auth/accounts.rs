@@ -105,6 +105,11 @@ pub(crate) fn is_expired(credential: &Credential) -> bool {
     credential.expires_at_unix_ms <= unix_ms()
 }
 
+/// Whether an account belongs to an OpenID Connect subject.
+pub(crate) fn is_oidc(account: &Account) -> bool {
+    !account.subject.is_empty() && !account.subject.starts_with(accounts::DIRECTORY_SUBJECT)
+}
+
 fn has_hash(credential: &Credential, hash: &[u8]) -> bool {
     verify_slices_are_equal(&credential.secret_hash, hash).is_ok()
 }
@@ -299,6 +304,19 @@ impl Accounts {
         Ok(account.unwrap_or_default())
     }
 
+    /// Returns the subject of a user who has a password. It is empty unless LDAP identifies the entry.
+    async fn directory_subject(&self, user: &User) -> Result<String, RegistryError> {
+        let is_ldap = user.directory_stamp().is_some();
+        if !is_ldap || !self.has_level(level::DIRECTORY_SUBJECTS).await? {
+            return Ok(String::new());
+        }
+        match &user.subject {
+            Some(subject) => Ok(subject.clone()),
+            // A server that withholds the identifier must not lock the user out.
+            None => Ok(self.account(&user.name).await?.subject),
+        }
+    }
+
     /// Starts a session and returns its secret.
     pub(crate) async fn sign_in(
         &self,
@@ -306,14 +324,15 @@ impl Accounts {
         login: Login,
         agent: Agent,
     ) -> Result<String, AccountError> {
+        let has_admission =
+            matches!(login, Login::Oidc(_)) && self.has_level(level::PROVENANCE).await?;
         let (subject, stamp) = match login {
             Login::Password(stamp) => (
-                String::new(),
+                self.directory_subject(user).await?,
                 stamp.or_else(|| user.directory_stamp()).unwrap_or_default(),
             ),
             Login::Oidc(subject) => (subject, String::new()),
         };
-        let has_admission = !subject.is_empty() && self.has_level(level::PROVENANCE).await?;
         let mut digits = random::<SECRET_BYTES>()?;
         if agent == Agent::Cli {
             digits.make_ascii_uppercase();

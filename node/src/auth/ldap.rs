@@ -7,6 +7,7 @@ mod replicas;
 mod search;
 mod server;
 mod service_account;
+mod subject;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -177,9 +178,10 @@ impl Directory {
     }
 
     fn remember(&self, name: &str, at: Instant, user: Option<Arc<User>>) {
-        let version = |user: Option<&Arc<User>>| user.map(|it| it.password_version);
-        let earlier = version(self.last_seen(name).as_ref());
-        if earlier.is_some() && earlier < version(user.as_ref()) {
+        if let (Some(earlier), Some(current)) = (self.last_seen(name), &user)
+            && (earlier.password_version < current.password_version
+                || earlier.subject != current.subject)
+        {
             // The old password must not start a session that counts as made with the new one.
             self.accepted.lock().clear();
         }

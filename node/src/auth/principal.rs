@@ -21,6 +21,8 @@ pub(crate) struct User {
     pub(crate) groups: Vec<String>,
     /// Grows when the password of an LDAP user changes.
     pub(crate) password_version: u64,
+    /// Identifies the directory entry of an LDAP user.
+    pub(crate) subject: Option<String>,
 }
 
 impl User {

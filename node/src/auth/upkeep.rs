@@ -8,7 +8,7 @@ use roadstead_cluster::metadata::level;
 use roadstead_proto::rpc::metadata::change_account::Change;
 use roadstead_proto::rpc::state::{Account, Caller};
 
-use super::accounts::{AccountError, Accounts, is_expired};
+use super::accounts::{AccountError, Accounts, is_expired, is_oidc};
 use super::limits::{ACCOUNTS_PER_PAGE, UPKEEP_INTERVAL};
 use super::passwords::Passwords;
 use crate::base::conditions::Job;
@@ -72,6 +72,7 @@ async fn scan(accounts: &Accounts, level: u64) -> Result<(), AccountError> {
 }
 
 fn changes(accounts: &Accounts, level: u64, name: &str, account: Account) -> Vec<Change> {
+    let lacks_admission = is_oidc(&account) && account.admission.is_none();
     // Other nodes cannot always tell that a password has changed, so these sessions are deleted.
     let sessions = account.sessions.into_iter();
     let mut changes: Vec<_> = sessions
@@ -79,7 +80,7 @@ fn changes(accounts: &Accounts, level: u64, name: &str, account: Account) -> Vec
         .map(|session| Change::SignOut(session.id))
         .collect();
     // An account from a lower feature level is presumed to satisfy the current settings.
-    if level >= level::PROVENANCE && !account.subject.is_empty() && account.admission.is_none() {
+    if level >= level::PROVENANCE && lacks_admission {
         changes.extend(accounts.users.admission.clone().map(Change::Adopt));
     }
     changes

@@ -188,7 +188,10 @@ impl Users {
                     })
                 }))
             }
-            _ => self.by_name(name).await,
+            _ => {
+                let user = self.by_name(name).await?;
+                Ok(user.filter(|user| !is_successor(user, &account)))
+            }
         }
     }
 
@@ -220,4 +223,10 @@ impl Users {
         }
         self.replicated.get()?.replicated_stamp(name)
     }
+}
+
+/// Whether the directory has given the name of an account to another entry.
+fn is_successor(user: &User, account: &Account) -> bool {
+    let current = user.subject.as_ref();
+    !account.subject.is_empty() && current.is_some_and(|subject| *subject != account.subject)
 }

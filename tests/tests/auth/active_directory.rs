@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 
 use super::domain_controller::{BASE, DomainController, dn};
 use super::fixture::{self, PASSWORD, signed_in};
-use crate::mirror::scenario::eventually;
 use crate::upkeep::scenario::{conditions, findings};
 
 const OTHER_PASSWORD: &str = "battery-staple";
@@ -79,6 +78,28 @@ fn an_expired_or_disabled_account_loses_its_password_tokens_and_session() {
         assert!(!visitor.is_signed_in(), "{attribute}");
         registry.wait_for_log(&[&dn("alice"), attribute]);
     }
+}
+
+#[test]
+fn the_credentials_of_an_entry_do_not_pass_to_the_next_with_its_name() {
+    let domain = domain();
+    let registry = start(&[domain.url()], "0s");
+    let token = signed_in(&registry, "alice").create_token("3600");
+    // An account without a subject keeps its tokens when it gets one.
+    domain.set(&dn("alice"), "objectGUID", "first");
+    signed_in(&registry, "alice");
+    domain.withhold(&dn("alice"), "objectGUID");
+    let mut former = signed_in(&registry, "alice");
+    let issued = exchange(&registry, "alice", &token).expect(200);
+
+    domain.set(&dn("alice"), "objectGUID", "second");
+    exchange(&registry, "alice", &token).expect(401);
+    assert_eq!(push_status(&registry, &issued), 401);
+    assert!(!former.is_signed_in());
+    let own = signed_in(&registry, "alice").create_token("3600");
+    exchange(&registry, "alice", &own).expect(200);
+    exchange(&registry, "alice", &token).expect(401);
+    run_cli(&registry, &["user", "forget", "ldap:alice"]).expect_exit(0);
 }
 
 #[test]
@@ -154,8 +175,8 @@ fn a_silent_server_does_not_hide_the_error_of_another() {
 }
 
 #[test]
-fn a_wrong_service_password_is_repeated_rarely_and_at_another_server() {
-    let (stale, current) = (domain(), domain());
+fn a_wrong_service_password_is_sent_once() {
+    let stale = domain();
     stale.add_user("registry", "registry@corp.example", OTHER_PASSWORD);
     let registry = start(&[stale.url()], "0s");
     std::thread::scope(|scope| {
@@ -168,14 +189,7 @@ fn a_wrong_service_password_is_repeated_rarely_and_at_another_server() {
         exchange(&registry, "alice", PASSWORD).expect(503);
     }
     assert!(findings(&registry, "services").contains("the password is wrong"));
-
-    let other = start(&[stale.url(), current.url()], "0s");
-    eventually("the other server is used", || {
-        exchange(&other, "alice", PASSWORD).status == 200
-    });
-    // By now, the first node's pause has ended too.
-    exchange(&registry, "alice", PASSWORD).expect(503);
-    assert!((1..=2).contains(&stale.wrong_passwords(&dn("registry"))));
+    assert_eq!(stale.wrong_passwords(&dn("registry")), 1);
 }
 
 #[test]

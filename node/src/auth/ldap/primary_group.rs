@@ -4,6 +4,8 @@
 
 use ldap3::SearchEntry;
 
+use super::search::value;
+
 pub(super) const SID: &str = "objectSid";
 pub(super) const RID: &str = "primaryGroupID";
 
@@ -28,19 +30,4 @@ pub(super) fn domain(dn: &str) -> Option<&str> {
         .sum::<usize>()
         .checked_sub(1)?;
     dn.get(dn.len() - length..)
-}
-
-/// `ldap3` stores a binary value as text if it happens to be valid UTF-8.
-fn value<'a>(entry: &'a SearchEntry, attribute: &str) -> Option<&'a [u8]> {
-    let text = entry
-        .attrs
-        .iter()
-        .map(|(name, all)| (name, all.first().map(String::as_bytes)));
-    let binary = entry
-        .bin_attrs
-        .iter()
-        .map(|(name, all)| (name, all.first().map(Vec::as_slice)));
-    text.chain(binary)
-        .find(|(name, _)| name.eq_ignore_ascii_case(attribute))?
-        .1
 }

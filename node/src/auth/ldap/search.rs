@@ -2,7 +2,7 @@
 
 use ldap3::{Ldap, LdapError, Scope, SearchEntry, SearchOptions, SearchResult};
 
-use super::{primary_group, refusal};
+use super::{primary_group, refusal, subject};
 use crate::auth::limits::LDAP_ENTRIES_MAX;
 use crate::auth::password_changes;
 
@@ -12,6 +12,7 @@ pub(super) fn account_attributes() -> impl Iterator<Item = &'static str> {
     [primary_group::SID, primary_group::RID]
         .into_iter()
         .chain(password_changes::ATTRIBUTES)
+        .chain(subject::ATTRIBUTES)
         .chain(endings)
 }
 
@@ -60,4 +61,19 @@ pub(super) fn values(entry: &SearchEntry) -> impl Iterator<Item = &String> {
         .iter()
         .filter(|(name, _)| !account_attributes().any(|known| known.eq_ignore_ascii_case(name)))
         .flat_map(|(_, values)| values)
+}
+
+/// `ldap3` stores a binary value as text if it happens to be valid UTF-8.
+pub(super) fn value<'a>(entry: &'a SearchEntry, attribute: &str) -> Option<&'a [u8]> {
+    let text = entry
+        .attrs
+        .iter()
+        .map(|(name, all)| (name, all.first().map(String::as_bytes)));
+    let binary = entry
+        .bin_attrs
+        .iter()
+        .map(|(name, all)| (name, all.first().map(Vec::as_slice)));
+    text.chain(binary)
+        .find(|(name, _)| name.eq_ignore_ascii_case(attribute))?
+        .1
 }

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::replicas::Replicas;
 use super::search::{account_attributes, matches_nothing, search, values};
 use super::service_account::Refused;
-use super::{aliases, primary_group, refusal};
+use super::{aliases, primary_group, refusal, subject};
 use crate::auth::cache::{Cache, Fingerprint, fingerprint};
 use crate::auth::limits::{LDAP_CONNECTIONS_MAX, LDAP_WRONG_PASSWORD_TTL, SOURCE_TIMEOUT};
 use crate::auth::{User, password_changes};
@@ -177,6 +177,7 @@ impl Server {
             return Ok(None);
         }
         let groups = self.groups(connection, entry, spelling).await?;
+        tracing::debug!(dn = entry.dn, groups = groups.len(), "LDAP user found");
         let is_authenticated = match password {
             Some(password) => self.check_password(connection, entry, password).await?,
             None => false,
@@ -185,6 +186,7 @@ impl Server {
         Ok(user.map(|user| Found {
             user: Arc::new(User {
                 password_version: password_changes::version(entry),
+                subject: subject::of(entry),
                 ..Arc::unwrap_or_clone(user)
             }),
             is_authenticated,
