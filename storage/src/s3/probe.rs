@@ -186,6 +186,11 @@ fn explained(bucket: &Bucket, permission: &str, error: Error) -> Error {
         hint(bucket, permission, "AccessDenied", None)
     } else if message.contains("corrupt message") || message.contains("InvalidContentType") {
         Some("the endpoint does not use TLS; use http:// in storage.s3.regionendpoint".to_owned())
+    } else if message.contains("InvalidArgument") || message.contains("InvalidStorageClass") {
+        Some(
+            "the service refuses an option; check storage.s3.storageclass, encrypt and keyid"
+                .to_owned(),
+        )
     } else if matches!(error, Error::Unavailable { .. }) {
         let endpoint = bucket.options.endpoint.as_ref();
         let target = endpoint.map_or("AWS", |endpoint| endpoint.as_str().trim_end_matches('/'));
