@@ -85,7 +85,7 @@ pub enum Credentials {
 ///
 /// [`Error::Unsuitable`], which names the setting to check.
 pub async fn open(options: Options) -> Result<Arc<dyn BlobStore>> {
-    let transport = Transport::new(options.skip_verify, &[])?;
+    let transport = Transport::new(options.skip_verify, None)?;
     let environment = MicrosoftAzureBuilder::from_env();
     let mut explicit = MicrosoftAzureBuilder::new();
     if let Some(host) = environment.get_config_value(&AzureConfigKey::AuthorityHost) {

@@ -65,7 +65,7 @@ pub enum Credentials {
 ///
 /// [`Error::Unsuitable`], which names the setting to check.
 pub async fn open(options: Options) -> Result<Arc<dyn BlobStore>> {
-    let transport = Transport::new(false, &[])?;
+    let transport = Transport::new(false, None)?;
     let endpoint = options
         .endpoint
         .unwrap_or_else(|| ENDPOINT.parse().expect("a valid URL"));

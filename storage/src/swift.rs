@@ -85,7 +85,7 @@ enum Entry {
 
 impl Swift {
     async fn connect(options: &Options) -> Result<Self> {
-        let transport = Transport::new(options.skip_verify, &[])?;
+        let transport = Transport::new(options.skip_verify, None)?;
         let (session, account) = auth::Session::start(transport.clone(), &options.login).await?;
         let client = Client::new(transport, Arc::new(session), Retry::default());
         let info = capabilities(&client, &account).await.unwrap_or_default();

@@ -8,7 +8,6 @@ use std::env;
 use reqwest::header::CONTENT_LENGTH;
 use reqwest::{Client, Method, Request, Response};
 use roadstead_tls::ServerVerifier;
-use rustls::pki_types::CertificateDer;
 use url::{Host, Url};
 
 use crate::error::{Cause, Error, Result};
@@ -21,12 +20,13 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    /// Trusts `authorities` in addition to the system's.
-    pub(crate) fn new(skip_verify: bool, authorities: &[CertificateDer<'_>]) -> Result<Self> {
+    /// Trusts the certificates of `own` in addition to the system's.
+    pub(crate) fn new(skip_verify: bool, own: Option<ServerVerifier>) -> Result<Self> {
         let invalid =
             |cause: Cause| Error::misconfigured("storage", "cannot initialize TLS", Some(cause));
-        let tls = ServerVerifier::with_system(authorities)
-            .and_then(|verifier| verifier.config(&["http/1.1"]))
+        let tls = own
+            .map_or_else(|| ServerVerifier::only(&[]), Ok)
+            .and_then(|verifier| verifier.and_system().config(&["http/1.1"]))
             .map_err(|error| invalid(error.into()))?;
         let builder = || {
             let builder = Client::builder()

@@ -204,7 +204,8 @@ impl Client {
     /// Like [`Self::new`], for a registry that compares the whole user agent.
     pub(crate) fn with_agent(remote: &Remote, agent: &str) -> Result<Self, String> {
         // With HTTP/2, one slow transfer would use up the window that all of them share.
-        let http = outbound::http1_client(&remote.url, remote.ca.as_deref(), |builder| {
+        let ca = remote.ca.as_ref();
+        let http = outbound::build(&remote.url, ca, outbound::HTTP_1, |builder| {
             builder.user_agent(agent).http1_only()
         });
         let http = http.map_err(|error| format!("{}: {}", remote.url, with_causes(&error)))?;

@@ -85,8 +85,8 @@ pub(crate) fn seal(
             ));
         } else if !keeps_destination {
             return Err(format!(
-                "{name} is {STORED}, but the URL, user name or trusted realms have changed; give \
-                 its value again"
+                "{name} is {STORED}, but the URL, user name, CA or trusted realms have changed; \
+                 give its value again"
             ));
         }
         let (stored, _) = stored.as_ref().map_err(String::clone)?;

@@ -16,7 +16,7 @@ use crate::auth::Credentials;
 use crate::base::net::outbound::is_loopback;
 use crate::base::remote_registry::{Client, Error};
 use crate::client::connection::{Target, unusable};
-use crate::config::{Login, Remote, text};
+use crate::config::{Ca, Login, Remote, text};
 
 /// The options of every command that pulls or pushes.
 #[derive(Debug, Args)]
@@ -66,7 +66,7 @@ impl Location {
         let remote = Remote {
             url: url.clone(),
             login,
-            ca: target.ca.clone(),
+            ca: target.ca.clone().map(Ca::File),
             trusted_realms: Vec::new(),
         };
         let client = Client::new(&remote, agent)

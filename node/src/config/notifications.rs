@@ -3,7 +3,6 @@
 mod format;
 
 use std::fmt;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use roadstead_cluster::metadata::notices;
@@ -11,6 +10,7 @@ use roadstead_proto::RepositoryGlob;
 use url::Url;
 
 pub(crate) use self::format::WebhookFormat;
+use super::ca::{CA, Ca};
 use super::destinations::{self, Destinations};
 use super::headers::{self, Header};
 use super::reader::{Section, expected};
@@ -84,10 +84,7 @@ pub(super) const ENDPOINT: &[Key] = &[
         "secret",
         "Key for the HMAC-SHA256 signature of each request.",
     ),
-    Key::string(
-        "ca",
-        "PEM file of additional certificate authorities to trust.",
-    ),
+    CA,
 ];
 
 const IGNORE: &[Key] = &[
@@ -113,7 +110,7 @@ pub(crate) struct Webhook {
     pub(crate) format: WebhookFormat,
     pub(crate) headers: Vec<Header>,
     pub(crate) secret: Option<String>,
-    pub(crate) ca: Option<PathBuf>,
+    pub(crate) ca: Option<Ca>,
     pub(crate) timeout: Duration,
     pub(crate) threshold: u32,
     pub(crate) backoff: Duration,
@@ -207,11 +204,10 @@ pub(super) fn endpoint(section: &mut Section<'_>, default_actions: &[&str]) -> O
     let is_default = section.node("timeout").is_none();
     let wanted = expected("a non-negative integer", "10");
     let threshold = section.integer("threshold", 0..=u32::MAX, THRESHOLD, wanted);
-    let ca = section.string("ca", expected("a path", "/etc/roadstead/ca.pem"));
     Some(Webhook {
         headers: headers::read(section, "headers"),
         secret: secret(section),
-        ca: ca.map(PathBuf::from),
+        ca: Ca::read(section),
         format,
         timeout: format.timeout().filter(|_| is_default).unwrap_or(timeout),
         threshold: if threshold == 0 { THRESHOLD } else { threshold },

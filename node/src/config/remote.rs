@@ -7,6 +7,8 @@ use std::time::Duration;
 use roadstead_proto::{RepositoryGlob, RepositoryName};
 use url::{Origin, Url};
 
+pub(super) use super::ca::CA;
+use super::ca::Ca;
 use super::reader::{Section, expected};
 use super::schema::Key;
 
@@ -29,10 +31,6 @@ pub(super) const EXEC: Key = Key::section(
             .default("until rejected"),
     ],
 );
-pub(super) const CA: Key = Key::string(
-    "ca",
-    "PEM file of additional certificate authorities to trust.",
-);
 pub(super) const TRUSTED_REALMS: Key = Key::strings(
     "trustedrealms",
     "URLs of token servers outside the remote registry's domain.",
@@ -44,7 +42,7 @@ pub(crate) struct Remote {
     /// Ends with a slash, and contains no credentials.
     pub(crate) url: Url,
     pub(crate) login: Login,
-    pub(crate) ca: Option<PathBuf>,
+    pub(crate) ca: Option<Ca>,
     pub(crate) trusted_realms: Vec<Origin>,
 }
 
@@ -80,7 +78,7 @@ impl Remote {
     /// Returns `None` if the URL is absent, empty or invalid.
     pub(super) fn read(section: &mut Section<'_>, url_key: &'static str) -> Option<Self> {
         let login = login(section);
-        let ca = text(section, "ca").map(PathBuf::from);
+        let ca = Ca::read(section);
         let wanted = expected("a list of URLs", "[https://auth.example.com]");
         let realms = section.strings("trustedrealms", wanted);
         let realms = realms

@@ -29,6 +29,7 @@ mod removal;
 mod reports;
 pub(crate) mod reversal;
 pub(crate) mod robots;
+mod seed;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -229,8 +230,13 @@ impl Resources {
             if needs_level_4(&command) {
                 Box::pin(self.metadata.require_feature_level(level::TEAMS)).await?;
             }
-            if command.changes.iter().any(settings::sets_format) {
-                Box::pin(self.metadata.require_feature_level(level::WEBHOOK_FORMATS)).await?;
+            let needed = command
+                .changes
+                .iter()
+                .filter_map(settings::required_level)
+                .max();
+            if let Some(needed) = needed {
+                Box::pin(self.metadata.require_feature_level(needed)).await?;
             }
             if request.is_dry_run || command.changes.is_empty() {
                 return Ok(results);

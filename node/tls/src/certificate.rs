@@ -19,7 +19,7 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
     }
 }
 
-pub(crate) fn refusal(reason: &'static str) -> Error {
+pub(crate) fn refusal(reason: &str) -> Error {
     let reason: Box<dyn std::error::Error + Send + Sync> = reason.into();
     CertificateError::Other(OtherError(Arc::from(reason))).into()
 }

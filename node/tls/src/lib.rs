@@ -10,6 +10,7 @@ mod domain;
 mod handshake;
 mod pem;
 mod server;
+mod trust;
 
 pub use certificate::{VERSION_1_ADVICE, is_version_1, verify_version_1};
 pub use client::ClientVerifier;

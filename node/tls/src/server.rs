@@ -1,31 +1,30 @@
 //! Verifies the certificates of servers.
 
-use std::collections::HashSet;
+use std::io;
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{
-    WantsClientCert, verify_server_cert_signed_by_trust_anchor, verify_server_name,
+    Resumption, WantsClientCert, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
-    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore,
-    SignatureScheme,
+    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, SignatureScheme,
 };
-use sha2::{Digest, Sha256};
 use x509_parser::prelude::X509Certificate;
 
-use crate::certificate::{anchors, is_version_1, parse, refusal, verify_trusted};
+use crate::certificate::{is_version_1, parse, refusal, verify_trusted};
 use crate::handshake;
+use crate::trust::{Source, Trusted};
 
 /// Accepts a server whose certificate chains to a trusted certificate, or is one.
 #[derive(Debug)]
 pub struct ServerVerifier {
-    roots: RootCertStore,
-    fingerprints: HashSet<[u8; 32]>,
+    sources: Vec<Arc<Source>>,
 }
 
 impl ServerVerifier {
@@ -34,12 +33,27 @@ impl ServerVerifier {
     /// # Errors
     /// If a certificate is malformed.
     pub fn only(trusted: &[CertificateDer<'_>]) -> Result<Self, Error> {
-        let roots = anchors(trusted)?;
-        let fingerprints = trusted.iter().map(fingerprint).collect();
         Ok(Self {
-            roots,
-            fingerprints,
+            sources: vec![Source::fixed(trusted)?],
         })
+    }
+
+    /// Trusts only the certificates in a PEM file, and follows its changes. While the file is
+    /// invalid, its previous certificates stay in use.
+    ///
+    /// # Errors
+    /// If the file is unreadable or invalid now.
+    pub fn following(path: &Path) -> io::Result<Self> {
+        Ok(Self {
+            sources: vec![Source::file(path)?],
+        })
+    }
+
+    /// Also trusts the system's certificates, and follows their changes.
+    #[must_use]
+    pub fn and_system(mut self) -> Self {
+        self.sources.push(Source::system());
+        self
     }
 
     /// Trusts `trusted` and the system's certificates, which `SSL_CERT_FILE` and `SSL_CERT_DIR`
@@ -48,11 +62,7 @@ impl ServerVerifier {
     /// # Errors
     /// If a certificate in `trusted` is malformed.
     pub fn with_system(trusted: &[CertificateDer<'_>]) -> Result<Self, Error> {
-        let mut verifier = Self::only(trusted)?;
-        let system = rustls_native_certs::load_native_certs().certs;
-        verifier.fingerprints.extend(system.iter().map(fingerprint));
-        verifier.roots.add_parsable_certificates(system);
-        Ok(verifier)
+        Ok(Self::only(trusted)?.and_system())
     }
 
     /// Starts a client configuration that uses this verifier.
@@ -75,43 +85,50 @@ impl ServerVerifier {
     pub fn config(self, protocols: &[&str]) -> Result<ClientConfig, Error> {
         let mut config = self.builder()?.with_no_client_auth();
         config.alpn_protocols = protocols.iter().map(|it| it.as_bytes().to_vec()).collect();
+        // A resumed session is not verified, so it would outlast the removal of its CA.
+        config.resumption = Resumption::disabled();
         Ok(config)
     }
+}
 
-    fn verify_chain(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        let leaf = ParsedCertificate::try_from(leaf)?;
-        let all = handshake::algorithms().all;
-        verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, intermediates, now, all)?;
-        verify_server_name(&leaf, name)
-    }
+fn verify_chain(
+    trusted: &Trusted,
+    leaf: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+    name: &ServerName<'_>,
+    now: UnixTime,
+) -> Result<(), Error> {
+    let leaf = ParsedCertificate::try_from(leaf)?;
+    let all = handshake::algorithms().all;
+    verify_server_cert_signed_by_trust_anchor(&leaf, &trusted.roots, intermediates, now, all)?;
+    verify_server_name(&leaf, name)
+}
 
-    /// Replaces webpki's error where it does not say what to do.
-    fn explain(&self, leaf: &CertificateDer<'_>, error: Error) -> Error {
-        if self.fingerprints.is_empty() {
-            refusal("no certificate is trusted; install ca-certificates or set SSL_CERT_FILE")
-        } else if is_version_1(leaf) {
-            refusal(
-                "the server has an X.509 version 1 certificate; trust that certificate itself, or \
-                 reissue it as version 3 with a subjectAltName",
-            )
-        } else if parse(leaf).is_ok_and(|leaf| leaf.is_ca()) {
-            CertificateError::UnknownIssuer.into()
-        } else if is_about_name(&error)
-            && parse(leaf).is_ok_and(|leaf| matches!(leaf.subject_alternative_name(), Ok(None)))
-        {
-            refusal(
-                "the server's certificate has no subjectAltName; reissue it with one, or set `ca` to that \
-                 certificate itself instead of its issuer, and connect to its common name",
-            )
-        } else {
-            error
-        }
+/// Replaces webpki's error where it does not say what to do.
+fn explain(tried: &[Arc<Trusted>], leaf: &CertificateDer<'_>, error: Error) -> Error {
+    if let Some(reason) = tried
+        .iter()
+        .find_map(|trusted| trusted.reload_error.as_ref())
+    {
+        refusal(&format!("{error}; {reason}"))
+    } else if tried.iter().all(|trusted| trusted.is_empty()) {
+        refusal("no certificate is trusted; install ca-certificates or set SSL_CERT_FILE")
+    } else if is_version_1(leaf) {
+        refusal(
+            "the server has an X.509 version 1 certificate; trust that certificate itself, or \
+             reissue it as version 3 with a subjectAltName",
+        )
+    } else if parse(leaf).is_ok_and(|leaf| leaf.is_ca()) {
+        CertificateError::UnknownIssuer.into()
+    } else if is_about_name(&error)
+        && parse(leaf).is_ok_and(|leaf| matches!(leaf.subject_alternative_name(), Ok(None)))
+    {
+        refusal(
+            "the server's certificate has no subjectAltName; reissue it with one, or set `ca` to that \
+             certificate itself instead of its issuer, and connect to its common name",
+        )
+    } else {
+        error
     }
 }
 
@@ -121,10 +138,6 @@ fn is_about_name(error: &Error) -> bool {
         error,
         Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })
     )
-}
-
-fn fingerprint(certificate: &CertificateDer<'_>) -> [u8; 32] {
-    Sha256::digest(certificate).into()
 }
 
 /// `openssl req -x509` writes no alternative names by default. The common name of a certificate
@@ -158,14 +171,25 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let Err(error) = self.verify_chain(leaf, intermediates, name, now) {
-            if !self.fingerprints.contains(&fingerprint(leaf)) {
-                return Err(self.explain(leaf, error));
+        let unknown_issuer = Error::from(CertificateError::UnknownIssuer);
+        let mut error = unknown_issuer.clone();
+        let mut tried = Vec::new();
+        for source in &self.sources {
+            let trusted = source.current();
+            match verify_chain(&trusted, leaf, intermediates, name, now) {
+                Ok(()) => return Ok(ServerCertVerified::assertion()),
+                // The source that knows the issuer has the more specific error.
+                Err(refused) if error == unknown_issuer => error = refused,
+                Err(_) => {}
             }
-            let certificate = parse(leaf)?;
-            verify_trusted(&certificate, now, |usage| usage.server_auth)?;
-            verify_trusted_name(leaf, &certificate, name)?;
+            tried.push(trusted);
         }
+        if !tried.iter().any(|trusted| trusted.contains(leaf)) {
+            return Err(explain(&tried, leaf, error));
+        }
+        let certificate = parse(leaf)?;
+        verify_trusted(&certificate, now, |usage| usage.server_auth)?;
+        verify_trusted_name(leaf, &certificate, name)?;
         Ok(ServerCertVerified::assertion())
     }
 

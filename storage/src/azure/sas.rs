@@ -213,7 +213,7 @@ mod tests {
 
     #[tokio::test]
     async fn signature_starts_in_the_past_and_otherwise_matches_object_store() {
-        let (transport, valid_for) = (Transport::new(true, &[]).unwrap(), Duration::from_secs(60));
+        let (transport, valid_for) = (Transport::new(true, None).unwrap(), Duration::from_secs(60));
         let signer = Signer {
             account: "account".to_owned(),
             container: "container".to_owned(),

@@ -49,7 +49,7 @@ struct Prefix {
 impl AwsRanges {
     /// Starts a task that ends when the returned value is dropped.
     pub(super) fn watch(filter: IpFilter) -> Result<Self> {
-        let transport = Transport::new(false, &[])?;
+        let transport = Transport::new(false, None)?;
         let client = Client::new(transport, Arc::new(Anonymous), Retry::default());
         let (sender, receiver) = watch::channel(Vec::new());
         tokio::spawn(async move {

@@ -11,6 +11,7 @@ use aws_smithy_runtime_api::client::http::{
 use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
 use aws_smithy_runtime_api::client::result::ConnectorError;
 use aws_smithy_types::body::SdkBody;
+use roadstead_tls::ServerVerifier;
 
 use crate::error::{Cause, Error, Result};
 use crate::transport::Transport;
@@ -18,15 +19,14 @@ use crate::transport::Transport;
 /// Returns a transport that also trusts the certificates in `AWS_CA_BUNDLE`.
 pub(super) fn transport(skip_verify: bool) -> Result<Transport> {
     let Some(path) = env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty()) else {
-        return Transport::new(skip_verify, &[]);
+        return Transport::new(skip_verify, None);
     };
     let invalid = |source: Cause| {
         let reason = format!("cannot load {}", path.display());
         Error::misconfigured("AWS_CA_BUNDLE", reason, Some(source))
     };
-    let authorities =
-        roadstead_tls::read_certificates(path.as_ref()).map_err(|error| invalid(error.into()))?;
-    Transport::new(skip_verify, &authorities)
+    let bundle = ServerVerifier::following(path.as_ref()).map_err(|error| invalid(error.into()))?;
+    Transport::new(skip_verify, Some(bundle))
 }
 
 /// Returns an HTTP client for the SDK.

@@ -115,19 +115,26 @@ fn wait_for_request(receiver: &Receiver, what: &str) {
 }
 
 #[test]
-fn the_ca_of_an_issuer_is_reloaded() {
+fn changed_ca_files_are_used_without_a_restart() {
     let files = Files::new();
     let ca = files.self_signed("former", LOOPBACK);
     let current = files.self_signed("server", LOOPBACK);
     let (provider, issuer) = files.serve("server", "http/1.1");
     let oidc = json!({"issuer": issuer, "clientid": "registry", "ca": ca});
-    let rules = "rules: [{repositories: ['**'], actions: [pull], anonymous: true}]";
-    let setup = Setup::default().with("auth", &format!("oidc: {oidc}"));
+    let (webhook, url) = files.serve("server", "http/1.1");
+    let endpoints = json!([{"name": "ci", "url": url, "ca": ca, "timeout": "30s"}]);
+    let rules = "rules: [{repositories: ['**'], actions: [push], anonymous: true}]";
+    let setup = Setup::default()
+        .with("auth", &format!("oidc: {oidc}"))
+        .with("notifications", &format!("endpoints: {endpoints}"));
     let registry = Registry::start(setup.with("access", rules));
-    std::fs::copy(current, ca).unwrap();
-    registry.wait_for_log(&["reloaded", "auth.oidc.ca"]);
-    registry.client().get("/ui/login/oidc");
-    wait_for_request(&provider, "a discovery request arrives");
+    fs::copy(current, ca).unwrap();
+    registry.repository("app").push_image("v1", 1);
+    wait_for_request(&webhook, "a webhook arrives");
+    until("a discovery request arrives", LONG, || {
+        registry.client().get("/ui/login/oidc");
+        provider.deliveries().pop()
+    });
 }
 
 #[test]

@@ -174,11 +174,17 @@ fn no_password_is_sent_without_verified_tls() {
 fn a_changed_ca_file_is_used_without_a_restart() {
     let directory = Directory::start(TLS);
     let other = Authority::new();
-    let registry = directory.registry(&json!({ "ca": other.path() }));
+    let registry = directory.registry(&json!({ "ca": other.path(), "cachettl": "0s" }));
     exchange(&registry, "alice", PASSWORD).expect(503);
     fs::copy(directory.ca.path(), other.path()).unwrap();
-    registry.wait_for_log(&["reloaded", "auth.ldap.ca"]);
-    exchange(&registry, "alice", PASSWORD).expect(200);
+    let becomes = |status: u16| {
+        until("the file is reread", LONG, || {
+            (exchange(&registry, "alice", PASSWORD).status == status).then_some(())
+        });
+    };
+    becomes(200);
+    fs::copy(Authority::new().path(), other.path()).unwrap();
+    becomes(503);
 }
 
 #[test]

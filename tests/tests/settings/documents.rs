@@ -3,10 +3,11 @@
 use roadstead_tests::Setup;
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::receiver::Receiver;
+use roadstead_tests::tls::Authority;
 use serde_json::json;
 
 use super::scenario::{
-    INVALID, REFUSED, apply, delete, get, private, push, refuse, start, tags_until, webhook,
+    INVALID, REFUSED, apply, delete, get, private, push, refuse, start, tags_until, webhook, with,
 };
 
 #[test]
@@ -17,10 +18,11 @@ fn invalid_documents_are_refused_with_their_line() {
     let hub = format!("kind: Upstream\nname: hub\nremoteurl: {url}\n");
     let rule = format!("kind: ReplicationRule\nname: out\nurl: {url}\n");
     for (start, line, problem) in [
-        (&hook, "ca: ca.pem", "names a file"),
+        (&hook, "ca: ca.pem", "must be PEM text"),
         (&hub, "exec: {command: helper}", "names a command"),
-        (&rule, "ca: ca.pem", "add the CA to the system's"),
-        (&hub, "certificate: x", "valid keys: namespaces"),
+        (&rule, "ca: '-----BEGIN CERTIFICATE-----'", "truncated"),
+        (&hub, "ca: '-----BEGIN PRIVATE KEY-----'", "a private key"),
+        (&hub, "certificate: x", "valid keys: ca, namespaces"),
         (&hook, "timout: 5s", "did you mean timeout"),
         (&hook, "actions: [pushed]", "quota.exceeded"),
         (&hook, "actions: []", "lists no action"),
@@ -107,4 +109,22 @@ fn resources_require_feature_level_3() {
     tags_until(&receiver, "v1");
     let listed = run_cli(&registry, &["notifications", "deliveries", "file"]);
     listed.expect_failure(REFUSED, &["raise-feature-level 3"]);
+}
+
+#[test]
+fn a_ca_needs_feature_level_5_and_gets_no_stored_secret() {
+    let authority = Authority::new();
+    let pem = std::fs::read_to_string(authority.path()).unwrap();
+    let receiver = Receiver::start(200);
+    let plain = with(&webhook("ci", &receiver), json!({ "secret": "signing" }));
+    let trusting = with(&plain, json!({ "ca": pem }));
+    let older = start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "4"));
+    refuse(&older, &trusting, REFUSED, &["level 5"]);
+
+    let registry = start(Setup::default());
+    apply(&registry, &plain);
+    let kept = with(&trusting, json!({ "secret": "(stored)" }));
+    refuse(&registry, kept, REFUSED, &["give its value again"]);
+    apply(&registry, &trusting);
+    assert!(apply(&registry, get(&registry, "webhooks")).contains("1 unchanged"));
 }

@@ -1,8 +1,9 @@
 //! The forms for caches and replication rules.
 
 use roadstead_tests::receiver::Receiver;
+use roadstead_tests::tls::Authority;
 use roadstead_tests::visitor::{Visitor, attribute, text};
-use roadstead_tests::{Response, Setup};
+use roadstead_tests::{Registry, Response, Setup};
 use serde_json::json;
 
 use super::fixture::{api, basic, user, with_users};
@@ -255,6 +256,14 @@ fn a_pull_rule_that_loses_access_is_not_up_to_date() {
     eventually("the rule finds nothing", || {
         text(&visitor.get(RULES)).contains("Nothing copied")
     });
+    let expect_warning = |warning: &str| {
+        for command in ["replication status", "doctor"] {
+            eventually(command, || {
+                admin(&registry, command).stdout.contains(warning)
+            });
+        }
+    };
+    expect_warning("`in` copies nothing");
     share("extra", "internal");
     for (visibility, state) in [
         ("internal", "Up to date"),
@@ -264,5 +273,30 @@ fn a_pull_rule_that_loses_access_is_not_up_to_date() {
         share("vendor", visibility);
         admin(&registry, "replication run in").expect_exit(0);
         eventually(state, || text(&visitor.get(RULES)).contains(state));
+        if visibility == "private" {
+            expect_warning("no longer lists");
+        }
     }
+}
+
+#[test]
+fn a_cache_trusts_the_ca_in_its_form() {
+    let authority = Authority::new();
+    let upstream = Registry::start(Setup::default().with_tls(&authority, ""));
+    let url = format!("https://{}", upstream.address());
+    let (registry, _key) = start_with_key();
+    let mut visitor = sign_in(&registry, "admin");
+    let page = visitor.submit(CACHES, &[("name", "hub"), ("remoteurl", &url)]);
+    assert!(text(&page.expect(200)).contains("The test failed"));
+    let pem = std::fs::read_to_string(authority.path()).unwrap();
+    let pasted = pem.replace('\n', "\r\n");
+    let page = edit_cache(
+        &mut visitor,
+        &[
+            ("remoteurl", &url),
+            ("ca", &pasted),
+            ("visibility", "private"),
+        ],
+    );
+    assert!(text(&page.expect(200)).contains("the certificate is trusted"));
 }

@@ -1,15 +1,14 @@
 //! Connects to any server of a directory: to each address of each URL.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::sync::Mutex;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, StdStream};
 use roadstead_cluster::conditions::Board;
-use roadstead_cluster::reload::Reloading;
-use roadstead_tls::{ServerVerifier, certificates};
+use roadstead_tls::ServerVerifier;
 use rustls::ClientConfig;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
@@ -32,7 +31,7 @@ pub(super) struct Replica {
 pub(super) struct Replicas {
     urls: Vec<Url>,
     starttls: bool,
-    tls: Reloading<ClientConfig>,
+    tls: Arc<ClientConfig>,
     bind: Option<ServiceAccount>,
     /// The server of the last lookup, and whether it succeeded. It is tried first or last accordingly.
     last: Mutex<Option<(Replica, bool)>>,
@@ -40,7 +39,7 @@ pub(super) struct Replicas {
 
 impl Replicas {
     pub(super) fn load(board: &Board, config: &sign_in::Ldap) -> Result<Self, Source> {
-        let tls = watch_ca(board, config.ca.clone())?;
+        let tls = Arc::new(trusting(config.ca.as_deref())?);
         let bind = match &config.bind {
             Some((dn, password)) => Some(ServiceAccount::new(
                 dn.clone(),
@@ -102,7 +101,7 @@ impl Replicas {
             let stream = TcpStream::connect(replica.address).await?.into_std()?;
             let settings = LdapConnSettings::new()
                 .set_std_stream(StdStream::Tcp(stream))
-                .set_config(self.tls.get())
+                .set_config(Arc::clone(&self.tls))
                 .set_starttls(self.starttls);
             LdapConnAsync::with_settings(settings, url).await
         };
@@ -123,19 +122,10 @@ impl Replicas {
 }
 
 /// Trusts the current contents of `ca`, or without it the system's certificates.
-fn watch_ca(board: &Board, ca: Option<PathBuf>) -> Result<Reloading<ClientConfig>, String> {
-    let paths = Vec::from_iter(ca.clone());
-    Reloading::watch_on(board, "auth.ldap.ca", paths, move |files| {
-        trusting(files.first().map(Vec::as_slice)).map_err(|error| match &ca {
-            Some(path) => format!("{}: {error}", path.display()),
-            None => error.to_string(),
-        })
-    })
-}
-
-fn trusting(ca: Option<&[u8]>) -> Result<ClientConfig, Source> {
+fn trusting(ca: Option<&Path>) -> Result<ClientConfig, Source> {
     let verifier = match ca {
-        Some(contents) => ServerVerifier::only(&certificates(contents)?)?,
+        Some(path) => ServerVerifier::following(path)
+            .map_err(|error| format!("cannot read {}: {error}", path.display()))?,
         None => ServerVerifier::with_system(&[])?,
     };
     Ok(verifier.config(&[])?)

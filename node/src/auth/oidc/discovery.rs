@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwapOption;
 use reqwest::{Client, RequestBuilder};
 use roadstead_cluster::conditions::Board;
-use roadstead_cluster::reload::Reloading;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -44,7 +43,7 @@ pub(super) struct Discovered {
 
 pub(super) struct Discovery {
     pub(super) provider: Provider,
-    client: Reloading<Client>,
+    client: Client,
     latest: ArcSwapOption<Discovered>,
     fetches: Dependency,
     /// When the last fetch ended. Locked during a fetch.
@@ -52,20 +51,13 @@ pub(super) struct Discovery {
 }
 
 impl Discovery {
-    pub(super) fn new(
-        board: &Board,
-        setting: &'static str,
-        provider: &Provider,
-    ) -> Result<Self, String> {
+    pub(super) fn new(board: &Board, provider: &Provider) -> Result<Self, String> {
         let url = Url::parse(&provider.issuer).map_err(|error| error.to_string())?;
-        let ca = provider.ca.clone();
-        let client = Reloading::watch_on(board, setting, Vec::from_iter(ca.clone()), move |_| {
-            let client = outbound::client(&url, ca.as_deref(), |builder| {
-                // A code can be redeemed only once, so a request must not fail on a stale connection.
-                builder.timeout(SOURCE_TIMEOUT).pool_max_idle_per_host(0)
-            });
-            client.map_err(|error| with_causes(&error))
-        })?;
+        let client = outbound::client(&url, provider.ca.as_deref(), |builder| {
+            // A code can be redeemed only once, so a request must not fail on a stale connection.
+            builder.timeout(SOURCE_TIMEOUT).pool_max_idle_per_host(0)
+        });
+        let client = client.map_err(|error| with_causes(&error))?;
         Ok(Self {
             fetches: Dependency::new(
                 board,
@@ -83,8 +75,8 @@ impl Discovery {
     }
 
     /// Returns a client that trusts the current contents of the provider's `ca`.
-    pub(super) fn client(&self) -> Arc<Client> {
-        self.client.get()
+    pub(super) fn client(&self) -> &Client {
+        &self.client
     }
 
     pub(super) async fn verify(&self, token: &str) -> Result<Value, AuthError> {

@@ -47,7 +47,7 @@ impl Oidc {
             scope: config.scope.clone(),
             uses_user_info: config.uses_user_info,
             client_secret: client_secret.transpose().map_err(named)?,
-            discovery: Discovery::new(board, "auth.oidc.ca", &config.provider).map_err(named)?,
+            discovery: Discovery::new(board, &config.provider).map_err(named)?,
             sign_ins: Dependency::new(
                 board,
                 "sign-ins with OpenID Connect fail",

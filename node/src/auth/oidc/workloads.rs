@@ -70,7 +70,7 @@ impl Workloads {
 impl KeySource {
     fn load(board: &Board, provider: &Provider) -> Result<Self, String> {
         let Some(path) = provider.jwks.clone() else {
-            let discovery = Discovery::new(board, "auth.workloads", provider)?;
+            let discovery = Discovery::new(board, provider)?;
             return Ok(Self::Discovery(Box::new(discovery)));
         };
         let keys = Reloading::watch_on(board, "auth.workloads", vec![path.clone()], move |files| {

@@ -10,11 +10,17 @@ use std::time::Duration;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder};
-use roadstead_tls::{ServerVerifier, read_certificates};
+use roadstead_tls::ServerVerifier;
 use url::{Host, Url};
 
 use crate::base::error::{Source, with_causes};
-use crate::config::Header;
+use crate::config::{Ca, Header};
+
+/// The ALPN protocols of a client that may negotiate HTTP/2.
+pub(crate) const ANY_HTTP: &[&str] = &["h2", "http/1.1"];
+
+/// Those of a client that must not.
+pub(crate) const HTTP_1: &[&str] = &["http/1.1"];
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -43,7 +49,8 @@ pub(crate) fn client(
     ca: Option<&Path>,
     configure: impl Fn(ClientBuilder) -> ClientBuilder,
 ) -> Result<Client, Error> {
-    build(url, ca, &["h2", "http/1.1"], configure)
+    let ca = ca.map(|path| Ca::File(path.to_owned()));
+    build(url, ca.as_ref(), ANY_HTTP, configure)
 }
 
 /// Like [`client`], but never negotiates HTTP/2.
@@ -52,12 +59,14 @@ pub(crate) fn http1_client(
     ca: Option<&Path>,
     configure: impl Fn(ClientBuilder) -> ClientBuilder,
 ) -> Result<Client, Error> {
-    build(url, ca, &["http/1.1"], configure)
+    let ca = ca.map(|path| Ca::File(path.to_owned()));
+    build(url, ca.as_ref(), HTTP_1, configure)
 }
 
-fn build(
+/// Like [`client`], for a `ca` that need not be a file.
+pub(crate) fn build(
     url: &Url,
-    ca: Option<&Path>,
+    ca: Option<&Ca>,
     protocols: &[&str],
     configure: impl Fn(ClientBuilder) -> ClientBuilder,
 ) -> Result<Client, Error> {
@@ -74,16 +83,17 @@ fn build(
     configure(builder).build().map_err(Error::Client)
 }
 
-/// Trusts the system's certificates and those in the PEM file `ca`.
-fn verifier(ca: Option<&Path>) -> Result<ServerVerifier, Error> {
-    let load = |path: &Path| {
-        read_certificates(path).map_err(|source| Error::Ca {
-            path: path.to_owned(),
+/// Trusts the system's certificates and those in `ca`.
+fn verifier(ca: Option<&Ca>) -> Result<ServerVerifier, Error> {
+    let own = match ca {
+        Some(Ca::File(path)) => ServerVerifier::following(path).map_err(|source| Error::Ca {
+            path: path.clone(),
             source: source.into(),
-        })
+        })?,
+        Some(Ca::Inline(trusted)) => ServerVerifier::only(trusted)?,
+        None => ServerVerifier::only(&[])?,
     };
-    let trusted = ca.map(load).transpose()?.unwrap_or_default();
-    Ok(ServerVerifier::with_system(&trusted)?)
+    Ok(own.and_system())
 }
 
 /// Returns whether the client for this URL bypasses the proxy.

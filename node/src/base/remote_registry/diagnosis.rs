@@ -48,8 +48,7 @@ fn failure(name: &str, error: &Error) -> Step {
 fn advice(error: &Error) -> &'static str {
     match error {
         Error::Network(reason) if reason.contains("certificate") => {
-            "set `ca` to the certificate's issuer (for a resource, add it to the system's trust \
-             store on every node and restart), and use a host name that the certificate lists"
+            "set `ca` to the certificate's issuer, and use a host name that the certificate lists"
         }
         Error::Network(_) | Error::Timeout => {
             "check the URL's scheme, host and port, the firewall and HTTPS_PROXY"

@@ -16,7 +16,7 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use roadstead_cluster::RequestContext;
 use roadstead_storage::{Action, BlobStore, Measured, Observer, Outcome};
-use roadstead_tls::{ServerVerifier, read_certificates};
+use roadstead_tls::ServerVerifier;
 use tokio::runtime::Handle;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 
@@ -115,11 +115,12 @@ fn export_timeout() -> Duration {
 }
 
 fn verifier() -> Result<ServerVerifier, String> {
-    let load = |path: String| {
-        read_certificates(path.as_ref()).map_err(|error| format!("cannot load {path}: {error}"))
+    let Some(path) = exporter_option("CERTIFICATE") else {
+        return ServerVerifier::with_system(&[]).map_err(|error| error.to_string());
     };
-    let trusted = exporter_option("CERTIFICATE").map(load).transpose()?;
-    ServerVerifier::with_system(&trusted.unwrap_or_default()).map_err(|error| error.to_string())
+    ServerVerifier::following(path.as_ref())
+        .map(ServerVerifier::and_system)
+        .map_err(|error| format!("cannot load {path}: {error}"))
 }
 
 fn http_client() -> Result<reqwest::blocking::Client, String> {

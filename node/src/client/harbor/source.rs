@@ -10,7 +10,7 @@ use super::api::{Account, Repository, USER_AGENT};
 use super::comparison::Comparison;
 use crate::base::remote_registry::sites::{State, TagTimes};
 use crate::base::remote_registry::{self, Client, Document, Head};
-use crate::config::{Login, Remote};
+use crate::config::{Ca, Login, Remote};
 use crate::exchange::replication::copier::{Chunks, Error, LazyBlob, Site};
 
 /// Harbor's gate refuses a manifest with this status.
@@ -24,7 +24,7 @@ pub(crate) fn client(account: &Account) -> Result<Client, String> {
             username: account.username.clone(),
             password: account.password.clone(),
         },
-        ca: account.ca.clone(),
+        ca: account.ca.clone().map(Ca::File),
         trusted_realms: Vec::new(),
     };
     // Before 2.14, a challenge names the external URL, which may lead to another server by now.

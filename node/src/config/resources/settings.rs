@@ -22,7 +22,8 @@ use crate::config::remote::{invalid, is_set};
 use crate::config::schema::Key;
 use crate::config::tree::{self, Entry, Node, Origin, Scalar, Value};
 use crate::config::{
-    Direction, Proxy, ReplicationRule, Upstream, Webhook, notifications, proxy, replication, yaml,
+    Direction, Proxy, ReplicationRule, Upstream, Webhook, ca, notifications, proxy, replication,
+    yaml,
 };
 
 /// Bytes of the keys of one resource, including its secrets.
@@ -98,18 +99,8 @@ pub(super) const REPLICATION_RULE: Format = Format {
     validate: |name, spec| rule(name, json_of(spec)).map(drop),
 };
 
-/// Keys that name something on the node, and why a resource cannot have them.
-const LOCAL_KEYS: [(&str, &str); 2] = [
-    (
-        "ca",
-        "names a file, which only the configuration file may do; add the CA to the system's \
-         certificates on every node, and restart the nodes",
-    ),
-    (
-        "exec",
-        "names a command, which only the configuration file may do",
-    ),
-];
+/// The key that names a command on the node, which a resource cannot have.
+const EXEC: &str = "exec";
 
 /// Returns the keys that a kind's documents have besides those of its `Format`.
 pub(super) fn keys(kind: Kind) -> Vec<&'static Key> {
@@ -119,9 +110,8 @@ pub(super) fn keys(kind: Kind) -> Vec<&'static Key> {
         Kind::ReplicationRule => &RULE,
         _ => return Vec::new(),
     };
-    let is_local = |name: &str| LOCAL_KEYS.iter().any(|it| it.0 == name);
     let keys = setting.keys.iter();
-    keys.filter(|key| key.name != setting.name_key && !is_local(key.name))
+    keys.filter(|key| key.name != setting.name_key && key.name != EXEC)
         .collect()
 }
 
@@ -211,16 +201,21 @@ impl Setting {
     ) -> (String, Option<T>) {
         let (mut node, report) = (document.take_rest(), document.report());
         let origin = node.origin.clone();
-        let json = json::of(&node, self.keys, self.name_key).to_string();
+        let keys = json::of(&node, self.keys, self.name_key);
+        let names_file = keys["ca"].as_str().is_some_and(|text| !ca::is_inline(text));
+        let json = keys.to_string();
         if json.len() > JSON_BYTES_MAX {
             let message = format!("the keys have more than {JSON_BYTES_MAX} bytes");
             report.error(&origin, message);
         }
         if let Value::Map(map) = &mut node.value {
-            for (key, problem) in LOCAL_KEYS {
-                if let Some(entry) = map.remove(key) {
-                    report.error(&entry.origin, format!("{key} {problem}"));
-                }
+            if let Some(entry) = map.remove(EXEC) {
+                let message = "exec names a command, which only the configuration file may do";
+                report.error(&entry.origin, message);
+            }
+            if names_file && let Some(entry) = map.remove("ca") {
+                let message = "ca must be PEM text; only the configuration file may name a file";
+                report.error(&entry.origin, message);
             }
             let value = Value::Scalar(Scalar::string(name));
             if let Some(entry) = map.remove(self.name_key)
@@ -236,9 +231,7 @@ impl Setting {
             map.put(self.name_key.to_owned(), Entry { origin, node });
         }
         let mut section = Section::document(&node, self.keys, report);
-        for (key, _) in LOCAL_KEYS {
-            section.hide(key);
-        }
+        section.hide(EXEC);
         (json, read(&mut section))
     }
 

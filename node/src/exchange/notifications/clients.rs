@@ -1,4 +1,4 @@
-//! The HTTP clients of webhooks. Each holds the system's certificates, so endpoints share them.
+//! The HTTP clients of webhooks. Endpoints without their own `ca` share them.
 
 use std::sync::OnceLock;
 
@@ -42,7 +42,8 @@ impl Clients {
 }
 
 fn create(config: &Webhook, guard: Option<&Guard>) -> Result<Client, outbound::Error> {
-    outbound::client(&config.url, config.ca.as_deref(), |builder| {
+    let ca = config.ca.as_ref();
+    outbound::build(&config.url, ca, outbound::ANY_HTTP, |builder| {
         let builder = builder.redirect(Policy::custom(redirect));
         match guard {
             Some(guard) => guard.restrict(builder),

@@ -17,6 +17,8 @@ pub(super) struct Field {
 
 pub(super) enum Input {
     Text,
+    /// Text of several lines.
+    Lines,
     Url,
     Number,
     /// Entries that are separated by commas or white space.
@@ -120,6 +122,9 @@ pub(super) fn read(
             }
             _ if text.is_empty() => Value::Null,
             Input::Text | Input::Url | Input::Choice(_) => json!(text),
+            // Browsers change line ends, which is no edit.
+            Input::Lines if field.text(document).trim().lines().eq(text.trim().lines()) => continue,
+            Input::Lines => json!(text.replace("\r\n", "\n")),
             Input::List => json!(visit.list(field.key)),
             Input::Flag => json!(true),
             Input::Number => json!(text.parse::<u32>().map_err(|_| {

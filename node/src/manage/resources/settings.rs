@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::metadata::{Fault, View, keys, level};
 use roadstead_cluster::read;
 use roadstead_cluster::resources::{is_within, kind_name, project_of, pushed_in_trash};
-use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Change, Kind, Resource, Settings};
 use serde_json::Value;
 use url::Url;
@@ -39,12 +38,14 @@ fn keys_of(resource: &Resource) -> Option<&Settings> {
     resource.spec.as_ref().and_then(settings::of)
 }
 
-/// Returns whether a change stores a webhook that has the key `format`.
-pub(super) fn sets_format(change: &Change) -> bool {
-    let Some(Spec::Webhook(keys)) = change.resource.as_ref().and_then(|it| it.spec.as_ref()) else {
-        return false;
-    };
-    serde_json::from_str::<Value>(&keys.json).is_ok_and(|it| it.get("format").is_some())
+/// Returns the feature level that the keys of a change need, if older releases cannot read them.
+pub(super) fn required_level(change: &Change) -> Option<u64> {
+    let stored = keys_of(change.resource.as_ref()?)?;
+    let keys: Value = serde_json::from_str(&stored.json).ok()?;
+    let newest_first = [("ca", level::INLINE_CA), ("format", level::WEBHOOK_FORMATS)];
+    newest_first
+        .into_iter()
+        .find_map(|(key, needed)| keys.get(key).map(|_| needed))
 }
 
 /// Returns the format that a well-known chat service requires.

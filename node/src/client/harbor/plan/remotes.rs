@@ -60,7 +60,7 @@ impl<'a> Planner<'a> {
             );
         }
         if registry.insecure || !registry.ca_certificate.is_empty() {
-            let advice = "Certificates are always verified here. If a private CA issued them, add it to the trust store of every node.";
+            let advice = "Certificates are always verified here. If a private CA issued them, put its PEM text in `ca`.";
             self.note(Topic::Difference, advice, subject);
         }
     }

@@ -113,7 +113,7 @@ impl Planner<'_> {
             self.note(Topic::Action, advice, &subject);
         }
         if target.skip_cert_verify && url.scheme() == "https" {
-            let advice = "Certificates are always verified here. If a private CA issued them, add it to the trust store of every node.";
+            let advice = "Certificates are always verified here. If a private CA issued them, put its PEM text in `ca`.";
             self.note(Topic::Difference, advice, &subject);
         }
         Some(Candidate {

@@ -42,7 +42,11 @@ pub(crate) fn restore(keys: &mut Value, secrets: &Secrets) {
 
 /// Returns everything that decides who receives the secrets, after [`take`].
 pub(crate) fn destination(keys: &Value) -> Value {
-    json!(["url", "remoteurl", "trustedrealms", "username"].map(|key| &keys[key]))
+    let mut parts =
+        Vec::from(["url", "remoteurl", "trustedrealms", "username"].map(|key| &keys[key]));
+    // Only if it is set, because stored ciphertexts are bound to this list.
+    parts.extend(keys.get("ca"));
+    json!(parts)
 }
 
 /// Returns whether a URL has [`STORED`] where it stands for no secret, as after a change of `format`.

@@ -7,7 +7,7 @@ use roadstead_proto::rpc::resources::{Kind, Member, Project, ProjectRole, Resour
 use serde_json::{Value, json};
 use url::Url;
 
-use super::remotes::{self, PASSWORD, Remote, Test, USERNAME};
+use super::remotes::{self, CA, PASSWORD, Remote, Test, USERNAME};
 use crate::base::remote_registry::without_quotations;
 use crate::config::resources::{parse_visibility, visibility_name};
 use crate::http::ui::confirm::Question;
@@ -28,6 +28,7 @@ const UPSTREAM: &[Field] = &[
     Field::new("remoteurl", "Registry URL", Input::Url).required(),
     USERNAME.hint("Optional. Whoever may pull from the cache gets all that this account can pull"),
     PASSWORD,
+    CA,
 ];
 
 const AUDIENCES: &[(&str, &str)] = &[

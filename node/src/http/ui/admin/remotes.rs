@@ -16,9 +16,12 @@ use crate::manage::browse::limits::PAGE_MAX;
 
 pub(super) const USERNAME: Field = Field::new("username", "User name", Input::Text);
 pub(super) const PASSWORD: Field = Field::new("password", "Password or token", Input::Secret);
+pub(super) const CA: Field = Field::new("ca", "CA certificate", Input::Lines)
+    .hint("PEM text. Needed only if the other registry has a private CA.");
 
 /// Rewords the parts of a test's advice that are meant for the command line.
-const ADVICE: [(&str, &str); 2] = [
+const ADVICE: [(&str, &str); 3] = [
+    ("`ca`", "“CA certificate”"),
     ("with --image", "and test again"),
     (
         "`username` and `password`, or the output of `exec.command`",
@@ -96,8 +99,7 @@ pub(super) async fn edit(
     let is_kept = visit.form.given("password").is_none() && !document["password"].is_null();
     if is_kept && !document["username"].is_null() && secrets::destination(&document) != stored {
         return Err(WebError::Conflict(
-            "enter the password again, because the stored one is not sent to another URL or user"
-                .to_owned(),
+            "enter the password again, because the URL, the user or the CA has changed".to_owned(),
         ));
     }
     if document["username"].is_null()

@@ -6,8 +6,7 @@ use roadstead_proto::rpc::replication::RuleStatus;
 use roadstead_proto::rpc::resources::Kind;
 use serde_json::json;
 
-use super::remotes::{self, PASSWORD, Remote, Test, USERNAME};
-use crate::base::conditions::catalog::REPLICATION_FAILING;
+use super::remotes::{self, CA, PASSWORD, Remote, Test, USERNAME};
 use crate::http::ui::confirm::Question;
 use crate::http::ui::feedback::{Changed, Feedback};
 use crate::http::ui::fields::{self, Control, Field, Input};
@@ -34,6 +33,7 @@ const RULE: &[Field] = &[
         .required(),
     USERNAME.hint("An account at the other registry"),
     PASSWORD,
+    CA,
     Field::new("repositories", "Repositories", Input::List)
         .hint("Names or patterns at the source, such as `shop/**`. `**` is all of them")
         .required(),
@@ -70,8 +70,6 @@ struct Rule {
     progress: RuleStatus,
     /// Whether this registry has a tag that the rule copies.
     has_content: bool,
-    /// The causes of the conditions about its patterns.
-    losses: Vec<String>,
 }
 
 impl Rule {
@@ -81,15 +79,7 @@ impl Rule {
         if let Some(replicator) = &visit.shared.replicator {
             has_content = replicator.has_content(&remote.name).await?;
         }
-        let (facts, start) = (
-            visit.web.metadata.board().facts(),
-            format!("{} ", remote.name),
-        );
-        let losses = facts.current.iter().filter(|condition| {
-            condition.name == REPLICATION_FAILING.name && condition.key.starts_with(&start)
-        });
         Ok(Self {
-            losses: Vec::from_iter(losses.map(|it| format!("{}; {}", it.cause, it.remedy))),
             progress: progress.cloned().unwrap_or_default(),
             has_content,
             remote,
@@ -111,9 +101,9 @@ impl Rule {
         match progress.last_success_unix_ms {
             _ if !progress.waiting.is_empty() => ("warn", "Suspended"),
             _ if !progress.last_error.is_empty() => ("bad", "Failing"),
-            _ if !self.losses.is_empty() => ("warn", "Incomplete"),
             _ if self.matches_nothing() && self.is_push() => ("warn", "Matches no image"),
             _ if self.matches_nothing() => ("warn", "Nothing copied"),
+            _ if !progress.warnings.is_empty() => ("warn", "Incomplete"),
             _ if is_manual => ("plain", "Manual"),
             0 => ("info", "First copy in progress"),
             _ if progress.backlog > 0 || progress.lag_ms > 0 => ("info", "Copying"),

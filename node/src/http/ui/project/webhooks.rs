@@ -127,6 +127,7 @@ async fn change(frame: &Frame<'_>) -> Changed {
                     document[key] = value.into();
                 }
             }
+            document["ca"] = visit.field("ca").replace("\r\n", "\n").into();
             if let Some(value) = visit.form.given("authorization") {
                 document["headers"] = json!({ "Authorization": [value] });
             }
