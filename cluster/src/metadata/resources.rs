@@ -173,6 +173,7 @@ pub(super) fn needs_level_5(command: &rpc::ChangeResources) -> bool {
     let resources = command.changes.iter().flat_map(|change| &change.resource);
     let mut specs = resources.flat_map(|resource| &resource.spec);
     specs.any(|spec| match spec {
+        Spec::Project(project) => !project.seeded.is_empty(),
         Spec::User(user) => !user.former_hashes.is_empty(),
         Spec::Robot(robot) => robot.part() != Part::Unspecified,
         Spec::Webhook(webhook) => webhook.part() != Part::Unspecified,

@@ -431,6 +431,34 @@ fn the_platforms_document_gives_no_access_that_it_cannot_withdraw() {
 }
 
 #[test]
+fn the_platform_withdraws_what_it_seeded_until_the_team_sets_its_part() {
+    let registry = start();
+    let olga = login(&registry, "olga");
+    let rest = "visibility: public\npolicy: {immutability: [{repositories: [lab], tags: [v]}]}\n";
+    let own = [("olga", "owner"), ("gus", "guest")];
+    let seed = team(&own) + rest + "quota: 1Gi\ndelegated: true";
+    let visibility = || admin_json(&registry, "get project lab")["visibility"].take();
+    let undelegated = team(&[own[0], own[1], ("mia", "guest")]) + rest;
+    for document in [&undelegated, &seed] {
+        apply(&registry, document, "").expect_exit(0);
+    }
+    let export = admin(&registry, "get project lab -o yaml").stdout;
+    for output in [apply(&registry, &export, ""), apply_as(&olga, &export, "")] {
+        assert!(output.stdout.contains("1 unchanged"), "{output:?}");
+    }
+    apply(&registry, &platform("olga"), "").expect_exit(0);
+    assert_eq!(members(&registry), ["mia guest", "olga owner"]);
+    assert_eq!(visibility(), "private");
+    assert_skipped(&apply(&registry, &platform("olga"), ""), "the policy");
+
+    apply(&registry, &seed, "").expect_exit(0);
+    assert_eq!(visibility(), "public");
+    apply_as(&olga, &(team(&own) + rest), "").expect_exit(0);
+    assert_unchanged(&apply(&registry, &platform("olga"), ""));
+    assert_eq!(members(&registry), ["gus guest", "olga owner"]);
+}
+
+#[test]
 fn a_team_can_guard_its_own_document_with_a_version() {
     let registry = delegated(Setup::default());
     let stored = auth::user(&registry, "olga").get("/api/v1/projects/lab");

@@ -43,7 +43,7 @@ pub(super) const FORMAT: Format = Format {
         ),
         Key::string(
             "only",
-            "Replace only the `access` or the `rules` of the project.",
+            "Replace only the `access`, the `rules` or the `retention` of the project.",
         ),
         Key::list("members", &Shape::Section(MEMBER)),
         Key::section("policy", policy_document::KEYS),
@@ -52,6 +52,17 @@ pub(super) const FORMAT: Format = Format {
     render,
     validate,
 };
+
+/// `only: retention` in a parsed document. It is not a [`ProjectPart`], because `roadstead apply`
+/// turns it into `only: rules`, and a node refuses it.
+pub(crate) const ONLY_RETENTION: i32 = -1;
+
+/// The values of `only`.
+const PARTS: [(&str, i32); 3] = [
+    ("access", ProjectPart::Access as i32),
+    ("rules", ProjectPart::Rules as i32),
+    ("retention", ONLY_RETENTION),
+];
 
 const MEMBER: &[Key] = &[
     Key::string("user", "A user name, or that of a robot."),
@@ -136,13 +147,14 @@ fn read(section: &mut Section<'_>, name: &str, directory: Option<&Path>) -> Spec
     );
     let is_delegated = section.boolean("delegated", false);
     Spec::Project(Project {
-        only: only(section).into(),
+        only: only(section),
         description: description(section),
         visibility: visibility.unwrap_or_default().into(),
         is_delegated,
         names_private: is_delegated && visibility == Some(Visibility::Private),
         required_owners: Vec::new(),
         covered_members: Vec::new(),
+        seeded: Vec::new(),
         quota,
         members,
         policy: Some(policy).filter(|it| it.encoded_len() > 0),
@@ -150,18 +162,20 @@ fn read(section: &mut Section<'_>, name: &str, directory: Option<&Path>) -> Spec
 }
 
 /// Reads `only`, and refuses the keys that the document would then not replace.
-fn only(section: &mut Section<'_>) -> ProjectPart {
+fn only(section: &mut Section<'_>) -> i32 {
     // An unset template variable must not make the document replace the whole project.
     if section.entry("only").is_some_and(|it| it.node.is_null()) {
         invalid(section, "only", "has no value; set one or remove the key");
     }
-    let part = section.parsed("only", expected("access or rules", "rules"), |text| {
-        let mut parts = [ProjectPart::Access, ProjectPart::Rules].into_iter();
-        parts.find(|part| only_name(*part) == Some(text))
+    let wanted = expected("access, rules or retention", "rules");
+    let part = section.parsed("only", wanted, |text| {
+        let found = PARTS.into_iter().find(|(name, _)| *name == text);
+        found.map(|(_, value)| value)
     });
-    let others: &[&'static str] = match part {
-        Some(ProjectPart::Access) => &["delegated", "quota", "policy"],
-        Some(ProjectPart::Rules) => &["delegated", "description", "visibility", "members"],
+    let others: &[&'static str] = match part.and_then(only_name) {
+        Some("access") => &["delegated", "quota", "policy"],
+        Some("rules") => &["delegated", "description", "visibility", "members"],
+        Some("retention") => &["delegated", "description", "visibility", "members", "quota"],
         _ => &[],
     };
     for key in others {
@@ -172,12 +186,22 @@ fn only(section: &mut Section<'_>) -> ProjectPart {
     part.unwrap_or_default()
 }
 
-fn only_name(part: ProjectPart) -> Option<&'static str> {
-    match part {
-        ProjectPart::Whole => None,
-        ProjectPart::Access => Some("access"),
-        ProjectPart::Rules => Some("rules"),
+fn only_name(part: i32) -> Option<&'static str> {
+    let found = PARTS.into_iter().find(|(_, value)| *value == part);
+    found.map(|(name, _)| name)
+}
+
+fn validate_only(project: &Project) -> Checked {
+    if project.only != ONLY_RETENTION {
+        ProjectPart::try_from(project.only).map_err(|_| "the value of `only` is unknown")?;
+        return Ok(());
     }
+    let mut others = project.policy.clone().unwrap_or_default();
+    others.retention.clear();
+    if others.encoded_len() > 0 {
+        return Err("with `only: retention`, the policy can have no other section".to_owned());
+    }
+    Ok(())
 }
 
 fn member(section: &mut Section<'_>) -> Member {
@@ -226,8 +250,8 @@ fn render(spec: &Spec) -> Json {
     });
     json!({
         "description": present(&project.description),
-        "only": only_name(project.only()),
-        "visibility": (project.only() != ProjectPart::Rules)
+        "only": only_name(project.only),
+        "visibility": (project.only() != ProjectPart::Rules && project.only != ONLY_RETENTION)
             .then(|| visibility_name(project.visibility())),
         "quota": project.quota.map(size::show),
         "delegated": project.is_delegated.then_some(true),
@@ -243,7 +267,7 @@ fn validate(name: &str, spec: &Spec) -> Checked {
     validate_name(name)?;
     validate_description(&project.description)?;
     Visibility::try_from(project.visibility).map_err(|_| "the visibility is unknown")?;
-    ProjectPart::try_from(project.only).map_err(|_| "the value of `only` is unknown")?;
+    validate_only(project)?;
     if project.members.len() > MEMBERS_MAX {
         return Err(format!(
             "a project has at most {MEMBERS_MAX} members; use groups"

@@ -7,7 +7,7 @@ use roadstead_proto::rpc::resources::{Kind, Member, Part, Project, Visibility};
 use super::context::label;
 use super::ownership::owner;
 use super::parts::{Parts, is_owner, names, who};
-use super::{Context, ResourceError};
+use super::{Context, ResourceError, seed};
 use crate::config::resources::{role_name, show_size, visibility_name};
 
 /// Separates the owners that an administrator's document claims from the other members.
@@ -22,7 +22,8 @@ fn split_by_platform(document: &Project) -> Parts {
 /// part, because the platform's could not withdraw it again.
 pub(super) fn start(context: &Context<'_>, name: &str, project: &mut Project) {
     let mut parts = split_by_platform(project);
-    if !is_export(project) && !context.is_edit(Kind::Project, name) {
+    let is_platforms = !is_export(project) && !context.is_edit(Kind::Project, name);
+    if is_platforms {
         let access = Project {
             members: take(&mut parts.team),
             visibility: take(&mut project.visibility),
@@ -36,8 +37,11 @@ pub(super) fn start(context: &Context<'_>, name: &str, project: &mut Project) {
         members: parts.team.clone(),
         ..project.clone()
     };
-    warn_of_teams_settings(context, name, &for_team);
     parts.store(project);
+    if is_platforms {
+        seed::record(context, &for_team, project);
+    }
+    warn_of_teams_settings(context, name, &for_team, &project.seeded);
 }
 
 fn skip_teams_settings(context: &Context<'_>, name: &str, settings: &str) {
@@ -49,8 +53,14 @@ fn skip_teams_settings(context: &Context<'_>, name: &str, settings: &str) {
 }
 
 /// Names the settings that the platform's document seems to control, but does not.
-fn warn_of_teams_settings(context: &Context<'_>, name: &str, for_team: &Project) {
-    if let Some(settings) = only_in(for_team, &Project::default()) {
+fn warn_of_teams_settings(
+    context: &Context<'_>,
+    name: &str,
+    for_team: &Project,
+    seeded: &[String],
+) {
+    let fixed = seed::replaced(for_team, seeded, &Project::default());
+    if let Some(settings) = only_in(&fixed, &Project::default()) {
         context.warn(format!(
             "{name}: its team's part has {settings}; only the team's document can change or remove that"
         ));
@@ -63,7 +73,7 @@ fn is_export(document: &Project) -> bool {
     members.any(|member| member.part() != Part::Unspecified)
 }
 
-/// Replaces the quota and the platform's owners, and keeps the rest of `current`.
+/// Replaces the quota, the platform's owners and the seeded settings, and keeps the rest of `current`.
 pub(super) fn set_platform_part(
     context: &Context<'_>,
     name: &str,
@@ -79,6 +89,15 @@ pub(super) fn set_platform_part(
         )));
     }
     let stated = split_by_platform(project);
+    let for_team = Project {
+        members: stated.team,
+        ..project.clone()
+    };
+    let current = if is_export {
+        current
+    } else {
+        &seed::follow(context, name, current, &for_team)
+    };
     let before = Parts::of(current);
     let mut team = before.team;
     if !current.is_delegated {
@@ -86,17 +105,8 @@ pub(super) fn set_platform_part(
         team.retain(|member| !stated.platform.contains(member));
         warn_of_handover(context, name)?;
     }
-    for former in &before.platform {
-        if !stated.platform.contains(former) && names(&team, former) {
-            context.warn(format!(
-                "{name}: {} stays a member, because the team names them too",
-                who(former)
-            ));
-        }
-    }
-    if stated.platform.is_empty() && !team.iter().any(is_owner) {
-        context.warn(format!("{name} has no owner, so its team cannot manage it"));
-    }
+    let parts = Parts::new(stated.platform, team);
+    warn_of_owners(context, name, &before.platform, &parts);
     let whole = Project {
         quota: project.quota,
         is_delegated: true,
@@ -104,14 +114,13 @@ pub(super) fn set_platform_part(
     };
     let document = replace(project, whole);
     let of_team = Project {
-        members: team.clone(),
+        members: parts.team.clone(),
         ..current.clone()
     };
-    Parts::new(stated.platform, team).store(project);
-    let for_team = Project {
-        members: stated.team,
-        ..document.clone()
-    };
+    parts.store(project);
+    if !current.is_delegated && !is_export {
+        seed::record(context, &for_team, project);
+    }
     let mut ignored = Vec::from_iter(only_in(&for_team, project));
     // A document that lists the team's settings asks to remove those that it lacks.
     if is_export || !for_team.members.is_empty() {
@@ -121,11 +130,26 @@ pub(super) fn set_platform_part(
         skip_teams_settings(context, name, &ignored.join(", "));
     }
     if !current.is_delegated {
-        warn_of_teams_settings(context, name, &of_team);
+        warn_of_teams_settings(context, name, &of_team, &project.seeded);
     } else if !is_export && ignored.is_empty() {
-        warn_of_teams_settings(context, name, &for_team);
+        warn_of_teams_settings(context, name, &for_team, &project.seeded);
     }
     Ok(())
+}
+
+/// Points out a former owner who keeps access, and a project without an owner.
+fn warn_of_owners(context: &Context<'_>, name: &str, before: &[Member], parts: &Parts) {
+    for former in before {
+        if !parts.platform.contains(former) && names(&parts.team, former) {
+            context.warn(format!(
+                "{name}: {} stays a member, because the team names them too",
+                who(former)
+            ));
+        }
+    }
+    if parts.platform.is_empty() && !parts.team.iter().any(is_owner) {
+        context.warn(format!("{name} has no owner, so its team cannot manage it"));
+    }
 }
 
 /// Names the robots and webhooks that become the team's when a delegation starts.
@@ -183,6 +207,7 @@ pub(super) fn set_team_part(
     if !project.is_delegated && context.states(Kind::Project, name, "delegated") {
         skip("only an administrator can end the delegation".to_owned());
     }
+    let is_export = is_export(project);
     let before = Parts::of(current);
     let members = project.members.iter().cloned();
     let (repeated, mut team): (Vec<_>, Vec<_>) =
@@ -221,6 +246,9 @@ pub(super) fn set_team_part(
     }
     (project.quota, project.is_delegated) = (current.quota, true);
     Parts::new(before.platform, team).store(project);
+    if is_export {
+        project.seeded = seed::after_edit(current, project);
+    }
 }
 
 fn has_as_owner(members: &[Member], owner: &Member) -> bool {
@@ -313,6 +341,7 @@ pub(super) fn edit(
     team.extend(before.covered_by(&platform));
     project.is_delegated = true;
     Parts::new(platform, team).store(project);
+    project.seeded = seed::after_edit(current, project);
     Ok(())
 }
 

@@ -34,6 +34,7 @@ impl Handler for Projects {
         project.policy.take_if(|it| it.encoded_len() == 0);
         project.required_owners.clear();
         project.covered_members.clear();
+        project.seeded.clear();
         for member in &mut project.members {
             member.user = Namespace::canonical(&member.user);
             member.group = Namespace::canonical(&member.group);
@@ -69,6 +70,7 @@ impl Handler for Projects {
         }
         let with_policy = Project {
             policy: project.policy.clone(),
+            seeded: project.seeded.clone(),
             ..current.clone()
         };
         if *project != with_policy {
@@ -82,6 +84,7 @@ impl Handler for Projects {
             && project.is_delegated
         {
             Parts::of(project).show(project);
+            project.seeded.clear();
         }
         Vec::new()
     }
