@@ -12,6 +12,7 @@ use crate::policies::scenario::file;
 use crate::projects::fixture::{
     ACCESS, admin, admin_json, apply, apply_policy, project, shop, start, user,
 };
+use crate::signatures::fixture::{key, sign_by_tag};
 use crate::upkeep::scenario::{conditions, eventually, wait_until_cleared};
 
 fn statuses<const N: usize>(registry: &Registry, headers: &[String; N]) -> [u16; N] {
@@ -152,11 +153,16 @@ fn returning_to_the_newer_state_revokes_only_what_was_revoked() {
     apply(&registry, &user("new", PASSWORD), "").expect_exit(0);
     let [kept, revoked] =
         ["a", "b"].map(|it| robot(&registry, &format!("create {it} --grant a:pull")));
+    signed_in(&registry, "mia").create_token("3600");
     let point = now();
     admin(&registry, "robot revoke b").expect_exit(0);
     restore(&mut registry, "backup", 0);
     apply(&registry, &user("gus", "another password"), "").expect_exit(0);
-    restore(&mut registry, &format!("--from-store --at {point}"), 0);
+    let report = restore(&mut registry, &format!("--from-store --at {point}"), 0);
+    assert_lists(
+        &report["widened"],
+        &["of mia comes back", "sessions of mia"],
+    );
     let headers = [
         basic("new", PASSWORD),
         kept,
@@ -349,7 +355,22 @@ fn a_purged_image_that_comes_back_is_named() {
             .to_string()
     });
     admin(&registry, "image delete shop/web:trashed --yes").expect_exit(0);
+    let signed = auth::user(&registry, "root").repository("shop/signed");
+    let images = [1, 2, 3].map(|seed| signed.push_image(&format!("v{seed}"), seed).manifest);
+    let by_tag = sign_by_tag(&signed, &images[0], &key());
+    let referrer = sign_by_tag(&signed, &images[2], &key())
+        .with(
+            "artifactType",
+            json!("application/vnd.cncf.notary.signature"),
+        )
+        .with("subject", images[1].descriptor());
+    signed
+        .put_manifest(referrer.digest(), &referrer)
+        .expect(201);
     back_up(&registry);
+    for signature in [by_tag, referrer] {
+        signed.delete_manifest(signature.digest()).expect(202);
+    }
     for command in [
         "image delete shop/api:deleted",
         "image delete shop/web:live",
@@ -362,9 +383,11 @@ fn a_purged_image_that_comes_back_is_named() {
     let expected = [
         format!("shop/web@{live} may have been purged, and comes back as shop/web:live"),
         format!("shop/web@{trashed} may have been purged, and comes back in the trash"),
+        format!("a deleted signature of shop/signed@{}", images[0].digest()),
+        format!("a deleted signature of shop/signed@{}", images[1].digest()),
     ];
     assert_lists(&report["widened"], &expected.each_ref().map(String::as_str));
-    assert_eq!(report["widened"].as_array().unwrap().len(), 2, "{report}");
+    assert_eq!(report["widened"].as_array().unwrap().len(), 4, "{report}");
     assert_eq!(report["awaits_review"], true);
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use roadstead_proto::rpc::resources::Kind;
-use roadstead_proto::rpc::state::{Counter, Credential, Robot};
+use roadstead_proto::rpc::state::{Account, Counter, Credential, Robot};
 
 use super::{Amendment, Later, restore_call};
 use crate::metadata::level;
@@ -48,6 +48,44 @@ impl Amendment<'_> {
             } else {
                 self.state.put(&keys::accounts::account(&user), &account);
             }
+        }
+        self.bound_names(later.view)
+    }
+
+    /// Keeps each name that an OpenID Connect subject took later from passing to another subject.
+    fn bound_names(&mut self, later: &dyn View) -> Result<(), Fault> {
+        if self.level < level::ACCOUNTS {
+            return Ok(());
+        }
+        let counter = keys::accounts::count();
+        for (user, current) in accounts::list(later, "", ACCOUNTS_MAX as usize)?.items {
+            let key = keys::accounts::account(&user);
+            let stays = self.state.row(&key)?.is_some_and(|own| {
+                own.subject == current.subject
+                    || own.signed_in_at_unix_ms > current.signed_in_at_unix_ms
+            });
+            if current.subject.is_empty() || stays {
+                continue;
+            }
+            accounts::remove(&mut self.state, &user)?;
+            let value = self.state.row(&counter)?.unwrap_or_default().value + 1;
+            if value > ACCOUNTS_MAX {
+                continue;
+            }
+            let account = Account {
+                subject: current.subject,
+                groups: current.groups,
+                signed_in_at_unix_ms: current.signed_in_at_unix_ms,
+                admission: current
+                    .admission
+                    .filter(|_| self.level >= level::PROVENANCE),
+                ..Account::default()
+            };
+            self.state.put(&counter, &Counter { value });
+            self.state.put(&key, &account);
+            self.carried.push(format!(
+                "the binding of {user} to its OpenID Connect subject"
+            ));
         }
         Ok(())
     }

@@ -1,17 +1,21 @@
-//! The verdicts that a restore carries forward. Every change is followed by a check of the
-//! invariants.
+//! The verdicts and names that a restore carries forward. Every change is followed by a check of
+//! the invariants.
 
+use roadstead_proto::rpc::metadata::change_account::{self, SignIn};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::finish_scan::Verdict;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, Command};
+use roadstead_proto::rpc::resources::resource::Spec;
+use roadstead_proto::rpc::resources::{Change, ChangeResources, Group, Kind, Resource, User};
 use roadstead_proto::rpc::scans::{LeaseScan, Scan, Severity, Summary};
+use roadstead_proto::rpc::state::Credential;
 
 use super::*;
 use crate::metadata::level;
 use crate::metadata::limits::SCANNER_SEEN_MS;
 use crate::metadata::view::Memory;
-use crate::metadata::{apply, invariant};
+use crate::metadata::{accounts, apply, invariant, resources};
 
 struct Cluster {
     state: Memory,
@@ -94,6 +98,36 @@ impl Cluster {
             verdict: Some(Verdict::Summary(verdict)),
             ..Default::default()
         })));
+    }
+
+    /// Stores the resource `n`, or deletes it.
+    fn set(&mut self, kind: Kind, spec: Option<Spec>) {
+        let change = Change {
+            kind: kind.into(),
+            name: "n".into(),
+            resource: spec.map(|spec| Resource {
+                name: "n".into(),
+                spec: Some(spec),
+            }),
+            ..Change::default()
+        };
+        let revision = resources::revision(&self.state).unwrap();
+        self.run(Action::ChangeResources(ChangeResources {
+            revision,
+            changes: vec![change],
+        }));
+    }
+
+    fn sign_in(&mut self, user: &str, subject: &str) {
+        let sign_in = SignIn {
+            subject: subject.into(),
+            session: Some(Credential::default()),
+            ..SignIn::default()
+        };
+        self.run(Action::ChangeAccount(rpc::ChangeAccount {
+            user: user.into(),
+            change: Some(change_account::Change::SignIn(sign_in)),
+        }));
     }
 
     fn carry(&mut self, later: &Self) -> Vec<String> {
@@ -185,4 +219,42 @@ fn a_verdict_is_carried_if_either_state_has_deleted_the_image() {
     later.delete("a");
     restored.carry(&later);
     assert_eq!(restored.found(), ["A"]);
+}
+
+#[test]
+fn deleted_names_are_carried_into_a_state_that_can_store_them() {
+    let user = User {
+        password_hash: "h".into(),
+        ..User::default()
+    };
+    for (kind, spec) in [
+        (Kind::User, Spec::User(user)),
+        (Kind::Group, Spec::Group(Group::default())),
+    ] {
+        let [mut older, mut restored, mut later] = [4, 5, 5].map(Cluster::scanned);
+        later.set(kind, Some(spec));
+        later.set(kind, None);
+        older.carry(&later);
+        restored.carry(&later);
+        let row = |cluster: &Cluster| resources::deleted::get(&cluster.state, kind, "n").unwrap();
+        assert!(row(&later).is_some());
+        assert_eq!(row(&restored), row(&later));
+        assert_eq!(row(&older), None);
+    }
+}
+
+#[test]
+fn a_name_stays_bound_to_its_later_subject_without_credentials() {
+    let [mut restored, mut later] = [4; 2].map(Cluster::scanned);
+    later.sign_in("oidc:sam", "first");
+    later.sign_in("local", "");
+    assert_eq!(
+        restored.carry(&later),
+        ["the binding of oidc:sam to its OpenID Connect subject"]
+    );
+    assert_eq!(restored.carry(&later), [""; 0]);
+    restored.sign_in("oidc:sam", "second");
+    let account = accounts::get(&restored.state, "oidc:sam").unwrap().unwrap();
+    assert_eq!(account.subject, "first");
+    assert!(account.sessions.is_empty());
 }

@@ -6,11 +6,11 @@ use roadstead_cluster::metadata::limits::{ACCOUNTS_MAX, ROBOTS_MAX};
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, accounts, keys};
 use roadstead_cluster::resources::{KINDS, Snapshot, kind_name, kind_of, robot_entry};
-use roadstead_cluster::{in_use, policy, read};
+use roadstead_cluster::{in_use, policy, read, unix_ms};
 use roadstead_proto::rpc::policy::{Policy, SignatureRule};
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Kind, Member, Project, Resource, Visibility};
-use roadstead_proto::rpc::state::InUseSource;
+use roadstead_proto::rpc::state::{Credential, InUseSource};
 use serde_json::Value;
 
 use super::difference;
@@ -100,16 +100,37 @@ impl Reversal {
             }
             this.lost_images(latest, restored, &name, &source)?;
         }
+        this.credentials(latest, restored)?;
+        Ok(this)
+    }
+
+    /// A credential that the latest state lacks has escaped any revocation of its user there.
+    fn credentials(&mut self, latest: &dyn View, restored: &dyn View) -> Result<(), Fault> {
         for (user, account) in accounts::list(latest, "", ACCOUNTS_MAX as usize)?.items {
             let kept = accounts::get(restored, &user)?.unwrap_or_default().tokens;
             let lost = account
                 .tokens
                 .iter()
                 .filter(|token| kept.iter().all(|it| it.id != token.id));
-            this.reverted
+            self.reverted
                 .extend(lost.map(|it| format!("personal token {} of {user} is removed", it.id)));
         }
-        Ok(this)
+        for (user, account) in accounts::list(restored, "", ACCOUNTS_MAX as usize)?.items {
+            let current = accounts::get(latest, &user)?.unwrap_or_default();
+            let returns = |credential: &Credential| {
+                let mut known = current.tokens.iter().chain(&current.sessions);
+                credential.expires_at_unix_ms > unix_ms()
+                    && known.all(|other| other.id != credential.id)
+            };
+            for token in account.tokens.iter().filter(|token| returns(token)) {
+                self.widened
+                    .push(format!("personal token {} of {user} comes back", token.id));
+            }
+            if account.sessions.iter().any(returns) {
+                self.widened.push(format!("sessions of {user} come back"));
+            }
+        }
+        Ok(())
     }
 
     fn resource(&mut self, label: &str, before: Option<&Resource>, after: Option<&Resource>) {

@@ -136,7 +136,11 @@ pub(super) fn show(output: Output, context: &Context, outcome: &Outcome) -> Resu
             age(milliseconds(kept))
         ));
     }
-    warnings.extend(newer_archive(preview));
+    // The restore of a file prints this warning before it changes anything.
+    let has_warned = context.is_file && outcome.incarnation.is_some();
+    if output == Output::Json || !has_warned {
+        warnings.extend(newer_archive(preview));
+    }
     let is_rehearsal = context.is_rehearsal || ownership::is_rehearsal(head.incarnation);
     if output == Output::Json {
         return print_json(&document(outcome, &warnings, is_rehearsal));
@@ -167,6 +171,12 @@ pub(super) fn show(output: Output, context: &Context, outcome: &Outcome) -> Resu
     for warning in warnings {
         print(&format!("warning: {warning}"))?;
     }
+    // A recent copy of the store cannot be told from the original.
+    print(&format!(
+        "Changes after {} are unknown. If the registry ran longer, for example because this store \
+         is a copy, repeat the later revocations and blocks before you let clients connect.",
+        timestamp(preview.newer.unwrap_or(preview.position).unix_ms)
+    ))?;
     print(&next_steps(context.config, outcome, is_rehearsal).join("\n"))
 }
 
