@@ -7,10 +7,11 @@ use clap::{Args, Subcommand};
 use console::Term;
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::credentials_client::CredentialsClient;
+use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
 use roadstead_proto::rpc::admin::users_client::UsersClient;
 use roadstead_proto::rpc::admin::{
-    ChangePasswordRequest, ForgetUserRequest, GetUserRequest, ListUsersRequest, RenewRequest,
-    RevokeUserCredentialsRequest, User,
+    ChangePasswordRequest, ForgetUserRequest, GetIdentityRequest, GetUserRequest, ListUsersRequest,
+    RenewRequest, RevokeUserCredentialsRequest, User,
 };
 use serde_json::{Value, json};
 use tonic::Code;
@@ -141,8 +142,10 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 token_id: None,
                 only_this_name: false,
             };
+            // Callers who revoke themselves cannot list anything afterwards.
+            let earlier = robots_of_user(&node, &name).await;
             let revoked = client.revoke_user_credentials(request).await;
-            let robots = robots_of(&node, |user| user == Namespace::canonical(&name)).await?;
+            let robots = robots_of_user(&node, &name).await.or(earlier)?;
             match revoked {
                 // A password alone can create robots, without a sign-in and so without an account.
                 Err(status) if status.code() != Code::NotFound || robots.is_empty() => {
@@ -162,8 +165,9 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 name: name.clone(),
                 keep_roles,
             };
+            let earlier = robots_of_user(&node, &name).await;
             client.forget_user(request).await.map_err(failed)?;
-            let robots = robots_of(&node, |user| user == Namespace::canonical(&name)).await?;
+            let robots = robots_of_user(&node, &name).await.or(earlier)?;
             let document = json!({ "name": name, "is_forgotten": true });
             print_with_robots(
                 options.output,
@@ -221,33 +225,52 @@ async fn list(node: &Node) -> Result<Vec<User>, CliError> {
 /// Revokes the credentials of one user at a time, so it can be repeated after an interruption.
 async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), CliError> {
     let prefix = &Namespace::canonical(prefix);
-    let mut client = UsersClient::new(node.channel.clone());
-    let mut names = Vec::new();
-    for user in list(node).await? {
-        if !user.name.starts_with(prefix) || user.sessions == 0 && user.tokens.is_empty() {
-            continue;
-        }
-        let request = RevokeUserCredentialsRequest {
-            name: user.name.clone(),
-            token_id: None,
-            only_this_name: true,
-        };
-        match client.revoke_user_credentials(request).await {
-            Err(status) if status.code() != Code::NotFound => return Err(node.failed(&status)),
-            _ => names.push(user.name),
-        }
+    let mut users = list(node).await?;
+    users.retain(|user| {
+        user.name.starts_with(prefix) && (user.sessions > 0 || !user.tokens.is_empty())
+    });
+    let names = Vec::from_iter(users.into_iter().map(|user| user.name));
+    let mut sessions = SessionsClient::new(node.channel.clone());
+    let identity = sessions.get_identity(GetIdentityRequest {}).await;
+    let caller = identity
+        .map(|response| response.into_inner().user)
+        .unwrap_or_default();
+    for name in names.iter().filter(|name| **name != caller) {
+        revoke_name(node, name).await?;
     }
     let robots = robots_of(node, |user| user.starts_with(prefix)).await?;
-    let text = format!(
+    let mut text = format!(
         "users whose sessions and personal tokens were revoked: {}",
         names.len()
     );
+    // The caller comes last, because no further call would be accepted.
+    if names.contains(&caller) {
+        revoke_name(node, &caller).await?;
+        text += "\nyou are one of them, so log in again";
+    }
     print_with_robots(
         output,
         json!({ "names": names, "is_revoked": true }),
         text,
         &robots,
     )
+}
+
+async fn revoke_name(node: &Node, name: &str) -> Result<(), CliError> {
+    let mut client = UsersClient::new(node.channel.clone());
+    let request = RevokeUserCredentialsRequest {
+        name: name.to_owned(),
+        token_id: None,
+        only_this_name: true,
+    };
+    match client.revoke_user_credentials(request).await {
+        Err(status) if status.code() != Code::NotFound => Err(node.failed(&status)),
+        _ => Ok(()),
+    }
+}
+
+async fn robots_of_user(node: &Node, name: &str) -> Result<Vec<String>, CliError> {
+    robots_of(node, |user| user == Namespace::canonical(name)).await
 }
 
 /// Returns the robots that a matching user created or last rotated. It includes those whose previous
