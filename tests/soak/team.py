@@ -26,7 +26,9 @@ class Team:
     def __init__(self, world, rng, site):
         self.world, self.rng, self.site = world, rng, site
         self.name = f"team{len(world.history)}"
-        self.user = {"kind": "User", "name": CREATOR, "passwordhash": credentials.HASH}
+        # A hash that an earlier user of this name has replaced would be refused.
+        entry = site.run("htpasswd", CREATOR, stdin=credentials.PASSWORD).stdout.strip()
+        self.user = {"kind": "User", "name": CREATOR, "passwordhash": entry.partition(":")[2]}
         self.owner = {"user": CREATOR, "role": "owner"}
         self._projects, self._repositories = set(), set()
         # The administrator's commands would use a context that has their address.

@@ -231,6 +231,10 @@ fn the_fields_of_level_5_keep_their_encoding_and_need_that_level() {
         former_hashes: vec!["h".into()],
         ..User::default()
     };
+    let project = Project {
+        seeded: vec!["s".into()],
+        ..Project::default()
+    };
     let row = roadstead_proto::rpc::state::Robot {
         belongs_to_platform: true,
         ..Default::default()
@@ -240,10 +244,16 @@ fn the_fields_of_level_5_keep_their_encoding_and_need_that_level() {
         encoded(&webhook),
         encoded(&user),
         encoded(&row),
+        encoded(&project),
     ];
-    expect!["b02c01 b02c01 b22c0168 b02c01"].assert_eq(&lines.join(" "));
+    expect!["b02c01 b02c01 b22c0168 b02c01 ba2c0173"].assert_eq(&lines.join(" "));
 
-    for spec in [Spec::Robot(robot), Spec::Webhook(webhook), Spec::User(user)] {
+    for spec in [
+        Spec::Robot(robot),
+        Spec::Webhook(webhook),
+        Spec::User(user),
+        Spec::Project(project),
+    ] {
         let found = Action::FoundCluster(rpc::FoundCluster {
             cluster_id: "c".into(),
             grace_ms: 1,
@@ -287,7 +297,7 @@ fn deleted_names_keep_their_encoding_and_are_recorded_from_level_5() {
         }
     }
     expect![[r"
-        5: deleted_name\x002\x00u = 0a01751a04b22c0168
+        5: deleted_name\x002\x00u = 0a01751a07120168b22c0168
         5: deleted_name\x003\x00g = 0a01672200
     "]]
     .assert_eq(&lines);

@@ -4,7 +4,7 @@ use roadstead_tests::cli::CliOutput;
 use roadstead_tests::visitor::Visitor;
 use roadstead_tests::{Registry, Setup, process};
 
-use super::fixture::{admin, admin_json, apply, documents, project, start, user};
+use super::fixture::{admin, admin_json, apply, documents, login, project, start, user};
 use crate::auth::fixture::{self as auth, PASSWORD, basic, bearer, client};
 
 #[test]
@@ -175,4 +175,38 @@ fn a_restore_says_that_a_deleted_user_stays_disabled() {
     let output = CliOutput::from(command.arg(registry.config()).arg(backup).output().unwrap());
     let text = format!("{}{}", output.stdout, output.stderr);
     assert!(text.contains("the deletion of user dev"), "{output:?}");
+    assert!(text.contains("repeat the later revocations"), "{output:?}");
+}
+
+#[test]
+fn a_deleted_users_password_returns_only_on_request_and_if_it_was_valid() {
+    let registry = start();
+    let names = ["eve", "ivy"];
+    let files = names.map(|name| user(name, PASSWORD));
+    let statuses = || names.map(|name| auth::user(&registry, name).get("/v2/").status);
+    apply(&registry, &files.concat(), "").expect_exit(0);
+    apply(&registry, &user("eve", "reset after a leak"), "").expect_exit(0);
+    for name in names {
+        admin(&registry, &format!("delete user {name}")).expect_exit(0);
+    }
+    let enabled = names.map(|name| format!("---\nkind: User\nname: {name}\ndisabled: false\n"));
+    for documents in [&files, &enabled, &files] {
+        apply(&registry, &documents.concat(), "").expect_exit(0);
+    }
+    assert_eq!(statuses(), [401, 401]);
+    let requested = files.map(|file| file + "disabled: false\n");
+    apply(&registry, &requested.concat(), "").expect_exit(0);
+    assert_eq!(statuses(), [401, 200]);
+}
+
+#[test]
+fn a_revocation_that_includes_its_caller_completes() {
+    let registry = start();
+    let mut browser = auth::signed_in(&registry, "sid");
+    for command in ["user revoke --all", "user revoke root", "user forget root"] {
+        let root = login(&registry, "root");
+        root.run(command).expect_exit(0);
+        root.run("user list").expect_exit(7);
+    }
+    assert!(!browser.is_signed_in());
 }

@@ -11,7 +11,8 @@ use crate::metadata::transaction::Transaction;
 use crate::metadata::view::{Fault, View, ViewExt, for_each};
 use crate::metadata::{imported, keys, level, read};
 
-/// Returns what remains of the last deleted user or group of this name: a user's `former_hashes`.
+/// Returns what remains of the last deleted user or group of this name: a user's `former_hashes`,
+/// and as `password_hash` the one among them that was still valid.
 pub fn get<V: View + ?Sized>(view: &V, kind: Kind, name: &str) -> Result<Option<Resource>, Fault> {
     view.row(&keys::resources::deleted(kind, name))
 }
@@ -47,7 +48,11 @@ fn remains(user: &User) -> User {
     if !last.is_empty() && !imported::is_hash(last.as_bytes()) && !former_hashes.contains(last) {
         former_hashes.push(last.clone());
     }
+    let valid = former_hashes
+        .iter()
+        .find(|hash| **hash == user.password_hash);
     User {
+        password_hash: valid.cloned().unwrap_or_default(),
         former_hashes,
         ..User::default()
     }

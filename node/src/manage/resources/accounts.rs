@@ -12,7 +12,7 @@ use roadstead_proto::rpc::resources::{Group, Kind, Resource, User};
 
 use super::limits::{FORMER_PASSWORDS_MAX, PASSWORD_COST, PASSWORDS_MAX};
 use super::plan::Request;
-use super::{Context, Handler, ResourceError, Resources, imported, inheritance};
+use super::{Context, Handler, ResourceError, Resources, disabled, imported, inheritance};
 use crate::auth::{Authenticator, ClientAddress, Principal};
 use crate::base::error::RegistryError;
 use crate::config::Role;
@@ -34,7 +34,11 @@ impl Handler for Users {
         };
         let stored = match current.and_then(|it| it.spec.as_ref()) {
             Some(Spec::User(stored)) => stored,
-            _ => &User::default(),
+            // A deleted user's document must not set its password on a successor.
+            _ => &User {
+                former_hashes: inheritance::deleted_user(context, &wanted.name)?.former_hashes,
+                ..User::default()
+            },
         };
         let name = &wanted.name;
         let replacement = new_hash(context, name, stored, user)?;
@@ -109,11 +113,10 @@ fn new_hash(
     }
     // An unchanged file must not undo a later change of the password.
     let mut earlier = once(&stored.superseded_hash).chain(&stored.former_hashes);
-    if !context.is_edit(Kind::User, name) && earlier.any(is_given) {
-        let reason = format!(
-            "user {name} has changed their password, or it was reset, so the newer one stays; \
-             remove the old one from the file, or write a different one"
-        );
+    if !context.is_edit(Kind::User, name)
+        && earlier.any(is_given)
+        && let Some(reason) = objection_to_reuse(context, name, stored, document, is_given)?
+    {
         context.skip(Kind::User, name, reason);
         return Ok(None);
     }
@@ -127,6 +130,36 @@ fn new_hash(
     Ok(Some(
         hashed.map_err(|it| RegistryError::Internal(it.into()))?,
     ))
+}
+
+/// Returns why a document must not set an earlier password. Only one that was valid when its user was
+/// deleted can return, through a document that also enables the user.
+fn objection_to_reuse(
+    context: &Context<'_>,
+    name: &str,
+    stored: &User,
+    document: &User,
+    is_given: impl Fn(&String) -> bool,
+) -> Result<Option<String>, ResourceError> {
+    if !stored.password_hash.is_empty() {
+        return Ok(Some(format!(
+            "user {name} has changed their password, or it was reset, so the newer one stays; \
+             remove the old one from the file, or write a different one"
+        )));
+    }
+    if !is_given(&inheritance::deleted_user(context, name)?.password_hash) {
+        return Ok(Some(format!(
+            "this password was withdrawn before user {name} was deleted, so it is not set; write a \
+             different one"
+        )));
+    }
+    let enables = !document.is_disabled && context.states(Kind::User, name, disabled::KEY);
+    Ok((!enables).then(|| {
+        format!(
+            "this is the password of the deleted user {name}, so it is not set; write a different \
+             one, or for the same person apply this document once with `disabled: false`"
+        )
+    }))
 }
 
 /// Sets a new hash, and remembers the last one that an administrator had set, which a file may have.

@@ -89,6 +89,14 @@ fn predecessor(
     Ok(row.and_then(|resource| resource.spec))
 }
 
+/// Returns the password hashes of the last deleted user of this name, if there was one.
+pub(super) fn deleted_user(context: &Context<'_>, name: &str) -> Result<User, ResourceError> {
+    Ok(match predecessor(context, Kind::User, name)? {
+        Some(Spec::User(earlier)) => earlier,
+        _ => User::default(),
+    })
+}
+
 /// Disables a new user who has the name of a deleted one, unless the document says otherwise. A name
 /// that holds nothing now is no exception, because the next unchanged file may give it its roles back.
 pub(super) fn guard_user(
@@ -97,14 +105,8 @@ pub(super) fn guard_user(
     user: &mut User,
 ) -> Result<(), ResourceError> {
     warn(context, Kind::User, name);
-    let Some(Spec::User(earlier)) = predecessor(context, Kind::User, name)? else {
-        return Ok(());
-    };
-    // The deleted user's document must not set its password on a successor.
-    user.former_hashes = earlier.former_hashes;
-    user.former_hashes
-        .retain(|hash| *hash != user.password_hash);
-    if !user.is_disabled && !context.states(Kind::User, name, disabled::KEY) {
+    let is_reused = predecessor(context, Kind::User, name)?.is_some();
+    if is_reused && !user.is_disabled && !context.states(Kind::User, name, disabled::KEY) {
         user.is_disabled = true;
         let reason = format!(
             "a user {name} was deleted earlier, so the new one is disabled; remove the name from your \
