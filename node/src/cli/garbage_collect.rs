@@ -9,7 +9,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use std::{env, thread};
+use std::{env, io, thread};
 
 use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, Args};
@@ -25,11 +25,17 @@ use rustix::process::{Signal, geteuid, getpid, kill_process};
 use super::collection::run::{consequences, force};
 use super::limits::{STARTUP_POLL, VERIFICATION_WAIT};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print};
+use super::write_line;
 use crate::base::error::{CollectionError, with_causes};
+use crate::base::store::location;
 use crate::config::{
-    Address, AdminAccess, Auth, DataDirectory, Group, ImportMode, Level, LoadedConfig, NodeConfig,
+    Address, AdminAccess, Auth, DataDirectory, Driver, Group, ImportMode, Level, LoadedConfig,
 };
 use crate::server::{self, Stopped};
+
+const NO_FILE_WARNING: &str = "warning: no registry was found, because no configuration file was \
+    given. Run `roadstead garbage-collect CONFIG`, or `roadstead gc run --older-than DURATION` for \
+    the registry that you are logged in to";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES, mut_args(with_optional_value))]
@@ -80,8 +86,15 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     };
     let output = (!arguments.quiet).then_some(Output::Table);
     let inform = |text: &str| output.map_or(Ok(()), |_| print(text));
-    let Some(cluster_id) = cluster_id(config).await? else {
-        return inform("nothing to collect: no Roadstead node has used this store");
+    let Some(cluster_id) = cluster_id(&loaded).await? else {
+        // The exit code stays 0, because a scheduled job can run before the node's first start.
+        if loaded.source.file.is_none() {
+            write_line(io::stderr(), NO_FILE_WARNING);
+        }
+        let store = location(&config.storage.driver);
+        return inform(&format!(
+            "nothing to collect: no Roadstead node has used this store ({store})"
+        ));
     };
     let verifies_at_start = config.archive.is_only_copy && !request.dry_run;
     let collect = async |mut node: Node| {
@@ -148,7 +161,15 @@ fn failure(error: impl std::error::Error) -> CliError {
 }
 
 /// Returns the ID of the cluster that owns the configured store.
-async fn cluster_id(config: &NodeConfig) -> Result<Option<String>, CliError> {
+async fn cluster_id(loaded: &LoadedConfig) -> Result<Option<String>, CliError> {
+    let config = &loaded.config;
+    // Opening the default store would create it in the working directory.
+    if loaded.source.file.is_none()
+        && config.storage.next.is_none()
+        && matches!(&config.storage.driver, Driver::Filesystem { root } if root.is_relative() && !root.exists())
+    {
+        return Ok(None);
+    }
     let store = crate::maintenance::store_move::settings::open_main(config)
         .await
         .map_err(failure)?;

@@ -106,6 +106,19 @@ fn a_stopped_node_keeps_the_owner_of_its_files() {
 }
 
 #[test]
+fn an_omitted_configuration_is_reported_and_creates_no_store() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = process::command();
+    command
+        .current_dir(directory.path())
+        .args(["garbage-collect", "--quiet"]);
+    command.env("REGISTRY_CLUSTER_ADMIN_ADDR", "127.0.0.1:0");
+    let ran = CliOutput::from(command.output().unwrap()).expect_exit(0);
+    assert!(ran.stderr.contains("garbage-collect CONFIG"), "{ran:?}");
+    assert!(!directory.path().join("data").exists());
+}
+
+#[test]
 fn backup_retention_is_respected_and_an_unused_store_stays_unused() {
     let mut registry = Registry::prepare(Setup::default().with("gc", "backupretention: 24h"));
     let ran = collect(&registry, "127.0.0.1:0", &[]).expect_exit(0);
