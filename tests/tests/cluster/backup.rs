@@ -83,6 +83,8 @@ fn restores_a_backup_taken_under_load() {
     refused.expect_failure(1, &["already contains metadata"]);
     let device = run_cli(&group.nodes[0], &["cluster", "backup", "/dev/null"]);
     device.expect_failure(2, &["not a regular file"]);
+    let config = group.nodes[0].config().display().to_string();
+    run_cli(&group.nodes[0], &["backup", &config]).expect_failure(2, &["is not a backup"]);
     lose_all(&mut group);
     let restored = restore(&group, 0, &file).expect_exit(0);
     assert!(

@@ -2,7 +2,7 @@
 //! is durable.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use futures::{Stream, StreamExt};
@@ -62,8 +62,7 @@ async fn save(
     output: Output,
     path: &Path,
 ) -> Result<(), CliError> {
-    if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
-        let reason = "exists and is not a regular file";
+    if let Some(reason) = refusal(path).map_err(|error| file_error(path, &error))? {
         return Err(CliError::usage(format!("{}: {reason}", path.display())));
     }
     // The name is unique because another backup may be writing to the same path.
@@ -93,9 +92,28 @@ async fn save(
     table.field("restorable for", format!("{kept} ({RETENTION_SOURCE})"));
     table.field(
         "layers",
-        "not in this file; back up the store too".to_owned(),
+        "not in this file; back up the store too, and `secrets.keyfile` if it is set".to_owned(),
     );
     print_either(output, &document, &table.to_string())
+}
+
+/// Returns why a backup must not take this path. It replaces only a backup or an empty file.
+fn refusal(path: &Path) -> io::Result<Option<&'static str>> {
+    if path == Path::new("-") {
+        return Ok(Some("a backup cannot go to standard output; name a file"));
+    }
+    let Ok(found) = fs::metadata(path) else {
+        return Ok(None);
+    };
+    if !found.is_file() {
+        return Ok(Some("exists and is not a regular file"));
+    }
+    let mut start = Vec::new();
+    File::open(path)?
+        .take(FIRST_LINE.len() as u64)
+        .read_to_end(&mut start)?;
+    let reason = "exists and is not a backup; name a new file for the backup";
+    Ok((!FIRST_LINE.starts_with(&start)).then_some(reason))
 }
 
 fn sync_parent_directory(path: &Path) -> io::Result<()> {
