@@ -47,6 +47,8 @@ pub struct Facts {
     pub created_unix_ms: HashMap<String, u64>,
     /// Tags that are in use at another site.
     pub used_elsewhere: HashSet<String>,
+    /// Plans as if the protection of restored images had ended. Only for previews.
+    pub ignores_restores: bool,
 }
 
 /// The plan for one repository.
@@ -57,10 +59,34 @@ pub struct Plan {
     pub expired: Vec<Expiry>,
     /// The digest of each tag that `last` keeps because its push time is unknown.
     pub undated: Vec<String>,
+    /// Whether a recent restore protects any image.
+    pub has_restores: bool,
 }
 
 fn is_pinned(rule: &RetentionRule, immutability: &Immutability, tag: &str) -> bool {
     immutability.covers(tag) || rule.keep_tags.iter().any(|it| wildcard::matches(it, tag))
+}
+
+/// Gives tags of unknown push time their creation time. Returns [`Plan::undated`].
+fn date_by_creation(
+    tags: &mut [Tagged],
+    graph: &Graph,
+    groups: &[RetentionRule],
+    facts: &Facts,
+) -> Vec<String> {
+    let mut undated = Vec::new();
+    for tag in tags.iter_mut().filter(|tag| tag.push_time.is_none()) {
+        let digest = graph.digest(tag);
+        tag.push_time = facts.created_unix_ms.get(digest).copied();
+        if tag.push_time.is_none()
+            && groups
+                .iter()
+                .any(|rule| rule.keep_last > 0 && selects(rule, &tag.name))
+        {
+            undated.push(digest.to_owned());
+        }
+    }
+    undated
 }
 
 /// Returns the expired tags of a repository, oldest first, as [`plan_with`] finds them without
@@ -97,18 +123,10 @@ pub fn plan_with(
     let immutability = Immutability::new(policy.immutability.clone(), repository);
     let (mut graph, mut tags) =
         Graph::load(view, repository, |tag| is_pinned(&rule, &immutability, tag))?;
-    let mut undated = Vec::new();
-    for tag in tags.iter_mut().filter(|tag| tag.push_time.is_none()) {
-        let digest = graph.digest(tag);
-        tag.push_time = facts.created_unix_ms.get(digest).copied();
-        if tag.push_time.is_none()
-            && groups
-                .iter()
-                .any(|it| it.keep_last > 0 && selects(it, &tag.name))
-        {
-            undated.push(digest.to_owned());
-        }
+    if facts.ignores_restores {
+        graph.forget_restores();
     }
+    let undated = date_by_creation(&mut tags, &graph, &groups, facts);
 
     let grace_ms = read::settings(view)?.unwrap_or_default().grace_ms;
     let recorded_since = activity::recorded_since_ms(view)?;
@@ -182,5 +200,9 @@ pub fn plan_with(
     if rule.untagged_ms > 0 && age(recorded_since) >= untagged_ms {
         expired.extend(graph.remove_untagged(view, repository, now.cluster_ms - untagged_ms)?);
     }
-    Ok(Plan { expired, undated })
+    Ok(Plan {
+        expired,
+        undated,
+        has_restores: graph.has_restores(),
+    })
 }

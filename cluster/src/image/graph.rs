@@ -126,10 +126,15 @@ impl Graph {
     }
 
     /// Lets recently restored manifests be removed.
-    pub(super) fn forget_restores(&mut self) {
+    pub(crate) fn forget_restores(&mut self) {
         self.nodes
             .iter_mut()
             .for_each(|node| node.is_restored = false);
+    }
+
+    /// Returns whether any manifest was restored recently.
+    pub(crate) fn has_restores(&self) -> bool {
+        self.nodes.iter().any(|node| node.is_restored)
     }
 
     pub(super) fn describe(&self, root: Id) -> Option<Image> {

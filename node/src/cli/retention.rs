@@ -26,8 +26,7 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List the tags that retention would remove now, with the reason and size. Images that were
-    /// restored within `gc.trash` are kept until then, and are not listed.
+    /// List the tags that retention would remove now, with the reason and size.
     Preview {
         /// Only this project, or repositories that match this name or pattern.
         #[arg(long, value_name = "PATTERN")]
@@ -49,6 +48,9 @@ pub(super) struct Totals {
     /// Tags that `last` keeps because their push time is unknown.
     #[serde(skip_serializing_if = "is_zero")]
     undated_tags: u64,
+    /// Tags and untagged images that only a recent restore keeps.
+    #[serde(skip_serializing_if = "is_zero")]
+    postponed: u64,
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -66,6 +68,10 @@ impl fmt::Display for Totals {
         if self.undated_tags > 0 {
             let undated = count(self.undated_tags, "tag");
             write!(formatter, ", and keeps {undated} of unknown push time")?;
+        }
+        if self.postponed > 0 {
+            let postponed = count(self.postponed, "restored image");
+            write!(formatter, "; it would remove {postponed} later")?;
         }
         Ok(())
     }
@@ -116,7 +122,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
 
 impl Totals {
     pub(super) fn removes_something(&self) -> bool {
-        self.tags + self.manifests > 0
+        self.tags + self.manifests + self.postponed > 0
     }
 }
 
@@ -141,6 +147,7 @@ pub(super) async fn visit_expired(
             totals.bytes += tag.size;
         }
         totals.undated_tags += expired.undated_tags;
+        totals.postponed += expired.postponed;
         visit(expired)?;
     }
     Ok(totals)
@@ -153,6 +160,14 @@ fn print_table(expired: ExpiredTags) -> Result<(), CliError> {
              creation time",
             expired.repository,
             count(expired.undated_tags, "tag")
+        ))?;
+    }
+    if expired.postponed > 0 {
+        print(&format!(
+            "{}: {} will expire when `gc.trash` has passed since the restore, unless you change \
+             the rule",
+            expired.repository,
+            count(expired.postponed, "restored image")
         ))?;
     }
     if expired.tags.is_empty() {

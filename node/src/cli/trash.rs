@@ -19,8 +19,9 @@ use super::table::{Table, left, right};
 use super::{progress, prompt, write_line};
 use crate::manage::browse::{present, short_digest};
 
-const HOLD_NOTE: &str = "note: retention and its preview skip restored images only for `gc.trash` \
-                         (48 hours by default); if a rule removed them, change it before then";
+const HOLD_NOTE: &str = "note: retention skips restored images only for `gc.trash` (48 hours by \
+                         default); `roadstead retention preview` shows whether a rule would then \
+                         remove them";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]

@@ -68,6 +68,9 @@ fn a_retention_run_is_undone_and_then_left_alone() {
 
     let restored = cli(&registry, &format!("trash restore --run {run}")).expect_exit(0);
     assert!(restored.stderr.contains("only for `gc.trash`"));
+    let total = json(&registry, "retention preview")["total"].take();
+    assert_eq!(total["tags"], 0);
+    assert_eq!(total["postponed"], 2);
     assert_eq!(json(&registry, "retention run")["tags"], 0);
     expect_signed(&app, &parts, 1, 200);
     assert_eq!(tags(&other), json!(["a", "b"]));

@@ -57,6 +57,8 @@ pub(crate) struct Preview {
     pub(crate) is_truncated: bool,
     /// Tags that `last` keeps because their push time is unknown.
     pub(crate) undated_tags: u64,
+    /// Tags and untagged images that stay only for one trash period after their restore.
+    pub(crate) postponed: u64,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -144,6 +146,7 @@ impl Web {
             items: items.collect(),
             is_truncated,
             undated_tags: groups.iter().map(|it| it.undated_tags).sum(),
+            postponed: groups.iter().map(|group| group.postponed).sum(),
         })
     }
 }

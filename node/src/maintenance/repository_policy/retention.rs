@@ -78,8 +78,31 @@ impl Pass {
 
     /// Like [`Self::next`], in the form of a preview.
     pub(crate) async fn preview(&mut self) -> Result<Option<Vec<ExpiredTags>>, RegistryError> {
-        let next = self.next().await?;
-        Ok(next.map(|(repository, plan)| preview::messages(&self.document, &repository, plan)))
+        let Some((repository, plan)) = self.next().await? else {
+            return Ok(None);
+        };
+        let postponed = Box::pin(self.postponed(&repository, &plan)).await?;
+        let mut messages = preview::messages(&self.document, &repository, plan);
+        if postponed > 0 {
+            messages.push(ExpiredTags {
+                repository,
+                postponed,
+                ..ExpiredTags::default()
+            });
+        }
+        Ok(Some(messages))
+    }
+
+    /// Counts the tags and untagged images that `plan` keeps only because of a recent restore.
+    async fn postponed(&self, name: &str, plan: &Plan) -> Result<u64, RegistryError> {
+        let Some(rule) = retention::rule_for(&self.document, name).filter(|_| plan.has_restores)
+        else {
+            return Ok(0);
+        };
+        let mut facts = Facts::default();
+        facts.ignores_restores = true;
+        let later = self.informed_plan(name, &rule, facts).await?;
+        Ok(later.expired.len().saturating_sub(plan.expired.len()) as u64)
     }
 
     /// Loads the rules of a repository. Returns false if they are too new to act on.
@@ -112,15 +135,15 @@ impl Pass {
             || documents.any(|it| !it.retention.is_empty()))
     }
 
-    /// The next repository that has expired tags or tags of unknown push time, and its plan.
+    /// The next repository that has expired, undated or recently restored tags, and its plan.
     pub(crate) async fn next(&mut self) -> Result<Option<(String, Plan)>, RegistryError> {
         while let Some(name) = self.next_repository().await? {
             if self.filter.as_ref().is_none_or(|glob| glob.matches(&name))
                 && self.enter(&name)?
                 && let Some(rule) = retention::rule_for(&self.document, &name)
             {
-                let plan = self.informed_plan(&name, &rule).await?;
-                if !plan.expired.is_empty() || !plan.undated.is_empty() {
+                let plan = self.informed_plan(&name, &rule, Facts::default()).await?;
+                if !plan.expired.is_empty() || !plan.undated.is_empty() || plan.has_restores {
                     return Ok(Some((name, plan)));
                 }
             }
@@ -148,14 +171,18 @@ impl Pass {
     }
 
     /// Plans again with the facts that the first plan shows to be needed.
-    async fn informed_plan(&self, name: &str, rule: &RetentionRule) -> Result<Plan, RegistryError> {
+    async fn informed_plan(
+        &self,
+        name: &str,
+        rule: &RetentionRule,
+        mut facts: Facts,
+    ) -> Result<Plan, RegistryError> {
         let Policies {
             metadata,
             registry,
             replicator,
             ..
         } = &self.policies;
-        let mut facts = Facts::default();
         let mut plan = self.plan(name, &facts).await?;
         if let Some(registry) = registry.as_ref().filter(|_| rule.uses_creation_time)
             && !plan.undated.is_empty()
