@@ -71,6 +71,7 @@ impl Replication for Service {
             .await
             .map_err(status::of_metadata)?;
         for entry in &mut rules {
+            entry.warnings = self.replicator.warnings(&entry.name);
             for rule in self.replicator.rules(&entry.name) {
                 let obstacle = rule.obstacle().await.map_err(status::of_metadata)?;
                 entry.waiting = obstacle.unwrap_or_default();

@@ -80,7 +80,10 @@ impl Facts {
             (catalog::REPLICATION_FAILING, self.backlogs.rules.is_ok()),
         ] {
             found.0.retain(|condition| {
-                !is_fresh || condition.name != kind.name || is_local_damage(condition)
+                !is_fresh
+                    || condition.name != kind.name
+                    || is_local_damage(condition)
+                    || content::covered_rule(condition).is_some()
             });
         }
         found

@@ -97,10 +97,8 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 confirm_resume(previewed.is_ok())?;
             }
             let response = client.resume_replication(request).await;
-            print_resumed(
-                options.output,
-                &response.map_err(failed)?.into_inner().rules,
-            )
+            let resumed = response.map_err(failed)?.into_inner().rules;
+            print_resumed(&node, options.output, &resumed).await
         }
         Command::Forget { rule } => {
             let request = ForgetReplicationRuleRequest { rule: rule.clone() };
@@ -130,14 +128,24 @@ fn confirm_resume(is_previewed: bool) -> Result<(), CliError> {
     }
 }
 
-fn print_resumed(output: Output, rules: &[String]) -> Result<(), CliError> {
+async fn print_resumed(node: &Node, output: Output, rules: &[String]) -> Result<(), CliError> {
     match output {
         Output::Json => print_event(&json!({ "resumed": rules })),
         Output::Table if rules.is_empty() => print("no rule was waiting to be resumed"),
-        Output::Table => print(&format!(
-            "resumed {}; rules run once `roadstead verify` has confirmed the restore",
-            rules.join(", ")
-        )),
+        Output::Table => {
+            print(&format!("resumed {}", rules.join(", ")))?;
+            let mut client = ReplicationClient::new(node.channel.clone());
+            // The rules have been resumed, so a failed query does not fail the command.
+            let listed = client
+                .list_replication_rules(ListReplicationRulesRequest {})
+                .await;
+            for rule in listed.iter().flat_map(|response| &response.get_ref().rules) {
+                if rules.contains(&rule.name) && !rule.waiting.is_empty() {
+                    print(&format!("{} still waits: {}", rule.name, rule.waiting))?;
+                }
+            }
+            Ok(())
+        }
     }
 }
 
@@ -204,6 +212,7 @@ fn document(rule: &RuleStatus) -> Value {
         "last_error": rule.last_error,
         "waiting": rule.waiting,
         "awaits_resume": rule.awaits_resume,
+        "warnings": rule.warnings,
     })
 }
 
@@ -217,6 +226,8 @@ fn table(rules: Vec<RuleStatus>) -> String {
         left("RECONCILED"),
         left("LAST ERROR"),
     ]);
+    let warnings = rules.iter().flat_map(|rule| &rule.warnings);
+    let warnings = Vec::from_iter(warnings.map(|warning| format!("\nwarning: {warning}")));
     for rule in rules {
         let remote = if rule.is_configured {
             rule.url
@@ -237,5 +248,5 @@ fn table(rules: Vec<RuleStatus>) -> String {
             },
         ]);
     }
-    table.to_string()
+    table.to_string() + &warnings.concat()
 }

@@ -10,6 +10,7 @@ use roadstead_proto::{Reference, Tag};
 use super::Error;
 use super::copier::{Outcome, Pair};
 use super::copy::Request;
+use super::coverage::Mismatch;
 use super::delete::Item;
 use super::limits::{THOROUGH_MIN, THOROUGH_SHARE};
 use super::rule::Pass;
@@ -48,6 +49,13 @@ struct Sweep {
 }
 
 impl Sweep {
+    fn mismatch(&self, direction: Direction) -> Option<Mismatch> {
+        if !self.has_repository {
+            return Some(Mismatch::of_repositories(direction));
+        }
+        (self.tags_listed > 0 && self.tags_selected == 0).then_some(Mismatch::OF_TAGS)
+    }
+
     fn has_ended(&self, position: &Position) -> bool {
         self.end.as_ref().is_some_and(|end| position >= end)
     }
@@ -80,16 +88,15 @@ impl Pass<'_> {
             (sweep.position, sweep.end) = (Position::default(), Some(start));
             result = self.sweep(&mut sweep).await;
         }
-        if result.is_ok() && !is_resumed && self.error.is_none() {
-            if !sweep.has_repository {
-                let reason = "no repository at the source matches `repositories`; check the \
-                              patterns, and that the account may list and read them";
-                self.warn(reason).await;
-            } else if sweep.tags_listed > 0 && sweep.tags_selected == 0 {
-                self.warn("no tag at the source matches `tags`").await;
-            }
+        let is_complete = result.is_ok() && !is_resumed && self.error.is_none();
+        let mismatch = sweep
+            .mismatch(self.rule.config.direction)
+            .filter(|_| is_complete);
+        if let Some(Mismatch { cause, remedy }) = mismatch {
+            self.warn(&format!("{cause}; {remedy}")).await;
         }
         if !self.is_dry_run {
+            self.rule.record_mismatch(mismatch, started)?;
             let mut progress = lock(&self.rule.progress);
             progress.retry_after = result.as_ref().err().and_then(Error::retry_after);
             if progress.retry_after.is_some() {
