@@ -19,6 +19,7 @@ mod examples;
 mod export;
 mod garbage_collect;
 mod groups;
+mod guesses;
 mod harbor;
 mod health;
 mod htpasswd;
@@ -212,11 +213,12 @@ fn dispatch(arguments: Vec<OsString>) -> ExitCode {
     // Only help and usage errors need the examples and groups, which take a while to attach.
     let matches = Arguments::command().try_get_matches_from(&arguments);
     let matches = matches.or_else(|_| {
-        groups::attach(examples::attach(Arguments::command())).try_get_matches_from(arguments)
+        groups::attach(examples::attach(Arguments::command())).try_get_matches_from(&arguments)
     });
     let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
-        Err(error) => {
+        Err(mut error) => {
+            guesses::explain(&mut error, &arguments);
             // clap also returns `--help` and `--version` as errors, but they are not failures.
             let code = if error.use_stderr() { 2 } else { 0 };
             // A closed terminal must not change the exit code.

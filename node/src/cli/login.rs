@@ -21,6 +21,9 @@ use super::{print_error, prompt};
 use crate::client::connection::{Target, unusable};
 use crate::config::{ADMINISTRATION_PORT, Address, REMOTE_ADMIN_PORT};
 
+const RECOVERY_HINT: &str = "\nA cluster's peer port needs no login and no quorum: pass --address \
+    HOST:7400 with --ca, --certificate and --key (docs/guides/administration.md)";
+
 #[derive(Debug, Args)]
 pub(super) struct Login {
     /// Admin API, as https://HOST:PORT (default port 5056), or http://127.0.0.1:5055 on a node.
@@ -31,7 +34,7 @@ pub(super) struct Login {
     /// Read the password, personal token or robot secret from standard input.
     #[arg(long)]
     password_stdin: bool,
-    /// CA certificate of the server [default: the system's CAs].
+    /// CA certificate of the server [default: the one saved for this address, or the system's CAs].
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// Client certificate, such as an operator certificate for a peer address.
@@ -162,7 +165,15 @@ pub(super) async fn login(arguments: Login) -> Result<(), CliError> {
     let mut target = arguments.target()?;
     target.check_confidential()?;
     // Report a damaged file or an untrusted server before asking for a password.
-    Contexts::load()?;
+    let saved = Contexts::load()?;
+    // A new login to a saved address trusts the same CA, unless the server no longer uses it.
+    let saved_ca = saved.at(&target.address).and_then(|known| known.ca.clone());
+    if target.tls && target.ca.is_none() && saved_ca.is_some() {
+        target.ca = saved_ca;
+        if target.connect().await.is_err() {
+            target.ca = None;
+        }
+    }
     drop(target.connect().await?);
     if arguments.certificate.is_none() || arguments.username.is_some() || arguments.password_stdin {
         target.authorization = Some(arguments.basic_credentials()?);
@@ -181,6 +192,11 @@ pub(super) async fn login(arguments: Login) -> Result<(), CliError> {
                  machines, use that of `cluster.admin.listen`, usually https://HOST:{REMOTE_ADMIN_PORT}",
                 target.url()
             ))
+        }
+        tonic::Code::Unavailable if target.certificate.is_none() => {
+            let mut error = node.failed(&status);
+            error.message += RECOVERY_HINT;
+            error
         }
         _ => node.failed(&status),
     });

@@ -87,4 +87,7 @@ fn a_local_setup_is_private_and_serves_a_team() {
 
     let backup = run("backup metadata.backup").expect_exit(0).stdout;
     assert!(backup.contains("back up the store too"), "{backup}");
+    run("backup metadata.backup").expect_exit(0);
+    run("restore metadata.backup").expect_failure(2, &["roadstead cluster restore"]);
+    run("user delete alice").expect_failure(2, &["roadstead delete user NAME"]);
 }

@@ -134,6 +134,8 @@ fn check(nodes: &[&str]) {
     eventually("the administrator logs in", || {
         remotely(&format!("login https://127.0.0.1:{admin} {options}")).code == Some(0)
     });
+    let again = format!("login https://127.0.0.1:{admin} --username o'neil --password-stdin");
+    eventually("the saved CA is used", || remotely(&again).code == Some(0));
     eventually("doctor finds nothing", || {
         let report = remotely("doctor").stdout;
         let checks = [
