@@ -273,9 +273,12 @@ class Settings(PlanTest):
         self.assertEqual(self.noted("uncomment"), "project plain\nproject shop")
         path = self.directory / "rules/projects.yaml"
         edited = path.read_text().replace("shop/**", "shop/prod/**", 1)
-        path.write_text(re.sub(r"(?m)^# ", "", edited))
-        self.apply("access", "rules")
+        path.write_text(edited)
+        self.apply("access", "rules", "retention")
         projects = self.get("projects")
+        path.write_text(re.sub(r"(?m)^# ", "", edited))
+        self.apply("rules")
+        self.assertEqual(self.get("projects"), projects)
         self.assertEqual([it["policy"]["retention"][0]["keep"]["last"] for it in projects.values()], [5, 5])
         self.assertEqual(projects["shop"]["policy"]["immutability"][0]["repositories"], ["shop/prod/**"])
 

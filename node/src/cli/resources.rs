@@ -4,6 +4,7 @@ pub(super) mod creation;
 mod effects;
 pub(super) mod files;
 mod listing;
+mod only_retention;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -89,7 +90,7 @@ fn kind(text: &str) -> Result<Kind, String> {
 pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
     let mut contents = files::load(&arguments.files)?;
     let policy = contents.policies.pop().map(|it| it.1);
-    let request = ApplyResourcesRequest {
+    let mut request = ApplyResourcesRequest {
         documents: contents.documents,
         prune_teams: arguments.prune_teams,
         as_team: arguments.as_team,
@@ -99,6 +100,7 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
     };
     check(&request, policy.is_some())?;
     let node = Node::connect(&arguments.options).await?;
+    Box::pin(only_retention::complete(&node, &mut request.documents)).await?;
     let send = async |dry_run| {
         let applied = node
             .resources()

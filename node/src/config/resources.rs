@@ -23,8 +23,8 @@ pub(crate) use self::accounts::validate_owned_name;
 pub(crate) use self::json_schema::{check_types, json_schema};
 use self::limits::{DESCRIPTION_BYTES_MAX, FILE_BYTES_MAX};
 pub(crate) use self::project::{
-    parse_role, parse_visibility, role_name, validate_policy as validate_project_policy,
-    visibility_name,
+    ONLY_RETENTION, parse_role, parse_visibility, role_name,
+    validate_policy as validate_project_policy, visibility_name,
 };
 use super::error::{ConfigError, Report};
 use super::reader::{Section, expected};

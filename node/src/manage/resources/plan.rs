@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use prost::Message;
 use roadstead_cluster::metadata::limits::{RESOURCE_BYTES_MAX, RESOURCE_CHANGES_MAX};
 use roadstead_cluster::resources::{KINDS, Snapshot, kind_name, kind_of, project_of};
+use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::resource_result::Effect;
 use roadstead_proto::rpc::resources::{
     Change, DeleteResourceRequest, Document, Entry, Kind, Part, Resource, ResourceResult,
@@ -19,7 +20,7 @@ use super::{
     ownership, removal, robots,
 };
 use crate::auth::Principal;
-use crate::config::resources::validate;
+use crate::config::resources::{ONLY_RETENTION, validate};
 use crate::content::audit::field;
 
 #[derive(Default)]
@@ -99,6 +100,11 @@ fn index(documents: &[Document]) -> Result<BTreeMap<(Kind, &str), &Document>, Re
         let resource = document.resource.as_ref();
         let resource = resource.ok_or_else(|| invalid("the document is empty".to_owned()))?;
         validate(resource).map_err(invalid)?;
+        if matches!(&resource.spec, Some(Spec::Project(project)) if project.only == ONLY_RETENTION)
+        {
+            let reason = "`only: retention` needs `roadstead apply`; use `only: rules` here";
+            return Err(invalid(reason.to_owned()));
+        }
         if let Some(first) = index.insert((kind_of(resource), resource.name.as_str()), document) {
             return Err(invalid(format!(
                 "it is defined twice; see {}",

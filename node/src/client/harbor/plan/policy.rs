@@ -19,10 +19,8 @@ const NOTARY: &str = "These projects require Docker Content Trust, whose signatu
 const PREVIEW_HEADER: &str =
     "# If you edit immutability or retention in rules/, repeat the edit here.\n";
 
-const RETENTION_HEADER: &str = "\
-# This file replaces all of the project's rules, which undoes any edit in rules/.
-# After such an edit, uncomment `retention` there instead.
-";
+const RETENTION_HEADER: &str =
+    "# Apply this file after rules/, and again whenever you apply rules/.\n";
 
 /// Metadata that the plan translates, or that has no effect by itself.
 const KNOWN: [&str; 8] = [
@@ -99,12 +97,12 @@ impl Planner<'_> {
         self.plan
             .append("rules/projects", &rules_yaml(name, &fields, &retention));
         if !retention.is_empty() {
-            self.retention_files(name, fields, &retention);
+            self.retention_files(name, &fields, &retention);
         }
         self.other_metadata(project);
     }
 
-    fn retention_files(&mut self, name: &str, mut fields: Value, retention: &[Value]) {
+    fn retention_files(&mut self, name: &str, fields: &Value, retention: &[Value]) {
         let mut preview =
             json!({ "immutability": fields["policy"]["immutability"], "retention": retention });
         prune(&mut preview);
@@ -112,11 +110,11 @@ impl Planner<'_> {
         self.plan
             .files
             .insert(format!("preview/{name}.yaml"), preview);
-        fields["policy"]["retention"] = json!(retention);
-        let whole = format!("{RETENTION_HEADER}{}", to_yaml(Kind::Project, name, fields));
+        let fields = json!({ "only": "retention", "policy": { "retention": retention } });
+        let document = format!("{RETENTION_HEADER}{}", to_yaml(Kind::Project, name, fields));
         self.plan
             .files
-            .insert(format!("retention/{name}.yaml"), whole);
+            .insert(format!("retention/{name}.yaml"), document);
     }
 
     fn quota(&mut self, project: &Project) -> Option<String> {

@@ -146,7 +146,7 @@ impl Planner<'_> {
         let advice = "Retention is switched off. After the rules, run `roadstead retention preview --policy preview/PROJECT.yaml`, then uncomment the project's `retention` in rules/projects.yaml and apply that file again. Untagged images stay, and so do tags that no rule selects.";
         self.note(Topic::Difference, advice, &subject);
         if self.source.quotas.get(&settings.project.id) > Some(&0) {
-            let advice = "These projects have a quota, which their untagged images will fill. Only if Harbor's retention removes those, add a retention rule with `untagged: 7d` in rules/projects.yaml.";
+            let advice = "These projects have a quota, which their untagged images will fill. Only if Harbor's retention removes those, add a rule with `untagged: 7d` to the `retention` that you apply.";
             self.note(Topic::Action, advice, &subject);
         }
         if !retention.is_scheduled() {
