@@ -10,15 +10,14 @@ use crate::base::format::{count, size};
 
 pub(super) const CHARTS: &str = "Charts in Harbor's ChartMuseum are not copied. Fetch each version with `helm pull`, push it with `helm push FILE oci://REGISTRY/PROJECT/charts`, and change its users to that address.";
 
-pub(super) const ONLY_COPIES: &str = "Harbor's proxy caches may have the only copies of these. Check the address and credentials of the upstream. Copy the images that it no longer has to an ordinary project with `crane copy`, and then pass --exclude for them or for the cache.";
+pub(super) const ONLY_COPIES: &str = "Harbor's proxy caches may have the only copies of these. Check the address and credentials of the upstream with `roadstead upstream test`. Copy the images that it no longer has to an ordinary project with `crane copy`, and then pass --exclude for them or for the cache.";
 
 /// What no check compares.
-const NOT_EXAMINED: [&str; 5] = [
+const NOT_EXAMINED: [&str; 4] = [
     "settings and accounts",
     "the bytes of blobs",
     "Notary v1 signatures",
     "labels and scan results",
-    "images that are pulled by digest from proxy caches",
 ];
 
 /// The report lists findings in this order.
@@ -94,7 +93,7 @@ impl Kind {
                 "Withheld by Harbor's gate, which also judges each platform and SBOM. While Harbor is writable, sign, scan or delete them there. Or turn off Deployment security in the project's configuration, run --images, and turn it on again before the next --plan."
             }
             Self::Failed => {
-                "Failed. Correct the cause, and run the command again. If an image is damaged in Harbor or has schema 1, replace or delete it there while Harbor is writable, or pass --exclude IMAGE."
+                "Failed. Correct the cause, and run the command again. If an image is damaged in Harbor or has schema 1, replace or delete it there while Harbor is writable, or pass --exclude for the image or its damaged attachment."
             }
             Self::Missing => "Missing here. Run --images.",
             Self::Incomplete => "Incomplete here. Run --images.",

@@ -83,6 +83,23 @@ impl CachedRepository {
         Ok(resolution)
     }
 
+    /// Fails unless the upstream has a manifest now. Stores nothing.
+    pub(crate) async fn confirm_manifest(&self, digest: &Digest) -> Result<(), RegistryError> {
+        self.check_fetch(digest)?;
+        let (client, name) = self.origin()?;
+        let client = client.clone();
+        let reference = Reference::Digest(digest.clone());
+        let probe = async move {
+            client.resolve(&name, &reference).await?;
+            Ok::<_, CacheError>(Resolution::from(Lookup::Hit))
+        };
+        let key = format!("HEAD {}@{digest}", self.name);
+        let found = self.shared(key, false, Box::pin(probe)).await;
+        found.map(drop).map_err(|failure| {
+            failure.into_error(RegistryError::ManifestUnknown(digest.to_string()))
+        })
+    }
+
     /// Runs `fetch` once for concurrent requests. With `has_fallback`, a failed or slow fetch
     /// results in [`Lookup::Stale`].
     pub(super) fn shared<F>(

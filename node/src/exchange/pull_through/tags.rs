@@ -343,8 +343,12 @@ impl CachedRepository {
         })
     }
 
-    /// All tags at the upstream. `None` if it fails or is slow, and cached tags can be listed.
-    pub(crate) async fn upstream_tags(&self) -> Result<Option<TagList>, RegistryError> {
+    /// All tags at the upstream. With `accepts_stale`, `None` if it fails or is slow, and cached tags
+    /// can be listed.
+    pub(crate) async fn upstream_tags(
+        &self,
+        accepts_stale: bool,
+    ) -> Result<Option<TagList>, RegistryError> {
         let (this, (_, name)) = (self.clone(), self.origin()?);
         let fetch = |_| async move {
             let tags = this.link().client.tags(&name).await;
@@ -355,7 +359,7 @@ impl CachedRepository {
         let cached = self
             .registry()
             .read_rows(|view| read::repository(view, self.name.as_str()))?;
-        if cached.is_some_and(|row| row.tags > 0) {
+        if accepts_stale && cached.is_some_and(|row| row.tags > 0) {
             let Ok(flight) = flight else { return Ok(None) };
             let tags = timeout_at(flight.started + STALE_AFTER, flight.result()).await;
             return Ok(tags.ok().and_then(Result::ok));

@@ -138,7 +138,10 @@ pub(in crate::http) async fn serve(
     match dispatch(shared, request, endpoint, cached).await {
         // A 503 would make the command wait with all its other images.
         Err(error @ RegistryError::Unavailable { what: UPSTREAM, .. })
-            if agent::of(request).product == Product::Bundle =>
+            if matches!(
+                agent::of(request).product,
+                Product::Bundle | Product::HarborImport
+            ) =>
         {
             Ok(crate::http::error::bad_gateway(&error))
         }
@@ -152,7 +155,14 @@ async fn dispatch(
     endpoint: &Endpoint,
     cached: &CachedRepository,
 ) -> Result<HttpResponse, RegistryError> {
+    // The check of a Harbor import asks what the upstream still has, whatever is stored here.
+    let is_check = agent::of(request).product == Product::HarborImport;
     match (endpoint, request.method().as_str()) {
+        (Endpoint::Manifest(_, Reference::Digest(digest)), "GET" | "HEAD") if is_check => {
+            Box::pin(cached.confirm_manifest(digest)).await?;
+            let mut response = HttpResponse::NoContent();
+            Ok(response.insert_header((CACHE_CONTROL, "no-store")).finish())
+        }
         (Endpoint::Manifest(_, reference), "GET" | "HEAD") => {
             match manifest(shared, request, cached, reference).await {
                 // An upstream that denies access looks the same as one that deleted the image.
@@ -181,7 +191,7 @@ async fn dispatch(
             }
             Ok(response)
         }
-        (Endpoint::Tags(name), _) => match cached.upstream_tags().await? {
+        (Endpoint::Tags(name), _) => match cached.upstream_tags(!is_check).await? {
             Some(tags) => lists::tags_from(shared, request, name, &tags),
             None => {
                 let mut response = lists::tags(shared, request, name).await?;

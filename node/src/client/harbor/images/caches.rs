@@ -3,17 +3,28 @@
 use std::collections::BTreeSet;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use roadstead_proto::RepositoryName;
+use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::rpc::resources;
+use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use super::Run;
-use crate::base::format::count;
+use crate::base::remote_registry::{Client, Error, optional};
 use crate::client::error::CliError;
 use crate::client::harbor::api::{Project, Repository};
 use crate::client::harbor::comparison::Contents;
 use crate::client::harbor::findings::Kind;
 use crate::client::harbor::inventory::Inventory;
 use crate::client::harbor::limits::COPIED_REPOSITORIES_MAX;
+
+async fn is_offered(
+    client: &Client,
+    name: &RepositoryName,
+    digest: &Digest,
+) -> Result<bool, Error> {
+    let reference = Reference::Digest(digest.clone());
+    let head = Box::pin(client.resolve(name, &reference)).await;
+    Ok(optional(head)?.is_some())
+}
 
 impl Run<'_> {
     pub(super) async fn cache(&self, project: &Project) -> Result<(), CliError> {
@@ -43,57 +54,98 @@ impl Run<'_> {
             Ok(repositories) => repositories,
             Err(error) => return self.unreadable(&project.name, error).await,
         };
-        let untagged: Vec<usize> = stream::iter(&repositories)
-            .map(|repository| Box::pin(self.cached_repository(repository)))
-            .buffer_unordered(COPIED_REPOSITORIES_MAX)
-            .try_collect()
+        let each = |repository| Box::pin(self.cached_repository(repository));
+        let pending = stream::iter(&repositories).map(Ok);
+        pending
+            .try_for_each_concurrent(COPIED_REPOSITORIES_MAX, each)
             .await?;
-        let detail = match untagged.iter().sum::<usize>() {
-            0 => String::new(),
-            total => format!("{} not examined", count(total as u64, "untagged image")),
-        };
-        self.note(Kind::ProxyCache, &project.name, &detail);
+        self.note(Kind::ProxyCache, &project.name, "");
         Ok(())
     }
 
-    /// Reports the cached tags that the upstream lacks, and returns the number of untagged images.
-    ///
-    /// Only the tag list is requested. A request for a manifest would fill the cache here, and count
-    /// against the upstream's pull limit.
-    async fn cached_repository(&self, repository: &Repository) -> Result<usize, CliError> {
+    /// Reports the cached tags and images that the upstream lacks.
+    async fn cached_repository(&self, repository: &Repository) -> Result<(), CliError> {
         let Ok(name) = repository.name.parse::<RepositoryName>() else {
             self.note(Kind::InvalidName, &repository.name, "");
-            return Ok(0);
+            return Ok(());
         };
         let no_tags = BTreeSet::new();
         let nothing = Contents::default();
-        let mut cached = match Inventory::read(self.harbor, repository, &no_tags, &nothing).await {
+        let cached = match Inventory::read(self.harbor, repository, &no_tags, &nothing).await {
             Ok(cached) => cached,
-            Err(error) => return self.unreadable(name.as_str(), error).await.map(|()| 0),
+            Err(error) => return self.unreadable(name.as_str(), error).await,
         };
-        let untagged = cached
-            .untagged()
-            .filter(|digest| !self.is_excluded(&format!("{name}@{digest}")))
-            .count();
+        let client = self.local().await?;
+        if let Err(error) = Box::pin(self.cached_images(client, &name, cached)).await {
+            let detail = format!("cannot read it through the upstream here: {error}");
+            self.note(Kind::OnlyCopies, name.as_str(), &detail);
+        }
+        Ok(())
+    }
+
+    /// The node passes the import's requests on to the upstream, and neither fills nor uses its cache.
+    async fn cached_images(
+        &self,
+        client: &Client,
+        name: &RepositoryName,
+        mut cached: Inventory,
+    ) -> Result<(), Error> {
+        let mut images = BTreeSet::from_iter(cached.untagged().cloned());
+        images.retain(|digest| !self.is_excluded(&format!("{name}@{digest}")));
         cached.tags.retain(|tag, tagged| {
             !self.is_excluded(&format!("{name}:{tag}"))
                 && !self.is_excluded(&format!("{name}@{}", tagged.digest))
         });
-        if cached.tags.is_empty() && untagged == 0 {
-            return Ok(0);
+        let mut offered = BTreeSet::new();
+        if !cached.tags.is_empty() {
+            offered = client.tags(name).await?;
         }
-        match self.local().await?.tags(&name).await {
-            Ok(offered) => {
-                for tag in cached.tags.keys().filter(|tag| !offered.contains(*tag)) {
-                    let detail = "the upstream does not list this tag";
-                    self.note(Kind::OnlyCopies, &format!("{name}:{tag}"), detail);
-                }
-            }
-            Err(error) => {
-                let detail = format!("cannot list its tags through the upstream here: {error}");
-                self.note(Kind::OnlyCopies, name.as_str(), &detail);
+        for (tag, tagged) in &cached.tags {
+            if !offered.contains(tag) {
+                let detail = "the upstream does not list this tag";
+                self.note(Kind::OnlyCopies, &format!("{name}:{tag}"), detail);
+            } else if !is_attachment_tag(tag.as_str()) {
+                // The tag may have moved at the upstream, while a deployment pins this digest.
+                images.insert(tagged.digest.clone());
             }
         }
-        Ok(untagged)
+        for (digest, entry) in &cached.manifests {
+            if images.contains(digest) {
+                self.cached_image(client, name, digest, &entry.children)
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn cached_image(
+        &self,
+        client: &Client,
+        name: &RepositoryName,
+        digest: &Digest,
+        platforms: &[Digest],
+    ) -> Result<(), Error> {
+        let image = format!("{name}@{digest}");
+        for platform in platforms {
+            if !self.is_excluded(&format!("{name}@{platform}"))
+                && !is_offered(client, name, platform).await?
+            {
+                let detail = format!("the upstream does not serve its platform {platform}");
+                self.note(Kind::OnlyCopies, &image, &detail);
+                return Ok(());
+            }
+        }
+        if is_offered(client, name, digest).await? {
+            return Ok(());
+        }
+        if platforms.is_empty() {
+            let detail = "the upstream does not serve this digest";
+            self.note(Kind::OnlyCopies, &image, detail);
+        } else {
+            // Harbor reduces an index to the platforms that were pulled, which changes its digest.
+            let detail = "the upstream has only the platforms of this index, which Harbor may have rewritten; copy it if a deployment pins this digest";
+            self.note(Kind::ProxyCache, &image, detail);
+        }
+        Ok(())
     }
 }
