@@ -116,7 +116,8 @@ class Check(CopyTest):
         self.harbor.add_project("cache", proxy="site", proxy_cache_local_on_not_found="true")
         self.harbor.push("cache/private/app:1", upstream.push("private/app:1"))
         self.harbor.push("cache/private/app:gone")
-        self.harbor.push("cache/private/app")
+        pinned = upstream.push("private/app", artifacts.index("pinned"))
+        self.harbor.push("cache/private/app", pinned)
         self.apply_access()
         self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("only_copies", "cache/private/app")])
         reminder = "upstream cache: username admin"
@@ -126,9 +127,46 @@ class Check(CopyTest):
         self.assertNotIn(reminder, self.run_import("--plan", "with", "--output=json").stdout)
         until("the upstream has the password", lambda: self.node.tags("cache/private/app"))
         self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("only_copies", "cache/private/app:gone")])
-        report = self._report("--check", 0, "--exclude=cache/private/app:gone")
-        self.assertEqual(report["notes"][-1]["detail"], "1 untagged image not examined")
-        self.assertEqual([it.path for it in upstream.requests if "/manifests/" in it.path], [])
+        gone = "--exclude=cache/private/app:gone"
+        self._report("--check", 0, gone)
+        self.assertEqual({it.method for it in upstream.requests if "/manifests/" in it.path}, {"HEAD"})
+
+        # What the cache here has stored says nothing about the upstream.
+        for reference in ("1", pinned.digest):
+            self.node.check_whole("cache/private/app", reference)
+        image = f"cache/private/app@{pinned.digest}"
+        upstream.faults.outage(pattern=pinned.digest, status=404)
+        self.assertIn(("proxy_cache", image), names(self._report("--check", 0, gone)["notes"]))
+        upstream.delete(f"private/app@{pinned.digest}")
+        self.assertEqual(names(self._report("--check", PROBLEMS, gone)["problems"]), [("only_copies", image)])
+        self._report("--check", 0, gone, f"--exclude={image}")
+        upstream.faults.outage(pattern="/tags/list", status=404)
+        report = self._report("--check", PROBLEMS, gone, f"--exclude={image}")
+        self.assertEqual(names(report["problems"]), [("only_copies", "cache/private/app")])
+
+    def test_an_image_arrives_without_its_excluded_attachments(self):
+        self.add_shop()
+        image = self.harbor.push("shop/web:1")
+        self.harbor.sign("shop/web", image)
+        sbom = self.harbor.attach("shop/web", image)
+        self.harbor.sign("shop/web", sbom)
+        attestation = f"shop/web:{artifacts.signature_tag(image, 'att')}"
+        for lost in (sbom, self.harbor.push(attestation)):
+            del self.harbor.repository("shop/web").blobs[lost.layers[0]]
+        excluded = (f"--exclude=shop/web@{sbom.digest}", f"--exclude={attestation}")
+        self._report("--images", 0, "--prune", *excluded)
+        self._report("--check", 0, *excluded)
+        self.assertEqual(self.node.tags("shop/web"), ["1", artifacts.signature_tag(image)])
+        self.check(PROBLEMS)
+
+    def test_a_deleted_tag_that_is_in_use_is_only_a_note(self):
+        self.add_shop()
+        self.harbor.push("shop/web:old")
+        self.copy()
+        (self.node.directory / "running").write_text("harbor.example.com/shop/web:old\n")
+        self.node.run("in-use", "report", "--source", "production", "running")
+        self.harbor.delete("shop/web:old")
+        self.assertEqual(names(self.check()["notes"]), [("only_here", "shop/web:old")])
 
     def test_an_image_that_harbor_has_lost_can_be_excluded_alone(self):
         self.add_shop()

@@ -248,9 +248,11 @@ class Faults(CopyTest):
         process.kill()
         stall.release()
         self.assertEqual(self.node.tags("shop/web"), ["done"])
+        self.harbor.delete(f"shop/web@{done.digest}")
+        self.assertIn(("stale", "shop/web:done"), names(self.check(PROBLEMS)["problems"]))
 
         start = len(self.harbor.requests)
-        self.copy()
+        self.prune()
         copied = {*done.blobs, *image.children[0].blobs}
         self.assertEqual([it.path for it in self.harbor.requests[start:] if it.path.split("/")[-1] in copied], [])
         self.require_same_content()

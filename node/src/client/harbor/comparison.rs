@@ -233,7 +233,9 @@ impl<'a> Comparison<'a> {
                 ours.digest.parse::<Digest>().ok()?,
             );
             let is_imported = self.here.has_imported(&digest);
-            (!self.harbor.tags.contains_key(&tag)).then_some((tag, is_imported))
+            let is_listed =
+                self.harbor.tags.contains_key(&tag) || self.harbor.excluded_tags.contains(&tag);
+            (!is_listed).then_some((tag, is_imported))
         });
         deleted.collect()
     }

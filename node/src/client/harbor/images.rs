@@ -3,6 +3,7 @@
 
 mod caches;
 mod causes;
+mod copy;
 mod exclusions;
 mod prune;
 
@@ -19,7 +20,7 @@ use tokio::time::sleep;
 
 use super::api::{self, Harbor, Project, Repository};
 use super::claims::{Claim, Here};
-use super::comparison::{Comparison, Contents, Difference, State};
+use super::comparison::{Comparison, Contents};
 use super::findings::{Findings, Kind};
 use super::here;
 use super::inventory::Inventory;
@@ -28,13 +29,13 @@ use super::limits::{
     RETRIES,
 };
 use super::settings::Registry;
-use super::source::{self, Source};
+use super::source;
 use super::target::Target;
 use crate::base::format::{age, count};
 use crate::base::remote_registry::{self, Client, optional};
 use crate::client::error::CliError;
 use crate::client::node::Node;
-use crate::exchange::replication::copier::{Conflict, Copier, Error, Outcome, Pair};
+use crate::exchange::replication::copier::{Conflict, Copier, Error};
 use crate::manage::descriptions::normalize;
 
 /// Connects to the registry API of the node.
@@ -265,6 +266,7 @@ impl Run<'_> {
         let Some(mut harbor) = self.inventory(repository, &name, &here).await? else {
             return Ok(());
         };
+        self.exclude_attachments(&name, &mut harbor);
         let mut failures = HashMap::new();
         let listed = Comparison {
             harbor: &harbor,
@@ -294,6 +296,7 @@ impl Run<'_> {
                 && let Some(again) = self.inventory(repository, &name, &here).await?
             {
                 harbor = again;
+                self.exclude_attachments(&name, &mut harbor);
             }
             let copied = Comparison {
                 harbor: &harbor,
@@ -393,58 +396,6 @@ impl Run<'_> {
         };
         let is_public = self.persist(probe).await?;
         is_public.map_err(|it| CliError::general(format!("cannot tell who may pull {name}: {it}")))
-    }
-
-    /// Returns the failures by image.
-    async fn copy(
-        &self,
-        writer: &Writer<'_>,
-        name: &RepositoryName,
-        listed: &Comparison<'_>,
-        differences: &[Difference],
-    ) -> Result<HashMap<String, Error>, CliError> {
-        let source = Source {
-            client: self.source,
-            listed,
-        };
-        let copier = writer.copier.with_source(&source);
-        let repairer = copier.checking_blobs();
-        let pair = Pair {
-            source: name.clone(),
-            target: name.clone(),
-            tags: Some(listed.harbor.tags.keys().cloned().collect::<BTreeSet<_>>()),
-        };
-        let failures = RefCell::new(HashMap::new());
-        // The tags of one image take turns, so that its blobs are transferred once.
-        let image = async |differences: &[Difference]| {
-            let _permit = self.copies.acquire().await;
-            for difference in differences {
-                let is_repair = matches!(difference.state, State::Incomplete(..));
-                let copier = if is_repair { &repairer } else { &copier };
-                for reference in difference.work() {
-                    match self
-                        .persist(async || copier.copy(&pair, &reference).await)
-                        .await?
-                    {
-                        Ok(Outcome::Copied { bytes } | Outcome::Repaired { bytes }) => {
-                            let mut findings = self.findings.borrow_mut();
-                            findings.written += 1;
-                            findings.copied_bytes += bytes;
-                        }
-                        Ok(_) => {}
-                        Err(error) => {
-                            failures.borrow_mut().insert(difference.image(name), error);
-                        }
-                    }
-                }
-            }
-            Ok::<_, CliError>(())
-        };
-        let images = stream::iter(differences.chunk_by(|a, b| a.digest == b.digest)).map(Ok);
-        images
-            .try_for_each_concurrent(COPIES_MAX / 4, image)
-            .await?;
-        Ok(failures.into_inner())
     }
 
     /// Repeats a step during an outage. The outer error ends the run, and the inner one the step.

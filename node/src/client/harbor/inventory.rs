@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use chrono::{DateTime, Utc};
 use futures::{StreamExt, stream};
-use roadstead_proto::digest_tag::{Suffix, subject_of};
+use roadstead_proto::digest_tag::{Suffix, cosign_tags, subject_of};
+use roadstead_proto::rpc::admin::set_origin_times_request::Times;
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -110,6 +111,8 @@ pub(crate) struct Inventory {
     pub(crate) manifests: BTreeMap<Digest, Entry>,
     /// The tags that are not valid here.
     pub(crate) invalid_tags: BTreeSet<String>,
+    /// The tags of excluded attachments, which Harbor has although `tags` omits them.
+    pub(super) excluded_tags: BTreeSet<Tag>,
 }
 
 impl Inventory {
@@ -230,6 +233,37 @@ impl Inventory {
         let entry = self.manifests.get(digest).into_iter();
         let parts = entry.flat_map(|it| it.children.iter().chain(&it.accessories));
         parts.filter(|it| self.manifests.contains_key(*it))
+    }
+
+    /// Returns the accessories of a manifest, and the manifests under its cosign tags.
+    pub(super) fn attachments(&self, digest: &Digest) -> Vec<&Digest> {
+        let entry = self.manifests.get(digest).into_iter();
+        let mut found = Vec::from_iter(entry.flat_map(|entry| &entry.accessories));
+        for tag in cosign_tags(digest.as_str()) {
+            found.extend(self.tags.get(&tag).map(|tagged| &tagged.digest));
+        }
+        found
+    }
+
+    /// Returns the push and pull times of an image, its platforms and its attachments.
+    pub(super) fn image_times(&self, root: &Digest) -> Vec<Times> {
+        let mut pending = vec![root];
+        let mut seen = HashSet::new();
+        let mut times = Vec::new();
+        while let Some(digest) = pending.pop() {
+            if let Some(entry) = self.manifests.get(digest)
+                && seen.insert(digest)
+            {
+                pending.extend(&entry.children);
+                pending.extend(self.attachments(digest));
+                times.push(Times {
+                    digest: digest.to_string(),
+                    pushed_at_unix_ms: entry.pushed_at_unix_ms,
+                    pulled_at_unix_ms: entry.pulled_at_unix_ms,
+                });
+            }
+        }
+        times
     }
 
     /// Returns the manifests that have no tag and belong to no other manifest.

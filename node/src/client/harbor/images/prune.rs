@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use roadstead_proto::digest_tag::cosign_subject;
-use roadstead_proto::{Reference, RepositoryName};
+use roadstead_proto::{Reference, RepositoryName, Tag};
 
 use super::Run;
 use crate::base::format::count;
@@ -74,7 +74,7 @@ impl Run<'_> {
         for (tag, is_imported) in listed.deleted_tags() {
             // Retention does not count cosign's tags.
             let is_counted = is_imported && cosign_subject(tag.as_str()).is_none();
-            let kind = if self.step.is_check && is_counted {
+            let kind = if self.step.is_check && is_counted && !self.is_in_use(name, &tag).await? {
                 Kind::Stale
             } else {
                 Kind::OnlyHere
@@ -84,6 +84,15 @@ impl Run<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a tag is known to be in use, so that nothing can remove it.
+    async fn is_in_use(&self, name: &RepositoryName, tag: &Tag) -> Result<bool, CliError> {
+        let client = self.local().await?;
+        let reference = Reference::Tag(tag.clone());
+        let head = Box::pin(client.resolve(name, &reference)).await;
+        let state = head.ok().and_then(|head| head.state);
+        Ok(state.is_some_and(|state| state.is_protected))
     }
 
     /// Moves the copies of what Harbor has deleted to the trash, and returns their tags.
