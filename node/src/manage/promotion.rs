@@ -74,6 +74,18 @@ pub(crate) struct CopyOptions {
     pub(crate) requires_pullable: bool,
 }
 
+impl CopyOptions {
+    /// Fails if the image must be pullable but is refused. The reason continues `message`.
+    fn check(self, pull: &Decision, message: &str) -> Result<(), RegistryError> {
+        match pull.why_stopped() {
+            Some(reason) if self.requires_pullable && pull.result == Admission::Refused => {
+                Err(RegistryError::Denied(format!("{message} {reason}")))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 /// Copies images for the CLI, the JSON API and the web UI.
 pub(crate) struct Promoter {
     transfers: Transfers,
@@ -189,14 +201,11 @@ impl Promoter {
         if options.is_dry_run || options.requires_pullable {
             forecast = Some(Box::pin(self.forecast(from, name, &image)).await?);
         }
-        let refusal = forecast
-            .as_ref()
-            .filter(|it| it.result == Admission::Refused);
-        if let Some(reason) = refusal.and_then(Decision::why_stopped)
-            && options.requires_pullable
-        {
-            let message = format!("{name}:{tag} was not changed, because pulls would be {reason}");
-            return Err(RegistryError::Denied(message).into());
+        if let Some(forecast) = &forecast {
+            options.check(
+                forecast,
+                &format!("{name}:{tag} was not changed, because pulls would be"),
+            )?;
         }
         let writer = target::Writer {
             transfers: &self.transfers,
@@ -214,6 +223,7 @@ impl Promoter {
                 Box::pin(self.decision(name, tag, &digest)).await
             }
         };
+        options.check(&pull, &format!("{name}:{tag} was copied, but pulls are"))?;
         Ok(ImageCopy {
             source: from.to_string(),
             repository: name.to_string(),

@@ -4,6 +4,7 @@ use std::fs;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::{CONFIG, LAYER, image, index};
 use roadstead_tests::{Group, Registry, Setup};
 use serde_json::json;
@@ -83,7 +84,7 @@ fn changes_apply_to_the_next_pull_on_every_node() {
 
 #[test]
 fn a_signed_index_covers_only_its_descendants() {
-    let (_registry, app, trusted) = protected();
+    let (registry, app, trusted) = protected();
     let child = app.push_image("child", 1).manifest;
     let layer = blob(&app, LAYER, child.bytes());
     sign_by_tag(
@@ -99,6 +100,16 @@ fn a_signed_index_covers_only_its_descendants() {
     for covered in [&child, &inner, &outer] {
         app.get_manifest(covered.digest()).expect(200);
     }
+    let copy = |source: &str, target: &str| {
+        run_cli(
+            &registry,
+            &["image", "copy", source, target, "--require-pullable"],
+        )
+    };
+    let refused = copy("prod/app:child", "prod/web:1").stderr;
+    assert!(refused.contains("was not changed"), "{refused}");
+    copy(&format!("prod/app@{}", outer.digest()), "prod/web:all").expect_exit(0);
+    copy("prod/app:child", "prod/web:1").expect_exit(0);
     let parent = put(&app, index(&[outer.descriptor()]));
     denied(&app, parent.digest(), UNSIGNED);
     for deleted in [parent, outer] {

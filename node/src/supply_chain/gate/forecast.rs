@@ -14,6 +14,7 @@ use crate::base::error::RegistryError;
 use crate::base::remote_registry::sites::Offer;
 use crate::config::Action;
 use crate::content::gate_rules::{Check, Condition, Rule};
+use crate::supply_chain::signatures::Target;
 
 impl Gate {
     /// Applies the rules of `target` to an image that is about to be copied from `source`.
@@ -32,11 +33,45 @@ impl Gate {
                 Some(here) if !is_open(&here) => here,
                 here => {
                     let there = self.breaches_in(&rule, source, target, digest).await?;
-                    there.or(here).unwrap_or_default()
+                    let mut breaches = there.or(here).unwrap_or_default();
+                    if breaches.is_empty() {
+                        let lost = self.lost_signature(&rule, source, target, digest);
+                        breaches.extend(Box::pin(lost).await?);
+                    }
+                    breaches
                 }
             });
         }
         Ok(Decision::of(violations))
+    }
+
+    /// Returns a breach if the image is signed only through an index, which a copy leaves behind.
+    async fn lost_signature(
+        &self,
+        rule: &Rule,
+        source: &RepositoryName,
+        target: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<Breach>, RegistryError> {
+        let Condition::Signatures(signers) = &rule.condition else {
+            return Ok(None);
+        };
+        let alone = Target::new(rule.id, signers, source, digest.as_str()).without_indexes();
+        let Err(rejection) = self.verifier.verify(&alone, &|| Ok(false)).await? else {
+            return Ok(None);
+        };
+        // The target may already have a signature or a signed index.
+        let copied = Subject::new(target, digest.as_str());
+        if self.judge(rule, &copied).await?.is_ok() {
+            return Ok(None);
+        }
+        let violation = Violation::Signature(rejection);
+        let subject = Subject::new(source, digest.as_str()).bound_for(Some(target));
+        let reference = Reference::Digest(digest.clone());
+        let exemption = self
+            .exempt_content(rule, &subject, &reference, &violation)
+            .await?;
+        Ok(exemption.is_none().then(|| Breach::of(rule, &violation)))
     }
 
     /// Applies the rules of `target` to an image that a client has described. Its age and its verdict

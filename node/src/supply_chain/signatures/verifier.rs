@@ -39,6 +39,8 @@ pub(crate) struct Target {
     rule: Arc<Rule>,
     repository: RepositoryName,
     digest: String,
+    /// Whether the signature of an index that lists the manifest counts.
+    inherits: bool,
 }
 
 impl Target {
@@ -53,6 +55,15 @@ impl Target {
             rule: Arc::clone(rule),
             repository: repository.clone(),
             digest: digest.to_owned(),
+            inherits: true,
+        }
+    }
+
+    /// Ignores the signatures of the indexes that list the manifest.
+    pub(crate) fn without_indexes(self) -> Self {
+        Self {
+            inherits: false,
+            ..self
         }
     }
 
@@ -152,6 +163,9 @@ impl Verifier {
             let mut candidates =
                 Candidates::new(&self.registry, target.repository.as_str(), &target.digest);
             while let Some(candidate) = candidates.next().await? {
+                if !target.inherits && candidate.subject != target.digest {
+                    break;
+                }
                 if self
                     .check(&(target.clone(), candidate, pass), &mut search, is_known)
                     .await?
