@@ -149,6 +149,9 @@ impl Later {
         let mut reversal = state.read(|own| read(latest, |it| Reversal::between(it, own)))?;
         let purged = state.read(|own| read(latest, |it| super::purges::undone(it, own)))?;
         reversal.widened.extend(purged);
+        let revived =
+            state.read(|own| read(latest, |other| super::signatures::revived(other, own)))?;
+        reversal.widened.extend(revived);
         if rewinds_all {
             reversal.widened.extend(
                 std::mem::take(&mut carried)
