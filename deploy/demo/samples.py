@@ -139,12 +139,12 @@ def add_signed_images(client: Client) -> None:
 def add_live_images(client: Client) -> None:
     for build in range(101, 106):
         image(client, "shop/checkout", [f"build-{build}"], PATCHED, 150)
-    image(client, "shop/checkout", ["v2.3.0"], OLD, 400)
+    checkout = image(client, "shop/checkout", ["v2.3.0"], OLD, 400)
     index(client, "shop/checkout", ["v2.4.1", "latest"], PATCHED, 450)
-    image(client, "shop/cart", ["v1.0.0", "latest"], CURRENT, 350)
+    cart = image(client, "shop/cart", ["v1.0.0", "latest"], CURRENT, 350)
     image(client, "analytics/reports", ["2.0"], OLD, 900)
     chart(client, "shop/charts/checkout", "1.2.0")
-    running = [f"{client.address}/{name}" for name in ("shop/checkout:v2.3.0", "shop/cart:v1.0.0")]
+    running = [f"shop/checkout@{checkout['digest']}", f"shop/cart@{cart['digest']}"]
     roadstead("in-use", "report", "--source=sample-cluster", "-", stdin="\n".join(running))
 
 

@@ -43,7 +43,7 @@ fn the_overview_ranks_findings_by_running_images_in_every_format() {
          unscanned,outdated,unsupported,critical,high,medium,low,unknown,\
          without_packages,not_stored,old_database,incomplete_sources",
         "total,all,,4,1,,1,0,1,,,,,,0,0,0,0",
-        "total,in use,,1,1,,0,0,0,,,,,,0,0,0,0",
+        "total,in use,,1,1,,0,0,0,,,,,,0,0,0,1",
         r#"finding,"'=A(""<b>"",1)",low,1,1,0,,,,,,,,,,,,"#,
         "finding,CVE-2099-0001,critical,1,0,1,,,,,,,,,,,,",
         "repository,app,,3,0,,1,0,1,1,0,0,0,0,0,0,0,0",

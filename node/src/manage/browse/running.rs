@@ -97,8 +97,20 @@ pub(super) fn incomplete_sources(view: &dyn View) -> Result<u64, Fault> {
     let is_incomplete = |it: &InUseSource| {
         it.reported_at_unix_ms == 0 || silence_ms(it) > it.silent_after_ms || !it.unread.is_empty()
     };
-    let sources = in_use::sources(view)?;
-    Ok(sources.iter().filter(|it| is_incomplete(&it.1)).count() as u64)
+    let mut count = 0;
+    for (name, source) in in_use::sources(view)? {
+        count += u64::from(is_incomplete(&source) || lists_tags(view, &name)?);
+    }
+    Ok(count)
+}
+
+/// Returns whether a source sends a plain list with tags, which may have moved since they were pulled.
+fn lists_tags(view: &dyn View, source: &str) -> Result<bool, Fault> {
+    let mut has_tags = false;
+    in_use::for_each_image(view, source, |_, image| {
+        has_tags |= !image.tags.is_empty() && !image.is_pending && image.workloads.is_empty();
+    })?;
+    Ok(has_tags)
 }
 
 /// A source does not say which platform it runs, so an index needs all of them.

@@ -1,5 +1,6 @@
 //! Finds the images in any part of a Kubernetes object, without keeping the rest in memory.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
@@ -11,6 +12,8 @@ use crate::content::in_use::limits::{OBJECT_IMAGES_MAX, REFERENCE_BYTES_MAX};
 pub(super) struct Images {
     /// Each image, and whether it is the `imageID` of a container that a node has pulled.
     pub(super) found: Vec<(String, bool)>,
+    /// The `imageID` of each container, or else its `image`, by the container's name.
+    pub(super) containers: BTreeMap<String, String>,
     /// Whether the object takes its pod template from another one.
     pub(super) refers_to_workload: bool,
 }
@@ -132,6 +135,9 @@ impl<'de> Visitor<'de> for Walk<'_> {
         }
         if let Some(reference) = by_config(image.as_deref(), id.as_deref()) {
             self.add(&reference)?;
+        }
+        if let Some((container, reference)) = name.clone().zip(id.or_else(|| image.clone())) {
+            self.images.containers.insert(container, reference);
         }
         // Image volumes, and the values of charts and operators, spell out the parts of a reference.
         // They disagree on which key holds the name, so each candidate counts.

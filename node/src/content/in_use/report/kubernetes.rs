@@ -101,8 +101,22 @@ impl Object {
         }
     }
 
-    fn add_to(self, found: &mut Found) -> Result<(), String> {
+    /// Returns the running digests under the names that the pod requested. A runtime that has an image
+    /// under several names may report any of them.
+    fn renamed_images(&self) -> Vec<(String, bool)> {
+        let rename = |(container, id): (&String, &String)| {
+            let (_, digest) = id.split_once('@')?;
+            let requested = format!("{}@{digest}", self.spec.containers.get(container)?);
+            let is_other = requested.parse::<Reference>().ok()? != id.parse::<Reference>().ok()?;
+            is_other.then_some((requested, true))
+        };
+        self.status.containers.iter().filter_map(rename).collect()
+    }
+
+    fn add_to(mut self, found: &mut Found) -> Result<(), String> {
         let is_standard = self.is_standard();
+        let renamed = self.renamed_images();
+        self.status.found.extend(renamed);
         let Names {
             name,
             namespace,
