@@ -47,7 +47,12 @@ class Scanning(ScanningCase):
     def test_trivy_downloads_its_own_database(self) -> None:
         self.serve("trivy", is_mirrored=False)
         self.start_worker("trivy", Advisory("another"))
-        self.assertEqual(self.scans(self.push(layer=content.layer(scanners.FILES)))[0]["status"], "scanned")
+        image = self.push(layer=content.layer(scanners.FILES))
+        self.assertEqual(self.scans(image)[0]["status"], "scanned")
+        # Trivy itself would keep the first database until its `NextUpdate`.
+        self.publish("trivy", Advisory("demo"), day=2)
+        self.registry.json("vulnerabilities", "scan", "--all")
+        self.scans(image, lambda scan: scan["counts"]["high"] == 1)
 
     def test_unusable_reports_give_a_notice(self) -> None:
         self.start("oras")

@@ -6,8 +6,8 @@ use roadstead_cluster::Metadata;
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::scans::vulnerabilities_server::Vulnerabilities;
 use roadstead_proto::rpc::scans::{
-    AffectedImage, AffectedPage, GetOverviewRequest, GetScanStatusRequest, ImageName, ImageScans,
-    ListAffectedImagesRequest, Overview, RetireScannerRequest, RetireScannerResponse,
+    AffectedImage, AffectedPage, GetOverviewRequest, GetScanStatusRequest, ImageName, ImageScan,
+    ImageScans, ListAffectedImagesRequest, Overview, RetireScannerRequest, RetireScannerResponse,
     ScanAllImagesRequest, ScanAllImagesResponse, ScanStatus, Usage,
 };
 use tonic::{Request, Response, Status};
@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status};
 use super::browse::failed;
 use super::{RpcResult, audit};
 use crate::admin::members;
+use crate::base::error::OperationError;
 use crate::content::image_deletion::Target;
 use crate::manage::browse::{self, Browser, OverviewQuery, Parameters, Sort, present};
 use crate::supply_chain::scan_queue;
@@ -31,6 +32,19 @@ impl Service {
         members::require_visible(&members::reader(request), &repository)?;
         let digest = version.resolve(&self.1, &repository).await?;
         Ok((repository, digest))
+    }
+
+    async fn describe(
+        &self,
+        repository: &RepositoryName,
+        digest: &str,
+    ) -> Result<Vec<ImageScan>, OperationError> {
+        let mut scans = scan_queue::describe(&self.1, repository, digest).await?;
+        let awaits_update = self.1.read_local(|view| self.0.updates.are_pending(view))?;
+        for scan in &mut scans {
+            scan.is_outdated |= awaits_update && scan.summary.is_some();
+        }
+        Ok(scans)
     }
 }
 
@@ -101,7 +115,7 @@ impl Vulnerabilities for Service {
 
     async fn get_image_scans(&self, request: Request<ImageName>) -> RpcResult<ImageScans> {
         let (repository, digest) = self.resolve(&request).await?;
-        let scans = scan_queue::describe(&self.1, &repository, &digest).await?;
+        let scans = self.describe(&repository, &digest).await?;
         Ok(Response::new(ImageScans { digest, scans }))
     }
 
@@ -109,7 +123,7 @@ impl Vulnerabilities for Service {
         audit::arguments(format!("image={}", request.get_ref().image));
         let (repository, digest) = self.resolve(&request).await?;
         scan_queue::request(&self.1, &repository, &digest).await?;
-        let scans = scan_queue::describe(&self.1, &repository, &digest).await?;
+        let scans = self.describe(&repository, &digest).await?;
         Ok(Response::new(ImageScans { digest, scans }))
     }
 

@@ -95,7 +95,8 @@ impl Call<'_> {
                 };
                 let is_immediate = self.query.text("immediate") == "true";
                 let must_return = || is_immediate || shared.is_draining();
-                let offer = jobs.lease(request, must_return).await?;
+                let revision = self.query.get("revision");
+                let offer = jobs.lease(request, revision, must_return).await?;
                 return Ok(HttpResponse::Ok().json(offer));
             }
             ("GET", "databases") => {

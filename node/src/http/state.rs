@@ -144,7 +144,13 @@ impl Shared {
 
     /// Returns a browser that shares signature verification results with pulls.
     pub(crate) fn browser(&self, metadata: Metadata) -> Browser {
-        Browser::new(metadata, self.registry.clone(), self.gate.clone())
+        let updates = self.scan_jobs.as_ref().map(|jobs| jobs.updates.clone());
+        Browser::new(
+            metadata,
+            self.registry.clone(),
+            self.gate.clone(),
+            updates.unwrap_or_default(),
+        )
     }
 
     /// Enables the requests of scanners.

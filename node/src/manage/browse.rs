@@ -64,6 +64,7 @@ use crate::config::Action;
 use crate::content::registry::Registry;
 use crate::content::registry::repositories::confirm_overview;
 use crate::supply_chain::gate::Gate;
+use crate::supply_chain::scan_queue::Updates;
 use crate::supply_chain::vulnerabilities::Report;
 
 #[derive(Debug, thiserror::Error)]
@@ -85,6 +86,7 @@ pub(crate) struct Browser {
     metadata: Metadata,
     registry: Registry,
     gate: Gate,
+    pub(crate) updates: Updates,
     pub(crate) queries: Queries,
     platforms: Cache<Option<String>>,
     reports: Cache<Report>,
@@ -92,11 +94,17 @@ pub(crate) struct Browser {
 }
 
 impl Browser {
-    pub(crate) fn new(metadata: Metadata, registry: Registry, gate: Gate) -> Self {
+    pub(crate) fn new(
+        metadata: Metadata,
+        registry: Registry,
+        gate: Gate,
+        updates: Updates,
+    ) -> Self {
         Self {
             metadata,
             registry,
             gate,
+            updates,
             queries: Queries::default(),
             platforms: Mutex::new(LruCache::sparse(PLATFORMS_CACHED)),
             reports: Mutex::new(LruCache::sparse(REPORTS_CACHED)),

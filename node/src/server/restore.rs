@@ -11,6 +11,7 @@ pub(crate) mod marker;
 mod objects;
 pub(crate) mod preview;
 mod purges;
+mod signatures;
 
 use std::fs::{self, TryLockError};
 use std::io;

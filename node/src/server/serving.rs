@@ -135,7 +135,7 @@ impl Serving {
             pair: configured.pair.clone(),
             store: Probe::store(environment, guard.clone(), Arc::clone(&stores.writes)),
             writes: stores.writes,
-            disk: Probe::disk(environment),
+            disk: Probe::disk(environment, guard.metadata().clone()),
             tls: listeners.http.tls.clone(),
             keyring: environment.keyring.clone(),
             is_read_only: config.storage.is_read_only,
@@ -226,6 +226,7 @@ impl Serving {
         if let Some(address) = listeners.http.address() {
             shared.traffic.enable_tunnels(metadata.clone(), address);
         }
+        let shared = shared.with_scan_jobs(scan_jobs);
         let browser = Arc::new(shared.browser(metadata.clone()));
         let promoter = Arc::new(Promoter::new(
             transfers,
@@ -285,7 +286,6 @@ impl Serving {
                 .with_guard(http_guard)
                 .with_watchers(config.policies.watchers.clone())
                 .with_web(web)
-                .with_scan_jobs(scan_jobs)
                 .with_events(events)
                 .with_remotes(cache, replicator)
                 .with_importer(importer),

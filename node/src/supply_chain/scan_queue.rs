@@ -11,6 +11,7 @@ pub(crate) mod metrics;
 pub(crate) mod protocol;
 mod referrers;
 mod secret;
+mod updates;
 
 use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View};
@@ -24,6 +25,7 @@ use serde::Serialize;
 pub(crate) use self::jobs::Jobs;
 use self::limits::FAILURES_LISTED;
 pub(crate) use self::secret::read as read_secrets;
+pub(crate) use self::updates::Updates;
 use crate::base::error::{OperationError, with_causes};
 use crate::base::format::word;
 

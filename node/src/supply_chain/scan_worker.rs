@@ -7,11 +7,13 @@ mod client;
 mod database;
 mod image;
 mod inventory;
+mod layers;
 pub(crate) mod limits;
 mod process;
 mod program;
 mod reduce;
 mod scan;
+mod trivy_cache;
 mod workspace;
 
 use std::cell::{Cell, RefCell};
@@ -20,7 +22,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use roadstead_storage::Backoff;
-use tokio::sync::{Mutex, Notify, watch};
+use tokio::sync::{Mutex, Notify, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use url::Url;
@@ -58,8 +60,12 @@ pub(crate) struct Worker {
     workspace: Workspace,
     /// When the installed database was built. No job is leased without one.
     database: watch::Sender<Option<u64>>,
-    /// Signals that another worker has a newer database.
+    /// Signals that a newer database may exist.
     outdated: Notify,
+    /// Receives the result of the next update that starts.
+    update_waiter: Cell<Option<oneshot::Sender<Result<(), String>>>>,
+    /// The last of the registry's requests to check for a database.
+    revision: RefCell<String>,
     /// Held by the one slot that requests a job.
     requesting: Mutex<()>,
     /// Running jobs that have failed before. They may hang again, so they get only one slot.
@@ -84,6 +90,8 @@ impl Worker {
             settings,
             database: watch::Sender::new(None),
             outdated: Notify::new(),
+            update_waiter: Cell::new(None),
+            revision: RefCell::default(),
             requesting: Mutex::new(()),
             retries: Cell::new(0),
             retry_ended: Notify::new(),
@@ -166,6 +174,7 @@ impl Worker {
     async fn next_job(&self) -> Job {
         let _turn = self.requesting.lock().await;
         let (mut database, mut failures, mut was_outdated) = (self.database.subscribe(), 0, false);
+        let mut has_checked = false;
         loop {
             self.wait_for_repair().await;
             let Some(built) = *database.borrow_and_update() else {
@@ -180,9 +189,17 @@ impl Worker {
                 continue;
             }
             let accepts_retry = self.retries.get() == 0;
+            // Nodes with different settings must not keep the worker checking forever.
+            let revision =
+                (!std::mem::take(&mut has_checked)).then(|| self.revision.borrow().clone());
             let offer = match self
                 .client
-                .lease(built, self.settings.lease, accepts_retry)
+                .lease(
+                    built,
+                    self.settings.lease,
+                    accepts_retry,
+                    revision.as_deref(),
+                )
                 .await
             {
                 Ok(offer) => offer,
@@ -202,7 +219,11 @@ impl Worker {
                 self.retries.update(|it| it + usize::from(job.is_retry));
                 return job;
             }
-            if offer.newer_database_unix_ms.is_some() {
+            if let Some(revision) = offer.revision {
+                self.revision.replace(revision);
+                Box::pin(self.update_now()).await;
+                has_checked = true;
+            } else if offer.newer_database_unix_ms.is_some() {
                 if !std::mem::replace(&mut was_outdated, true) {
                     tracing::warn!("another worker has a newer database; waiting for an update");
                     self.outdated.notify_one();

@@ -1,10 +1,11 @@
 //! No answer reads as an all-clear for what was not checked.
 
 use roadstead_tests::visitor::text;
+use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, fixture};
 use serde_json::json;
 
-use super::scenario::{CVE, Lab, cli, json, push, put, scan_when, settled};
+use super::scenario::{CVE, Lab, cli, image, json, push, push_with_file, put, scan_when, settled};
 
 const NOT_STORED: &str = "running but not stored here with every platform";
 
@@ -190,18 +191,31 @@ fn a_running_tag_of_another_registry_is_in_doubt() {
             assert_eq!(found["not_stored"], count, "{image} in {pattern}");
         }
     }
+
+    let staged = push(&registry.repository("staging"), "web").digest();
+    let pod = json!({
+        "kind": "Pod",
+        "spec": { "containers": [{ "name": "a", "image": "app:clean" }] },
+        "status": { "containerStatuses": [{ "name": "a", "imageID": format!("staging@{staged}") }] },
+    });
+    report_running(&lab, &registry, &pod.to_string());
+    assert_eq!(json(&registry, &format!("{search} app"))["not_stored"], 1);
 }
 
 #[test]
-fn a_source_without_a_report_leaves_the_images_in_use_in_doubt() {
+fn a_source_without_a_report_of_digests_leaves_the_images_in_use_in_doubt() {
     let lab = Lab::new();
     let registry = lab.registry();
     let _worker = lab.worker(&registry, &[]);
-    push(&registry.repository("app"), "clean");
+    let digest = push(&registry.repository("app"), "clean").digest();
     settled(&registry, "app:clean");
     let unreported = cli(&registry, "vulnerabilities overview --in-use").stdout;
     assert!(unreported.contains("no image in use"), "{unreported}");
-    report_running(&lab, &registry, "app:clean");
+    for (reference, count) in [("app:clean".to_owned(), 1), (format!("app@{digest}"), 0)] {
+        report_running(&lab, &registry, &reference);
+        let found = json(&registry, &format!("vulnerabilities search {CVE} --in-use"));
+        assert_eq!(found["incomplete_sources"], count, "{reference}");
+    }
     cli(&registry, "in-use bind edge --repository **").expect_exit(0);
     let search = format!("vulnerabilities search {CVE}");
     assert_eq!(json(&registry, &search)["incomplete_sources"], 0);
@@ -242,6 +256,46 @@ fn a_package_that_the_scanner_skips_stays_in_doubt_after_a_rescan() {
     lab.publish(2, "web");
     let scan = scan_when(&registry, "app:web", |scan| scan["counts"]["critical"] == 1);
     assert_eq!(scan["lacks_packages"], true);
+
+    push_with_file(&registry.repository("app"), "ml", "conda-meta/openssl.json");
+    assert_eq!(settled(&registry, "app:ml")["lacks_packages"], true);
+    let other = Lab::new();
+    let _grype = other.worker(&registry, &["--scanner=grype"]);
+    let both = scan_when(&registry, "app:web", |scan| {
+        scan["scanner"].to_string().contains("Grype")
+    });
+    assert_eq!(both["lacks_packages"], true);
+}
+
+#[test]
+fn a_pushed_database_is_in_doubt_until_it_is_installed_without_a_poll() {
+    let lab = Lab::new();
+    let registry = Registry::start(lab.setup().with("scanning", "databases: ['db:1']"));
+    let mirror = registry.repository("db");
+    let publish = |content| put(&mirror, "1", image(&mirror, content));
+    let outdated = || {
+        json(
+            &registry,
+            &format!("vulnerabilities search {CVE} --repository app"),
+        )["outdated"]
+            .take()
+    };
+    publish("first");
+    // Grype accepts a file of any type.
+    let worker = lab.worker(&registry, &["--scanner=grype", "--update-interval=1h"]);
+    push(&registry.repository("app"), "clean");
+    settled(&registry, "app:clean");
+    publish("second");
+    until("the database is installed", LONG, || {
+        (lab.read("imported") == "second\n" && outdated() == 0).then_some(())
+    });
+    drop(worker);
+    // A request of the stopped worker may still arrive.
+    until("the next database is awaited", LONG, || {
+        publish("third");
+        let is_marked = settled(&registry, "app:clean")["is_outdated"] == true;
+        (is_marked && outdated() == 1).then_some(())
+    });
 }
 
 #[test]

@@ -148,6 +148,8 @@ fn a_failing_update_of_a_database_is_a_condition() {
     lab.write("java", "2025-11-01T00:00:00Z");
     let _worker = lab.worker(&registry, &[]);
     wait_for_condition(&registry, "older than the main one", true);
+    push(&registry.repository("app"), "clean");
+    assert_eq!(settled(&registry, "app:clean")["is_outdated"], true);
     lab.write("java", "2026-01-01T00:00:00Z");
     wait_for_condition(&registry, "dependency_failing", false);
 }

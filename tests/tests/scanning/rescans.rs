@@ -6,7 +6,7 @@ use roadstead_tests::visitor::text;
 use roadstead_tests::{Registry, wait};
 use serde_json::{Value, json};
 
-use super::scenario::{Lab, cli, files, json, push, referrers, scan_when, settled};
+use super::scenario::{Lab, cli, files, json, push, push_with_file, referrers, scan_when, settled};
 
 /// Returns the packages whose layers the fake has read since the last call.
 fn layers_read(lab: &Lab) -> Vec<String> {
@@ -107,6 +107,26 @@ fn layers_are_read_when_the_sbom_cannot_stand_in_for_them() {
     app.delete_manifest(sbom).expect(202);
     let scans = update(&lab, &registry, (4, "web"), &images);
     assert_eq!(scans[0]["counts"]["critical"], 1);
+}
+
+#[test]
+fn a_new_java_database_reads_the_layers_that_have_archives() {
+    let lab = Lab::new();
+    lab.write("java", "2025-12-30T00:00:00Z");
+    let registry = lab.registry();
+    push_with_file(&registry.repository("app"), "shop", "unknown.jar");
+    push(&registry.repository("app"), "web");
+    let _worker = lab.worker(&registry, &[]);
+    let images = ["app:shop", "app:web"];
+    let [first, _] = images.map(|image| settled(&registry, image));
+    layers_read(&lab);
+    lab.write("java", "2025-12-31T00:00:00Z");
+    for image in images {
+        scan_when(&registry, image, |scan| {
+            scan["database_unix_ms"] != first["database_unix_ms"]
+        });
+    }
+    assert_eq!(layers_read(&lab), ["shop"]);
 }
 
 #[test]

@@ -74,17 +74,15 @@ impl Lab {
     pub(crate) fn worker(&self, registry: &Registry, options: &[&str]) -> Worker {
         let log = PathBuf::from(self.path("worker.log"));
         let output = fs::File::options().create(true).append(true).open(log);
+        let has_interval = options
+            .iter()
+            .any(|option| option.starts_with("--update-interval"));
         let mut command = process::command();
         command
-            .args([
-                "scanner",
-                "--offline",
-                "--update-interval=200ms",
-                "--program",
-                PROGRAM,
-            ])
+            .args(["scanner", "--offline", "--program", PROGRAM])
             .arg(format!("--registry=http://{}", registry.address()))
             .args(options)
+            .args((!has_interval).then_some("--update-interval=200ms"))
             .env("ROADSTEAD_SCANNER_SECRET_FILE", self.path("secret"))
             .env("ROADSTEAD_SCANNER_OUTPUT_BYTES", (40 << 20).to_string())
             .env("FAKE_TRIVY", self.0.path())
@@ -128,7 +126,13 @@ pub(crate) fn image(repository: &Repository, package: &str) -> Document {
 
 /// Uploads a real archive in which the fake finds `package`, and returns its descriptor.
 pub(crate) fn archive(repository: &Repository, package: &str, media_type: &str) -> Value {
-    let mut header = format!("{:\0<148}{:8}{:\0<356}", format!("{package}\n"), "", "");
+    let mut header = format!(
+        "{:\0<124}{:\0<24}{:8}{:\0<356}",
+        format!("{package}\n"),
+        "0",
+        "",
+        ""
+    );
     let sum: u32 = header.bytes().map(u32::from).sum();
     header.replace_range(148..155, &format!("{sum:06o}\0"));
     repository.push_blob(header.as_bytes());
@@ -143,6 +147,13 @@ pub(crate) fn put(repository: &Repository, tag: &str, manifest: Document) -> Doc
 /// Pushes an image of `package`, with that name as its tag.
 pub(crate) fn push(repository: &Repository, package: &str) -> Document {
     put(repository, package, image(repository, package))
+}
+
+/// Pushes an image of `package` whose layer has one file, with a name that ends in `file`.
+pub(crate) fn push_with_file(repository: &Repository, package: &str, file: &str) {
+    let layer = archive(repository, &format!("{package}\n{file}"), LAYER);
+    let manifest = image(repository, package).with("layers", json!([layer]));
+    put(repository, package, manifest);
 }
 
 /// Runs a command whose arguments have no spaces.

@@ -57,7 +57,7 @@ pub fn union(row: &Scan) -> Option<Cow<'_, Summary>> {
             union.kind.clear();
         }
         union.has_sources &= other.has_sources;
-        union.lacks_packages &= other.lacks_packages;
+        union.lacks_packages |= other.lacks_packages;
         // Scanners name packages differently, so their counts cannot be added.
         let (mut distinct, mut fixable) = ([0; 5], 0);
         for_each_finding(union, |_, severity, is_fixable| {

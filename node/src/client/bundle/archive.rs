@@ -4,20 +4,17 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufReader, Read};
 use std::os::unix::fs::FileExt;
 use std::str::FromStr;
 
-use flate2::bufread::MultiGzDecoder;
-use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
-use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 use tar::{EntryType, Header};
 
 use super::limits::{
     CHUNK_BYTES, EXPANDED_BYTES_ALLOWED, EXPANSION_MAX, EXTENSION_BYTES_MAX, EXTENSIONS_BYTES_MAX,
     FILES_MAX, PATH_BYTES_MAX,
 };
-use crate::base::format;
+use crate::base::{compression, format};
 
 pub(super) const BLOCK_BYTES: u64 = 512;
 
@@ -151,14 +148,9 @@ pub(super) fn decompress(file: File) -> io::Result<Option<(File, Listing)>> {
     let bytes_max = size
         .saturating_mul(EXPANSION_MAX)
         .max(EXPANDED_BYTES_ALLOWED);
-    let mut input = BufReader::with_capacity(CHUNK_BYTES, file);
-    let mut decoder: Box<dyn Read> = match input.fill_buf()? {
-        [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(input)),
-        [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
-            let frame = FrameDecoder::new();
-            Box::new(Zstd { input, frame })
-        }
-        _ => return Ok(None),
+    let input = BufReader::with_capacity(CHUNK_BYTES, file);
+    let Some(mut decoder) = compression::decoder(input)? else {
+        return Ok(None);
     };
     let spool_error = |error: io::Error| {
         let directory = std::env::temp_dir();
@@ -190,35 +182,6 @@ pub(super) fn decompress(file: File) -> io::Result<Option<(File, Listing)>> {
         spool.read_exact_at(buffer, offset)
     })?;
     Ok(Some((spool, files)))
-}
-
-/// Decodes all frames of a Zstandard file.
-struct Zstd {
-    input: BufReader<File>,
-    frame: FrameDecoder,
-}
-
-impl Read for Zstd {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let damaged = |error| refusal(format!("the archive is damaged or truncated: {error}"));
-        while self.frame.can_collect() == 0 {
-            if !self.frame.is_finished() {
-                let strategy = BlockDecodingStrategy::UptoBytes(buffer.len());
-                let decoded = self.frame.decode_blocks(&mut self.input, strategy);
-                decoded.map_err(damaged)?;
-            } else if self.input.fill_buf()?.is_empty() {
-                return Ok(0);
-            } else {
-                match self.frame.reset(&mut self.input) {
-                    Err(FrameDecoderError::ReadFrameHeaderError(
-                        ReadFrameHeaderError::SkipFrame { length, .. },
-                    )) => self.input.seek_relative(length.into())?,
-                    result => result.map_err(damaged)?,
-                }
-            }
-        }
-        self.frame.read(buffer)
-    }
 }
 
 /// Returns the blocks that precede the content of a file.

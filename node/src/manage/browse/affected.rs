@@ -74,7 +74,7 @@ impl Browser {
         let text = text::normalize(&listing.text)?;
         let search = Search {
             query: scans::Query::new(&text),
-            scope: Scope::new(principal, pattern, only_in_use)?,
+            scope: Scope::new(principal, pattern, only_in_use, self.updates.clone())?,
         };
         let affected = self.read(move |view| search.run(view, &listing)).await?;
         if affected.images.total == 0 {

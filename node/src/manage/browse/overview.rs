@@ -90,7 +90,12 @@ impl Browser {
         };
         let invalid = "severity must be critical, high, medium, low or unknown";
         let lowest = lowest.ok_or_else(|| Error::Invalid(invalid.to_owned()))?;
-        let scope = Scope::new(principal, query.repository, query.only_in_use)?;
+        let scope = Scope::new(
+            principal,
+            query.repository,
+            query.only_in_use,
+            self.updates.clone(),
+        )?;
         self.read(move |view| compute(view, &scope, lowest, limit))
             .await
     }

@@ -16,6 +16,7 @@ use super::{Error, present, walk_within};
 use crate::auth::Principal;
 use crate::base::format::count;
 use crate::config::Action;
+use crate::supply_chain::scan_queue::Updates;
 use crate::supply_chain::scan_queue::health::oldest_trusted_unix_ms;
 
 pub(super) type HashMap<K, V> = std::collections::HashMap<K, V, RandomState>;
@@ -43,7 +44,7 @@ pub(crate) struct Coverage {
     /// Images whose verdict lacks the source packages or the CVEs that a search would need.
     #[serde(default)]
     pub(crate) unsearchable: u64,
-    /// Among the images in use, the sources that are silent or have left out workloads.
+    /// Among the images in use, the sources that are silent, have left out workloads or list tags.
     #[serde(default)]
     pub(crate) incomplete_sources: u64,
 }
@@ -113,7 +114,7 @@ impl Coverage {
             |(images, what)| format!("{what}, and possibly affected: {}", count(images, "image"));
         let sources = present(self.incomplete_sources).map(|it| {
             let sources = count(it, "in-use source");
-            format!("other images may be running: {sources} without a current, complete report")
+            format!("other images may be running: {sources} without a current, complete report of digests")
         });
         groups.map(describe).chain(sources).collect()
     }
@@ -149,6 +150,7 @@ pub(super) struct Scope {
     pub(super) principal: Principal,
     pattern: Option<RepositoryGlob>,
     pub(super) only_in_use: bool,
+    updates: Updates,
 }
 
 impl Scope {
@@ -157,6 +159,7 @@ impl Scope {
         principal: &Principal,
         pattern: &str,
         only_in_use: bool,
+        updates: Updates,
     ) -> Result<Self, Error> {
         let pattern = present(pattern.trim())
             .map(str::parse::<RepositoryGlob>)
@@ -165,6 +168,7 @@ impl Scope {
             principal: principal.clone(),
             pattern: pattern.map_err(|error| Error::Invalid(error.to_string()))?,
             only_in_use,
+            updates,
         })
     }
 
@@ -214,6 +218,7 @@ impl Scope {
         let is_complete = queue.as_ref().is_some_and(|it| it.sweep.is_none())
             && read::feature_level(view)? >= level::SHARED_SCANS;
         let queue = queue.unwrap_or_default();
+        let awaits_update = self.updates.are_pending(view)?;
         let oldest = oldest_trusted_unix_ms(&queue);
         scans::for_each_scan_in(view, &reach, |repository, digest, row| {
             let Some(running_as) = select(repository, digest)? else {
@@ -225,7 +230,8 @@ impl Scope {
                     repository,
                     digest,
                     verdict: verdict.as_deref(),
-                    is_outdated: scans::is_outdated(&queue, &row),
+                    is_outdated: scans::is_outdated(&queue, &row)
+                        || awaits_update && verdict.is_some(),
                     has_old_database: verdict
                         .as_ref()
                         .is_some_and(|it| it.database_unix_ms < oldest),

@@ -37,7 +37,8 @@ fn costs(others: usize) -> [(usize, usize); 6] {
         find("v1"),
         find("sha256:00000000"),
         state.count(|it| {
-            let (scope, mut images) = (Scope::new(&mia, "", false).unwrap(), 0);
+            let scope = Scope::new(&mia, "", false, Default::default()).unwrap();
+            let mut images = 0;
             scope.for_each(it, true, |_| images += 1)?;
             Ok(images)
         }),

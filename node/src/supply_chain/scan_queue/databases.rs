@@ -6,6 +6,7 @@ use roadstead_cluster::scans::SCANNERS;
 use roadstead_proto::{Manifest, Reference, RepositoryName, Tag};
 
 use super::protocol::{self, Database};
+use super::updates::FAILURE_PREFIX;
 use crate::base::conditions::Dependency;
 use crate::base::error::{OperationError, RegistryError};
 use crate::config::Scanning;
@@ -29,9 +30,8 @@ pub(crate) struct Databases {
 impl Databases {
     pub(super) fn new(config: &Scanning, registry: Registry) -> Self {
         let dependency = |database: &str, remedy: &str| {
-            let summary = format!(
-                "updates of the database {database} fail, so scans miss new vulnerabilities"
-            );
+            let summary =
+                format!("{FAILURE_PREFIX} {database} fail, so scans miss new vulnerabilities");
             Dependency::new(registry.metadata().board(), summary, remedy)
         };
         let mirrors = Vec::from_iter(config.databases.iter().map(|(name, tag)| Mirror {

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use super::databases::Databases;
 use super::limits::{IDLE_CHECK, IDLE_WAIT, SUBMISSIONS_MAX};
 use super::protocol::{self, Job, Offer};
-use super::{inventory, referrers, secret};
+use super::{Updates, inventory, referrers, secret};
 use crate::base::error::{OperationError, RegistryError, with_causes};
 use crate::config::Scanning;
 use crate::content::registry::Transfers;
@@ -37,6 +37,7 @@ const IMAGE_CONFIGS: [&str; 2] = [
 /// The operations of workers. Each requires that [`Self::authenticate`] admitted the worker.
 pub(crate) struct Jobs {
     pub(crate) databases: Databases,
+    pub(crate) updates: Updates,
     config: Scanning,
     transfers: Transfers,
     submissions: Semaphore,
@@ -63,6 +64,10 @@ impl Jobs {
     pub(crate) fn new(config: Scanning, transfers: Transfers) -> Self {
         Self {
             databases: Databases::new(&config, transfers.registry.clone()),
+            updates: Updates {
+                board: transfers.metadata().board().clone(),
+                mirrors: config.databases.clone(),
+            },
             config,
             transfers,
             submissions: Semaphore::new(SUBMISSIONS_MAX),
@@ -94,21 +99,32 @@ impl Jobs {
     pub(crate) async fn lease(
         &self,
         request: LeaseScan,
+        known_revision: Option<&str>,
         must_return: impl Fn() -> bool,
     ) -> Result<Offer, OperationError> {
         let metadata = self.metadata();
         metadata.require_feature_level(level::SCANS).await?;
         let (now_ms, started) = (metadata.cluster_time().await?, Instant::now());
+        let revision = metadata.read_local(|view| self.updates.revision(view))?;
+        if known_revision.is_some_and(|known| known != revision) {
+            return Ok(Offer {
+                revision: Some(revision),
+                ..Offer::default()
+            });
+        }
+        let lagging = metadata.read_local(|view| self.updates.lagging_scanners(view))?;
         let current = || {
             let now_ms = now_ms + milliseconds(started.elapsed());
             metadata.read_local(|view| scans::offer(view, &request, now_ms))
         };
         match current()? {
             scans::Offer::Change => {}
+            // The command records that the worker has seen the mirrored databases.
+            scans::Offer::Nothing if lagging.contains(&request.scanner) => {}
             scans::Offer::Outdated(built_unix_ms) => {
                 return Ok(Offer {
-                    job: None,
                     newer_database_unix_ms: Some(built_unix_ms),
+                    ..Offer::default()
                 });
             }
             scans::Offer::Nothing => {
@@ -128,7 +144,7 @@ impl Jobs {
         };
         Ok(Offer {
             job,
-            newer_database_unix_ms: None,
+            ..Offer::default()
         })
     }
 

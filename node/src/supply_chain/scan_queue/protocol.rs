@@ -4,7 +4,7 @@
 //!
 //! | Request | Arguments | Response |
 //! |---|---|---|
-//! | `POST jobs` | `scanner`, `database`, `lease_ms`, `accepts_retry`, `immediate` | [`Offer`] |
+//! | `POST jobs` | `scanner`, `database`, `lease_ms`, `accepts_retry`, `immediate`, `revision` | [`Offer`] |
 //! | `PUT fault` | `scanner`, `reason` | Nothing. The worker has paused, because its scanner is broken |
 //! | `PUT update` | `scanner`, `reason` | Nothing. The worker's database is current, or its updates keep failing for `reason` |
 //! | `GET databases` | | A list of [`Database`] |
@@ -36,6 +36,8 @@ pub(crate) struct Offer {
     pub(crate) job: Option<Job>,
     /// Set if the worker gets no jobs because another one has this newer database.
     pub(crate) newer_database_unix_ms: Option<u64>,
+    /// Set if the worker must check for a database first, and then send this as `revision`.
+    pub(crate) revision: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

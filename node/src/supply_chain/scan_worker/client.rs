@@ -129,9 +129,11 @@ impl Client {
         database_unix_ms: u64,
         lease: Duration,
         accepts_retry: bool,
+        revision: Option<&str>,
     ) -> Result<Offer, Error> {
         let request = self
             .request(Method::POST, "jobs")
+            .query(&[("revision", revision)])
             .query(&[("scanner", self.scanner)])
             .query(&[
                 ("database", database_unix_ms),

@@ -5,10 +5,14 @@ use std::collections::HashMap;
 use roadstead_cluster::milliseconds;
 use roadstead_proto::Digest;
 use roadstead_storage::Backoff;
-use tokio::time::timeout;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
 
 use super::Worker;
-use super::limits::{RETRY_MIN, UPDATE_FAILURES_MAX, UPDATE_RETRY_MAX, UPDATE_TIMEOUT};
+use super::limits::{
+    DOWNLOAD_INTERVAL, RETRY_MIN, UPDATE_FAILURES_MAX, UPDATE_RETRY_MAX, UPDATE_TIMEOUT,
+    UPDATE_WAIT,
+};
 use crate::base::format::age;
 use crate::supply_chain::scan_queue::limits::DATABASE_AGE_MAX;
 use crate::supply_chain::scan_queue::protocol::Database;
@@ -21,11 +25,18 @@ impl Worker {
     pub(super) async fn maintain_database(&self) {
         let (mut installed, mut is_outdated) = (Installed::new(), false);
         let (mut failures, mut logged) = (0_u32, String::new());
+        let mut downloaded_at = Instant::now();
         loop {
+            let waiter = self.update_waiter.take();
+            is_outdated |= waiter.is_some() || downloaded_at.elapsed() >= DOWNLOAD_INTERVAL;
             let updated = timeout(UPDATE_TIMEOUT, self.update(&mut installed, is_outdated)).await;
             let mut delay = self.settings.update_interval;
-            match updated.unwrap_or_else(|_| Err("the update timed out".to_owned())) {
+            let updated = updated.unwrap_or_else(|_| Err("the update timed out".to_owned()));
+            match updated.clone() {
                 Ok(()) => {
+                    if std::mem::take(&mut is_outdated) {
+                        downloaded_at = Instant::now();
+                    }
                     (failures, logged) = (0, String::new());
                     self.client.report_update(None).await;
                 }
@@ -40,7 +51,42 @@ impl Worker {
                     (failures, logged) = (failures.saturating_add(1), error);
                 }
             }
-            is_outdated = timeout(delay, self.outdated.notified()).await.is_ok();
+            if let Some(waiter) = waiter {
+                let _ = waiter.send(updated);
+            }
+            is_outdated |= timeout(delay, self.outdated.notified()).await.is_ok();
+        }
+    }
+
+    /// Installs the current databases, including a mirrored one that arrives meanwhile.
+    pub(super) async fn update_now(&self) {
+        let before = self.mirrored_digests().await;
+        self.wait_for_update().await;
+        // A bundle brings Trivy's two databases one after the other.
+        if self.mirrored_digests().await != before {
+            self.wait_for_update().await;
+        }
+    }
+
+    async fn mirrored_digests(&self) -> Vec<Digest> {
+        let mirrored = self.client.databases().await.unwrap_or_default();
+        Vec::from_iter(mirrored.into_iter().map(|database| database.layer.digest))
+    }
+
+    /// Starts an update, and waits for it unless the publisher is slow.
+    async fn wait_for_update(&self) {
+        let wait = match self.program.is_mirrored.get() {
+            true => UPDATE_TIMEOUT,
+            false => UPDATE_WAIT,
+        };
+        let (waiter, updated) = oneshot::channel();
+        self.update_waiter.set(Some(waiter));
+        self.outdated.notify_one();
+        // The registry would otherwise take the next request for a job as a sign of success.
+        if let Ok(Ok(Err(error))) = timeout(wait, updated).await
+            && self.program.is_mirrored.get()
+        {
+            self.client.report_update(Some(&error)).await;
         }
     }
 

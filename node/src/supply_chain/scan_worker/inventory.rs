@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::layers::Contents;
 use crate::supply_chain::vulnerabilities::REPORT_BYTES_MAX;
 
 /// The property of the document's metadata that holds its [`Stamp`].
@@ -36,6 +37,7 @@ pub(super) struct Origin {
 pub(super) struct Stamp {
     #[serde(flatten)]
     pub(super) origin: Origin,
+    pub(super) contents: Contents,
     /// Whether a scan of the document finds what a scan of the layers finds.
     pub(super) is_complete: bool,
     /// The URLs of the packages that the scanner lists, but does not check.
@@ -80,7 +82,7 @@ impl Inventory {
     pub(super) fn stamp(&self, current: &Origin) -> Option<Stamp> {
         let text = property(&self.0["metadata"], PROPERTY)?;
         let stamp: Stamp = serde_json::from_str(text).ok()?;
-        let has_java = self.packages().any(|it| url_type(it) == "maven");
+        let has_java = stamp.contents.has_java || self.packages().any(|it| url_type(it) == "maven");
         let is_current = stamp.origin.scanner == current.scanner
             && (!has_java || stamp.origin.java_unix_ms >= current.java_unix_ms);
         is_current.then_some(stamp)

@@ -48,6 +48,12 @@ pub(super) const ERROR_BYTES_MAX: usize = 4 << 10;
 /// How long an update of the database may take.
 pub(super) const UPDATE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
+/// How long jobs wait for an update that the registry has requested.
+pub(super) const UPDATE_WAIT: Duration = Duration::from_secs(60);
+
+/// The time between downloads of Trivy's database from its publisher, who builds it this often.
+pub(super) const DOWNLOAD_INTERVAL: Duration = Duration::from_hours(6);
+
 /// The longest delay before a failed update is repeated.
 pub(super) const UPDATE_RETRY_MAX: Duration = Duration::from_secs(60);
 
@@ -56,3 +62,6 @@ pub(super) const UPDATE_FAILURES_MAX: u32 = 8;
 
 /// How long the scanner may take to print its version.
 pub(super) const VERSION_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Bytes that are read of a long file name in a layer.
+pub(super) const NAME_BYTES_MAX: u64 = 8 << 10;

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::inventory::{Inventory, Origin};
 use super::limits::{OUTPUT_BYTES_MAX, VERSION_TIMEOUT};
 use super::workspace::failed;
-use super::{Settings, image, process, reduce};
+use super::{Settings, image, process, reduce, trivy_cache};
 use crate::supply_chain::vulnerabilities::{REPORT_BYTES_MAX, Recording, summarize};
 
 const TRIVY_DATABASE: &str = "application/vnd.aquasec.trivy.db.layer.v1.tar+gzip";
@@ -153,8 +153,11 @@ impl Program {
         };
         let output = self.run(&self.workspace, arguments).await?;
         let status: Value = serde_json::from_slice(&output).unwrap_or_default();
-        unix_ms(&status, field)
-            .ok_or_else(|| format!("{} has no vulnerability database", self.kind.name()))
+        let built = unix_ms(&status, field)
+            .ok_or_else(|| format!("{} has no vulnerability database", self.kind.name()))?;
+        // Otherwise each worker has whichever Java database its scans have made Trivy download.
+        let java = unix_ms(&status, "/JavaDB/UpdatedAt").filter(|_| self.is_offline());
+        Ok(built + java.map_or(0, |java| java_offset_ms(built, java)))
     }
 
     /// Asks each time, because the program can be replaced, and Trivy downloads its Java database
@@ -194,9 +197,27 @@ impl Program {
         };
         // Trivy keeps a database for a day, although newer ones are published meanwhile.
         if is_outdated && self.kind == Kind::Trivy {
-            self.run(directory, &["clean", "--vuln-db"]).await?;
+            if std::env::var_os("TRIVY_CONFIG").is_some() {
+                // Only Trivy knows where that file puts the cache.
+                self.run(directory, &["clean", "--vuln-db"]).await?;
+            } else if let Some(cache) = trivy_cache::find() {
+                return Box::pin(self.download_again(directory, arguments, &cache)).await;
+            }
         }
         self.run(directory, arguments).await.map(drop)
+    }
+
+    /// Downloads into an empty cache, so that scans continue and a failure keeps the database.
+    async fn download_again(
+        &self,
+        directory: &Path,
+        arguments: &[&str],
+        cache: &Path,
+    ) -> Result<(), String> {
+        let empty = tempfile::tempdir_in(cache).map_err(failed)?;
+        let mut command = self.command(directory, arguments);
+        process::output("trivy", command.env("TRIVY_CACHE_DIR", empty.path())).await?;
+        trivy_cache::install(&empty.path().join("db"), &cache.join("db"), "trivy.db").await
     }
 
     /// Returns whether a mirrored file of this type is a database of this scanner.
@@ -223,14 +244,7 @@ impl Program {
         let mut tar = Command::new("tar");
         tar.arg("-xzf").arg(file).arg("-C").arg(&unpacked);
         process::output("tar", &mut tar).await?;
-        let installed = self.cache().join(name);
-        fs::create_dir_all(&installed).await.map_err(failed)?;
-        // Running scans keep the file that they have opened.
-        for file in [database, "metadata.json"] {
-            let moved = fs::rename(unpacked.join(file), installed.join(file)).await;
-            moved.map_err(|error| format!("cannot install {file} from the archive: {error}"))?;
-        }
-        Ok(())
+        trivy_cache::install(&unpacked, &self.cache().join(name), database).await
     }
 
     /// Scans the image layout in `directory`. With `needs_sbom`, the scanner also writes an SBOM if
@@ -335,6 +349,14 @@ async fn grype_file_name(file: &Path) -> std::io::Result<&'static str> {
         [b'S', b'Q', b'L', b'i'] => "vulnerability.db",
         _ => "database.tar.zst",
     })
+}
+
+/// Returns less than a second, and more for a newer Java database. The registry knows a database only
+/// by its build time, so adding this to it makes a new Java database renew the verdicts.
+fn java_offset_ms(main_unix_ms: u64, java_unix_ms: u64) -> u64 {
+    const HOUR_MS: u64 = 3_600_000;
+    let earliest_unix_ms = main_unix_ms.saturating_sub(500 * HOUR_MS);
+    (java_unix_ms.saturating_sub(earliest_unix_ms) / HOUR_MS).min(999)
 }
 
 /// Returns the time at a JSON pointer.

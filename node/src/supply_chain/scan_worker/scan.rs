@@ -1,15 +1,16 @@
 //! Scans the image of one job, from its inventory where that finds the same as its layers.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
+use futures::future::try_join;
 use tokio::fs;
 use tokio::time::{Instant, timeout_at};
 
 use super::client::Outcome;
 use super::inventory::{self, Inventory, Stamp};
+use super::layers::{self, Contents};
 use super::program::{self, Scanned};
-use super::{Worker, image};
+use super::{Worker, image, workspace};
 use crate::supply_chain::scan_queue::protocol::Job;
 use crate::supply_chain::vulnerabilities::REPORT_BYTES_MAX;
 
@@ -24,7 +25,7 @@ impl Worker {
             Some((inventory, stamp)) if stamp.is_complete => {
                 if let Some(scanned) = self.rescan(job, &inventory, &stamp).await {
                     let sbom = Some(inventory.undated());
-                    return Ok(outcome(job, scanned, sbom, &stamp.unchecked, needs_sbom));
+                    return Ok(outcome(job, scanned, sbom, &stamp, needs_sbom));
                 }
                 needs_sbom = true;
             }
@@ -32,14 +33,19 @@ impl Worker {
             Some(_) => {}
             None => needs_sbom |= job.keeps_inventory,
         }
-        let mut scanned = self.scan_layers(job, directory).await?;
+        let (mut scanned, contents) = Box::pin(self.scan_layers(job, directory)).await?;
+        let mut stamp = Stamp {
+            contents,
+            unchecked: inventory::unchecked(&scanned.report),
+            ..Stamp::default()
+        };
         let mut sbom = scanned.sbom.take();
         if let Some(sbom) = sbom.as_mut().filter(|_| job.keeps_inventory && needs_sbom) {
-            let stamp = self.new_stamp(job, directory, &scanned, sbom).await;
+            self.finish_stamp(job, directory, &scanned, sbom, &mut stamp)
+                .await;
             sbom.set_stamp(&stamp);
         }
-        let unchecked = inventory::unchecked(&scanned.report);
-        Ok(outcome(job, scanned, sbom, &unchecked, needs_sbom))
+        Ok(outcome(job, scanned, sbom, &stamp, needs_sbom))
     }
 
     fn deadline(&self) -> Instant {
@@ -71,13 +77,14 @@ impl Worker {
     }
 
     /// Scans the new inventory once, because no list of exceptions covers every scanner and system.
-    async fn new_stamp(
+    async fn finish_stamp(
         &self,
         job: &Job,
         directory: &Path,
         full: &Scanned,
         inventory: &Inventory,
-    ) -> Stamp {
+        stamp: &mut Stamp,
+    ) {
         let origin = self.program.origin().await;
         let is_candidate = origin.is_ok()
             && !full.is_sbom_reduced
@@ -85,23 +92,24 @@ impl Worker {
             && !inventory.has_derived_system(&full.report)
             && !inventory.may_have_owned_libraries()
             && (!inventory.is_alpine() || self.program.follows_alpine_release(directory).await);
-        let mut stamp = Stamp {
-            origin: origin.unwrap_or_default(),
-            is_complete: false,
-            unchecked: inventory::unchecked(&full.report),
-        };
-        if is_candidate && let Some(again) = self.rescan(job, inventory, &stamp).await {
+        stamp.origin = origin.unwrap_or_default();
+        if is_candidate && let Some(again) = self.rescan(job, inventory, stamp).await {
             stamp.is_complete = again.fingerprint == full.fingerprint;
         }
-        stamp
     }
 
-    async fn scan_layers(&self, job: &Job, directory: &Path) -> Result<Scanned, Outcome> {
+    async fn scan_layers(
+        &self,
+        job: &Job,
+        directory: &Path,
+    ) -> Result<(Scanned, Contents), Outcome> {
         let (deadline, layout) = (self.deadline(), directory.join(image::NAME));
         let downloaded = timeout_at(deadline, image::download(&self.client, job, &layout)).await;
         downloaded.map_err(|_| Outcome::Postponed(self.late("download")))??;
         let lists_packages = job.needs_sbom || job.keeps_inventory;
-        let scanned = timeout_at(deadline, self.program.scan(directory, lists_packages)).await;
+        let inspecting = async { layers::inspect(layout).await.map_err(workspace::failed) };
+        let scanning = try_join(self.program.scan(directory, lists_packages), inspecting);
+        let scanned = timeout_at(deadline, scanning).await;
         match scanned.unwrap_or_else(|_| Err(self.late("scan"))) {
             Ok(scanned) => Ok(scanned),
             Err(reason) if program::lacks_database(&reason) => Err(Outcome::Postponed(reason)),
@@ -119,12 +127,13 @@ fn outcome(
     job: &Job,
     scanned: Scanned,
     sbom: Option<Inventory>,
-    unchecked: &BTreeSet<String>,
+    stamp: &Stamp,
     submits_sbom: bool,
 ) -> Outcome {
-    let lacks_packages = sbom
-        .as_ref()
-        .is_some_and(|sbom| sbom.lacks_packages() || sbom.has_unchecked_packages(unchecked));
+    let lacks_packages = stamp.contents.has_conda
+        || sbom.as_ref().is_some_and(|sbom| {
+            sbom.lacks_packages() || sbom.has_unchecked_packages(&stamp.unchecked)
+        });
     let name = format!("{}@{}", job.repository, job.digest);
     let sbom = sbom.filter(|_| submits_sbom).map(|it| it.named(&name));
     Outcome::Report {

@@ -1,0 +1,56 @@
+//! Whether the scanners have yet to install a database, so that no verdict is current.
+
+use roadstead_cluster::conditions::Board;
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::{read, scans};
+use roadstead_proto::rpc::state;
+use roadstead_proto::{RepositoryName, Tag};
+
+/// Begins the key of the condition for a failing update.
+pub(super) const FAILURE_PREFIX: &str = "updates of the database";
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Updates {
+    pub(super) board: Board,
+    /// `scanning.databases`
+    pub(super) mirrors: Vec<(RepositoryName, Tag)>,
+}
+
+impl Updates {
+    /// Returns a text that changes with each mirrored database, and with each request to scan all
+    /// images. A worker that sees it change checks for a database before its next job.
+    pub(super) fn revision(&self, view: &dyn View) -> Result<String, Fault> {
+        let generation = scans::status(view)?.unwrap_or_default().required_generation;
+        let mut parts = Vec::from_iter(self.tags(view)?.into_iter().map(|tag| tag.digest));
+        parts.extend((generation > 0).then(|| generation.to_string()));
+        Ok(parts.join("-"))
+    }
+
+    /// Returns the scanners that have requested no job since a mirrored database was pushed.
+    pub(super) fn lagging_scanners(&self, view: &dyn View) -> Result<Vec<String>, Fault> {
+        let tags = self.tags(view)?;
+        let pushed_at_ms = tags.iter().filter_map(|tag| tag.pushed_at_ms).max();
+        let mut databases = scans::status(view)?.unwrap_or_default().databases;
+        databases.retain(|_, database| Some(database.seen_ms) < pushed_at_ms);
+        Ok(databases.into_keys().collect())
+    }
+
+    /// Returns whether a database is waiting for a scanner, or its updates fail.
+    pub(crate) fn are_pending(&self, view: &dyn View) -> Result<bool, Fault> {
+        Ok(self.are_failing() || !self.lagging_scanners(view)?.is_empty())
+    }
+
+    fn are_failing(&self) -> bool {
+        let facts = self.board.facts();
+        let mut conditions = facts.raised.values().flatten().chain(&facts.current);
+        conditions.any(|condition| condition.key.starts_with(FAILURE_PREFIX))
+    }
+
+    fn tags(&self, view: &dyn View) -> Result<Vec<state::Tag>, Fault> {
+        let mut tags = Vec::new();
+        for (name, tag) in &self.mirrors {
+            tags.extend(read::tag(view, name.as_str(), tag.as_str())?);
+        }
+        Ok(tags)
+    }
+}
