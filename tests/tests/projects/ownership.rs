@@ -84,6 +84,7 @@ fn pruning_spares_what_creators_made_unless_told_otherwise() {
             let exported = admin_json(&registry, &format!("get {query}"));
             assert_eq!(names(&exported).join(" "), expected);
         }
+        assert!(admin_json(&registry, "get project lab --part team")["quota"].is_null());
         for tag in ["v1", "latest"] {
             ci.repository("lab/app").push_image(tag, 1);
         }
@@ -256,7 +257,7 @@ fn an_exclusion_must_be_able_to_match() {
 }
 
 #[test]
-fn a_directory_carries_the_policy_and_only_a_kustomization_is_skipped() {
+fn a_directory_carries_the_policy_and_only_known_files_are_skipped() {
     let (registry, directory) = (start(), tempfile::tempdir().unwrap());
     let write = |name: &str, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
     let run = || {
@@ -270,6 +271,10 @@ fn a_directory_carries_the_policy_and_only_a_kustomization_is_skipped() {
         "kind: Policy\nquotas: [{prefix: a, size: 1Gi}]",
     );
     write("kustomization.yaml", "resources: [policy.yaml]");
+    write(
+        "trusted_root.json",
+        r#"{"mediaType": "application/vnd.dev.sigstore.trustedroot+json;version=0.1"}"#,
+    );
     for bad in [
         "kind: ConfigMap",
         "kind: Policy\nretention: []",

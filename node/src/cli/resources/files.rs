@@ -5,11 +5,15 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use serde_json::Value;
+
 use crate::cli::remote::CliError;
 use crate::config::resources::limits::FILE_BYTES_MAX;
 use crate::config::resources::{Contents, parse};
 
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
+
+const TRUSTED_ROOT: &str = "application/vnd.dev.sigstore.trustedroot";
 
 /// Reads every document. The error lists the problems of all files.
 pub(in crate::cli) fn load(paths: &[PathBuf]) -> Result<Contents, CliError> {
@@ -55,12 +59,24 @@ fn is_standard_input(path: &Path) -> bool {
     path == Path::new("-")
 }
 
+/// Returns whether a file is a Sigstore trusted root, which a policy names with `trustedroot`.
+fn is_trusted_root(path: &Path) -> bool {
+    let mut bytes = Vec::new();
+    let read = |file: File| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes);
+    if !path.is_file() || File::open(path).and_then(read).is_err() {
+        return false;
+    }
+    let content: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+    let media_type = content["mediaType"].as_str().unwrap_or_default();
+    media_type.starts_with(TRUSTED_ROOT)
+}
+
 fn unreadable(path: &Path, error: &io::Error) -> CliError {
     CliError::config(format!("{}: cannot be read: {error}", path.display()))
 }
 
 /// Collects a file, or the documents below a directory in name order. Skips hidden entries, such as
-/// `.git`, and whatever a link or another argument has already led to.
+/// `.git`, trusted roots, and whatever a link or another argument has already led to.
 fn find(
     path: &Path,
     seen: &mut BTreeSet<PathBuf>,
@@ -91,7 +107,7 @@ fn find(
                 "note: skipped {}, which belongs to Kustomize",
                 entry.display()
             ));
-        } else if !is_hidden && (is_document || entry.is_dir()) {
+        } else if !is_hidden && (is_document && !is_trusted_root(&entry) || entry.is_dir()) {
             find(&entry, seen, files)?;
         }
     }

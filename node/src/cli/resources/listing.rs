@@ -95,7 +95,9 @@ impl<'a> Item<'a> {
                 project_part(project, party)
             }
             (Some(party), _) if (party == Party::Team) == is_teams => {
-                without(fields(resource), "part")
+                let own = without(fields(resource), "part");
+                // The team's file must stay valid when an administrator changes the quota.
+                if is_teams { without(own, "quota") } else { own }
             }
             (Some(_), _) => return None,
         };
