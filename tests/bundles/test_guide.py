@@ -77,7 +77,7 @@ class Guide(BundleCase):
         self.follow("sender", "week-12")
         self.follow("receiver")
         self.assertEqual(self.receiver.pull(self.app, "1")[0], 429)
-        program = ("--program", condatools.installed("trivy"), "--secret-file", self.secret, "--update-interval=1s")
+        program = ("--program", condatools.installed("trivy"), "--secret-file", self.secret)
         worker = (BINARY, "scanner", f"--registry=https://{self.receiver.address}", *program)
         self.stage.daemon(lambda: True, *worker, log=self.directory / "worker.log")
         self.wait_for_pull("1", 200)

@@ -218,6 +218,33 @@ class Policies(BundleCase):
         self.assertEqual(self.load("bundle", "--require-pullable")["uploaded_blobs"], 0)
         self.assert_received(digests)
 
+    def test_an_unscanned_tag_displaces_no_other(self) -> None:
+        self.push("app:0", site=self.receiver)
+        digests = {name: self.push(name) for name in ("app:1", "app:2", "app:3", "other:1")}
+        self.create("bundle")
+        retention = [{"repositories": [self.everything], "keep": {"last": 2}}]
+        self.apply(self.receiver, retention=retention, vulnerabilities=[{"repositories": [self.everything], "deny": "high"}])
+        for options in (["--dry-run"], []):
+            report = self.load("bundle", "--require-pullable", *options, status=INCOMPLETE)
+            self.assert_statuses(report, {"app:1": "expired", "app:2": "failed", "app:3": "failed", "other:1": "imported"})
+        refused = [{"digest": digests[name], "reason": "vulnerable"} for name in ("app:2", "app:3")]
+        self.receiver.apply(retention=retention, blocklist=refused)
+        self.load("bundle", "--require-pullable", status=INCOMPLETE)
+        self.assertEqual(set(self.receiver.tags(self.app)), {"0", "1"})
+
+    def test_digest_tags_need_no_signature_of_their_own(self) -> None:
+        self.require_signatures(self.receiver)
+        platform = self.image()
+        index = self.layout.index([platform])
+        self.cosign("sign", f"{self.sender.address}/{self.app}@{self.push('app:1', index)}", "tag")
+        referrers = self.layout.index([self.referrer(index, "application/spdx+json", {})])
+        for subject, image in ((platform, platform), (index, referrers)):
+            self.push(f"app:{subject['digest'].replace(':', '-')}", image)
+        self.create("bundle")
+        for options in (["--dry-run"], []):
+            report = self.load("bundle", "--require-pullable", *options)
+            self.assertEqual([row["status"] for row in report["images"]], ["imported"] * 3)
+
     @slow
     def test_a_refused_attachment_is_named(self) -> None:
         self.require_signatures(self.sender)

@@ -164,6 +164,42 @@ class Whole(BundleCase):
             self.assertEqual((found[f"{self.app}:1.0"], found[f"{self.app}@{pinned}"]), ("expired", "imported"))
         self.assert_received({f"app:{pinned}": pinned})
 
+    def test_a_list_sends_its_digests_and_its_new_lines_whole(self) -> None:
+        self.push("app:1")
+        pinned = self.push("app:2")
+        self.create("0")
+        listed = f"{self.app}:1\n{self.app}@{pinned}\n"
+        for week, blobs in ((1, 4), (2, 2)):
+            created = self.create(str(week), f"--since={week - 1}", "--from-file=-", stdin=listed)
+            self.assertEqual(created["blobs"], blobs)
+
+    def test_digest_tags_take_no_slot_and_expire_with_their_image(self) -> None:
+        self.apply(self.receiver, retention=[{"repositories": [self.everything], "keep": {"last": 2}}])
+        expected = {}
+        for tag, status in (("1", "expired"), ("2", "imported"), ("3", "imported")):
+            platform = self.image()
+            index = self.layout.index([platform])
+            referrers = self.layout.index([self.referrer(index, "application/spdx+json", {})])
+            for name, image in ((tag, index), (platform["digest"], platform), (index["digest"], referrers)):
+                reference = f"app:{name.replace(':', '-')}"
+                self.push(reference, image)
+                expected[reference] = status
+        self.create("bundle")
+        for options in (["--dry-run"], []):
+            self.assert_statuses(self.load("bundle", *options), expected)
+        self.assertEqual(self.create("next", "--without", self.inventory())["blobs"], 0)
+        self.assertNotIn("sha256-", (self.directory / "inventory").read_text())
+
+    def test_a_database_arrives_before_any_image(self) -> None:
+        self.push("app:1")
+        self.push("db:2", self.layout.artifact(self.layer().data))
+        self.create("bundle")
+        since = self.receiver.mark()
+        self.load("bundle")
+        requests = self.receiver.requests(since, self.receiver.mark())
+        written = [request.target.split("/")[3] for request in requests if request.status == 201]
+        self.assertEqual(written, sorted(written, key=["db", "app"].index))
+
     def test_an_image_that_the_receiver_runs_does_not_expire(self) -> None:
         self.apply(self.receiver, retention=[{"repositories": [self.everything], "keep": {"last": 1}}])
         platform = self.image()

@@ -105,6 +105,14 @@ class Year(BundleCase):
         self.create("wide", "--without", self.inventory())
         self.assertEqual(statuses(self.load("wide"))[old], "imported")
 
+    def test_a_new_image_does_not_rely_on_one_that_may_expire_meanwhile(self) -> None:
+        self.apply(self.receiver, retention=[{"repositories": [self.everything], "keep": {"pushedwithin": "1d"}}])
+        self.build("web")
+        self.create("first")
+        self.load("first")
+        self.build("web")
+        self.assertEqual(self.create("second", "--without", self.inventory())["blobs"], 3)
+
     def test_a_new_image_does_not_rely_on_one_from_long_ago(self) -> None:
         self.build("web")
         self.create("first")
@@ -142,7 +150,7 @@ class Year(BundleCase):
 
         inventory = ("--without", self.inventory())
         created = self.create("next", *inventory)
-        self.assertEqual(([statuses(created)[it] for it in old], created["bytes"]), (["expired"] * 2, 0))
+        self.assertEqual(([statuses(created)[it] for it in old], created["blobs"]), (["included"] * 2, 4))
         self.sender.run("bundle", "create", old[0], "-o", "named", *inventory)
         self.assertEqual(statuses(self.load("named")), {old[0]: "imported"})
         self.assertIn("carried", json.loads((self.directory / "named/roadstead-contents.json").read_text()))

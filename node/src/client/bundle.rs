@@ -6,6 +6,7 @@
 mod archive;
 mod contents;
 mod create;
+mod digest_tags;
 mod files;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;

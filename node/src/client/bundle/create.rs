@@ -11,6 +11,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use super::contents::{self, CONTENTS, Contents, Entry, Holders, SIGNATURE, add_holder};
+use super::digest_tags::Subjects;
 use super::files::blob_path;
 use super::images::{self, Manifests};
 use super::index::{self, INDEX};
@@ -19,7 +20,7 @@ use super::limits::{
     PARTS_MAX, TRANSFERS_MAX,
 };
 use super::output::{Output, too_many_parts};
-use super::retention::{doubt, unwanted, was_removed};
+use super::retention::{unwanted, was_removed};
 use super::selection::{NO_MATCH, select};
 use super::sent::Selected;
 use super::{Destination, Error, Inventory, Row, Selector, Signer, Status, source, unthrottled};
@@ -80,6 +81,20 @@ impl Image {
         let digests = self.blobs(all).map(|(digest, _)| digest);
         (&self.entries[0], digests.collect())
     }
+}
+
+/// Returns the digest tags of one repository whose images are left out.
+fn orphans(images: &[&Image], left_out: &BTreeSet<Entry>) -> Vec<Entry> {
+    let mut subjects = Subjects::default();
+    for image in images {
+        let root = &image.entries[0];
+        subjects.add(root, image.manifests.iter(), left_out.contains(root));
+    }
+    let roots = images.iter().map(|image| &image.entries[0]);
+    roots
+        .filter(|root| subjects.has_expired(root))
+        .cloned()
+        .collect()
 }
 
 /// For each requested blob, its size or why it is not in the bundle.
@@ -199,7 +214,8 @@ impl Creator<'_> {
             let name = image.entries[0].repository.as_str();
             repositories.entry(name).or_default().push(image);
         }
-        let mut left_out = BTreeMap::new();
+        let is_named = |root: &Entry| selectors.iter().any(|selector| selector.names(root));
+        let mut left_out = BTreeSet::new();
         for (name, images) in repositories {
             // The receiver may import with a prefix, or have other images under this name.
             let copies = images.iter().filter_map(|it| holders(it)).flatten();
@@ -221,15 +237,17 @@ impl Creator<'_> {
             let lacking = images.iter().filter(|it| holders(it).is_none());
             let lacking = BTreeSet::from_iter(lacking.map(|it| &it.entries[0]));
             for root in unwanted(retention, images.iter().map(|it| &it.entries[0]).collect()) {
-                if lacking.contains(root) && !selectors.iter().any(|it| it.names(root)) {
-                    left_out.insert(root.clone(), doubt(retention, root));
+                if lacking.contains(root) && !is_named(root) {
+                    left_out.insert(root.clone());
                 }
             }
+            let orphans = orphans(&images, &left_out);
+            left_out.extend(orphans.into_iter().filter(|root| !is_named(root)));
         }
-        images.retain(|image| !left_out.contains_key(&image.entries[0]));
-        for (root, reason) in left_out {
+        images.retain(|image| !left_out.contains(&image.entries[0]));
+        for root in left_out {
             let row = Row::new(&root.name(), Some(&root.digest), Ok(Status::Expired));
-            self.report.images.push(Row { reason, ..row });
+            self.report.images.push(row);
         }
     }
 
@@ -239,12 +257,24 @@ impl Creator<'_> {
         output: Option<&Arc<Output>>,
     ) -> Result<Copied, Error> {
         let (destination, mut wanted) = (&self.creation.destination, BTreeMap::new());
-        let known = &self.creation.known;
+        let Creation {
+            known,
+            selectors,
+            arguments,
+            ..
+        } = self.creation;
         let selected = Vec::from_iter(images.iter().map(|image| image.selected(&self.manifests)));
-        let resent = known.sent.needed_again(&selected, &self.creation.arguments);
+        let resent = known.sent.needed_again(&selected, selectors, arguments);
+        let is_lacking = |digest: &Digest| !known.blobs.contains_key(digest);
         for image in images {
+            let is_new = image
+                .blobs(&self.manifests)
+                .any(|(digest, _)| is_lacking(digest));
             for (digest, blob) in image.blobs(&self.manifests) {
-                if !known.blobs.contains_key(digest) || resent.contains(digest) {
+                if resent.contains(digest)
+                    || is_lacking(digest)
+                    || (is_new && known.may_expire(digest))
+                {
                     let repository = &image.entries[0].repository;
                     wanted.entry(digest).or_insert((repository, blob.size));
                 }
@@ -374,7 +404,9 @@ impl Creator<'_> {
         } = self.creation;
         let contents = Contents {
             carried: known.carried(is_listed, selectors),
-            sent: known.sent.passed_on(&included, selectors),
+            sent: known
+                .sent
+                .passed_on(&included, selectors, &self.creation.arguments),
             bundle_version: contents::VERSION,
             created_at_unix_ms: unix_ms(),
             index: Algorithm::Sha256.digest(&[]),

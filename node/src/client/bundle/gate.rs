@@ -9,12 +9,13 @@ use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::{Digest, RepositoryName, Tag};
 use tokio::sync::OnceCell;
 
+use super::digest_tags::is_attachment;
 use super::images::{Image, Manifests};
 use super::limits::{LOOKUPS_MAX, OFFERED_BYTES_MAX};
 use super::uploads::Uploads;
 use super::{Error, printable, unthrottled};
 use crate::base::remote_registry::sites::{Offer, OfferedSignature, Question};
-use crate::base::remote_registry::{Client, declared_sizes};
+use crate::base::remote_registry::{Client, Document, declared_sizes};
 use crate::supply_chain::signatures::{
     ENVELOPE_BYTES_MAX, Format, OFFERED_MAX, format_of, signature_tag,
 };
@@ -27,6 +28,12 @@ const CONFIG_TYPES: [&str; 2] = [
 /// Returns whether an answer of the gate is more than a pending scan.
 pub(super) fn is_refusal(answer: &str) -> bool {
     !answer.starts_with("waiting")
+}
+
+/// Returns whether a manifest has the form of a scanner's database: one file that does not run.
+pub(super) fn may_be_database(document: &Document) -> bool {
+    let kind = document.manifest.artifact_type.as_deref();
+    document.manifest.layers().len() == 1 && !CONFIG_TYPES.contains(&kind.unwrap_or_default())
 }
 
 /// The gate of one repository.
@@ -95,9 +102,8 @@ impl<'a> Gate<'a> {
     /// because the gate would have to read all of it.
     pub(super) async fn forecast(&self, image: &Image) -> Option<String> {
         let (root, document) = (&image.root, self.manifests.get(&image.root.digest)?);
-        let by_tag = root.tag.as_ref().and_then(|it| cosign_subject(it.as_str()));
         let answer = async {
-            let is_attached = by_tag.is_some() || document.manifest.subject.is_some();
+            let is_attached = is_attachment(root) || document.manifest.subject.is_some();
             if is_attached || !self.has_rules(&root.digest).await? {
                 return Ok(None);
             }

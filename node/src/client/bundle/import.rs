@@ -12,7 +12,8 @@ use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Serialize;
 
 use super::contents::Entry;
-use super::gate::{Gate, is_refusal};
+use super::digest_tags::{is_attachment, is_digest_tag};
+use super::gate::{Gate, is_refusal, may_be_database};
 use super::images::Image;
 use super::limits::TRANSFERS_MAX;
 use super::quotas::{self, Demand, Ledger};
@@ -25,7 +26,7 @@ use crate::base::remote_registry::{Blob, Client, Error as RemoteError};
 const SHORT_LIVED: &str = "retention will remove it at its next run; copy it to another tag with \
                            `roadstead image copy`, or add it to `keep.tags`";
 
-const UNSCANNED: &str = "its tag moves only after its scan; run the import again then";
+const UNSCANNED: &str = "its tag is set only after its scan; run the import again then";
 
 /// How to import.
 #[derive(Debug)]
@@ -33,8 +34,8 @@ pub(crate) struct Import {
     pub(crate) prefix: Option<RepositoryName>,
     /// Whether the bundle's tags also replace newer ones and those that retention would remove.
     pub(crate) is_forced: bool,
-    /// Whether an image that the pull gate refuses fails, and gets no tag. A tag that exists also
-    /// waits for the scan.
+    /// Whether an image that the pull gate refuses fails, and gets no tag. A tag that exists, or
+    /// that may displace another, also waits for the scan.
     pub(crate) requires_pullable: bool,
     pub(crate) is_dry_run: bool,
 }
@@ -78,7 +79,10 @@ pub(crate) async fn import(
         let (bundle, uploads) = (&bundle, &uploads);
         async move {
             // A digest precedes its tag, which would leave it nothing to import, unlike in a dry run.
-            images.sort_by_key(|image| (image.root.tag.is_some(), priority(&image.root)));
+            images.sort_by_key(|image| {
+                let root = &image.root;
+                (root.tag.is_some(), is_digest_tag(root), priority(root))
+            });
             let retention = unthrottled(|| client.retention(&name)).await?;
             Ok::<_, Error>(Importer {
                 client,
@@ -94,9 +98,7 @@ pub(crate) async fn import(
     });
     let importers: Vec<_> = importers.buffered(TRANSFERS_MAX).try_collect().await?;
     let excess = Box::pin(over_quota(&importers)).await?;
-    // The images of one repository share manifests, so they are imported one at a time.
-    let imports = stream::iter(&importers).map(|it| it.run(&excess));
-    let mut images: Vec<Row> = imports.buffer_unordered(TRANSFERS_MAX).try_concat().await?;
+    let mut images = Box::pin(run_all(&importers, &excess)).await?;
     drop((excess, importers));
     Box::pin(shadows::mark(
         client,
@@ -114,6 +116,24 @@ pub(crate) async fn import(
         totals,
         warnings: bundle.warnings,
     })
+}
+
+/// Imports the scanners' databases first, because the scan of an image starts when it arrives.
+async fn run_all(
+    importers: &[Importer<'_>],
+    excess: &HashMap<&Entry, String>,
+) -> Result<Vec<Row>, Error> {
+    let (databases, others): (Vec<_>, Vec<_>) = importers
+        .iter()
+        .partition(|importer| importer.may_hold_databases());
+    let mut rows = Vec::new();
+    for group in [databases, others] {
+        // The images of one repository share manifests, so they are imported one at a time.
+        let imports = stream::iter(group).map(|importer| importer.run(excess));
+        let imported: Vec<Row> = imports.buffer_unordered(TRANSFERS_MAX).try_concat().await?;
+        rows.extend(imported);
+    }
+    Ok(rows)
 }
 
 /// Returns the images for which a quota has no space, and why.
@@ -152,6 +172,8 @@ struct Work<'a> {
     transfers: Vec<Transfer<'a>>,
     /// Whether its tag would leave another image.
     moves_tag: bool,
+    /// Whether the registry lacks its tag.
+    is_new: bool,
     /// Why its tag is not set.
     withheld: Option<Status>,
 }
@@ -169,6 +191,28 @@ pub(super) struct Importer<'a> {
 }
 
 impl<'a> Importer<'a> {
+    /// Judges by the manifests, because a client cannot read `scanning.databases`.
+    fn may_hold_databases(&self) -> bool {
+        let mut roots = self.images.iter().map(|image| &image.root);
+        roots.all(|root| {
+            is_digest_tag(root)
+                || self
+                    .document(root)
+                    .is_ok_and(|document| may_be_database(document))
+        })
+    }
+
+    /// Predicts the gate's answer. A digest tag passes with the image that contains its manifest.
+    async fn forecast(&self, image: &Image) -> Option<String> {
+        if !is_digest_tag(&image.root) {
+            return self.gate.forecast(image).await;
+        }
+        let is_target = |step: &Entry| step.digest == image.root.digest;
+        let mut images = self.images.iter().copied();
+        let owner = images.find(|other| other.steps.iter().any(is_target));
+        self.gate.forecast(owner.unwrap_or(image)).await
+    }
+
     /// Returns whether each image would be stored without its tag, and what it would add to the quotas.
     async fn demands(&self) -> Result<Vec<(&'a Entry, bool, Demand<'a>)>, Error> {
         let (mut arrivals, mut demands) = (self.arrivals.clone(), Vec::new());
@@ -186,7 +230,6 @@ impl<'a> Importer<'a> {
                     let blobs = work.blobs.into_iter().filter_map(size).collect();
                     let is_refused = self.options.requires_pullable
                         && self
-                            .gate
                             .forecast(image)
                             .await
                             .is_some_and(|answer| is_refusal(&answer));
@@ -207,9 +250,7 @@ impl<'a> Importer<'a> {
                     .await
                     .map(|_| Status::Failed)?,
             };
-            if matches!(status, Status::Imported | Status::Unchanged) {
-                arrivals.add(&image.root);
-            }
+            arrivals.record(image, status);
         }
         Ok(demands)
     }
@@ -234,7 +275,9 @@ impl<'a> Importer<'a> {
             {
                 row.reason = Some(SHORT_LIVED.to_owned());
             }
-            if matches!(row.status, Status::Imported | Status::Unchanged) {
+            arrivals.record(image, row.status);
+            // Its slot is reserved, or every older image of the bundle would be stored and scanned.
+            if row.reason.as_deref() == Some(UNSCANNED) {
                 arrivals.add(&image.root);
             }
             rows.push(row);
@@ -247,7 +290,7 @@ impl<'a> Importer<'a> {
         row.reason = outcome.reason.as_deref().map(printable);
         row.pull = match (outcome.obstacle, row.status) {
             (Some(obstacle), _) => Some(obstacle),
-            (_, Status::Imported) if self.options.is_dry_run => self.gate.forecast(image).await,
+            (_, Status::Imported) if self.options.is_dry_run => self.forecast(image).await,
             (_, Status::Imported | Status::Unchanged) => self.gate.stop(image).await,
             _ => None,
         };
@@ -333,6 +376,7 @@ impl<'a> Importer<'a> {
                     blobs,
                     transfers,
                     moves_tag: plan.moves_tag,
+                    is_new: plan.is_new,
                     withheld,
                 }),
         })
@@ -354,8 +398,12 @@ impl<'a> Importer<'a> {
             let is_root = *step == image.root;
             if is_root && self.options.requires_pullable && withheld.is_none() {
                 let answer = Box::pin(self.judge(image)).await?;
-                // A pending scan may end in a refusal, which must not break a working tag.
-                let obstacle = answer.filter(|answer| work.moves_tag || is_refusal(answer));
+                // A pending scan may end in a refusal, which must not break or displace a working tag.
+                let obstacle = answer.filter(|answer| {
+                    is_refusal(answer)
+                        || work.moves_tag
+                        || (work.is_new && self.arrivals.is_contested(&image.root))
+                });
                 if obstacle.is_some() {
                     return Ok(Outcome {
                         obstacle,
@@ -377,7 +425,11 @@ impl<'a> Importer<'a> {
     /// Returns why the gate would stop an image whose tag has yet to be set.
     async fn judge(&self, image: &Image) -> Result<Option<String>, Error> {
         if self.options.is_dry_run {
-            return Ok(self.gate.forecast(image).await);
+            return Ok(self.forecast(image).await);
+        }
+        // The gate recognizes an attachment by its tag, so it is asked afterwards.
+        if is_attachment(&image.root) {
+            return Ok(None);
         }
         // The gate judges only what is stored. That also starts a scan and a minimum age.
         let untagged = Entry::new(&image.root.repository, None, &image.root.digest);

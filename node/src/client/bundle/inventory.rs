@@ -95,6 +95,18 @@ impl Inventory {
         names.for_each(|name| add_holder(&mut self.blobs, digest, name));
     }
 
+    /// Returns whether a blob is only in repositories that a rule may empty while a bundle travels.
+    pub(super) fn may_expire(&self, digest: &Digest) -> bool {
+        let may_be_emptied = |name: &String| {
+            let name = name.parse::<RepositoryName>().ok();
+            let retention = name.and_then(|name| self.retention.get(&name));
+            let mut rules = retention.into_iter().flat_map(|retention| &retention.rules);
+            rules.any(|rule| rule.last == 0 && rule.within_ms > 0)
+        };
+        let holders = self.blobs.get(digest);
+        holders.is_some_and(|names| !names.is_empty() && names.iter().all(may_be_emptied))
+    }
+
     /// Returns the blobs to pass on with a bundle that does not list them, so that a bundle of a few
     /// images does not end a chain of increments. The receiver may delete what the sender no longer
     /// has, so that is forgotten: at once if its repository was selected whole, and otherwise later.

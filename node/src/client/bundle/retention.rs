@@ -1,15 +1,18 @@
 //! Applies the receiver's retention to the tags of a bundle, at the sender and at the receiver.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use roadstead_cluster::unix_ms;
 use roadstead_proto::Digest;
-use roadstead_proto::digest_tag::cosign_subject;
+use roadstead_proto::digest_tag::DigestTag;
 
+use super::Status;
 use super::contents::Entry;
+use super::digest_tags::{Subjects, is_digest_tag};
+use super::images::Image;
 use crate::base::remote_registry::Retention;
-use crate::base::remote_registry::retention::{Dated, Fate};
+use crate::base::remote_registry::retention::{Dated, Fate, Rule};
 
 const GUESS: &str = "assumed from its age, because the receiver has no record of it";
 
@@ -18,12 +21,13 @@ pub(super) fn priority(root: &Entry) -> impl Ord + use<> {
     Reverse(root.push_time.or(root.tag_time))
 }
 
-/// The tags that arrive in one repository, in the order of [`priority`].
+/// The tags that arrive in one repository, in the order of [`priority`]. Digest tags are last.
 #[derive(Clone)]
 pub(super) struct Arrivals<'a> {
     pub(super) retention: Retention,
     /// The tags of each image, with their push times.
     aliases: HashMap<&'a Digest, Vec<(&'a str, Option<u64>)>>,
+    subjects: Subjects<'a>,
 }
 
 /// Retention neither counts nor removes other entries by their age.
@@ -33,20 +37,27 @@ fn dated(root: &Entry) -> Option<(&str, Dated)> {
         digest: root.digest.to_string(),
         pushed_unix_ms: root.push_time?,
     };
-    cosign_subject(tag).is_none().then_some((tag, dated))
+    DigestTag::parse(tag).is_none().then_some((tag, dated))
 }
 
 impl<'a> Arrivals<'a> {
     pub(super) fn new(retention: Retention, roots: impl Iterator<Item = &'a Entry>) -> Self {
         let mut aliases = HashMap::<_, Vec<_>>::new();
-        for root in roots {
+        for root in roots.filter(|root| !is_digest_tag(root)) {
             let alias = root.tag.as_ref().map(|tag| (tag.as_str(), root.push_time));
             aliases.entry(&root.digest).or_default().extend(alias);
         }
-        Self { retention, aliases }
+        Self {
+            retention,
+            aliases,
+            subjects: Subjects::default(),
+        }
     }
 
     pub(super) fn fate(&self, root: &Entry) -> Fate {
+        if self.subjects.has_expired(root) {
+            return Fate::Removed;
+        }
         let aliases = self
             .aliases
             .get(&root.digest)
@@ -61,6 +72,43 @@ impl<'a> Arrivals<'a> {
         dated(&cached).map_or(Fate::Kept, |(tag, dated)| {
             self.retention.fate_of_cached(tag, &dated, unix_ms())
         })
+    }
+
+    /// Returns whether a tag competes for the slots of a rule's `last`, and so may displace another.
+    pub(super) fn is_contested(&self, root: &Entry) -> bool {
+        let Some(tag) = root.tag.as_ref().filter(|_| !is_digest_tag(root)) else {
+            return false;
+        };
+        let mut rules = self.retention.rules.iter();
+        rules.any(|rule| {
+            rule.last > 0 && rule.selects(tag.as_str()) && self.claims(rule) > rule.last
+        })
+    }
+
+    /// Returns how many slots the registry's tags and the bundle's would take together.
+    fn claims(&self, rule: &Rule) -> usize {
+        let mut tags = HashMap::new();
+        for (tag, dated) in &self.retention.tags {
+            tags.insert(tag.as_str(), dated.digest.as_str());
+        }
+        for (digest, aliases) in &self.aliases {
+            tags.extend(aliases.iter().map(|(tag, _)| (*tag, digest.as_str())));
+        }
+        tags.retain(|tag, _| rule.selects(tag));
+        match rule.counts_images {
+            true => HashSet::<&str>::from_iter(tags.into_values()).len(),
+            false => tags.len(),
+        }
+    }
+
+    /// Records what became of an image, which decides the fate of later ones.
+    pub(super) fn record(&mut self, image: &'a Image, status: Status) {
+        let manifests = image.steps.iter().map(|step| &step.digest);
+        self.subjects
+            .add(&image.root, manifests, status == Status::Expired);
+        if matches!(status, Status::Imported | Status::Unchanged) {
+            self.add(&image.root);
+        }
     }
 
     /// Counts a tag that the registry has, or is about to get.
@@ -101,18 +149,11 @@ pub(super) fn doubt(retention: &Retention, root: &Entry) -> Option<String> {
 /// Returns the tags of one repository that the receiver would not keep, so that a sender omits them.
 /// Only the tags that it has count against them, because its gate may refuse the others.
 pub(super) fn unwanted<'a>(retention: &Retention, mut roots: Vec<&'a Entry>) -> Vec<&'a Entry> {
-    roots.sort_by_key(|it| priority(it));
-    // A window starts at the arrival. It has passed only for what was sent before a tag that is there.
-    let has_arrived = |root: &&&Entry| {
-        dated(root).is_some_and(|(tag, dated)| retention.tags.get(tag) == Some(&dated))
-    };
-    let sent_until = roots.iter().find(has_arrived).and_then(|it| it.push_time);
     let arrivals = Arrivals::new(retention.clone(), roots.iter().copied());
     roots.retain(|root| match arrivals.fate(root) {
         Fate::Removed => true,
-        Fate::Overdue => {
-            was_removed(retention, root) || root.push_time.or(root.tag_time) < sent_until
-        }
+        // Without a record, the receiver may never have had it.
+        Fate::Overdue => was_removed(retention, root),
         Fate::Kept => false,
     });
     roots

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Selector;
 use super::contents::Entry;
+use super::digest_tags::is_digest_tag;
 use super::limits::{ENTRIES_MAX, RELIED_ON_MS};
 use super::retention::priority;
 
@@ -23,6 +24,8 @@ pub(super) struct Sent {
     entries: BTreeSet<Entry>,
     /// By repository.
     newest: BTreeMap<String, Newest>,
+    /// The images that the latest file or in-use source named exactly.
+    listed: BTreeSet<Entry>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +35,17 @@ struct Newest {
 }
 
 fn time_of(root: &Entry) -> Option<u64> {
-    root.push_time.or(root.tag_time)
+    root.push_time
+        .or(root.tag_time)
+        .filter(|_| !is_digest_tag(root))
+}
+
+fn is_named(root: &Entry, selectors: &[Selector]) -> bool {
+    selectors.iter().any(|selector| selector.names_only(root))
+}
+
+fn key(entry: &Entry) -> (String, Digest) {
+    (entry.name(), entry.digest.clone())
 }
 
 impl Sent {
@@ -40,6 +53,7 @@ impl Sent {
     pub(super) fn add(&mut self, entries: Vec<Entry>, passed_on: Self) {
         self.entries.extend(entries);
         self.entries.extend(passed_on.entries);
+        self.listed.extend(passed_on.listed);
         for (repository, image) in passed_on.newest {
             self.keep_newer(&repository, image);
         }
@@ -65,6 +79,7 @@ impl Sent {
     pub(super) fn needed_again<'a>(
         &self,
         images: &[Selected<'a>],
+        selectors: &[Selector],
         arguments: &[Selector],
     ) -> BTreeSet<&'a Digest> {
         let mut needed = BTreeSet::new();
@@ -74,17 +89,19 @@ impl Sent {
         let recent = self.recent(images).into_values();
         let reliable = BTreeSet::from_iter(recent.flat_map(|image| image.blobs));
         let digests = BTreeSet::from_iter(self.entries.iter().map(|entry| &entry.digest));
+        let listed = BTreeSet::from_iter(self.listed.iter().map(key));
         let push_times: BTreeMap<_, _> = self
             .entries
             .iter()
-            .map(|entry| ((entry.name(), entry.digest.clone()), entry.push_time))
+            .map(|entry| (key(entry), entry.push_time))
             .collect();
         for (root, blobs) in images {
-            let earlier = push_times.get(&(root.name(), root.digest.clone()));
+            let earlier = push_times.get(&key(root));
             let is_promoted = earlier.is_none() && digests.contains(&root.digest);
-            let is_named = arguments.iter().any(|argument| argument.names_only(root));
+            let is_newly_listed = !listed.contains(&key(root)) && is_named(root, selectors);
             let blobs = blobs.iter().copied();
-            if is_promoted || is_named {
+            // No tag keeps an image that is selected by its digest.
+            if is_promoted || is_newly_listed || root.tag.is_none() || is_named(root, arguments) {
                 needed.extend(blobs);
             } else if earlier.is_none_or(|push_time| *push_time < root.push_time) {
                 needed.extend(blobs.filter(|digest| !reliable.contains(*digest)));
@@ -94,13 +111,27 @@ impl Sent {
     }
 
     /// Returns what a bundle of these images passes on to the next.
-    pub(super) fn passed_on(&self, images: &[Selected<'_>], selectors: &[Selector]) -> Self {
+    pub(super) fn passed_on(
+        &self,
+        images: &[Selected<'_>],
+        selectors: &[Selector],
+        arguments: &[Selector],
+    ) -> Self {
+        let is_selected = |entry: &Entry| selectors.iter().any(|selector| selector.matches(entry));
         let mut unselected = Vec::from_iter(self.entries.iter().cloned());
-        unselected.retain(|entry| !selectors.iter().any(|selector| selector.matches(entry)));
+        unselected.retain(|entry| !is_selected(entry));
         unselected.sort_by_key(priority);
+        let mut listed = BTreeSet::from_iter(images.iter().map(|(root, _)| Entry::clone(root)));
+        listed.retain(|root| is_named(root, selectors) && !is_named(root, arguments));
+        if listed.is_empty() {
+            // A hotfix does not interrupt a list that is sent regularly.
+            listed.clone_from(&self.listed);
+            listed.retain(|entry| !is_selected(entry));
+        }
         let mut next = Self {
             entries: unselected.into_iter().take(ENTRIES_MAX).collect(),
             newest: self.recent(images),
+            listed,
         };
         for (root, blobs) in images {
             if let Some(time_unix_ms) = time_of(root) {

@@ -302,7 +302,8 @@ fn lacks(blobs: usize, first: &Digest) -> Error {
     Error::Image(format!(
         "the bundle omits {} that the registry lacks or blocks, such as {first}; import the earlier bundles \
          first, with --force --only for a tag that they call expired, or send this image in a bundle \
-         without --since and --without",
+         without --since and --without. Under a retention age below four weeks, use --without instead \
+         of --since",
         count(blobs as u64, "blob")
     ))
 }

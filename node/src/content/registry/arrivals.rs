@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, Table, View, keys};
 use roadstead_cluster::{events, policy, read, resources, retention, unix_ms};
-use roadstead_proto::digest_tag::cosign_subject;
+use roadstead_proto::digest_tag::DigestTag;
 use roadstead_proto::rpc::state::Event;
 use roadstead_proto::wildcard;
 
@@ -103,7 +103,7 @@ pub(crate) fn retention_of(view: &dyn View, repository: &str) -> Result<Retentio
     let mut tags = Vec::new();
     for (key, row) in view.rows(&keys::tags(repository), &[], usize::MAX)? {
         let tag = keys::last_part(&key);
-        if let (Some(pushed_unix_ms), None) = (retention::push_time(&row), cosign_subject(&tag)) {
+        if let (Some(pushed_unix_ms), None) = (retention::push_time(&row), DigestTag::parse(&tag)) {
             let digest = row.digest;
             tags.push((
                 tag,
