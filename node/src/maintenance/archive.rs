@@ -8,6 +8,7 @@
 mod archiver;
 pub(crate) mod backup_file;
 mod base;
+mod base_times;
 mod catalog;
 mod comparison;
 mod error;

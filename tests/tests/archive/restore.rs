@@ -96,6 +96,36 @@ fn clock_jumps_do_not_move_a_restore_point() {
 }
 
 #[test]
+fn snapshots_from_a_wrong_clock_do_not_move_a_restore_point() {
+    let clock = tempfile::NamedTempFile::new().unwrap();
+    let set_clock = |offset: &str| clock.as_file().write_all_at(offset.as_bytes(), 0).unwrap();
+    set_clock("+2h");
+    let setup = synchronous().variable("ROADSTEAD_ARCHIVE_BASE_BYTES", "1");
+    let mut registry = Registry::start(setup.with_clock(clock.path()));
+    wait_until_archived(&registry);
+    let app = registry.repository("app");
+    set_clock("+0h");
+    let image = app.push_image("corrected", 1);
+    let time = now();
+    app.delete_manifest(image.manifest.digest()).expect(202);
+    set_clock("-2h");
+    let earlier = bases(&registry).pop();
+    until("another base is written", LONG, || {
+        app.push_image("behind", 2);
+        (bases(&registry).pop() != earlier).then_some(())
+    });
+    set_clock("+0h");
+    app.push_image("last", 3);
+    registry.stop();
+    wipe(&mut registry);
+
+    restore(&registry, &["--at", &time, "--take-over"]).expect_exit(0);
+    registry.run();
+    assert_pulls(&app, "corrected", &image);
+    app.get_manifest("behind").expect(404);
+}
+
+#[test]
 fn mistaken_delete_is_undone_and_so_is_the_restore() {
     let mut registry = Registry::start(Setup::default());
     wait_until_archived(&registry);

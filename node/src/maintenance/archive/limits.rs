@@ -10,6 +10,12 @@ pub const BACKUP_PIECE_BYTES_MAX: usize = 2 << 20;
 /// The smallest step of a wall clock that a restore treats as a correction.
 pub(super) const CLOCK_STEP_MS_MIN: i128 = 2_000;
 
+/// How many evenly spaced segments of a timeline a restore reads to find clock jumps.
+pub(super) const CLOCK_SAMPLES: usize = 64;
+
+/// A base that is dated further in the future does not delay pruning.
+pub(super) const CLOCK_LEAD_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
+
 /// How often the archiver checks for new entries.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -116,6 +116,9 @@ mod tests {
             (new.segment_key(100_000, 100_001, "c"), 30),
             (new.base_key(100_005, 30), u64::MAX),
             (new.segment_key(100_002, 100_009, "c"), u64::MAX),
+            (new.base_key(100_006, 100), u64::MAX),
+            // The clock was behind.
+            (new.base_key(100_008, 1), u64::MAX),
             (unconfirmed.base_key(100_007, 40), u64::MAX),
         ]
         .map(|(key, until)| (key.unwrap(), until));

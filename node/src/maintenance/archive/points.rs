@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::catalog::{Catalog, Chain};
 use super::retained::horizon_ms;
-use super::{Error, segment};
+use super::{Error, base_times, segment};
 
 /// A state of the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl Catalog {
     pub(crate) async fn spans(&self, store: &dyn BlobStore) -> Result<Vec<Span>, Error> {
         let mut spans: Vec<Span> = Vec::new();
         let mut reached = None;
-        for base in &self.bases {
+        for base in base_times::corrected(store, &self.bases, None).await? {
             if let Some(span) = spans.last_mut()
                 && Some((base.timeline, base.index)) <= reached
             {

@@ -18,7 +18,7 @@ use super::catalog::{Catalog, Chain};
 use super::layout::{Base, Segment, Timeline};
 use super::limits::SEGMENTS_PREFETCHED;
 use super::wall_clock::WallClock;
-use super::{Error, Position, base, segment};
+use super::{Error, Position, base, base_times, segment};
 use crate::base::integrity::divergence;
 
 /// A request to read the archive. It changes nothing in the store.
@@ -123,7 +123,8 @@ impl Recovery<'_> {
     pub(crate) async fn rebuild(&self) -> Result<(Timeline, Rebuilt), Error> {
         // Before the catalog, because a heartbeat is archived before it appears in the store.
         let heartbeat = divergence::last_heartbeat(self.store, &self.marker).await?;
-        let catalog = Catalog::load(self.store, self.marker.cluster_id).await?;
+        let mut catalog = Catalog::load(self.store, self.marker.cluster_id).await?;
+        catalog.bases = base_times::corrected(self.store, &catalog.bases, self.at_unix_ms).await?;
         let (chain, mut state) = self.load_base(&catalog.bases).await?;
         let timeline = chain.base.timeline;
         let loss = match self.replay(&chain, &mut state).await? {
@@ -148,7 +149,8 @@ impl Recovery<'_> {
 
     /// The last restorable state, even if later changes are lost.
     pub(crate) async fn last_state(&self, catalog: &Catalog) -> Result<Rebuilt, Error> {
-        self.last_state_of(&catalog.bases).await
+        let bases = base_times::corrected(self.store, &catalog.bases, None).await?;
+        self.last_state_of(&bases).await
     }
 
     /// The last restorable state of one incarnation.

@@ -19,7 +19,9 @@ use uuid::Uuid;
 
 use super::catalog::Catalog;
 use super::layout::Base;
-use super::limits::{REPLAY_SPACE_FACTOR, RETAINED_KEYS_MAX, RETAINED_ROWS_PER_STEP};
+use super::limits::{
+    CLOCK_LEAD_MS_MAX, REPLAY_SPACE_FACTOR, RETAINED_KEYS_MAX, RETAINED_ROWS_PER_STEP,
+};
 use super::{Error, Recovery};
 use crate::base::integrity::ownership;
 
@@ -50,7 +52,13 @@ pub(super) async fn horizon_ms(metadata: &Metadata, settings: &Settings) -> Opti
 impl Catalog {
     /// The first base that a restore to `horizon_ms` or later can need.
     pub(super) fn base_at(&self, horizon_ms: u64) -> Option<&Base> {
-        self.bases.iter().rfind(|base| base.unix_ms <= horizon_ms)
+        // A base from a clock that was behind must not expire the ones before it, and a base
+        // from the far future must not keep all later ones.
+        let latest_ms = unix_ms() + CLOCK_LEAD_MS_MAX;
+        let plausible = self.bases.iter().filter(|base| base.unix_ms <= latest_ms);
+        plausible
+            .take_while(|base| base.unix_ms <= horizon_ms)
+            .last()
     }
 }
 
