@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use roadstead_tests::archive::{assert_pulls, wait_until_archived};
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::release::back_up;
 use roadstead_tests::{Registry, Setup, directory, fixture};
 
@@ -67,6 +68,33 @@ fn lost_marker_is_repaired_for_a_restore() {
     offline(&registry, &["restore", "--from-store"]).expect_exit(0);
     registry.run();
     app.get_manifest("v1").expect(200);
+}
+
+#[test]
+fn an_empty_store_replaces_a_lost_one_only_on_request() {
+    let mut registry = Registry::start(Setup::default());
+    let app = registry.repository("app");
+    let image = app.push_image("v1", 1);
+    registry.stop();
+    fs::remove_dir_all(registry.data().join("roadstead/v1")).unwrap();
+    offline(&registry, &["repair-marker"]).expect_failure(1, &["--store-lost"]);
+
+    let repair = ["repair-marker", "--store-lost"];
+    let shard = registry.data().join("roadstead/v1/objects/3f");
+    fs::create_dir_all(&shard).unwrap();
+    fs::write(
+        shard.join("3fa9c1d2-0000-4000-8000-000000009b1e"),
+        "foreign",
+    )
+    .unwrap();
+    offline(&registry, &repair).expect_failure(1, &["needs an empty store"]);
+    fs::remove_dir_all(shard).unwrap();
+    offline(&registry, &repair).expect_exit(0);
+
+    registry.run();
+    run_cli(&registry, &["verify"]).expect_exit(8);
+    app.push_image("again", 1);
+    assert_pulls(&app, "v1", &image);
 }
 
 #[test]

@@ -19,6 +19,9 @@ pub(super) struct Arguments {
     /// Identify the cluster by this backup file instead of the node's data directory.
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
+    /// Accept an empty store in place of one that is lost. Every image must be pushed again.
+    #[arg(long)]
+    store_lost: bool,
 }
 
 pub(super) fn run(output: Output, arguments: &Arguments) -> Result<(), CliError> {
@@ -26,7 +29,11 @@ pub(super) fn run(output: Output, arguments: &Arguments) -> Result<(), CliError>
     let loaded = loaded.map_err(|error| CliError::config(error.to_string()))?;
     let runtime = Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| CliError::general(format!("cannot start: {error}")))?;
-    let repair = Box::pin(marker::repair(&loaded.config, arguments.backup.as_deref()));
+    let repair = Box::pin(marker::repair(
+        &loaded.config,
+        arguments.backup.as_deref(),
+        arguments.store_lost,
+    ));
     let repaired = runtime.block_on(repair);
     let (marker, is_written) = repaired.map_err(|error| CliError::general(with_causes(&error)))?;
     let (cluster_id, incarnation) = (marker.cluster_id.to_string(), marker.incarnation);

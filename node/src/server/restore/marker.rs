@@ -1,7 +1,8 @@
 //! Writes a lost or corrupt marker again.
 //!
 //! A missing marker usually means the wrong store or a missing mount, so the repair needs evidence
-//! in the store itself: the archive, heartbeats, or objects that the metadata references.
+//! in the store itself: the archive, heartbeats, or objects that the metadata references. Only
+//! the operator can tell that an empty store replaces a lost one.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,10 +29,15 @@ pub(crate) enum Error {
     #[error(
         "nothing in the object store belongs to this registry; it is the wrong store, empty, or \
          not mounted. Check `storage`. If it is the right store but has no archive, stop the node \
-         or pass `--backup FILE`. If the registry is new and holds nothing, empty the data \
-         directory of every node and start again"
+         or pass `--backup FILE`. If the store is lost and you have no copy, also pass \
+         `--store-lost`: the metadata is kept, and every image must be pushed again"
     )]
     NoEvidence,
+    #[error(
+        "`--store-lost` needs an empty store, but this one has blobs that the metadata does not \
+         list; check `storage`"
+    )]
+    NotEmpty,
     #[error(
         "the object store was used by cluster {found}, but the metadata belongs to cluster {own}; \
          check `storage`"
@@ -60,6 +66,7 @@ type Pieces = BoxStream<'static, io::Result<BackupPiece>>;
 pub(crate) async fn repair(
     config: &NodeConfig,
     backup: Option<&Path>,
+    is_store_lost: bool,
 ) -> Result<(Marker, bool), Error> {
     let store = open_main(config).await?;
     let store = store.as_ref();
@@ -75,12 +82,14 @@ pub(crate) async fn repair(
         let other = known.first().map(|marker| marker.cluster_id);
         known.retain(|marker| marker.cluster_id == own.cluster_id);
         if known.is_empty() && !has_blobs(store, pieces).await? {
-            return Err(
-                other.map_or(Error::NoEvidence, |found| Error::OtherCluster {
-                    found,
-                    own: own.cluster_id,
-                }),
-            );
+            match other {
+                Some(found) => {
+                    let own = own.cluster_id;
+                    return Err(Error::OtherCluster { found, own });
+                }
+                None if is_store_lost => require_empty(store).await?,
+                None => return Err(Error::NoEvidence),
+            }
         }
         let catalog = Catalog::load(store, own.cluster_id).await?;
         known.extend(catalog.newest.map(|timeline| timeline.marker()));
@@ -97,6 +106,17 @@ pub(crate) async fn repair(
     }
     store.write_marker(&marker).await?;
     Ok((marker, true))
+}
+
+/// Refuses the blobs of another registry, which the sweep would delete.
+async fn require_empty(store: &dyn BlobStore) -> Result<(), Error> {
+    let mut objects = store.list(path::OBJECTS_PREFIX);
+    while let Some(object) = objects.try_next().await? {
+        if !object.unfinished {
+            return Err(Error::NotEmpty);
+        }
+    }
+    Ok(())
 }
 
 async fn intact(store: &dyn BlobStore) -> Result<Option<Marker>, StoreError> {
