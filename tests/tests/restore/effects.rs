@@ -209,6 +209,12 @@ fn rehearsal_has_no_outside_effect_even_after_verify_and_another_restore() {
         let refused = run_cli(&copy, command).expect_exit(7);
         assert!(refused.stderr.contains("--rehearsal"), "{refused:?}");
     }
+    let report = run_cli(&copy, &["doctor"]).stdout;
+    assert!(
+        report.contains("warning  store: background work"),
+        "{report}"
+    );
+    assert!(!report.contains("collection is suspended"), "{report}");
     stays("nothing is sent", || {
         has(&mirror, "latest", 2) && receiver.deliveries().len() == sent
     });

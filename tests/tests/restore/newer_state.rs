@@ -106,7 +106,8 @@ fn terminal_is_asked_before_an_older_backup_is_restored() {
         assert!(declined.contains(words), "{declined}");
     }
     assert_eq!(directory::snapshot(&registry.data()), store);
-    restore_on_terminal(&registry, "y").expect_exit(0);
+    let accepted = restore_on_terminal(&registry, "y").expect_exit(0).stdout;
+    assert_eq!(accepted.matches("archive is newer").count(), 1);
     assert!(registry.metadata().exists());
 }
 

@@ -147,7 +147,8 @@ kinds! {
         "check the store and the link to it, or run fewer pushes at a time; if the store is fast, \
          raise the driver's `buffermemory`";
     VERIFICATION_REQUIRED: "verification_required", "store", Error,
-        "Replication, webhooks, retention and deletes are suspended, usually after a restore.",
+        "Replication, webhooks, retention and deletes are suspended, usually after a restore. \
+         A warning in a rehearsal.",
         "confirm that this is the metadata to keep before you verify it, because blobs that it \
          lacks are then collected; see docs/runbook.md#roadsteadverificationrequired";
     DEPENDENCY_FAILING: "dependency_failing", "services", Warning,
@@ -197,8 +198,8 @@ kinds! {
          `roadstead notifications test NAME`, or discard the oldest event with `roadstead \
          notifications skip NAME`, to which an operator can add `--all`";
     REPLICATION_FAILING: "replication_failing", "backlogs", Warning,
-        "A replication rule fails, is suspended, is more than 15 minutes behind, or no longer sees \
-         what it has copied from.",
+        "A replication rule fails, is suspended, is more than 15 minutes behind, matches nothing, \
+         or no longer sees what it has copied from.",
         "check the remote with `roadstead upstream test NAME`, then run `roadstead replication run`";
     JOB_STUCK: "job_stuck", "backlogs", Warning,
         "A background job has failed for a minute, hangs, or waits for a silent scan worker or \

@@ -6,6 +6,7 @@ use roadstead_cluster::milliseconds;
 use roadstead_cluster::resources::project_of;
 use roadstead_proto::rpc::admin::{ClusterStatus, CollectionStatus, DamagedBlob, ScrubStatus};
 use roadstead_proto::rpc::events::Endpoint;
+use roadstead_proto::rpc::peer::Condition;
 use roadstead_proto::rpc::peer::NodeStatus;
 use roadstead_proto::rpc::replication::RuleStatus;
 use roadstead_proto::rpc::resources::Kind;
@@ -22,10 +23,20 @@ use crate::base::format::{age, count};
 /// The key of the condition that the archive could not be checked.
 pub(crate) const ARCHIVE: &str = "the archive";
 
+/// Why the background work of a rehearsal is suspended.
+pub(crate) const REHEARSAL_REASON: &str = "this registry was restored with `--rehearsal`, which \
+    turns off replication, webhooks, retention, cache eviction and garbage collection permanently";
+
 pub(crate) fn suspension(reason: &str, found: &mut Found) {
     if !reason.is_empty() {
         let cause = format!("background work is suspended: {reason}");
-        found.add(&VERIFICATION_REQUIRED, CLUSTER, cause);
+        let condition = found.add(&VERIFICATION_REQUIRED, CLUSTER, cause);
+        if reason == REHEARSAL_REASON {
+            condition.is_error = false;
+            condition.remedy = "none for a rehearsal; for production, restore the original backup \
+                without `--rehearsal`"
+                .to_owned();
+        }
     }
 }
 
@@ -179,6 +190,13 @@ fn webhook(endpoint: &Endpoint, found: &mut Found) {
     }
 }
 
+/// Returns the rule if a condition is about what it selects, which only the leader can tell. The key
+/// of such a condition has a second word.
+pub(crate) fn covered_rule(condition: &Condition) -> Option<&str> {
+    let (rule, _) = condition.key.split_once(' ')?;
+    (condition.name == REPLICATION_FAILING.name).then_some(rule)
+}
+
 fn replication(rule: &RuleStatus, found: &mut Found) {
     let (state, remedy) = if !rule.is_configured {
         (
@@ -204,6 +222,10 @@ fn replication(rule: &RuleStatus, found: &mut Found) {
 }
 
 fn collection(status: &CollectionStatus, found: &mut Found) {
+    // `suspension` reports it.
+    if status.alarm == REHEARSAL_REASON {
+        return;
+    }
     let overdue = status
         .backlog
         .as_ref()

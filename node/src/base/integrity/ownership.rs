@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::divergence;
 use super::limits::{FIRST_CHECK_TIMEOUT, OWNERSHIP_POLL};
 use super::marker::StoreGuard;
+use crate::base::conditions::content::REHEARSAL_REASON;
 use crate::base::error::CollectionError;
 use crate::base::runtime::polling::next_poll;
 
@@ -21,10 +22,7 @@ const REHEARSAL: u64 = 1 << 44;
 /// Why this node must have no outside effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
-    #[error(
-        "this registry was restored with `--rehearsal`, which turns off replication, webhooks, \
-         retention, cache eviction and garbage collection permanently"
-    )]
+    #[error("{REHEARSAL_REASON}")]
     Rehearsal,
     #[error("the metadata was restored, copied or rolled back; run `roadstead verify`")]
     Unverified,
