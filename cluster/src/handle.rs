@@ -8,6 +8,7 @@ mod copy;
 mod describe;
 mod failover;
 mod fence;
+mod files;
 mod forward;
 mod group;
 mod leader;
@@ -77,7 +78,7 @@ use crate::rollback;
 use crate::store::Watch;
 use crate::store::log::LogFiles;
 use crate::store::machine::StateMachine;
-use crate::store::state::StateStore;
+use crate::store::state::{Damage, StateStore};
 
 /// Directories in `cluster.datadir` for snapshots in transit and for temporary copies of the state.
 const SENDING: &str = "sending";
@@ -182,6 +183,7 @@ struct Shared {
     identity: Arc<Identity>,
     datadir: PathBuf,
     began: Instant,
+    last_read: describe::LastRead,
     feature_level_max: u64,
     proposal_timeout: Duration,
     clock: LeaderClock,
@@ -325,6 +327,7 @@ impl Metadata {
             identity,
             datadir,
             began: Instant::now(),
+            last_read: describe::LastRead::default(),
             feature_level_max: options.feature_level_max,
             proposal_timeout: options.proposal_timeout,
             clock: LeaderClock::default(),
@@ -550,6 +553,7 @@ fn local_node(identity: &Identity, datadir: &Path, cluster: Option<&Cluster>) ->
     let tls = cluster.and_then(|cluster| cluster.tls.clone());
     let local = LocalNode::new(name, identity.instance, address, members);
     let mut local = local.with(datadir.join(SENDING), tls);
+    local.damage = Damage::recorded_in(&datadir.join("state"));
     let election_max = cluster.map_or(0, |cluster| cluster.timing.election_max);
     let beyond_default = Duration::from_millis(election_max.saturating_sub(ELECTION_MS_MAX));
     local.slack = beyond_default.min(SLACK_MAX);

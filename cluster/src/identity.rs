@@ -17,7 +17,7 @@ use crate::store::directory;
 /// directory. Earlier formats were never released and are not supported.
 pub(crate) const FORMAT: u64 = 3;
 
-const FILE: &str = "identity";
+pub(crate) const FILE: &str = "identity";
 const LOCK: &str = "lock";
 
 const WRITE_HINT: &str =

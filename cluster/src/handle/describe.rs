@@ -1,6 +1,7 @@
 //! The status of this node and of the other members.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 
 use futures::future;
@@ -16,6 +17,7 @@ use super::group::Leader;
 use crate::consensus::Peer;
 use crate::limits::DESCRIBE_TIME;
 use crate::metadata::{Fault, read};
+use crate::mutex::lock;
 
 /// The cluster as one node sees it.
 #[derive(Debug)]
@@ -47,6 +49,14 @@ pub struct MemberStatus {
     pub status: Result<NodeStatus, String>,
 }
 
+/// The rows that a status needs, as last read. A node with damaged files uses them to step aside,
+/// to transfer its leadership and to report its conditions.
+#[derive(Debug, Default)]
+pub(super) struct LastRead {
+    settings: Mutex<Option<Settings>>,
+    members: Mutex<Option<Vec<(u64, Member)>>>,
+}
+
 impl Metadata {
     /// Queries the status of every member. Works without a quorum.
     ///
@@ -67,11 +77,28 @@ impl Metadata {
         self.summarize(self.statistics().has_leader, members)
     }
 
+    /// Returns `rows` and stores them in `last`, which replaces them once the state is damaged.
+    fn or_last_read<T: Clone>(
+        &self,
+        rows: Result<T, Fault>,
+        last: &Mutex<Option<T>>,
+    ) -> Result<T, Fault> {
+        match rows {
+            Ok(rows) => {
+                *lock(last) = Some(rows.clone());
+                Ok(rows)
+            }
+            Err(fault) if self.state.damage().is_some() => lock(last).clone().ok_or(fault),
+            Err(fault) => Err(fault),
+        }
+    }
+
     fn summarize(&self, has_quorum: bool, members: Vec<MemberStatus>) -> Result<Members, Fault> {
-        let settings = self.state.view(|view| read::settings(view))?;
+        let settings = self.state.view(|view| read::settings(view));
+        let settings = settings.map(Option::unwrap_or_default);
         Ok(Members {
             name: self.shared.local.name.clone(),
-            settings: settings.unwrap_or_default(),
+            settings: self.or_last_read(settings, &self.shared.last_read.settings)?,
             has_quorum,
             leader: match self.leader() {
                 Leader::Local => Some(self.shared.identity.node),
@@ -100,7 +127,8 @@ impl Metadata {
         &self,
         mut status_of: impl FnMut(u64) -> Result<NodeStatus, String>,
     ) -> Result<Vec<MemberStatus>, Fault> {
-        let known = self.state.view(|view| read::members(view))?;
+        let known = self.state.view(|view| read::members(view));
+        let known = self.or_last_read(known, &self.shared.last_read.members)?;
         let (voters, peers) = {
             let metrics = self.raft.server_metrics();
             let server = metrics.borrow_watched();
@@ -150,13 +178,6 @@ impl Metadata {
         );
         members.sort_by_key(|member| member.node);
         Ok(members)
-    }
-
-    /// Returns the damage that this process has found in the files of its state or its snapshot.
-    pub fn file_damage(&self) -> Option<String> {
-        self.state
-            .damage()
-            .or_else(|| self.shared.local.damage.get())
     }
 
     /// This node's role, log positions and disk space.

@@ -62,6 +62,8 @@ impl StateMachine {
     pub(crate) fn open(directory: &Path) -> io::Result<Self> {
         let state = StateStore::open(&directory.join("state"))?;
         let snapshots = Snapshots::open(&directory.join("snapshots"))?;
+        let snapshot = snapshots.newest().map(|newest| newest.snapshot.database());
+        state.recheck_damage(snapshot.as_deref())?;
         let applied = state.applied()?;
         Ok(Self {
             state,

@@ -236,7 +236,10 @@ impl StateStore {
             Ok(()) => rows.update(changes),
             Err(_) => rows.clear(),
         }
-        written.map_err(database_error)
+        // A compaction that finds damage fails the next write.
+        written
+            .map_err(database_error)
+            .inspect_err(|error| generation.damage.observe(error))
     }
 
     /// Writes a durable copy of the state to `target`, which must not exist. The state may change
@@ -364,7 +367,7 @@ impl Generation {
             version: Version::new(),
             writer_rows: Mutex::new(RowCache::new(MEMO_BYTES_MAX)),
             memtables,
-            damage: Damage::default(),
+            damage: Damage::recorded_in(root),
             files,
         })
     }

@@ -83,7 +83,6 @@ impl Monitor {
         self.observe(shared, progress);
         conditions::expire(metadata.board());
         conditions::raise_stuck_jobs(metadata.board(), is_leader);
-        // `observe` has reported an unreadable state to the peers.
         let cluster = cluster_status(metadata.polled_members().ok()?, metadata);
         let own = service::worst_sickness(&cluster, node);
         let sick_of = sickness.observe(own);
@@ -158,6 +157,7 @@ impl Monitor {
                     format!("fsync on the metadata disk takes more than {FSYNC_TIME_MAX:?}");
                 found.add(&DISK_SLOW, THIS_NODE, cause);
             }
+            Some(missing @ Failure::Missing(_)) => add_damage(&missing.to_string(), &mut found),
             Some(error) if space.check().is_ok() => {
                 let cause = format!("cannot create a file on the metadata disk: {error}");
                 found.add(&DISK_UNWRITABLE, THIS_NODE, cause);
@@ -174,7 +174,9 @@ impl Monitor {
             (condition.key, condition.remedy) = ("blobs".to_owned(), disk.advice().to_owned());
         }
         self.check_log(progress, &mut found);
-        self.check_files(&mut found);
+        if let Some(damage) = self.guard.metadata().file_damage() {
+            add_damage(&damage, &mut found);
+        }
         self.writes.check(&mut found);
         if shared.traffic.is_withdrawn() {
             found
@@ -186,17 +188,6 @@ impl Monitor {
             tls.check(&mut found);
         }
         conditions::raise(board, "monitor", found);
-    }
-
-    /// A node with damaged files keeps running, because a restart would only hide the damage.
-    fn check_files(&self, found: &mut Found) {
-        if let Some(damage) = self.guard.metadata().file_damage() {
-            let cause = format!("its metadata is damaged: {damage}");
-            let remedy = "check the metadata disk, and replace the node \
-                (docs/guides/operations.md); recover a single node with `roadstead cluster \
-                restore`. A restart repairs nothing";
-            found.add(&NODE_FAILED, THIS_NODE, cause).remedy = remedy.to_owned();
-        }
     }
 
     fn check_log(&self, progress: &mut Progress, found: &mut Found) {
@@ -217,6 +208,14 @@ impl Monitor {
             found.add(&LOG_STALLED, THIS_NODE, cause);
         }
     }
+}
+
+/// A node with damaged files keeps running, so that it can report them.
+fn add_damage(damage: &str, found: &mut Found) {
+    let cause = format!("its metadata is damaged: {damage}");
+    let remedy = "check the metadata disk, and replace the node (docs/guides/operations.md); \
+        recover a single node with `roadstead cluster restore`. A restart repairs nothing";
+    found.add(&NODE_FAILED, THIS_NODE, cause).remedy = remedy.to_owned();
 }
 
 async fn hand_over(metadata: Metadata, to: u64) {

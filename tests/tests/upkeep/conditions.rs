@@ -1,12 +1,12 @@
 //! Conditions are raised with their cause and cleared after it, and reach the metrics.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::digest;
 use roadstead_tests::tls::Authority;
-use roadstead_tests::{Client, Registry, Setup, process};
+use roadstead_tests::{Client, Registry, Setup, directory, process, release};
 
 use super::scenario::{
     findings, lose, start_three, wait_for_condition, wait_for_finding, wait_until_cleared,
@@ -221,9 +221,36 @@ fn a_store_that_refuses_only_blobs_is_reported() {
     let path = format!("/v2/a/blobs/uploads/?digest={}", digest(b""));
     registry.client().request("POST", &path).send().expect(503);
     wait_for_condition(&registry, "store_unavailable", "objects");
+    wait_for_condition(
+        &registry,
+        "store_unavailable",
+        "reads work, but writes fail",
+    );
     set_mode(0o777);
     wait_until_cleared(&registry, "store_unavailable");
     registry.wait_for_objects(0);
+}
+
+#[test]
+fn a_node_reports_its_deleted_or_unreadable_metadata() {
+    let registry = Registry::start(Setup::default().with_debug());
+    let identity = registry.metadata().join("identity");
+    let moved = identity.with_extension("moved");
+    fs::rename(&identity, &moved).unwrap();
+    wait_for_condition(&registry, "node_failed", "identity is missing");
+    fs::rename(moved, identity).unwrap();
+    wait_until_cleared(&registry, "node_failed");
+
+    // This writes the settings and the members to table files.
+    release::back_up(&registry);
+    for path in directory::files(&registry.metadata().join("state")) {
+        if path.extension().is_some_and(|extension| extension == "sst") {
+            let file = fs::File::options().write(true).open(path).unwrap();
+            file.write_all_at(b"damage", 10).unwrap();
+        }
+    }
+    run_cli(&registry, &["cluster", "hash"]).expect_exit(1);
+    wait_for_condition(&registry, "node_failed", "checksum");
 }
 
 #[test]

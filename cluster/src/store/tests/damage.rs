@@ -44,6 +44,23 @@ fn a_verified_checkpoint_fails_and_remembers_the_damage() {
     assert!(state.damage().unwrap().contains("checksum"));
 }
 
+#[test]
+fn a_restart_forgets_the_damage_only_if_the_files_are_intact() {
+    let (directory, state) = damaged();
+    state.view(|view| view.get(Table::Tags, b"k")).unwrap_err();
+    drop(state);
+    let state = StateStore::open(directory.path()).unwrap();
+    state.recheck_damage(None).unwrap();
+    assert!(state.damage().unwrap().contains("checksum"));
+
+    let (other, intact, _) = opened();
+    let record = other.path().join("damaged");
+    fs::copy(directory.path().join("damaged"), &record).unwrap();
+    intact.recheck_damage(None).unwrap();
+    assert_eq!(intact.damage(), None);
+    assert!(!record.exists());
+}
+
 /// Older releases wrote such backups.
 #[tokio::test]
 async fn a_backup_of_damaged_files_is_refused() {

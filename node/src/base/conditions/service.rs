@@ -5,8 +5,11 @@ use roadstead_proto::rpc::peer::{Condition, NodeStatus, Service};
 
 use super::catalog::{
     DISK_FULL, DISK_SLOW, DISK_UNWRITABLE, Kind, LOG_STALLED, NODE_FAILED, NODE_ISOLATED,
-    PEER_LINK_SLOW,
+    PEER_LINK_SLOW, STORE_UNAVAILABLE,
 };
+
+/// Marks the store error of a node that can still read. Peers match it, so it must not change.
+pub(crate) const ONLY_WRITES_FAIL: &str = "reads work, but writes fail";
 
 fn is_among(condition: &Condition, kinds: &[Kind]) -> bool {
     kinds.iter().any(|kind| kind.name == condition.name)
@@ -14,10 +17,14 @@ fn is_among(condition: &Condition, kinds: &[Kind]) -> bool {
 
 /// Returns what a node with this sickness can serve.
 pub(crate) fn left_by(sickness: &Condition) -> Service {
-    if is_among(
-        sickness,
-        &[DISK_FULL, DISK_SLOW, DISK_UNWRITABLE, PEER_LINK_SLOW],
-    ) {
+    let can_read_store =
+        sickness.name == STORE_UNAVAILABLE.name && sickness.cause.contains(ONLY_WRITES_FAIL);
+    if can_read_store
+        || is_among(
+            sickness,
+            &[DISK_FULL, DISK_SLOW, DISK_UNWRITABLE, PEER_LINK_SLOW],
+        )
+    {
         Service::Pulls
     } else {
         Service::Nothing

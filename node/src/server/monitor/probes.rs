@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use roadstead_cluster::conditions::Board;
-use roadstead_cluster::{milliseconds, unix_ms};
+use roadstead_cluster::{Metadata, milliseconds, unix_ms};
 use roadstead_storage::ObjectKey;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use super::writes::Writes;
+use crate::base::conditions::service::ONLY_WRITES_FAIL;
 use crate::base::error::{Source, with_causes};
 use crate::base::integrity::marker::StoreGuard;
 use crate::base::mutex::lock;
@@ -32,6 +32,19 @@ pub(super) enum Failure {
     Slow(Duration),
     #[error("{0}")]
     Error(String),
+    #[error("{} is missing", .0.display())]
+    Missing(PathBuf),
+    #[error("{ONLY_WRITES_FAIL}: {0}")]
+    Unwritable(String),
+}
+
+impl Failure {
+    fn of(error: Source) -> Self {
+        match error.downcast::<Self>() {
+            Ok(failure) => *failure,
+            Err(error) => Self::Error(with_causes(&*error)),
+        }
+    }
 }
 
 /// A repeated test. Clones share its state.
@@ -44,14 +57,14 @@ struct Results {
     /// one, so an attempt that hangs is noticed while it runs.
     failure: Option<(Instant, Failure)>,
     has_passed: bool,
+    last_started: Option<Instant>,
 }
 
 impl Probe {
-    pub(in crate::server) fn disk(environment: &Environment<'_>) -> Self {
+    pub(in crate::server) fn disk(environment: &Environment<'_>, metadata: Metadata) -> Self {
         let directory = environment.directories.metadata.clone();
-        let board = environment.board.clone();
         Self::start(environment, FSYNC_TIME_MAX, move || {
-            test_disk(board.clone(), directory.clone())
+            test_disk(metadata.clone(), directory.clone())
         })
     }
 
@@ -105,13 +118,14 @@ impl Probe {
         loop {
             sleep(delay).await;
             let started = Instant::now();
+            lock(&self.0).last_started = Some(started);
             let since = lock(&self.0)
                 .failure
                 .get_or_insert_with(|| (started, slow()))
                 .0;
             let error = match attempt().await {
                 Ok(()) => (started.elapsed() > limit).then(slow),
-                Err(error) => Some(Failure::Error(with_causes(&*error))),
+                Err(error) => Some(Failure::of(error)),
             };
             delay = error.as_ref().map_or(interval, |_| {
                 PROBE_INTERVAL.saturating_sub(started.elapsed())
@@ -122,29 +136,39 @@ impl Probe {
         }
     }
 
-    /// Returns whether any attempt has succeeded in time.
+    /// Returns whether any attempt has succeeded in time, or only writes fail.
     pub(super) fn has_passed(&self) -> bool {
-        lock(&self.0).has_passed
+        let has_passed = lock(&self.0).has_passed;
+        has_passed || matches!(self.failure(), Some(Failure::Unwritable(_)))
     }
 
     /// Returns the error, once the attempts have failed or been slow for a while.
     pub(super) fn failure(&self) -> Option<Failure> {
-        let (since, error) = lock(&self.0).failure.clone()?;
+        let results = lock(&self.0);
+        let (since, error) = results.failure.clone()?;
+        let is_hanging = results.last_started?.elapsed() > STORE_PROBE_TIMEOUT;
+        if is_hanging && matches!(error, Failure::Unwritable(_)) {
+            // Reads may no longer work either.
+            return Some(Failure::Slow(STORE_PROBE_TIMEOUT));
+        }
         (since.elapsed() >= PROBE_GRACE).then_some(error)
     }
 }
 
-/// Fails if no file can be created, as without inodes or on a read-only mount.
-async fn test_disk(board: Board, directory: PathBuf) -> Result<(), Source> {
-    let flush = move || {
+/// Fails if a file was deleted, or if none can be created, as on a read-only mount.
+async fn test_disk(metadata: Metadata, directory: PathBuf) -> Result<(), Source> {
+    let flush = move || -> Result<(), Source> {
         let started_unix_ms = unix_ms();
+        if let Some(file) = metadata.missing_file() {
+            return Err(Failure::Missing(file).into());
+        }
         let file = tempfile::tempfile_in(directory)?;
         // Only the duration counts, because a full disk has its own condition.
         let _ = file
             .write_all_at(b"probe", 0)
             .and_then(|()| file.sync_data());
         if unix_ms().saturating_sub(started_unix_ms) <= milliseconds(FSYNC_TIME_MAX) {
-            board.facts().report.disk_tested_unix_ms = started_unix_ms;
+            metadata.board().facts().report.disk_tested_unix_ms = started_unix_ms;
         }
         Ok(())
     };
@@ -174,7 +198,7 @@ async fn test_store(guard: StoreGuard, writes: Option<Arc<Writes>>) -> Result<()
         let written: Result<Vec<_>, _> = written.await.into_iter().collect();
         // Pushes need no deletes, and the orphan sweep removes what is left.
         let _ = store.delete(&keys).await;
-        written?;
+        written.map_err(|error| Failure::Unwritable(with_causes(&error)))?;
         writes.has_failed.store(false, Ordering::Relaxed);
     }
     Ok(())

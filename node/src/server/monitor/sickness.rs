@@ -227,6 +227,16 @@ mod tests {
     }
 
     #[test]
+    fn a_node_without_the_store_gives_way_to_one_that_can_read_it() {
+        let mut cluster = cluster(2);
+        sicken(&mut cluster, 1, &STORE_UNAVAILABLE);
+        sicken(&mut cluster, 2, &STORE_UNAVAILABLE);
+        assert!(!steps_aside(&cluster));
+        cluster.conditions.last_mut().unwrap().cause = service::ONLY_WRITES_FAIL.to_owned();
+        assert!(steps_aside(&cluster));
+    }
+
+    #[test]
     fn a_sick_node_gives_way_to_one_that_is_less_sick() {
         for (own, other, expected) in [
             (STORE_UNAVAILABLE, DISK_FULL, (true, None)),
