@@ -15,8 +15,10 @@ use crate::metadata::{accounts, events, imported, keys, read};
 impl Amendment<'_> {
     pub(super) fn accounts(&mut self, later: Later<'_>) -> Result<(), Fault> {
         for (user, mut account) in accounts::list(&self.state, "", ACCOUNTS_MAX as usize)?.items {
-            let current =
-                accounts::get(later.view, &user)?.filter(|it| it.subject == account.subject);
+            let current = accounts::get(later.view, &user)?;
+            // An LDAP account may have been tied to its entry only later.
+            let current = current
+                .filter(|current| account.subject.is_empty() || current.subject == account.subject);
             let is_forgotten = current.is_none() && later.knew(account.signed_in_at_unix_ms);
             let current = current.unwrap_or_default();
             let lists = [
@@ -64,7 +66,8 @@ impl Amendment<'_> {
                 own.subject == current.subject
                     || own.signed_in_at_unix_ms > current.signed_in_at_unix_ms
             });
-            if current.subject.is_empty() || stays {
+            let is_ldap = current.subject.starts_with(accounts::DIRECTORY_SUBJECT);
+            if current.subject.is_empty() || is_ldap || stays {
                 continue;
             }
             accounts::remove(&mut self.state, &user)?;

@@ -258,3 +258,15 @@ fn a_name_stays_bound_to_its_later_subject_without_credentials() {
     assert_eq!(account.subject, "first");
     assert!(account.sessions.is_empty());
 }
+
+#[test]
+fn an_ldap_account_that_was_tied_later_keeps_its_credentials() {
+    let [mut restored, mut later] = [4, 5].map(Cluster::scanned);
+    restored.sign_in("ldap:sam", "");
+    later.sign_in("ldap:sam", "");
+    later.sign_in("ldap:sam", "ldap#1");
+    assert_eq!(restored.carry(&later), [""; 0]);
+    let account = accounts::get(&restored.state, "ldap:sam").unwrap().unwrap();
+    assert_eq!(account.subject, "");
+    assert_eq!(account.sessions.len(), 1);
+}
