@@ -150,7 +150,7 @@ class Year(BundleCase):
 
         inventory = ("--without", self.inventory())
         created = self.create("next", *inventory)
-        self.assertEqual(([statuses(created)[it] for it in old], created["blobs"]), (["included"] * 2, 4))
+        self.assertEqual(([statuses(created)[it] for it in old], created["bytes"]), (["expired"] * 2, 0))
         self.sender.run("bundle", "create", old[0], "-o", "named", *inventory)
         self.assertEqual(statuses(self.load("named")), {old[0]: "imported"})
         self.assertIn("carried", json.loads((self.directory / "named/roadstead-contents.json").read_text()))

@@ -20,7 +20,7 @@ use super::limits::{
     PARTS_MAX, TRANSFERS_MAX,
 };
 use super::output::{Output, too_many_parts};
-use super::retention::{unwanted, was_removed};
+use super::retention::{doubt, unwanted, was_removed};
 use super::selection::{NO_MATCH, select};
 use super::sent::Selected;
 use super::{Destination, Error, Inventory, Row, Selector, Signer, Status, source, unthrottled};
@@ -84,11 +84,11 @@ impl Image {
 }
 
 /// Returns the digest tags of one repository whose images are left out.
-fn orphans(images: &[&Image], left_out: &BTreeSet<Entry>) -> Vec<Entry> {
+fn orphans(images: &[&Image], left_out: &BTreeMap<Entry, Option<String>>) -> Vec<Entry> {
     let mut subjects = Subjects::default();
     for image in images {
         let root = &image.entries[0];
-        subjects.add(root, image.manifests.iter(), left_out.contains(root));
+        subjects.add(root, image.manifests.iter(), left_out.contains_key(root));
     }
     let roots = images.iter().map(|image| &image.entries[0]);
     roots
@@ -215,7 +215,7 @@ impl Creator<'_> {
             repositories.entry(name).or_default().push(image);
         }
         let is_named = |root: &Entry| selectors.iter().any(|selector| selector.names(root));
-        let mut left_out = BTreeSet::new();
+        let mut left_out = BTreeMap::new();
         for (name, images) in repositories {
             // The receiver may import with a prefix, or have other images under this name.
             let copies = images.iter().filter_map(|it| holders(it)).flatten();
@@ -238,16 +238,17 @@ impl Creator<'_> {
             let lacking = BTreeSet::from_iter(lacking.map(|it| &it.entries[0]));
             for root in unwanted(retention, images.iter().map(|it| &it.entries[0]).collect()) {
                 if lacking.contains(root) && !is_named(root) {
-                    left_out.insert(root.clone());
+                    left_out.insert(root.clone(), doubt(retention, root));
                 }
             }
             let orphans = orphans(&images, &left_out);
-            left_out.extend(orphans.into_iter().filter(|root| !is_named(root)));
+            let unnamed = orphans.into_iter().filter(|root| !is_named(root));
+            left_out.extend(unnamed.map(|root| (root, None)));
         }
-        images.retain(|image| !left_out.contains(&image.entries[0]));
-        for root in left_out {
+        images.retain(|image| !left_out.contains_key(&image.entries[0]));
+        for (root, reason) in left_out {
             let row = Row::new(&root.name(), Some(&root.digest), Ok(Status::Expired));
-            self.report.images.push(row);
+            self.report.images.push(Row { reason, ..row });
         }
     }
 

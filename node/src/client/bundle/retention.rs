@@ -149,11 +149,18 @@ pub(super) fn doubt(retention: &Retention, root: &Entry) -> Option<String> {
 /// Returns the tags of one repository that the receiver would not keep, so that a sender omits them.
 /// Only the tags that it has count against them, because its gate may refuse the others.
 pub(super) fn unwanted<'a>(retention: &Retention, mut roots: Vec<&'a Entry>) -> Vec<&'a Entry> {
+    roots.sort_by_key(|root| priority(root));
+    // A window starts at the arrival. It has passed only for what was sent before a tag that is there.
+    let has_arrived = |root: &&&Entry| {
+        dated(root).is_some_and(|(tag, dated)| retention.tags.get(tag) == Some(&dated))
+    };
+    let sent_until = roots.iter().find(has_arrived).and_then(|it| it.push_time);
     let arrivals = Arrivals::new(retention.clone(), roots.iter().copied());
     roots.retain(|root| match arrivals.fate(root) {
         Fate::Removed => true,
-        // Without a record, the receiver may never have had it.
-        Fate::Overdue => was_removed(retention, root),
+        Fate::Overdue => {
+            was_removed(retention, root) || root.push_time.or(root.tag_time) < sent_until
+        }
         Fate::Kept => false,
     });
     roots
