@@ -243,7 +243,10 @@ fn a_report_that_is_too_large_loses_only_its_files() {
     let registry = lab.registry();
     push(&registry.repository("app"), "large");
     let _worker = lab.worker(&registry, &[]);
-    let scan = settled(&registry, "app:large");
+    // An unoptimized worker needs about ten seconds of CPU time for this report.
+    let scan = until("the report is stored", 5 * LONG, || {
+        Some(scan(&registry, "app:large")).filter(|scan| scan["is_pending"] == false)
+    });
     assert_eq!(scan["counts"]["critical"], 1, "{scan}");
     assert!(scan["report"].is_string());
 }
