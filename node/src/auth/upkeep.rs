@@ -11,9 +11,14 @@ use roadstead_proto::rpc::state::{Account, Caller};
 use super::accounts::{AccountError, Accounts, is_expired, is_oidc};
 use super::limits::{ACCOUNTS_PER_PAGE, UPKEEP_INTERVAL};
 use super::passwords::Passwords;
+use super::secret::version;
 use crate::base::conditions::Job;
 use crate::base::error::RegistryError;
 use crate::base::runtime::polling::next_poll;
+use crate::config::flat_keys::{FINGERPRINT, HTPASSWD_USERS};
+
+/// Below this feature level, a member of 0.4 would mistake the reported users for a difference.
+const COMPARED_USERS_LEVEL: u64 = 5;
 
 /// Runs until the node stops.
 pub(super) async fn run(accounts: Accounts) {
@@ -32,6 +37,7 @@ pub(super) async fn run(accounts: Accounts) {
             accounts.users.file.as_ref().map(Passwords::generation),
         );
         if scanned != Some(state) {
+            report_users(&accounts, level);
             let result = context.clone().scope(scan(&accounts, level)).await;
             Job::of_node(accounts.metadata.board(), "account upkeep").record(&result);
             match result {
@@ -40,6 +46,20 @@ pub(super) async fn run(accounts: Accounts) {
             }
         }
         next_poll(UPKEEP_INTERVAL).await;
+    }
+}
+
+/// Lets the members compare the names in their htpasswd files. Hashes are left out, because nodes
+/// can have different salts for one password.
+fn report_users(accounts: &Accounts, level: u64) {
+    if level >= COMPARED_USERS_LEVEL
+        && let Some(file) = &accounts.users.file
+    {
+        let mut names = file.names();
+        names.sort_unstable();
+        let value = format!("{FINGERPRINT}{}", version(names.join(":").as_bytes()));
+        let board = accounts.metadata.board();
+        board.set_setting(HTPASSWD_USERS, Some(&value));
     }
 }
 

@@ -21,6 +21,9 @@ pub(crate) const ACCESS_KEYS: [&str; 4] = [
     "access.projects",
 ];
 
+/// The names in the htpasswd file, which members compare like a setting. It has no default.
+pub(crate) const HTPASSWD_USERS: &str = "auth.htpasswd (user names)";
+
 /// Begins a reported value that is a fingerprint.
 pub(crate) const FINGERPRINT: char = '#';
 

@@ -140,3 +140,33 @@ fn access_rules_are_compared_as_they_are_reloaded() {
     node.wait_for_log(&["configuration reloaded"]);
     assert_eq!(status(node)["warnings"], json!([]));
 }
+
+#[test]
+fn htpasswd_users_are_compared_regardless_of_salts_and_order() {
+    let write_users = |node: &Registry, names: [&str; 2]| {
+        let path = node.directory().join("htpasswd");
+        let entries = names.map(|name| format!("{name}:{}\n", bcrypt::hash("secret", 4).unwrap()));
+        fs::write(&path, entries.concat()).unwrap();
+        path.display().to_string()
+    };
+    let mut group = Group::prepare(2);
+    for (node, name) in group.nodes.iter_mut().zip(["bob", "removed"]) {
+        let path = write_users(node, ["alice", name]);
+        let auth = format!("auth:\n  htpasswd: {{realm: test, path: {path}}}\n");
+        node.write_config(&(configuration(node) + &auth));
+        node.spawn();
+    }
+    group.wait_until_ready();
+    let node = &group.nodes[0];
+    let difference = until("the users differ", LONG, || {
+        status(node)["differences"].get(0).cloned()
+    });
+    assert_eq!(difference["setting"], "auth.htpasswd (user names)");
+    assert_eq!(difference["values"][0]["value"], "(variant 1)");
+    assert_eq!(difference["values"][1]["value"], "(variant 2)");
+
+    write_users(&group.nodes[1], ["bob", "alice"]);
+    until("the users are the same", LONG, || {
+        (status(node)["differences"] == json!([])).then_some(())
+    });
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use roadstead_proto::rpc::admin::{Member, SettingDifference, SettingValue};
 
-use crate::config::flat_keys::FINGERPRINT;
+use crate::config::flat_keys::{FINGERPRINT, HTPASSWD_USERS};
 
 /// Removes the members' settings, so that no fingerprint reaches a client, and returns their
 /// differences.
@@ -27,6 +27,10 @@ pub(super) fn extract(members: &mut [Member]) -> Vec<SettingDifference> {
     let compare = |key: &String| {
         let mut values: Vec<SettingValue> = Vec::new();
         for (node, settings) in &reported {
+            // A node that is starting has not reported its users yet.
+            if key == HTPASSWD_USERS && !settings.contains_key(key) {
+                continue;
+            }
             let value = settings.get(key).map_or("(default)", String::as_str);
             match values.iter_mut().find(|known| known.value == value) {
                 Some(known) => known.nodes.push(*node),
