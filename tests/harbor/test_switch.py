@@ -37,6 +37,43 @@ class OtherAddress(CopyTest):
         self.assertEqual(external.requests, [])
 
 
+class PullRule(CopyTest):
+    def setUp(self):
+        super().setUp()
+        self.add_shop()
+        self.vendor = self.stack.enter_context(Harbor())
+        self.vendor.add_project("shop", public=True)
+        self.image = self.harbor.push("shop/web:1", self.vendor.push("shop/web:1"))
+        rule = {"direction": "pull", "url": self.vendor.url, "repositories": ["shop/web"], "manual": True, "delete": True}
+        self.apply({"kind": "ReplicationRule", "name": "vendor", **rule})
+
+    def replicate(self):
+        self.node.run("replication", "run", "vendor")
+
+    def test_it_deletes_its_own_copies_but_nothing_imported(self):
+        self.harbor.push("shop/web:patched", artifacts.index("patched"))
+        self.harbor.push("shop/web", artifacts.image("pinned"))
+        self.harbor.sign("shop/web", self.image)
+        self.harbor.attach("shop/web", self.image, artifacts.NOTATION)
+        self.copy()
+        self.vendor.push("shop/web:2", artifacts.image("later"))
+        self.replicate()
+        self.assertIn("2", self.node.tags("shop/web"))
+        self.vendor.delete("shop/web:2")
+        self.replicate()
+        self.require_same_content()
+
+    def test_it_keeps_an_imported_signature_that_the_tag_history_does_not_show(self):
+        name = f"shop/web:{artifacts.signature_tag(self.image)}"
+        imported = self.harbor.push(name, self.vendor.sign("shop/web", self.image))
+        self.replicate()
+        self.copy()
+        later = self.vendor.push(name, artifacts.tagged_signature(self.image, "later"))
+        self.replicate()
+        merged = json.loads(self.node.get(f"/v2/shop/web/manifests/{self.digest(name)}")[1])
+        self.assertCountEqual(merged["layers"], imported.fields["layers"] + later.fields["layers"])
+
+
 class OldSecrets(unittest.TestCase):
     def start(self, is_enabled):
         stack = contextlib.ExitStack()

@@ -140,7 +140,9 @@ impl Deletions<'_> {
         let is_own = if is_push {
             matches!(item.cause, Cause::Referrer | Cause::Expired) && is_replica == Some(false)
         } else {
-            is_replica != Some(true) || !self.source_lacks(&item.reference).await?
+            is_replica != Some(true)
+                || rule.is_imported(&pair.target, &head.digest)?
+                || !self.source_lacks(&item.reference).await?
         };
         match &item.reference {
             _ if is_own => Ok(Outcome::Unchanged),

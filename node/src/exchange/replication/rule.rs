@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
-use roadstead_cluster::events;
+use roadstead_cluster::{activity, events};
 use roadstead_proto::rpc::replication::Change;
 use roadstead_proto::{Digest, RepositoryName, Tag};
 use tokio::sync::mpsc;
@@ -124,6 +124,17 @@ impl Rule {
 
     pub(super) async fn target_has(&self, pair: &Pair, digest: &Digest) -> Result<bool, Error> {
         target_has(self.target(), pair, digest).await
+    }
+
+    /// Whether a local manifest came from Harbor. It is stored as a replica, but may be the only copy.
+    pub(super) fn is_imported(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<bool, Error> {
+        let metadata = self.local.metadata();
+        let row = metadata.read_local(|view| activity::of(view, name.as_str(), digest.as_str()))?;
+        Ok(row.origin_unix_ms > 0)
     }
 
     pub(super) fn history(&self, name: &RepositoryName, tag: &Tag) -> Result<History, Error> {

@@ -194,7 +194,7 @@ impl<'a> Planner<'a> {
             let advice = "Harbor finds the repositories of these pull rules through the other registry's own API. Here a wildcard needs `/v2/_catalog`, which Docker Hub lacks and Harbor shows only to administrators. Name each repository in rules/replication.yaml, unless `roadstead upstream test NAME` passes.";
             self.note(Topic::Action, advice, format!("replication rule {name}"));
         }
-        let advice = "Replication is switched off, and passes on no deletion. After the rules, run `roadstead replication run NAME --dry-run`. Then remove `manual`, and set `interval` or `delete` if you want them.";
+        let advice = "Replication is switched off, and passes on no deletion. After the rules, set `delete` if you want it, and run `roadstead replication run NAME --dry-run`. Then remove `manual`, and set `interval` if you want it.";
         let trigger = policy.trigger["type"].as_str().unwrap_or("manual");
         let schedule = policy.trigger["trigger_settings"]["cron"]
             .as_str()

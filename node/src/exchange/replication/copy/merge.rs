@@ -64,6 +64,7 @@ impl ImageCopy<'_> {
             return Ok(false);
         }
         let follows_source = match copier.rule_that(Direction::Pull) {
+            Some(rule) if rule.is_imported(&pair.target, &target.digest)? => false,
             Some(rule) => !rule.history(&pair.target, tag)?.is_from_client,
             None => copier.conflict == Conflict::KeepPushed,
         };
