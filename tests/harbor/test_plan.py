@@ -243,6 +243,10 @@ class Settings(PlanTest):
             self.assertEqual(set(self.members("shop")), {"admin", *expected})
             self.assertEqual(set(self.get("users")), {"admin"})
 
+        self.harbor.configuration.update(auth_mode="ldap_auth", ldap_scope=1, ldap_group_search_scope=2)
+        self.plan("one-level")
+        self.assertEqual(self.noted("whole subtree"), "Harbor's ldap_scope: OneLevel")
+
         self.harbor.configuration.update(oidc)
         by_name = "oidc: {issuer: 'https://127.0.0.1:9', clientid: registry, usernameclaim: preferred_username}, "
         self.node = Node(self.stack, base=SETTINGS.replace("htpasswd: {", by_name + "htpasswd: {"))

@@ -89,6 +89,7 @@ impl Planner<'_> {
                         format!("Harbor's {key}: {}", source.text(key)),
                     );
                 }
+                self.ldap_scopes();
             }
             "oidc_auth" => {
                 let advice = "Set up `auth.oidc` with these values, and add this registry's redirect URI to Harbor's client. Members match only with this `usernameclaim`. CLI secrets do not carry over: each user creates a personal token.";
@@ -106,6 +107,18 @@ impl Planner<'_> {
                 let advice = "Harbor's sign-in mode has no equivalent. Set up LDAP or OpenID Connect, and add the members by hand.";
                 self.note(Topic::Action, advice, format!("auth_mode: {mode}"));
             }
+        }
+    }
+
+    fn ldap_scopes(&mut self) {
+        let advice = "LDAP searches here cover the whole subtree, so they admit users and groups that Harbor does not find. Exclude the deeper entries with `userfilter` and `groupfilter`, or move them out of the base DN.";
+        for key in ["ldap_scope", "ldap_group_search_scope"] {
+            let scope = match self.source.setting(key).as_i64() {
+                Some(0) => "Base",
+                Some(1) => "OneLevel",
+                _ => continue,
+            };
+            self.note(Topic::Action, advice, format!("Harbor's {key}: {scope}"));
         }
     }
 
