@@ -6,6 +6,7 @@ from copying import PROBLEMS, CopyTest, names
 from kit.waiting import until
 from messages import Refusal, json_response
 from mock_harbor import Harbor
+from repositories import days_ago
 from state import ADMIN, ADMIN_PASSWORD
 
 
@@ -105,6 +106,8 @@ class Check(CopyTest):
         self.apply_access()
         self.harbor.add_project("late", proxy="site")
         self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("no_upstream", "late")])
+        self.apply({"kind": "Upstream", "name": "late", "namespaces": [], "remoteurl": "http://127.0.0.1:9"})
+        self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("name_in_use", "late")])
         upstream["status"] = "unhealthy"
         report = self._report("--check", PROBLEMS, "--exclude=late")
         self.assertEqual(names(report["problems"]), [("only_copies", "early")])
@@ -115,7 +118,7 @@ class Check(CopyTest):
         self.harbor.add_registry("site", upstream.url, username=ADMIN)
         self.harbor.add_project("cache", proxy="site", proxy_cache_local_on_not_found="true")
         self.harbor.push("cache/private/app:1", upstream.push("private/app:1"))
-        self.harbor.push("cache/private/app:gone")
+        only_copy = self.harbor.push("cache/private/app:gone")
         pinned = upstream.push("private/app", artifacts.index("pinned"))
         self.harbor.push("cache/private/app", pinned)
         self.apply_access()
@@ -126,7 +129,9 @@ class Check(CopyTest):
         self.apply({**self.node.json("get", "upstream", "cache"), "username": ADMIN, "password": ADMIN_PASSWORD})
         self.assertNotIn(reminder, self.run_import("--plan", "with", "--output=json").stdout)
         until("the upstream has the password", lambda: self.node.tags("cache/private/app"))
-        self.assertEqual(names(self.check(PROBLEMS)["problems"]), [("only_copies", "cache/private/app:gone")])
+        problems = self.check(PROBLEMS)["problems"]
+        self.assertEqual(names(problems), [("only_copies", "cache/private/app:gone")])
+        self.assertIn(only_copy.digest, problems[0]["detail"])
         gone = "--exclude=cache/private/app:gone"
         self._report("--check", 0, gone)
         self.assertEqual({it.method for it in upstream.requests if "/manifests/" in it.path}, {"HEAD"})
@@ -158,6 +163,22 @@ class Check(CopyTest):
         self._report("--check", 0, *excluded)
         self.assertEqual(self.node.tags("shop/web"), ["1", artifacts.signature_tag(image)])
         self.check(PROBLEMS)
+
+    def test_a_copy_names_retention_as_the_cause_of_a_missing_tag(self):
+        self.add_shop()
+        self.harbor.push("shop/web:old", pushed=days_ago(2))
+        self.harbor.push("shop/web:new", pushed=days_ago(1))
+        self.copy()
+        self.node.apply(retention=[{"repositories": ["**"], "keep": {"pushedwithin": "1s"}}])
+
+        def has_expired():
+            self.node.run("retention", "run")
+            return "old" not in (self.node.tags("shop/web") or [])
+
+        until("retention removes the tag", has_expired)
+        self.assertIn("retention here has removed", self.copy(PROBLEMS)["problems"][0]["detail"])
+        self.node.apply(retention=[])
+        self.copy()
 
     def test_a_deleted_tag_that_is_in_use_is_only_a_note(self):
         self.add_shop()

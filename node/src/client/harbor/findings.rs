@@ -10,7 +10,7 @@ use crate::base::format::{count, size};
 
 pub(super) const CHARTS: &str = "Charts in Harbor's ChartMuseum are not copied. Fetch each version with `helm pull`, push it with `helm push FILE oci://REGISTRY/PROJECT/charts`, and change its users to that address.";
 
-pub(super) const ONLY_COPIES: &str = "Harbor's proxy caches may have the only copies of these. Check the address and credentials of the upstream with `roadstead upstream test`. Copy the images that it no longer has to an ordinary project with `crane copy`, and then pass --exclude for them or for the cache.";
+pub(super) const ONLY_COPIES: &str = "Harbor's proxy caches may have the only copies of these. Check the address and credentials of the upstream with `roadstead upstream test`. Copy the images that it no longer has to an ordinary project with `crane copy`, and then pass --exclude for them or for the cache. Copy by digest, never by tag: Harbor may delete a cached image when a client requests a tag that the upstream lacks.";
 
 /// What no check compares.
 const NOT_EXAMINED: [&str; 4] = [
@@ -95,7 +95,7 @@ impl Kind {
             Self::Failed => {
                 "Failed. Correct the cause, and run the command again. If an image is damaged in Harbor or has schema 1, replace or delete it there while Harbor is writable, or pass --exclude for the image or its damaged attachment."
             }
-            Self::Missing => "Missing here. Run --images.",
+            Self::Missing => "Missing here. Run --images, unless another remedy is shown.",
             Self::Incomplete => "Incomplete here. Run --images.",
             Self::Different => {
                 "Tags with another digest here. --images updates a copy. To replace a tag that was pushed here, delete it first."

@@ -11,6 +11,7 @@ use super::Run;
 use crate::base::remote_registry::{Client, Error, optional};
 use crate::client::error::CliError;
 use crate::client::harbor::api::{Project, Repository};
+use crate::client::harbor::claims::Claim;
 use crate::client::harbor::comparison::Contents;
 use crate::client::harbor::findings::Kind;
 use crate::client::harbor::inventory::Inventory;
@@ -37,6 +38,9 @@ impl Run<'_> {
             self.note(Kind::OnlyCopies, name, "Harbor cannot reach its upstream");
         } else if self.here.get(resources::Kind::Upstream, name).is_none() {
             self.note(Kind::NoUpstream, name, "");
+        } else if let Claim::InUse(reason) = self.here.project(project) {
+            let detail = format!("{reason}; to keep it, merge the project as --plan describes");
+            self.note(Kind::NameInUse, name, &detail);
         } else {
             self.cached_repositories(project).await?;
         }
@@ -102,8 +106,8 @@ impl Run<'_> {
         }
         for (tag, tagged) in &cached.tags {
             if !offered.contains(tag) {
-                let detail = "the upstream does not list this tag";
-                self.note(Kind::OnlyCopies, &format!("{name}:{tag}"), detail);
+                let detail = format!("the upstream does not list this tag of {}", tagged.digest);
+                self.note(Kind::OnlyCopies, &format!("{name}:{tag}"), &detail);
             } else if !is_attachment_tag(tag.as_str()) {
                 // The tag may have moved at the upstream, while a deployment pins this digest.
                 images.insert(tagged.digest.clone());

@@ -23,6 +23,8 @@ const GATES: [&str; 3] = [
     "prevent_vul",
 ];
 
+const EXPIRED: &str = "retention here has removed this tag; remove the retention rule for this repository and run --images, or pass --exclude";
+
 /// Fails if Harbor does not serve a manifest, or has lost one of its blobs.
 async fn probe(harbor: &Source<'_>, name: &RepositoryName, digest: &Digest) -> Result<(), Error> {
     let Some(document) = harbor.manifest(name, digest).await? else {
@@ -64,7 +66,10 @@ impl Run<'_> {
                     None => (Kind::Failed, error.to_string()),
                 },
                 (None, State::Outdated) => continue,
-                (None, State::Missing) => (Kind::Missing, String::new()),
+                (None, State::Missing) => {
+                    let cause = Box::pin(self.why_missing(name, listed, difference)).await;
+                    (Kind::Missing, cause.unwrap_or_default().to_owned())
+                }
                 (None, State::Incomplete(_, fault)) => (Kind::Incomplete, fault.clone()),
                 (None, State::Moved(ours)) => (
                     Kind::Different,
@@ -82,6 +87,22 @@ impl Run<'_> {
             self.note(kind, &image, &detail);
         }
         Ok(())
+    }
+
+    /// Explains why a copy has skipped a tag without an error.
+    async fn why_missing(
+        &self,
+        name: &RepositoryName,
+        listed: &Comparison<'_>,
+        difference: &Difference,
+    ) -> Option<&'static str> {
+        let Reference::Tag(tag) = &difference.reference else {
+            return None;
+        };
+        let client = self.writer.as_ref()?.client;
+        let pushed = listed.harbor.tags.get(tag)?.pushed_at_unix_ms;
+        let has_expired = client.has_expired(name, tag, &difference.digest, Some(pushed));
+        has_expired.await.ok()?.then_some(EXPIRED)
     }
 
     /// Returns the errors that a copy would meet in Harbor, by image.
