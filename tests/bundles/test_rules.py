@@ -218,6 +218,18 @@ class Policies(BundleCase):
         self.assertEqual(self.load("bundle", "--require-pullable")["uploaded_blobs"], 0)
         self.assert_received(digests)
 
+    def test_a_tag_waits_for_its_scan_even_if_unscanned_images_are_served(self) -> None:
+        before = self.push("app:stable", site=self.receiver)
+        digests = {name: self.push(name) for name in ("app:1", "app:stable")}
+        self.create("bundle")
+        self.apply(self.receiver, vulnerabilities=[{"repositories": [self.everything], "deny": "high", "unscanned": "allow"}])
+        for options in (["--dry-run"], []):
+            report = self.load("bundle", "--require-pullable", *options, status=INCOMPLETE)
+            self.assert_statuses(report, {"app:1": "imported", "app:stable": "failed"})
+        self.assert_received({"app:stable": before})
+        self.load("bundle")
+        self.assert_received(digests)
+
     def test_an_unscanned_tag_displaces_no_other(self) -> None:
         self.push("app:0", site=self.receiver)
         digests = {name: self.push(name) for name in ("app:1", "app:2", "app:3", "other:1")}

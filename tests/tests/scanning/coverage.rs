@@ -299,6 +299,40 @@ fn a_pushed_database_is_in_doubt_until_it_is_installed_without_a_poll() {
 }
 
 #[test]
+fn an_import_moves_a_tag_only_after_a_scan_with_the_pushed_database() {
+    let lab = Lab::new();
+    let registry = Registry::start(lab.setup().with("scanning", "databases: ['db:1']"));
+    let push_as = |name, tag, content| {
+        let repository = registry.repository(name);
+        put(&repository, tag, image(&repository, content));
+    };
+    push_as("db", "1", "first");
+    push_as("site/app", "stable", "old");
+    push_as("site/app", "2", "new");
+    push_as("app", "stable", "new");
+    let bundle = lab.path("bundle");
+    json(&registry, &format!("bundle create app -o {bundle}"));
+    let rules = "vulnerabilities: [{repositories: ['site/**'], deny: high}]";
+    let policy = lab.write("policy.yml", rules);
+    json(&registry, &format!("policy apply {policy}"));
+    let worker = lab.worker(&registry, &["--scanner=grype"]);
+    settled(&registry, "site/app:2");
+    drop(worker);
+    // A request of the stopped worker may still arrive.
+    until("the next database is awaited", LONG, || {
+        push_as("db", "1", "second");
+        (settled(&registry, "site/app:2")["is_outdated"] == true).then_some(())
+    });
+    let import = format!("bundle import {bundle} --prefix site --require-pullable");
+    let output = cli(&registry, &import).stdout;
+    assert!(output.contains("only after its scan"), "{output}");
+    lab.publish(2, "other");
+    let _worker = lab.worker(&registry, &["--scanner=grype"]);
+    scan_when(&registry, "site/app:2", |scan| scan["is_outdated"] != true);
+    assert_eq!(json(&registry, &import)["images"][0]["status"], "imported");
+}
+
+#[test]
 fn an_old_database_is_in_doubt() {
     let lab = Lab::new();
     let registry = Registry::start(lab.setup().variable("ROADSTEAD_SCAN_DATABASE_AGE_MS", "1"));

@@ -67,6 +67,8 @@ pub(crate) enum Question {
     Blocked,
     /// Would an ordinary pull fail? The answer is `refused` or `waiting`, and the reason.
     Stopped,
+    /// Could a pending scan still make the gate refuse the image? The answer is `waiting`, and the reason.
+    Unscanned,
     /// Which quotas would count this blob? The answer is a JSON object of their free bytes by prefix.
     Quotas,
     /// Does a source report that it runs this manifest?
@@ -74,10 +76,11 @@ pub(crate) enum Question {
 }
 
 impl Question {
-    pub(crate) const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 6] = [
         Self::Rules,
         Self::Blocked,
         Self::Stopped,
+        Self::Unscanned,
         Self::Quotas,
         Self::InUse,
     ];
@@ -87,6 +90,7 @@ impl Question {
             Self::Rules => "rules",
             Self::Blocked => "blocked",
             Self::Stopped => "stopped",
+            Self::Unscanned => "unscanned",
             Self::Quotas => "quotas",
             Self::InUse => "in-use",
         }

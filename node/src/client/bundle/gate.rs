@@ -98,6 +98,23 @@ impl<'a> Gate<'a> {
         shown(self.ask(Question::Stopped, &image.root.digest).await)
     }
 
+    /// Returns why the gate's admission of an image is not final.
+    pub(super) async fn pending_scan(
+        &self,
+        image: &Image,
+        is_dry_run: bool,
+    ) -> Result<Option<String>, Error> {
+        if is_attachment(&image.root) {
+            return Ok(None);
+        }
+        let answer = self.ask(Question::Unscanned, &image.root.digest).await?;
+        // The registry cannot tell a chart from an image before it is stored.
+        if answer.is_some() && is_dry_run && !self.offer(image).await?.is_runnable {
+            return Ok(None);
+        }
+        Ok(answer.as_deref().map(printable))
+    }
+
     /// Returns why clients could not pull an image after its import. An attachment is not judged,
     /// because the gate would have to read all of it.
     pub(super) async fn forecast(&self, image: &Image) -> Option<String> {

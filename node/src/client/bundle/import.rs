@@ -397,13 +397,10 @@ impl<'a> Importer<'a> {
         for step in work.steps {
             let is_root = *step == image.root;
             if is_root && self.options.requires_pullable && withheld.is_none() {
-                let answer = Box::pin(self.judge(image)).await?;
                 // A pending scan may end in a refusal, which must not break or displace a working tag.
-                let obstacle = answer.filter(|answer| {
-                    is_refusal(answer)
-                        || work.moves_tag
-                        || (work.is_new && self.arrivals.is_contested(&image.root))
-                });
+                let must_wait =
+                    work.moves_tag || (work.is_new && self.arrivals.is_contested(&image.root));
+                let obstacle = Box::pin(self.obstacle(image, must_wait)).await?;
                 if obstacle.is_some() {
                     return Ok(Outcome {
                         obstacle,
@@ -422,19 +419,29 @@ impl<'a> Importer<'a> {
         Ok(withheld.unwrap_or(Status::Imported).into())
     }
 
-    /// Returns why the gate would stop an image whose tag has yet to be set.
-    async fn judge(&self, image: &Image) -> Result<Option<String>, Error> {
-        if self.options.is_dry_run {
-            return Ok(self.forecast(image).await);
-        }
+    /// Returns the answer of the gate that keeps an image from getting its tag.
+    async fn obstacle(&self, image: &Image, must_wait: bool) -> Result<Option<String>, Error> {
+        let is_dry_run = self.options.is_dry_run;
         // The gate recognizes an attachment by its tag, so it is asked afterwards.
-        if is_attachment(&image.root) {
+        if !is_dry_run && is_attachment(&image.root) {
             return Ok(None);
         }
-        // The gate judges only what is stored. That also starts a scan and a minimum age.
-        let untagged = Entry::new(&image.root.repository, None, &image.root.digest);
-        self.write(&untagged).await?;
-        Ok(self.gate.stop(image).await)
+        if !is_dry_run {
+            // The gate judges only what is stored. That also starts a scan and a minimum age.
+            let untagged = Entry::new(&image.root.repository, None, &image.root.digest);
+            self.write(&untagged).await?;
+        }
+        // This question comes first, so that a scan that ends in between still counts.
+        let pending = match must_wait {
+            true => self.gate.pending_scan(image, is_dry_run).await?,
+            false => None,
+        };
+        let answer = match is_dry_run {
+            true => self.forecast(image).await,
+            false => self.gate.stop(image).await,
+        };
+        let answer = answer.filter(|answer| must_wait || is_refusal(answer));
+        Ok(answer.or(pending))
     }
 
     /// Plans a step again, because the registry may have changed during the uploads. Returns why its

@@ -137,6 +137,11 @@ pub(super) async fn gate_answer(
         Question::Rules => gate.has_enforced_rule(name)?.then(|| "true".to_owned()),
         Question::Blocked => gate.why_blocked(name, digest)?,
         Question::Stopped => Box::pin(gate.why_stopped(name, digest)).await?,
+        Question::Unscanned => {
+            let updates = shared.scan_jobs.as_ref().map(|jobs| jobs.updates.clone());
+            gate.awaits_scan(name, digest, &updates.unwrap_or_default())?
+                .then(|| "waiting: it has yet to be scanned with the current database".to_owned())
+        }
         Question::InUse => {
             let users =
                 registry.read_local(|view| in_use::users(view, name.as_str(), digest.as_str()))?;

@@ -6,6 +6,7 @@ use roadstead_cluster::unix_ms;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use super::age::too_new;
+use super::image::Image;
 use super::limits::HOLDERS_SEARCHED_MAX;
 use super::results::Subject;
 use super::{Breach, Decision, Gate, Violation};
@@ -14,6 +15,7 @@ use crate::base::error::RegistryError;
 use crate::base::remote_registry::sites::Offer;
 use crate::config::Action;
 use crate::content::gate_rules::{Check, Condition, Rule};
+use crate::supply_chain::scan_queue::Updates;
 use crate::supply_chain::signatures::Target;
 
 impl Gate {
@@ -118,6 +120,37 @@ impl Gate {
             violations.extend(violation.map(|it| Breach::of(&rule, &it)));
         }
         Ok(Decision::of(violations))
+    }
+
+    /// Returns whether a pending scan could make an enforced rule refuse an image that it admits now.
+    pub(crate) fn awaits_scan(
+        &self,
+        target: &RepositoryName,
+        digest: &Digest,
+        updates: &Updates,
+    ) -> Result<bool, RegistryError> {
+        let name = target.as_str();
+        let mut rules = self.registry.pull_rules().matching(name)?;
+        rules.retain(|rule| !rule.is_audit && rule.check() == Check::Vulnerabilities);
+        if rules.is_empty() {
+            return Ok(false);
+        }
+        if !self.is_stored(target, digest)? {
+            // A stricter rule admits an offer only if another repository has its verdict.
+            return Ok(rules.iter().all(|rule| match &rule.condition {
+                Condition::Vulnerabilities(limits) => limits.allows_unscanned,
+                _ => false,
+            }));
+        }
+        self.registry.read_local(|view| {
+            let image = Image::read(view, name, digest.as_str())?.unwrap_or_default();
+            for platform in &image.platforms {
+                if updates.is_scan_due(view, name, platform)? {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        })
     }
 
     /// Applies a rule of `target` to the image in `place`, if it is stored there.

@@ -2,9 +2,12 @@
 
 use roadstead_cluster::conditions::Board;
 use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::scans::State;
 use roadstead_cluster::{read, scans};
 use roadstead_proto::rpc::state;
 use roadstead_proto::{RepositoryName, Tag};
+
+use super::health::is_active;
 
 /// Begins the key of the condition for a failing update.
 pub(super) const FAILURE_PREFIX: &str = "updates of the database";
@@ -38,6 +41,33 @@ impl Updates {
     /// Returns whether a database is waiting for a scanner, or its updates fail.
     pub(crate) fn are_pending(&self, view: &dyn View) -> Result<bool, Fault> {
         Ok(self.are_failing() || !self.lagging_scanners(view)?.is_empty())
+    }
+
+    /// Returns whether a manifest awaits its first scan, or one with a newer database.
+    pub(crate) fn is_scan_due(
+        &self,
+        view: &dyn View,
+        repository: &str,
+        digest: &str,
+    ) -> Result<bool, Fault> {
+        let row = scans::scan(view, repository, digest)?.unwrap_or_default();
+        match scans::state(view, repository, digest)? {
+            State::Waiting => return Ok(true),
+            State::Scanned(_) if row.error.is_empty() || row.is_postponed => {}
+            _ => return Ok(false),
+        }
+        let lagging = self.lagging_scanners(view)?;
+        let mut databases = scans::status(view)?.unwrap_or_default().databases;
+        // Nobody should wait for a second scanner that has no worker.
+        if databases.values().any(is_active) {
+            databases.retain(|_, database| is_active(database));
+        }
+        Ok(databases.iter().any(|(scanner, database)| {
+            let is_current = scans::verdicts(&row)
+                .filter(|verdict| verdict.kind.is_empty() || verdict.kind == *scanner)
+                .any(|verdict| verdict.database_unix_ms >= database.built_unix_ms);
+            !is_current || lagging.contains(scanner)
+        }))
     }
 
     fn are_failing(&self) -> bool {
