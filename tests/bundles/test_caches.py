@@ -60,6 +60,8 @@ class Caches(BundleCase):
         report = self.receiver.json("bundle", "create", "hq.test/**", "-o", "offline", status=INCOMPLETE)
         self.assertEqual(list(reasons(report)), [f"{cached}:v3"])
         self.assertIn("upstream", reasons(report)[f"{cached}:v3"])
+        output = self.receiver.run("bundle", "create", f"{cached}:v1", "-o", "stale").stdout
+        self.assertRegex(output, "(?s)included, but its tag may be stale.*1 tag may be stale")
 
     def test_a_node_pulls_a_cached_image_through_the_receiver_as_its_mirror(self) -> None:
         digest, cached = self.push("app:v1", self.index()), f"hq.test/{self.app}"

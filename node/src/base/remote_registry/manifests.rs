@@ -29,6 +29,8 @@ pub(crate) struct Head {
     pub(crate) tag_time: Option<u64>,
     /// Absent unless the registry is Roadstead and the client is replication.
     pub(crate) state: Option<Box<State>>,
+    /// Whether a Roadstead site warns that it could not confirm the tag.
+    pub(crate) is_stale: bool,
 }
 
 impl Head {
@@ -38,6 +40,7 @@ impl Head {
             is_image: matches!(media_type, OCI_IMAGE_MANIFEST | DOCKER_MANIFEST),
             tag_time,
             state: None,
+            is_stale: false,
         }
     }
 
@@ -216,6 +219,7 @@ impl Client {
         let media_type = header(&response, "content-type").unwrap_or_default();
         Ok(Head {
             state: header(&response, STATE).and_then(|text| serde_json::from_str(text).ok()),
+            is_stale: header(&response, "warning").is_some_and(|text| text.contains("be stale")),
             ..Head::new(digest, media_type, tag_time)
         })
     }

@@ -131,6 +131,10 @@ pub(super) fn created(created: &Created) -> Report {
         );
     }
     text += &guesses(rows);
+    if created.stale_tags() > 0 {
+        let tags = count(created.stale_tags(), "tag");
+        text += &format!("\n{tags} may be stale; run `roadstead doctor` to find the cause");
+    }
     let failed = number(rows, Status::Failed);
     if failed > 0 {
         text += &format!("\n{} failed and left out", count(failed, "image"));

@@ -29,6 +29,8 @@ use crate::base::remote_registry::{Client, declared_sizes};
 
 const NOT_STORED: &str = "the registry has no intact copy";
 
+const STALE: &str = "its tag may be stale: the registry could not confirm it";
+
 /// What to create.
 #[derive(Debug)]
 pub(crate) struct Creation {
@@ -57,6 +59,12 @@ pub(crate) struct Created {
 }
 
 impl Created {
+    /// Counts the included tags that the registry could not confirm.
+    pub(crate) fn stale_tags(&self) -> u64 {
+        let reasons = self.images.iter().filter_map(|row| row.reason.as_deref());
+        reasons.filter(|reason| reason.starts_with(STALE)).count() as u64
+    }
+
     /// Whether the selectors matched nothing at all.
     pub(crate) fn is_empty(&self) -> bool {
         let mut reasons = self.images.iter().map(|it| it.reason.as_deref());
@@ -69,12 +77,25 @@ struct Image {
     entries: Vec<Entry>,
     manifests: Vec<Digest>,
     absent: Vec<Digest>,
+    is_stale: bool,
 }
 
 impl Image {
     fn blobs<'a>(&'a self, all: &'a Manifests) -> impl Iterator<Item = (&'a Digest, Blob)> {
         let documents = self.manifests.iter().filter_map(|it| all.get(it));
         documents.flat_map(|it| it.blobs())
+    }
+
+    fn row(&self, result: Result<Status, String>) -> Row {
+        let root = &self.entries[0];
+        let mut row = Row::new(&root.name(), Some(&root.digest), result).lacking(&self.absent);
+        if self.is_stale && row.status == Status::Included {
+            row.reason = Some(match &row.reason {
+                Some(reason) => format!("{STALE}; {reason}"),
+                None => STALE.to_owned(),
+            });
+        }
+        row
     }
 
     fn selected<'a>(&'a self, all: &'a Manifests) -> Selected<'a> {
@@ -178,6 +199,7 @@ impl Creator<'_> {
                         entries: found.entries,
                         manifests: found.documents.iter().map(|it| it.digest.clone()).collect(),
                         absent: found.absent,
+                        is_stale: found.is_stale,
                     });
                     let mut documents = found.documents.into_iter();
                     documents.try_for_each(|it| self.manifests.insert(it))?;
@@ -368,8 +390,7 @@ impl Creator<'_> {
                 problem.or(child.map(|it| format!("its index has a false size for {it}")));
             let result = problem.map_or(Ok(Status::Included), Err);
             let is_included = result.is_ok();
-            let row = Row::new(&root.name(), Some(&root.digest), result);
-            self.report.images.push(row.lacking(&image.absent));
+            self.report.images.push(image.row(result));
             if !is_included {
                 continue;
             }

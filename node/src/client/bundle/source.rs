@@ -20,6 +20,8 @@ pub(super) struct Found {
     pub(super) absent: Vec<Digest>,
     /// Whether the registry has lost one of the blobs, or is a cache that may not have fetched them.
     pub(super) may_lack_blobs: bool,
+    /// Whether the registry could not confirm the image's tag.
+    pub(super) is_stale: bool,
 }
 
 /// Requests a manifest with `GET`, so that the pull gate decides. A refusal names the part of the image.
@@ -118,6 +120,7 @@ impl Found {
                 && is_from_upstream(client, (&wanted.repository, &link.reference), digest).await?;
             let is_cached = is_passed_on || head.state.as_ref().is_some_and(|it| it.is_cached);
             self.may_lack_blobs |= head.is_damaged() || is_cached;
+            self.is_stale |= is_root && head.is_stale;
             if entry.tag.is_some() {
                 entry.tag_time = head.tag_time.or(is_passed_on.then(unix_ms));
                 entry.push_time = head.state.and_then(|state| state.push_time);
