@@ -132,6 +132,7 @@ TRIVY_BUCKETS = {
     "github": ("npm::GitHub Security Advisory npm", {"VulnerableVersions": ["<1.1.0"], "PatchedVersions": ["1.1.0"]}),
     "alpine": ("alpine 3.22", {"FixedVersion": "1.1-r1"}),
     "amazon": ("amazon linux 2", {"FixedVersion": "1.1-1"}),
+    "ubuntu": ("ubuntu 16.04-ESM", {"FixedVersion": "1.1-1"}),
     "suse": ("SUSE Linux Enterprise 15.6", {"FixedVersion": "1.1-1"}),
     "go": ("go::GitHub Security Advisory Go", {"VulnerableVersions": ["<99.0.0"], "PatchedVersions": ["99.0.0"]}),
     "maven": ("maven::GitHub Security Advisory Maven", {"VulnerableVersions": ["<1.1.0"], "PatchedVersions": ["1.1.0"]}),
@@ -172,18 +173,20 @@ create table db_metadata (build_timestamp datetime not null, model integer not n
 insert into db_metadata values ('BUILT', 6, 1, 4);
 """
 GRYPE_SYSTEMS = """
-insert into providers (id) values ('debian'), ('amazon'), ('alpine'), ('github'), ('go'), ('maven');
+insert into providers (id) values ('debian'), ('amazon'), ('alpine'), ('github'), ('go'), ('maven'), ('ubuntu');
 insert into operating_systems (id, name, release_id, major_version, minor_version, channel, eol_date) values
   (1, 'debian', 'debian', '12', '', '', null),
   (2, 'amazonlinux', 'amzn', '2', '', '', null),
   (3, 'alpine', 'alpine', '3', '22', '', null),
-  (4, 'debian', 'debian', '9', '', '', '2022-06-30 00:00:00+00:00');
+  (4, 'debian', 'debian', '9', '', '', '2022-06-30 00:00:00+00:00'),
+  (5, 'ubuntu', 'ubuntu', '16', '4', '', null);
 """
 # The operating system, the package type, the version format and the fixed version of each provider.
 GRYPE_PROVIDERS = {
     "debian": (1, "deb", "dpkg", "1.1-1"),
     "amazon": (2, "rpm", "rpm", "0:1.1-1"),
     "alpine": (3, "apk", "apk", "1.1-r1"),
+    "ubuntu": (5, "deb", "dpkg", "1.1-1"),
     "github": (None, "npm", "semver", "1.1.0"),
     "go": (None, "go-module", "go", "99.0.0"),
     "maven": (None, "java-archive", "maven", "1.1.0"),

@@ -17,6 +17,16 @@ FOREIGN = {
     name: data.replace(b"Status:", b"Maintainer: Docker <support@docker.com>\nStatus:")
     for name, data in scanners.debian("foreign").items()
 }
+ESM = {
+    "etc/lsb-release": b"DISTRIB_ID=Ubuntu\nDISTRIB_RELEASE=16.04\n",
+    "etc/os-release": b'ID=ubuntu\nVERSION_ID="16.04"\n',
+    "var/lib/ubuntu-advantage/status.json": b'{"services": [{"name": "esm-infra", "status": "enabled"}]}',
+    "var/lib/dpkg/status": scanners.debian("unzip")["var/lib/dpkg/status"],
+}
+EUS = {
+    "etc/os-release": b'ID=rhel\nVERSION_ID="9.4"\n',
+    "root/buildinfo/content_manifests/a.json": b'{"content_sets": ["rhel-9-for-x86_64-baseos-eus-rpms__9_DOT_4"]}',
+}
 ALPINE = scanners.alpine("libxz", ["xz"], "lzma")
 STABLE, EDGE = ({"etc/apk/repositories": f"https://mirror.test/alpine/{it}/main\n".encode()} for it in ("v3.22", "edge"))
 # The files of each image, the advisory for them, and a name by which its news would be searched for.
@@ -31,6 +41,10 @@ IMAGES = {
         Advisory("plain", provider="alpine"),
         "",
     ),
+    # Trivy checks it against the advisories of Ubuntu ESM, but not its SBOM.
+    "esm": (ESM, Advisory("unzip", provider="ubuntu"), ""),
+    # Grype does the same with those of RHEL EUS.
+    "eus": (EUS, Advisory("absent"), ""),
     # Grype checks it against Debian's advisories, but not its SBOM.
     "derived": (
         {**scanners.debian("nano"), "etc/os-release": b"ID=acme\nID_LIKE=debian\nVERSION_ID=12\n"},
@@ -89,14 +103,14 @@ class Rescans(ScanningCase):
     def test_trivy(self) -> None:
         self.serve("trivy", "java")
         self.publish("java")
-        images = self.check("trivy", "edge", "unnamed")
+        images = self.check("trivy", "edge", "unnamed", "esm")
         self.assertEqual([self.scans(images[it])[0]["lacks_packages"] for it in ("debian", "foreign")], [False, True])
         self.publish("java", day=3)
-        self.assertEqual(self.rescanned("trivy", images, 2, rounds=4), {"jar", "edge", "unnamed"})
+        self.assertEqual(self.rescanned("trivy", images, 2, rounds=4), {"jar", "edge", "unnamed", "esm"})
 
     def test_grype(self) -> None:
         self.serve("grype")
-        self.check("grype", "owned", "derived")
+        self.check("grype", "owned", "derived", "eus")
 
     def test_trivy_names_the_cves_of_suse_and_what_has_no_packages(self) -> None:
         self.serve("trivy")

@@ -172,6 +172,13 @@ pub(super) fn unchecked(report: &[u8]) -> BTreeSet<String> {
     urls.map(str::to_owned).collect()
 }
 
+/// Returns whether the scanner has used the advisories of an extended support program: Trivy those
+/// of Ubuntu ESM, or Grype those of RHEL EUS. Neither uses them for an SBOM.
+pub(super) fn has_extended_support(report: &[u8]) -> bool {
+    let report: Value = serde_json::from_slice(report).unwrap_or_default();
+    report["Metadata"]["OS"]["extended"] == true || report["distro"]["channels"][0].is_string()
+}
+
 fn text<'a>(object: &'a Value, field: &str) -> &'a str {
     object[field].as_str().unwrap_or_default()
 }

@@ -90,6 +90,7 @@ impl Worker {
             && !full.is_sbom_reduced
             && !inventory.has_nameless_packages()
             && !inventory.has_derived_system(&full.report)
+            && !inventory::has_extended_support(&full.report)
             && !inventory.may_have_owned_libraries()
             && (!inventory.is_alpine() || self.program.follows_alpine_release(directory).await);
         stamp.origin = origin.unwrap_or_default();
