@@ -5,6 +5,7 @@
 
 mod blob_cache;
 pub mod bootstrap;
+mod ca_files;
 mod closing;
 mod diagnostics;
 mod directories;
@@ -88,6 +89,7 @@ pub(crate) fn run_node(board: Board, loaded: LoadedConfig) -> Result<(), Stopped
         tracing::warn!("{warning}");
     }
     let backend = Backend::load(&board, &loaded).map_err(Stopped::Config)?;
+    let _ca_files = ca_files::watch(&board, &loaded.config).map_err(Stopped::Config)?;
     board.facts().authentication = enforcement::configured(&loaded.config);
     // Peers can request the status before the monitor has run.
     board.facts().health.not_ready_reason = STARTING.to_owned();

@@ -33,7 +33,8 @@ fn check(observer: &Registry, setting: &str, file: &Path, also: impl Fn(bool)) {
 fn failures_of_one_node_are_reported() {
     let ca = Authority::new();
     let auth =
-        "oidc: {issuer: 'https://localhost', clientid: a, clientsecretfile: '{folder}/secret'}
+        "oidc: {issuer: 'https://localhost', clientid: a, clientsecretfile: '{folder}/secret', ca: '{folder}/oidc.pem'}
+ldap: {url: 'ldaps://localhost', userbasedn: 'dc=test', ca: '{folder}/ldap.pem'}
 workloads: [{name: a, issuer: 'https://localhost', audience: a, jwks: '{folder}/keys'}]";
     let setup = mutual_tls(&ca)
         .with_debug()
@@ -49,6 +50,9 @@ workloads: [{name: a, issuer: 'https://localhost', audience: a, jwks: '{folder}/
         &json!({ "keys": [Signer::root().jwk()] }).to_string(),
     );
     write(&registry, "policy.yml", "quotas: [{prefix: a, size: 1GiB}]");
+    for name in ["ldap.pem", "oidc.pem"] {
+        fs::copy(ca.path(), registry.directory().join(name)).unwrap();
+    }
     registry.run();
     let metric = |setting: &str, has_failed: bool| {
         let sample = format!(
@@ -60,6 +64,8 @@ workloads: [{name: a, issuer: 'https://localhost', audience: a, jwks: '{folder}/
     for (setting, file) in [
         ("auth.htpasswd", registry.directory().join("htpasswd")),
         ("auth.workloads", registry.directory().join("keys")),
+        ("auth.ldap.ca", registry.directory().join("ldap.pem")),
+        ("auth.oidc.ca", registry.directory().join("oidc.pem")),
         ("access", registry.config()),
         ("policy.file", registry.directory().join("policy.yml")),
         ("http.tls.certificate", ca.file("tls.key")),
