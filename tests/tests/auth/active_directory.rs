@@ -1,6 +1,7 @@
 //! Accounts, names and outages of Active Directory. `make active-directory` uses a real server.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::net::TcpListener;
 
 use base64::Engine;
@@ -31,11 +32,15 @@ fn domain() -> DomainController {
 }
 
 fn start(urls: &[String], cache_ttl: &str) -> Registry {
+    start_with(urls, cache_ttl, "bindpassword", SERVICE_PASSWORD)
+}
+
+fn start_with(urls: &[String], cache_ttl: &str, key: &str, value: &str) -> Registry {
     let ldap = json!({
         "url": urls,
         "starttls": false,
         "binddn": dn("registry"),
-        "bindpassword": SERVICE_PASSWORD,
+        key: value,
         "userbasedn": BASE,
         "usernameattribute": "sAMAccountName",
         "cachettl": cache_ttl,
@@ -190,6 +195,30 @@ fn a_wrong_service_password_is_sent_once() {
     }
     assert!(findings(&registry, "services").contains("the password is wrong"));
     assert_eq!(stale.wrong_passwords(&dn("registry")), 1);
+}
+
+#[test]
+fn the_service_password_may_change_in_its_file_first() {
+    let domain = domain();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().to_str().unwrap();
+    fs::write(path, SERVICE_PASSWORD).unwrap();
+    let registry = start_with(&[domain.url()], "0s", "bindpasswordfile", path);
+    exchange(&registry, "alice", PASSWORD).expect(200);
+
+    fs::write(path, OTHER_PASSWORD).unwrap();
+    registry.wait_for_log(&["reloaded", "auth.ldap.bindpassword"]);
+    exchange(&registry, "alice", PASSWORD).expect(200);
+    domain.set_refusal(&dn("registry"), Some("532"));
+    exchange(&registry, "alice", PASSWORD).expect(503);
+    assert_eq!(domain.wrong_passwords(&dn("registry")), 0);
+
+    domain.set_refusal(&dn("registry"), None);
+    domain.add_user("registry", "registry@corp.example", OTHER_PASSWORD);
+    for _ in 0..3 {
+        exchange(&registry, "alice", PASSWORD).expect(200);
+    }
+    assert_eq!(domain.wrong_passwords(&dn("registry")), 1);
 }
 
 #[test]

@@ -94,6 +94,12 @@ pub(super) fn may_be_wrong_password(result: &LdapResult) -> bool {
         || (result.rc == INVALID_CREDENTIALS && !result.text.contains(", data "))
 }
 
+/// Whether Active Directory names a state of the account, which no other password would change.
+pub(super) fn concerns_account(result: &LdapResult) -> bool {
+    let mut codes = REASONS.iter().map(|(code, _)| format!("data {code},"));
+    !is_wrong_password(result) && codes.any(|code| result.text.contains(&code))
+}
+
 /// Returns the server's reason if it has refused the account of a bind.
 pub(super) fn of_bind(result: &LdapResult) -> Option<String> {
     let known = REASONS

@@ -1,10 +1,10 @@
 //! Binds as `binddn`, without locking that account for the other nodes.
 
 use std::net::SocketAddr;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use ldap3::Ldap;
+use ldap3::{Ldap, LdapError, LdapResult};
 use roadstead_cluster::reload::Reloading;
 use tokio::sync::MutexGuard;
 
@@ -27,7 +27,7 @@ pub(super) struct ServiceAccount {
     password: Reloading<String>,
     wrong: Mutex<Option<WrongPassword>>,
     /// The password with which the last bind succeeded, and its server.
-    proven: Mutex<Option<(Fingerprint, SocketAddr)>>,
+    proven: Mutex<Option<(Arc<String>, SocketAddr)>>,
     /// Lets one connection at a time try any other.
     trial: tokio::sync::Mutex<()>,
 }
@@ -72,8 +72,13 @@ impl ServiceAccount {
     /// Fails unless the password has changed, or it is time to try a wrong one again. Until a password
     /// has worked, callers take turns, and must keep the result until they have bound.
     pub(super) async fn admit(&self) -> Result<Option<MutexGuard<'_, ()>>, Refused> {
-        let current = fingerprint(&self.dn, self.password.get().as_bytes());
-        let is_proven = || lock(&self.proven).is_some_and(|(proven, _)| proven == current);
+        let password = self.password.get();
+        let current = fingerprint(&self.dn, password.as_bytes());
+        let is_proven = || {
+            lock(&self.proven)
+                .as_ref()
+                .is_some_and(|(proven, _)| *proven == password)
+        };
         let mut turn = None;
         if !is_proven() {
             turn = Some(self.trial.lock().await).filter(|_| !is_proven());
@@ -90,6 +95,22 @@ impl ServiceAccount {
         Ok(turn)
     }
 
+    /// Sends the last password that worked until the directory refuses it, because the file may
+    /// change first. Returns the password that was sent last, and the response.
+    async fn send(&self, connection: &mut Ldap) -> Result<(Arc<String>, LdapResult), LdapError> {
+        let current = self.password.get();
+        let proven = lock(&self.proven).clone();
+        if let Some((previous, _)) = proven.filter(|(password, _)| *password != current) {
+            let result = connection.simple_bind(&self.dn, &previous).await?;
+            if refusal::of_bind(&result).is_none() || refusal::concerns_account(&result) {
+                return Ok((previous, result));
+            }
+            lock(&self.proven).take_if(|(password, _)| *password == previous);
+        }
+        let result = connection.simple_bind(&self.dn, &current).await?;
+        Ok((current, result))
+    }
+
     pub(super) async fn bind(
         &self,
         connection: &mut Ldap,
@@ -98,13 +119,9 @@ impl ServiceAccount {
         if let Some(wrong) = lock(&self.wrong).as_mut() {
             wrong.check(server)?;
         }
-        let (dn, password) = (&self.dn, self.password.get());
-        let sent = fingerprint(dn, password.as_bytes());
+        let dn = &self.dn;
         let failed = |error| format!("cannot bind as {dn}: {error}");
-        let result = connection
-            .simple_bind(dn, &password)
-            .await
-            .map_err(failed)?;
+        let (sent, result) = self.send(connection).await.map_err(failed)?;
         let Some(reason) = refusal::of_bind(&result) else {
             result.success().map_err(failed)?;
             *lock(&self.wrong) = None;
@@ -118,7 +135,7 @@ impl ServiceAccount {
             let proven = lock(&self.proven).take();
             let mut known = lock(&self.wrong);
             let wrong = known.get_or_insert_with(|| WrongPassword {
-                fingerprint: sent,
+                fingerprint: fingerprint(dn, sent.as_bytes()),
                 error: error.clone(),
                 sent_at: Instant::now(),
                 pause: LDAP_PAUSE_FIRST,
