@@ -151,6 +151,7 @@ fn returning_to_the_newer_state_revokes_only_what_was_revoked() {
     let mut registry = start();
     back_up(&registry);
     apply(&registry, &user("new", PASSWORD), "").expect_exit(0);
+    apply(&registry, &user("lee", PASSWORD), "").expect_exit(0);
     let [kept, revoked] =
         ["a", "b"].map(|it| robot(&registry, &format!("create {it} --grant a:pull")));
     signed_in(&registry, "mia").create_token("3600");
@@ -158,7 +159,10 @@ fn returning_to_the_newer_state_revokes_only_what_was_revoked() {
     admin(&registry, "robot revoke b").expect_exit(0);
     restore(&mut registry, "backup", 0);
     apply(&registry, &user("gus", "another password"), "").expect_exit(0);
+    apply(&registry, &user("lee", PASSWORD), "").expect_exit(0);
+    admin(&registry, "delete user lee").expect_exit(0);
     let report = restore(&mut registry, &format!("--from-store --at {point}"), 0);
+    auth::user(&registry, "lee").get("/v2/").expect(401);
     assert_lists(
         &report["widened"],
         &["of mia comes back", "sessions of mia"],
@@ -285,7 +289,8 @@ fn a_file_does_not_undo_the_protection_of_a_later_user() {
     restore(&mut registry, "backup", 0);
     apply(&registry, &first, "").expect_exit(0);
     assert_eq!(statuses(&registry, &headers), [401, 401]);
-    restore(&mut registry, &newer, 0);
+    let report = restore(&mut registry, &newer, 0);
+    assert_lists(&report["widened"], &["User nina: can log in"]);
     assert_eq!(statuses(&registry, &headers), [401, 200]);
 }
 

@@ -41,8 +41,13 @@ impl Amendment<'_> {
             {
                 continue;
             }
+            // The later state can also have created and deleted the same name after the fork.
+            let deletion = resources::deleted::get(later.view, kind, name)?;
+            let was_known = later.knew(entry.created_at_unix_ms)
+                || deletion.is_some()
+                    && deletion != resources::deleted::get(self.original, kind, name)?;
             let carried = match (&mut resource.spec, current.as_ref().and_then(Entry::spec)) {
-                (Some(Spec::User(_)), None) if !later.knew(entry.created_at_unix_ms) => continue,
+                (Some(Spec::User(_)), None) if !was_known => continue,
                 (Some(Spec::User(own)), theirs) => {
                     let mut carried = Vec::new();
                     if let Some(Spec::User(theirs)) = theirs.filter(|_| has_new_secret) {

@@ -166,6 +166,11 @@ impl Reversal {
             (Some(Spec::Project(before)), None) => self.project(label, before, &Project::default()),
             (None, Some(Spec::Project(after))) => self.project(label, &Project::default(), after),
             (None, Some(Spec::User(user))) if !user.is_disabled => widen("can log in".to_owned()),
+            (Some(Spec::User(before)), Some(Spec::User(after)))
+                if before.is_disabled && !after.is_disabled =>
+            {
+                widen("can log in".to_owned());
+            }
             (before, Some(Spec::Group(group))) => {
                 let is_new = |member: &&String| !matches!(before, Some(Spec::Group(it)) if it.members.contains(member));
                 group
