@@ -58,6 +58,7 @@ pub(crate) use self::parts::Parts;
 use self::plan::{Plan, Request};
 pub(crate) use self::problems::policy_warnings;
 pub(crate) use self::queries::Summary;
+pub(crate) use self::seed::seeded_settings;
 pub(crate) use self::settings::SettingsHandler;
 use crate::auth::{Authenticator, Principal};
 use crate::maintenance::repository_policy::Policies;

@@ -443,7 +443,13 @@ fn the_platform_withdraws_what_it_seeded_until_the_team_sets_its_part() {
         apply(&registry, document, "").expect_exit(0);
     }
     let export = admin(&registry, "get project lab -o yaml").stdout;
-    for output in [apply(&registry, &export, ""), apply_as(&olga, &export, "")] {
+    let part = admin(&registry, "get project lab --part platform -o yaml").stdout;
+    assert!(!part.contains("mia"), "{part}");
+    for output in [
+        apply(&registry, &export, ""),
+        apply_as(&olga, &export, ""),
+        apply(&registry, &part, ""),
+    ] {
         assert!(output.stdout.contains("1 unchanged"), "{output:?}");
     }
     apply(&registry, &platform("olga"), "").expect_exit(0);

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use clap::{Args, ValueEnum};
 use roadstead_cluster::resources::{kind_name, kind_of, project_of};
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{Entry, GetResourceRequest, Kind, Part, Project, Resource};
+use roadstead_proto::rpc::resources::{
+    Entry, GetResourceRequest, Kind, Part, Project, Resource, Visibility,
+};
 use serde_json::Value;
 
 use super::kind;
@@ -15,7 +17,7 @@ use crate::cli::remote::{
 };
 use crate::cli::table::{Table, left, right};
 use crate::config::resources::{fields, json_document, yaml_document};
-use crate::manage::resources::{Parts, mark_of};
+use crate::manage::resources::{Parts, mark_of, seeded_settings};
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -127,13 +129,19 @@ fn project_part(project: &Project, party: Party) -> Value {
     };
     match party {
         Party::Platform => {
+            let seeded = seeded_settings(project);
+            let has_visibility = seeded.visibility() != Visibility::Private;
             let part = render(Project {
                 is_delegated: true,
                 quota: project.quota,
-                members: parts.platform,
-                ..Project::default()
+                members: [parts.platform, seeded.members].concat(),
+                ..seeded
             });
-            without(part, "visibility")
+            if has_visibility {
+                part
+            } else {
+                without(part, "visibility")
+            }
         }
         Party::Team => render(Project {
             is_delegated: false,

@@ -123,7 +123,8 @@ pub(super) fn set_platform_part(
     }
     let mut ignored = Vec::from_iter(only_in(&for_team, project));
     // A document that lists the team's settings asks to remove those that it lacks.
-    if is_export || !for_team.members.is_empty() {
+    let unseeded = seed::replaced(&for_team, &current.seeded, &Project::default());
+    if is_export || !unseeded.members.is_empty() {
         ignored.extend(removals(&of_team, &document));
     }
     if !ignored.is_empty() {

@@ -84,7 +84,6 @@ impl Handler for Projects {
             && project.is_delegated
         {
             Parts::of(project).show(project);
-            project.seeded.clear();
         }
         Vec::new()
     }

@@ -87,6 +87,19 @@ pub(super) fn replaced(project: &Project, seeded: &[String], source: &Project) -
     project
 }
 
+/// Returns the team's settings that the platform's document must repeat to change nothing.
+pub(crate) fn seeded_settings(project: &Project) -> Project {
+    let of_team = Project {
+        members: Parts::of(project).team,
+        ..project.clone()
+    };
+    let mut settings = replaced(&Project::default(), &project.seeded, &of_team);
+    if project.seeded.iter().any(|key| key == POLICY) {
+        settings.policy = of_team.policy;
+    }
+    settings
+}
+
 /// Carries out what the platform's document says about the seeded settings. The policy stays,
 /// because global retention could remove images while it moves to the team's file.
 pub(super) fn follow(
