@@ -291,4 +291,7 @@ fn a_directory_carries_the_policy_and_only_known_files_are_skipped() {
     );
     assert!(run().stdout.contains("2 unchanged"));
     assert!(admin(&registry, "policy show").stdout.contains("1GiB"));
+
+    std::os::unix::fs::symlink("missing", directory.path().join("robots")).unwrap();
+    run().expect_failure(3, &["robots: cannot be read"]);
 }

@@ -109,6 +109,9 @@ fn find(
             ));
         } else if !is_hidden && (is_document && !is_trusted_root(&entry) || entry.is_dir()) {
             find(&entry, seen, files)?;
+        } else if !is_hidden && entry.is_symlink() {
+            // A broken link may stand for a directory, whose resources `--prune` would delete.
+            fs::metadata(&entry).map_err(|error| unreadable(&entry, &error))?;
         }
     }
     Ok(())
