@@ -129,12 +129,23 @@ impl Summary {
 }
 
 impl Browser {
-    /// Adds what depends on the object store. A failing or slow store leaves it unknown.
+    /// Adds what depends on pending database updates or on the object store. A failing or slow store
+    /// leaves its part unknown.
     pub(super) async fn complete(
         &self,
         name: &RepositoryName,
         summaries: impl IntoIterator<Item = &mut Summary>,
     ) {
+        let mut summaries = Vec::from_iter(summaries);
+        let awaits_update = self
+            .registry
+            .read_local(|view| self.updates.are_pending(view))
+            .unwrap_or(true);
+        for summary in &mut summaries {
+            if let Some(verdict) = &mut summary.scan {
+                verdict.is_outdated |= awaits_update && verdict.scanned_at_unix_ms.is_some();
+            }
+        }
         let pending: Vec<_> = summaries
             .into_iter()
             .map(|it| self.complete_one(name, it))
