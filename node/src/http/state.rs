@@ -30,7 +30,7 @@ use crate::exchange::replication::Replicator;
 use crate::manage::browse::Browser;
 use crate::supply_chain::gate::Gate;
 use crate::supply_chain::manifest_pull::Puller;
-use crate::supply_chain::scan_queue::Jobs;
+use crate::supply_chain::scan_queue::{Jobs, Updates};
 
 /// The state available to every request handler.
 #[derive(Debug)]
@@ -144,13 +144,17 @@ impl Shared {
 
     /// Returns a browser that shares signature verification results with pulls.
     pub(crate) fn browser(&self, metadata: Metadata) -> Browser {
-        let updates = self.scan_jobs.as_ref().map(|jobs| jobs.updates.clone());
         Browser::new(
             metadata,
             self.registry.clone(),
             self.gate.clone(),
-            updates.unwrap_or_default(),
+            self.scan_updates(),
         )
+    }
+
+    pub(crate) fn scan_updates(&self) -> Updates {
+        let updates = self.scan_jobs.as_ref().map(|jobs| jobs.updates.clone());
+        updates.unwrap_or_default()
     }
 
     /// Enables the requests of scanners.

@@ -12,12 +12,12 @@ mod target;
 use std::fmt;
 
 use futures::future::BoxFuture;
-use roadstead_cluster::RequestContext;
 use roadstead_cluster::metadata::import;
+use roadstead_cluster::{RequestContext, read};
 use roadstead_proto::rpc::state::Event;
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::import::Phase;
-use roadstead_proto::{Reference, RepositoryName, Tag};
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -38,6 +38,7 @@ use crate::exchange::pull_through::{Cache, CachedRepository};
 use crate::manage::resources::ResourceError;
 use crate::supply_chain::gate::{Admission, Decision, Gate, missing_platforms};
 use crate::supply_chain::manifest_pull::Puller;
+use crate::supply_chain::scan_queue::Updates;
 
 /// The result of a copy.
 #[derive(Debug, Serialize, ToSchema)]
@@ -70,7 +71,8 @@ pub(crate) struct ImageCopy {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct CopyOptions {
     pub(crate) is_dry_run: bool,
-    /// Whether to fail if the target's pull gate would refuse the image. A pending scan is no failure.
+    /// Whether to fail if the target's pull gate would refuse the image. A pending scan is a failure
+    /// only if the tag has another image.
     pub(crate) requires_pullable: bool,
 }
 
@@ -90,6 +92,7 @@ impl CopyOptions {
 pub(crate) struct Promoter {
     transfers: Transfers,
     gate: Gate,
+    updates: Updates,
     puller: Puller,
     cache: Option<Cache>,
     importer: Importer,
@@ -120,6 +123,7 @@ impl Promoter {
     pub(crate) fn new(
         transfers: Transfers,
         gate: Gate,
+        updates: Updates,
         cache: Option<Cache>,
         importer: Importer,
         notifier: Notifier,
@@ -130,6 +134,7 @@ impl Promoter {
             puller: Puller::new(transfers.registry.clone(), gate.clone()),
             transfers,
             gate,
+            updates,
             cache,
             importer,
             notifier,
@@ -197,6 +202,8 @@ impl Promoter {
         let reading = source::read(self, principal, from, &reference, options.is_dry_run);
         let image = Box::pin(reading).await?.ok_or_else(|| not_found(source))?;
         let digest = &image.root().digest;
+        // This precedes the forecast, so that a scan that ends in between still counts.
+        let must_wait = options.requires_pullable && self.must_wait(from, name, tag, digest)?;
         let mut forecast = None;
         if options.is_dry_run || options.requires_pullable {
             forecast = Some(Box::pin(self.forecast(from, name, &image)).await?);
@@ -206,6 +213,13 @@ impl Promoter {
                 forecast,
                 &format!("{name}:{tag} was not changed, because pulls would be"),
             )?;
+        }
+        if must_wait {
+            return Err(OperationError::Conflict(format!(
+                "{name}:{tag} was not changed, because the image has yet to be scanned with the \
+                 current database; repeat the copy after that scan, or after `roadstead \
+                 vulnerabilities scan {source} --wait`"
+            )));
         }
         let writer = target::Writer {
             transfers: &self.transfers,
@@ -238,6 +252,24 @@ impl Promoter {
             pull,
             is_dry_run: options.is_dry_run,
         })
+    }
+
+    /// Returns whether a tag would leave its image for one that the gate may refuse after a pending scan.
+    fn must_wait(
+        &self,
+        from: &RepositoryName,
+        name: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+    ) -> Result<bool, RegistryError> {
+        let current = self
+            .registry()
+            .read_local(|view| read::tag(view, name.as_str(), tag.as_str()))?;
+        if current.is_none_or(|row| row.digest == digest.as_str()) {
+            return Ok(false);
+        }
+        self.gate
+            .awaits_scan(Some(from), name, digest, &self.updates)
     }
 
     async fn forecast(

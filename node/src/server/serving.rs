@@ -231,6 +231,7 @@ impl Serving {
         let promoter = Arc::new(Promoter::new(
             transfers,
             shared.gate.clone(),
+            shared.scan_updates(),
             cache.clone(),
             importer.clone(),
             events.notifier.clone(),

@@ -296,10 +296,19 @@ fn a_pushed_database_is_in_doubt_until_it_is_installed_without_a_poll() {
         let is_marked = settled(&registry, "app:clean")["is_outdated"] == true;
         (is_marked && outdated() == 1).then_some(())
     });
+    pages_say(
+        &registry,
+        "app:clean",
+        "not been checked against the current database",
+    );
+    let artifact = registry
+        .client()
+        .get("/api/v1/artifact?repository=app&reference=clean");
+    assert_eq!(artifact.json()["summary"]["scan"]["is_outdated"], true);
 }
 
 #[test]
-fn an_import_moves_a_tag_only_after_a_scan_with_the_pushed_database() {
+fn an_import_or_a_copy_moves_a_tag_only_after_a_scan_with_the_pushed_database() {
     let lab = Lab::new();
     let registry = Registry::start(lab.setup().with("scanning", "databases: ['db:1']"));
     let push_as = |name, tag, content| {
@@ -310,6 +319,7 @@ fn an_import_moves_a_tag_only_after_a_scan_with_the_pushed_database() {
     push_as("site/app", "stable", "old");
     push_as("site/app", "2", "new");
     push_as("app", "stable", "new");
+    push_as("site/web", "stable", "old");
     let bundle = lab.path("bundle");
     json(&registry, &format!("bundle create app -o {bundle}"));
     let rules = "vulnerabilities: [{repositories: ['site/**'], deny: high}]";
@@ -326,10 +336,48 @@ fn an_import_moves_a_tag_only_after_a_scan_with_the_pushed_database() {
     let import = format!("bundle import {bundle} --prefix site --require-pullable");
     let output = cli(&registry, &import).stdout;
     assert!(output.contains("only after its scan"), "{output}");
+    let copy = "image copy site/app:2 site/web:stable --require-pullable";
+    for command in [copy, &format!("{copy} --dry-run")] {
+        cli(&registry, command).expect_failure(7, &["was not changed", "current database"]);
+    }
+    // Neither a new tag nor an unchanged one waits.
+    for _ in 0..2 {
+        json(
+            &registry,
+            "image copy site/app:2 site/new --require-pullable",
+        );
+    }
     lab.publish(2, "other");
     let _worker = lab.worker(&registry, &["--scanner=grype"]);
     scan_when(&registry, "site/app:2", |scan| scan["is_outdated"] != true);
     assert_eq!(json(&registry, &import)["images"][0]["status"], "imported");
+    assert_eq!(json(&registry, copy)["is_changed"], true);
+}
+
+#[test]
+fn a_dry_run_foresees_the_database_in_its_bundle() {
+    let lab = Lab::new();
+    let registry = Registry::start(lab.setup().with("scanning", "databases: ['site/db:1']"));
+    for (name, tag) in [("site/db", "1"), ("db", "1"), ("db", "unused")] {
+        let repository = registry.repository(name);
+        let file = image(&repository, name).with("artifactType", json!("application/x.database"));
+        put(&repository, tag, file);
+    }
+    for name in ["site/app", "app"] {
+        let repository = registry.repository(name);
+        put(&repository, "stable", image(&repository, name));
+    }
+    let bundle = lab.path("bundle");
+    json(&registry, &format!("bundle create app db -o {bundle}"));
+    let rules = "vulnerabilities: [{repositories: [site/app], deny: high}]";
+    let policy = lab.write("policy.yml", rules);
+    json(&registry, &format!("policy apply {policy}"));
+    let _worker = lab.worker(&registry, &["--scanner=grype"]);
+    settled(&registry, "app:stable");
+    let import = format!("bundle import {bundle} --prefix site --require-pullable --dry-run");
+    cli(&registry, &format!("{import} --only app --only db:unused")).expect_exit(0);
+    let output = cli(&registry, &import).stdout;
+    assert!(output.contains("only after its scan"), "{output}");
 }
 
 #[test]

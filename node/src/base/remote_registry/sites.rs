@@ -69,6 +69,10 @@ pub(crate) enum Question {
     Stopped,
     /// Could a pending scan still make the gate refuse the image? The answer is `waiting`, and the reason.
     Unscanned,
+    /// Like [`Self::Unscanned`], once a new database has arrived.
+    UnscannedAfterUpdate,
+    /// Which tags of the repository are in `scanning.databases`? Commas separate them in the answer.
+    Databases,
     /// Which quotas would count this blob? The answer is a JSON object of their free bytes by prefix.
     Quotas,
     /// Does a source report that it runs this manifest?
@@ -76,11 +80,13 @@ pub(crate) enum Question {
 }
 
 impl Question {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Rules,
         Self::Blocked,
         Self::Stopped,
         Self::Unscanned,
+        Self::UnscannedAfterUpdate,
+        Self::Databases,
         Self::Quotas,
         Self::InUse,
     ];
@@ -91,6 +97,8 @@ impl Question {
             Self::Blocked => "blocked",
             Self::Stopped => "stopped",
             Self::Unscanned => "unscanned",
+            Self::UnscannedAfterUpdate => "unscanned-after-update",
+            Self::Databases => "databases",
             Self::Quotas => "quotas",
             Self::InUse => "in-use",
         }

@@ -16,7 +16,8 @@ pub(super) struct Arguments {
     source: String,
     /// REPOSITORY or REPOSITORY:TAG. The tag defaults to that of the source.
     target: String,
-    /// Leave the target unchanged, and fail, if its pull gate would refuse the image.
+    /// Leave the target unchanged, and fail, if its pull gate would refuse the image. Move a tag only
+    /// after its new image is scanned.
     #[arg(long)]
     require_pullable: bool,
     /// Show what would change without changing it.

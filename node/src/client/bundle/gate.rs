@@ -1,5 +1,6 @@
 //! Asks the receiver's pull gate about the images of an import.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use base64::Engine as _;
@@ -43,6 +44,8 @@ pub(super) struct Gate<'a> {
     uploads: &'a Uploads<'a>,
     name: RepositoryName,
     has_rules: OnceCell<bool>,
+    /// Whether a dry run would have imported a scanner's database. All repositories share it.
+    expects_database: &'a Cell<bool>,
 }
 
 impl<'a> Gate<'a> {
@@ -51,6 +54,7 @@ impl<'a> Gate<'a> {
         manifests: &'a Manifests,
         uploads: &'a Uploads<'a>,
         name: RepositoryName,
+        expects_database: &'a Cell<bool>,
     ) -> Self {
         Self {
             client,
@@ -58,6 +62,7 @@ impl<'a> Gate<'a> {
             uploads,
             name,
             has_rules: OnceCell::new(),
+            expects_database,
         }
     }
 
@@ -98,6 +103,25 @@ impl<'a> Gate<'a> {
         shown(self.ask(Question::Stopped, &image.root.digest).await)
     }
 
+    /// Records whether a tag that a dry run would have set gives the scanners a new database.
+    pub(super) async fn foresee_database(&self, image: &Image) -> Result<(), Error> {
+        let root = &image.root;
+        if let Some(tag) = &root.tag
+            && let Some(document) = self.manifests.get(&root.digest)
+            && may_be_database(document)
+        {
+            let ask = || {
+                self.client
+                    .ask_gate(Question::Databases, &self.name, &root.digest)
+            };
+            let tags = unthrottled(ask).await?.unwrap_or_default();
+            if tags.split(',').any(|mirrored| mirrored == tag.as_str()) {
+                self.expects_database.set(true);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns why the gate's admission of an image is not final.
     pub(super) async fn pending_scan(
         &self,
@@ -107,7 +131,11 @@ impl<'a> Gate<'a> {
         if is_attachment(&image.root) {
             return Ok(None);
         }
-        let answer = self.ask(Question::Unscanned, &image.root.digest).await?;
+        let question = match self.expects_database.get() {
+            true => Question::UnscannedAfterUpdate,
+            false => Question::Unscanned,
+        };
+        let answer = self.ask(question, &image.root.digest).await?;
         // The registry cannot tell a chart from an image before it is stored.
         if answer.is_some() && is_dry_run && !self.offer(image).await?.is_runnable {
             return Ok(None);

@@ -3,6 +3,7 @@
 //! Each step compares the bundle with the registry and writes only the difference, so repeating an
 //! import continues it.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
@@ -75,6 +76,7 @@ pub(crate) async fn import(
         repositories.entry(target).or_default().push(image);
     }
     let uploads = Uploads::new(client, &bundle, options, progress);
+    let expects_database = &Cell::new(false);
     let importers = stream::iter(repositories).map(|(name, mut images)| {
         let (bundle, uploads) = (&bundle, &uploads);
         async move {
@@ -89,7 +91,13 @@ pub(crate) async fn import(
                 bundle,
                 options,
                 uploads,
-                gate: Gate::new(client, &bundle.manifests, uploads, name.clone()),
+                gate: Gate::new(
+                    client,
+                    &bundle.manifests,
+                    uploads,
+                    name.clone(),
+                    expects_database,
+                ),
                 arrivals: Arrivals::new(retention, images.iter().map(|it| &it.root)),
                 name,
                 images,
@@ -191,7 +199,7 @@ pub(super) struct Importer<'a> {
 }
 
 impl<'a> Importer<'a> {
-    /// Judges by the manifests, because a client cannot read `scanning.databases`.
+    /// Judges by the manifests, because an older registry does not reveal `scanning.databases`.
     fn may_hold_databases(&self) -> bool {
         let mut roots = self.images.iter().map(|image| &image.root);
         roots.all(|root| {
@@ -406,6 +414,9 @@ impl<'a> Importer<'a> {
                         obstacle,
                         ..Status::Failed.into()
                     });
+                }
+                if self.options.is_dry_run && (work.moves_tag || work.is_new) {
+                    Box::pin(self.gate.foresee_database(image)).await?;
                 }
             }
             if self.options.is_dry_run {

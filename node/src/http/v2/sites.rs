@@ -21,6 +21,8 @@ use crate::http::request::content_length;
 use crate::http::response::NO_CACHE;
 use crate::http::{Shared, guard};
 
+const UNSCANNED: &str = "waiting: it has yet to be scanned with the current database";
+
 /// Returns whether a read indicates that a client uses the image.
 pub(super) fn is_pull(request: &HttpRequest) -> bool {
     !agent::of(request).is_copier() || request.headers().contains_key(PULLED)
@@ -138,9 +140,14 @@ pub(super) async fn gate_answer(
         Question::Blocked => gate.why_blocked(name, digest)?,
         Question::Stopped => Box::pin(gate.why_stopped(name, digest)).await?,
         Question::Unscanned => {
-            let updates = shared.scan_jobs.as_ref().map(|jobs| jobs.updates.clone());
-            gate.awaits_scan(name, digest, &updates.unwrap_or_default())?
-                .then(|| "waiting: it has yet to be scanned with the current database".to_owned())
+            let source = gate.readable_holder(&principal, digest)?;
+            gate.awaits_scan(source.as_ref(), name, digest, &shared.scan_updates())?
+                .then(|| UNSCANNED.to_owned())
+        }
+        Question::UnscannedAfterUpdate => gate.enforces_scans(name)?.then(|| UNSCANNED.to_owned()),
+        Question::Databases => {
+            let tags = shared.scan_updates().mirrored_tags(name).join(",");
+            (!tags.is_empty()).then_some(tags)
         }
         Question::InUse => {
             let users =

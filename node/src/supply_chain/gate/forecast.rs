@@ -85,12 +85,7 @@ impl Gate {
         digest: &Digest,
         offer: &Offer,
     ) -> Result<Decision, RegistryError> {
-        let holders = keys::holders_of_manifest(digest.as_str());
-        let holders =
-            (self.registry).read_local(|it| it.keys(&holders, &[], HOLDERS_SEARCHED_MAX))?;
-        let mut holders = holders.iter().map(|key| keys::last_part(key));
-        let source = holders.find(|it| principal.may_without_token(Action::Pull, it));
-        let source: Option<RepositoryName> = source.map(|it| it.parse()).transpose()?;
+        let source = self.readable_holder(principal, digest)?;
         let mut violations = Vec::new();
         for rule in self.registry.pull_rules().matching(target.as_str())? {
             let mut known = self.breaches_in(&rule, target, target, digest).await?;
@@ -122,26 +117,47 @@ impl Gate {
         Ok(Decision::of(violations))
     }
 
-    /// Returns whether a pending scan could make an enforced rule refuse an image that it admits now.
+    /// Returns a repository from which a client may pull this manifest.
+    pub(crate) fn readable_holder(
+        &self,
+        principal: &Principal,
+        digest: &Digest,
+    ) -> Result<Option<RepositoryName>, RegistryError> {
+        let holders = keys::holders_of_manifest(digest.as_str());
+        let holders =
+            (self.registry).read_local(|view| view.keys(&holders, &[], HOLDERS_SEARCHED_MAX))?;
+        let mut holders = holders.iter().map(|key| keys::last_part(key));
+        let holder = holders.find(|name| principal.may_without_token(Action::Pull, name));
+        Ok(holder
+            .map(|name| name.parse::<RepositoryName>())
+            .transpose()?)
+    }
+
+    /// Returns whether the result of a scan can make the gate refuse an image of this repository.
+    pub(crate) fn enforces_scans(&self, name: &RepositoryName) -> Result<bool, RegistryError> {
+        let rules = self.registry.pull_rules().matching(name.as_str())?;
+        Ok(rules
+            .iter()
+            .any(|rule| !rule.is_audit && rule.check() == Check::Vulnerabilities))
+    }
+
+    /// Returns whether a pending scan could make an enforced rule of `target` refuse an image. If
+    /// `target` lacks the image, the verdict in `source` counts.
     pub(crate) fn awaits_scan(
         &self,
+        source: Option<&RepositoryName>,
         target: &RepositoryName,
         digest: &Digest,
         updates: &Updates,
     ) -> Result<bool, RegistryError> {
-        let name = target.as_str();
-        let mut rules = self.registry.pull_rules().matching(name)?;
-        rules.retain(|rule| !rule.is_audit && rule.check() == Check::Vulnerabilities);
-        if rules.is_empty() {
+        if !self.enforces_scans(target)? {
             return Ok(false);
         }
-        if !self.is_stored(target, digest)? {
-            // A stricter rule admits an offer only if another repository has its verdict.
-            return Ok(rules.iter().all(|rule| match &rule.condition {
-                Condition::Vulnerabilities(limits) => limits.allows_unscanned,
-                _ => false,
-            }));
-        }
+        let name = match source {
+            _ if self.is_stored(target, digest)? => target.as_str(),
+            Some(source) if self.is_stored(source, digest)? => source.as_str(),
+            _ => return Ok(true),
+        };
         self.registry.read_local(|view| {
             let image = Image::read(view, name, digest.as_str())?.unwrap_or_default();
             for platform in &image.platforms {

@@ -70,6 +70,12 @@ impl Updates {
         }))
     }
 
+    /// Returns the tags of a repository from which the workers install a database.
+    pub(crate) fn mirrored_tags(&self, repository: &RepositoryName) -> Vec<&str> {
+        let mirrors = self.mirrors.iter().filter(|(name, _)| name == repository);
+        mirrors.map(|(_, tag)| tag.as_str()).collect()
+    }
+
     fn are_failing(&self) -> bool {
         let facts = self.board.facts();
         let mut conditions = facts.raised.values().flatten().chain(&facts.current);
