@@ -20,6 +20,7 @@ use super::limits::SNAPSHOT_TIME;
 use super::{Tools, status};
 use crate::base::conditions;
 use crate::base::error::{RegistryError, outcome, with_causes};
+use crate::config::flat_keys::HTPASSWD_HASHES;
 
 pub(super) async fn show(tools: &Tools) -> Result<ClusterStatus, Status> {
     let members = tools.metadata.members().await;
@@ -49,6 +50,10 @@ pub(crate) fn cluster_status(members: Members, metadata: &Metadata) -> ClusterSt
     status.differences = differences::extract(&mut status.members);
     let found = conditions::Found(conditions::evaluate(&status));
     status.conditions = found.finish(&metadata.board().facts().current);
+    // Different hashes do not prove a difference, so only their condition reports them.
+    status
+        .differences
+        .retain(|difference| difference.setting != HTPASSWD_HASHES);
     for report in reports(&mut status.members) {
         report.conditions.clear();
         report.secrets_keys.clear();

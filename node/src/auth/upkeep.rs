@@ -15,7 +15,7 @@ use super::secret::version;
 use crate::base::conditions::Job;
 use crate::base::error::RegistryError;
 use crate::base::runtime::polling::next_poll;
-use crate::config::flat_keys::{FINGERPRINT, HTPASSWD_USERS};
+use crate::config::flat_keys::{FINGERPRINT, HTPASSWD_HASHES, HTPASSWD_USERS};
 
 /// Below this feature level, a member of 0.4 would mistake the reported users for a difference.
 const COMPARED_USERS_LEVEL: u64 = 5;
@@ -49,17 +49,19 @@ pub(super) async fn run(accounts: Accounts) {
     }
 }
 
-/// Lets the members compare the names in their htpasswd files. Hashes are left out, because nodes
-/// can have different salts for one password.
+/// Lets the members compare their htpasswd files. The fingerprint of the hashes does not help to
+/// guess a password, because the salts stay secret.
 fn report_users(accounts: &Accounts, level: u64) {
     if level >= COMPARED_USERS_LEVEL
         && let Some(file) = &accounts.users.file
     {
         let mut names = file.names();
         names.sort_unstable();
-        let value = format!("{FINGERPRINT}{}", version(names.join(":").as_bytes()));
-        let board = accounts.metadata.board();
-        board.set_setting(HTPASSWD_USERS, Some(&value));
+        let versions = Vec::from_iter(names.iter().filter_map(|name| file.version(name)));
+        for (key, parts) in [(HTPASSWD_USERS, names), (HTPASSWD_HASHES, versions)] {
+            let value = format!("{FINGERPRINT}{}", version(parts.join(":").as_bytes()));
+            accounts.metadata.board().set_setting(key, Some(&value));
+        }
     }
 }
 

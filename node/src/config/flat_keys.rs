@@ -24,6 +24,9 @@ pub(crate) const ACCESS_KEYS: [&str; 4] = [
 /// The names in the htpasswd file, which members compare like a setting. It has no default.
 pub(crate) const HTPASSWD_USERS: &str = "auth.htpasswd (user names)";
 
+/// The same for its hashes, which also differ if one password was hashed with several salts.
+pub(crate) const HTPASSWD_HASHES: &str = "auth.htpasswd (password hashes)";
+
 /// Begins a reported value that is a fingerprint.
 pub(crate) const FINGERPRINT: char = '#';
 

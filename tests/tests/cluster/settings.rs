@@ -169,4 +169,19 @@ fn htpasswd_users_are_compared_regardless_of_salts_and_order() {
     until("the users are the same", LONG, || {
         (status(node)["differences"] == json!([])).then_some(())
     });
+
+    let about_hashes = || {
+        let mut conditions = status(node)["conditions"].as_array()?.clone();
+        conditions.retain(|condition| condition.to_string().contains("password hashes"));
+        conditions.pop()
+    };
+    let warning = until("the hashes differ", LONG, about_hashes).to_string();
+    for text in ["warning", "(variant 2)", "copy the htpasswd file"] {
+        assert!(warning.contains(text), "{warning}");
+    }
+    let file_of = |member: &Registry| member.directory().join("htpasswd");
+    fs::copy(file_of(node), file_of(&group.nodes[1])).unwrap();
+    until("the hashes are the same", LONG, || {
+        about_hashes().is_none().then_some(())
+    });
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use roadstead_proto::rpc::admin::{Member, SettingDifference, SettingValue};
 
-use crate::config::flat_keys::{FINGERPRINT, HTPASSWD_USERS};
+use crate::config::flat_keys::{FINGERPRINT, HTPASSWD_HASHES, HTPASSWD_USERS};
 
 /// Removes the members' settings, so that no fingerprint reaches a client, and returns their
 /// differences.
@@ -28,7 +28,7 @@ pub(super) fn extract(members: &mut [Member]) -> Vec<SettingDifference> {
         let mut values: Vec<SettingValue> = Vec::new();
         for (node, settings) in &reported {
             // A node that is starting has not reported its users yet.
-            if key == HTPASSWD_USERS && !settings.contains_key(key) {
+            if (key == HTPASSWD_USERS || key == HTPASSWD_HASHES) && !settings.contains_key(key) {
                 continue;
             }
             let value = settings.get(key).map_or("(default)", String::as_str);

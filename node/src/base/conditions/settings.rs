@@ -6,11 +6,18 @@ use roadstead_proto::rpc::peer::Authentication;
 use super::catalog::{RELOAD_FAILED, RESTART_REQUIRED, SECRETS_KEY_DIFFERS, SETTINGS_DIFFER};
 use super::members::statuses;
 use super::{CLUSTER, Found};
+use crate::config::flat_keys::HTPASSWD_HASHES;
+
+const HASHES_REMEDY: &str = "a node may accept an old password, or only the salts differ; copy the \
+    htpasswd file with the current passwords to every node, which needs no restart";
 
 pub(super) fn check(cluster: &ClusterStatus, found: &mut Found) {
     for difference in &cluster.differences {
         let condition = found.add(&SETTINGS_DIFFER, CLUSTER, difference_summary(difference));
         condition.key.clone_from(&difference.setting);
+        if difference.setting == HTPASSWD_HASHES {
+            HASHES_REMEDY.clone_into(&mut condition.remedy);
+        }
     }
     files(cluster, found);
     secrets_keys(cluster, found);

@@ -68,7 +68,7 @@ gc:
 auth:
   htpasswd:
     realm: Roadstead
-    # Add users with `roadstead htpasswd`, on every node.
+    # Add users with `roadstead htpasswd`, and copy the file to every node.
     path: {htpasswd}
 access:
   # Whatever no rule allows is denied.
