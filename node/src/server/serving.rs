@@ -389,6 +389,12 @@ fn start_archiver(
     space: &Space,
 ) -> Option<Archiver> {
     let config = environment.config.archive;
+    if environment.config.storage.is_read_only && !config.is_enabled {
+        let worker = archive::UnarchivedChanges::new(metadata.clone(), Arc::clone(store));
+        environment
+            .runtime
+            .spawn(leader::run(metadata.clone(), worker));
+    }
     config.is_enabled.then(|| {
         archive::metrics::register(&environment.metrics, metadata.clone());
         let context = archive::Context {

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use roadstead_tests::archive::wait_until_archived;
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::tls::Authority;
 use roadstead_tests::{Group, Registry, Setup, process};
@@ -33,6 +34,31 @@ fn a_healthy_node_passes_and_warnings_fail_only_with_strict() {
         output.stdout.contains("remedy: run `roadstead gc resume`"),
         "{output:?}"
     );
+}
+
+#[test]
+fn a_revocation_in_read_only_mode_is_reported_until_it_is_archived() {
+    let mut registry = Registry::start(Setup::default());
+    run_cli(&registry, &["robot", "create", "ci", "--grant", "app:pull"]).expect_exit(0);
+    wait_until_archived(&registry);
+    let writable = fs::read_to_string(registry.config()).unwrap();
+    let storage = "storage:\n  maintenance: {readonly: {enabled: true}}\n";
+    let read_only = writable.replace("storage:\n", storage);
+    registry.write_config(&read_only);
+    registry.restart();
+    assert_eq!(findings(&registry, "archive"), "");
+
+    run_cli(&registry, &["robot", "revoke", "ci"]).expect_exit(0);
+    wait_for_finding(&registry, "archive", &["would undo them"]);
+    registry.restart();
+    wait_for_finding(&registry, "archive", &["would undo them"]);
+
+    registry.write_config(&writable);
+    registry.restart();
+    wait_until_archived(&registry);
+    registry.write_config(&read_only);
+    registry.restart();
+    assert_eq!(findings(&registry, "archive"), "");
 }
 
 #[test]

@@ -22,6 +22,9 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Time between segments, unless an operation is waiting.
 pub(super) const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long a former leader still warns about changes that it could not archive.
+pub(super) const UNARCHIVED_WARNING_TIME: Duration = Duration::from_secs(10);
+
 /// Backlog that is flushed early, so that the Raft log is not purged before it is archived.
 pub(super) const FLUSH_ENTRIES: u64 = 2_000;
 
