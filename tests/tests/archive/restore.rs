@@ -88,6 +88,7 @@ fn clock_jumps_do_not_move_a_restore_point() {
     assert_pulls(&app, "corrected", &image);
     app.get_manifest("behind").expect(404);
 
+    assert!(restored.stdout.contains("clock was set back"));
     let offered = restored.stdout.rsplit("--at ").next().unwrap();
     wipe(&mut registry);
     restore(&registry, &["--at", &offered[..time.len()], "--take-over"]).expect_exit(0);

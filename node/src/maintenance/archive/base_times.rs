@@ -60,6 +60,67 @@ pub(super) async fn corrected(
     Ok(bases)
 }
 
+/// Returns `bases` with the latest times that any earlier clock gives them. A base from a clock that
+/// was set back then cannot expire restore points early, whichever clock was right.
+pub(super) async fn latest(store: &dyn BlobStore, bases: &[Base]) -> Result<Vec<Base>, Error> {
+    let mut bases = bases.to_vec();
+    let timelines: Vec<_> = bases
+        .chunk_by_mut(|a, b| a.timeline == b.timeline)
+        .collect();
+    let mut previous_end_ms = 0;
+    for timeline in timelines {
+        let stamps = Box::pin(sample(store, timeline)).await?;
+        for base in timeline {
+            let earlier = &stamps[..stamps.partition_point(|stamp| stamp.index <= base.index)];
+            let time = latest_end(earlier).unwrap_or(0).max(previous_end_ms);
+            if time >= i128::from(base.unix_ms) + CLOCK_STEP_MS_MIN {
+                base.unix_ms = u64::try_from(time).unwrap_or(base.unix_ms);
+            }
+        }
+        previous_end_ms = latest_end(&stamps).unwrap_or(previous_end_ms);
+    }
+    Ok(bases)
+}
+
+/// Returns the latest time that the clocks of `stamps` give the last one, except future times.
+fn latest_end(stamps: &[Stamp]) -> Option<i128> {
+    let limit_ms = i128::from(unix_ms()) + CLOCK_STEP_MS_MIN;
+    let cluster_ms = stamps.last()?.cluster_ms;
+    let times = stamps.iter().map(|stamp| cluster_ms + stamp.offset_ms);
+    times.filter(|time| *time <= limit_ms).max()
+}
+
+/// Returns whether a clock was set back to `at_unix_ms` or earlier. The log cannot always show
+/// which clock was right, and so which state that time means.
+pub(super) async fn was_set_back(
+    store: &dyn BlobStore,
+    bases: &[Base],
+    at_unix_ms: u64,
+) -> Result<bool, Error> {
+    let timelines: Vec<_> = bases.chunk_by(|a, b| a.timeline == b.timeline).collect();
+    let mut previous_end_ms = 0;
+    for timeline in timelines {
+        let stamps = Box::pin(sample(store, timeline)).await?;
+        let is_step = |from_ms: i128, to_ms: i128| {
+            to_ms + CLOCK_STEP_MS_MIN <= from_ms && to_ms <= i128::from(at_unix_ms)
+        };
+        let has_step = stamps.windows(2).any(|pair| {
+            let cluster_ms = pair[0].cluster_ms;
+            is_step(
+                cluster_ms + pair[0].offset_ms,
+                cluster_ms + pair[1].offset_ms,
+            )
+        });
+        if has_step || is_step(previous_end_ms, i128::from(timeline[0].unix_ms)) {
+            return Ok(true);
+        }
+        if let Some(last) = stamps.last() {
+            previous_end_ms = last.cluster_ms + last.offset_ms;
+        }
+    }
+    Ok(false)
+}
+
 /// Reads the segments around the `bases` of a timeline, its last ones, and some in between.
 async fn sample(store: &dyn BlobStore, bases: &[Base]) -> Result<Vec<Stamp>, Error> {
     let segments = Chain::load(store, bases[0].clone()).await?.segments;

@@ -51,7 +51,7 @@ pub(super) async fn run(
 /// Deletes what no restore to `horizon_ms` or later needs. Bases go last, because they are how
 /// the next run finds the segments that an interrupted one left.
 async fn prune(store: &dyn BlobStore, catalog: &Catalog, horizon_ms: u64) -> Result<(), Error> {
-    let Some(kept) = catalog.base_at(horizon_ms) else {
+    let Some(kept) = catalog.base_at(store, horizon_ms).await? else {
         return Ok(());
     };
     let (mut expired, mut timelines, mut from) = (Vec::new(), Vec::new(), kept.index);
@@ -92,10 +92,50 @@ async fn delete(store: &dyn BlobStore, objects: &[ObjectInfo]) -> Result<(), Err
 
 #[cfg(test)]
 mod tests {
+    use prost::Message;
+    use roadstead_proto::rpc::metadata::Command;
+    use roadstead_proto::rpc::raft::Entry;
+    use roadstead_proto::rpc::raft::entry::Payload;
     use roadstead_storage::Memory;
     use uuid::Uuid;
 
+    use super::super::segment;
     use super::*;
+
+    #[tokio::test]
+    async fn a_base_from_a_clock_that_was_set_back_expires_nothing_early() {
+        let store = Memory::new();
+        let timeline = Timeline {
+            number: 1,
+            cluster_id: Uuid::nil(),
+            incarnation: 1,
+            nonce: 0,
+        };
+        // By the first clock, the second base is from 90,000.
+        for (index, now_ms, unix_ms) in [(1, 0, 50_000), (2, 40_000, 55_000)] {
+            let command = Command {
+                now_ms,
+                unix_ms,
+                ..Command::default()
+            };
+            let mut entry = Entry {
+                log_id: None,
+                payload: Some(Payload::Command(command)),
+            };
+            entry.log_id.get_or_insert_default().index = index;
+            let entries = [entry.encode_to_vec().into()];
+            segment::write(&store, timeline, index, &entries)
+                .await
+                .unwrap();
+            let key = timeline.base_key(index, unix_ms).unwrap();
+            store.put(&key, "x".into()).await.unwrap();
+        }
+        let catalog = Catalog::load(&store, Uuid::nil()).await.unwrap();
+        for (horizon, is_kept) in [(89_999, true), (90_000, false)] {
+            prune(&store, &catalog, horizon).await.unwrap();
+            assert_eq!(store.size(&catalog.bases[0].key).await.is_ok(), is_kept);
+        }
+    }
 
     #[tokio::test]
     async fn pruning_keeps_every_point_from_the_horizon_on() {

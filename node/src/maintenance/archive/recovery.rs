@@ -21,6 +21,9 @@ use super::wall_clock::WallClock;
 use super::{Error, Position, base, base_times, segment};
 use crate::base::integrity::divergence;
 
+const CLOCK_SET_BACK: &str = "A leader's clock was set back, so this state may be earlier or later \
+    than the requested time. Check the listed changes, and select another time if they are wrong.";
+
 /// A request to read the archive. It changes nothing in the store.
 pub(crate) struct Recovery<'a> {
     pub(crate) store: &'a dyn BlobStore,
@@ -38,7 +41,7 @@ pub(crate) struct Recovery<'a> {
 pub(crate) struct Rebuilt {
     pub(crate) replay: Replay,
     pub(crate) position: Position,
-    /// Damage that other objects of the archive made up for.
+    /// Damage that other objects of the archive made up for, and doubt about the requested time.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -124,6 +127,10 @@ impl Recovery<'_> {
         // Before the catalog, because a heartbeat is archived before it appears in the store.
         let heartbeat = divergence::last_heartbeat(self.store, &self.marker).await?;
         let mut catalog = Catalog::load(self.store, self.marker.cluster_id).await?;
+        let is_doubtful = match self.at_unix_ms {
+            Some(at) => Box::pin(base_times::was_set_back(self.store, &catalog.bases, at)).await?,
+            None => false,
+        };
         catalog.bases = base_times::corrected(self.store, &catalog.bases, self.at_unix_ms).await?;
         let (chain, mut state) = self.load_base(&catalog.bases).await?;
         let timeline = chain.base.timeline;
@@ -144,7 +151,11 @@ impl Recovery<'_> {
                 unix_ms: state.unix_ms,
             });
         }
-        Ok((timeline, state.finish(timeline)))
+        let mut rebuilt = state.finish(timeline);
+        if is_doubtful {
+            rebuilt.warnings.push(CLOCK_SET_BACK.to_owned());
+        }
+        Ok((timeline, rebuilt))
     }
 
     /// The last restorable state, even if later changes are lost.

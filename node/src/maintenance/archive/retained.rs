@@ -22,7 +22,7 @@ use super::layout::Base;
 use super::limits::{
     CLOCK_LEAD_MS_MAX, REPLAY_SPACE_FACTOR, RETAINED_KEYS_MAX, RETAINED_ROWS_PER_STEP,
 };
-use super::{Error, Recovery};
+use super::{Error, Recovery, base_times};
 use crate::base::integrity::ownership;
 
 /// The time before which restore points have expired. `None` while all of them are kept.
@@ -51,15 +51,30 @@ pub(super) async fn horizon_ms(metadata: &Metadata, settings: &Settings) -> Opti
 
 impl Catalog {
     /// The first base that a restore to `horizon_ms` or later can need.
-    pub(super) fn base_at(&self, horizon_ms: u64) -> Option<&Base> {
-        // A base from a clock that was behind must not expire the ones before it, and a base
-        // from the far future must not keep all later ones.
-        let latest_ms = unix_ms() + CLOCK_LEAD_MS_MAX;
-        let plausible = self.bases.iter().filter(|base| base.unix_ms <= latest_ms);
-        plausible
-            .take_while(|base| base.unix_ms <= horizon_ms)
-            .last()
+    pub(super) async fn base_at(
+        &self,
+        store: &dyn BlobStore,
+        horizon_ms: u64,
+    ) -> Result<Option<Base>, Error> {
+        let by_name = last_before(&self.bases, horizon_ms);
+        let count = self.bases.partition_point(|base| Some(base) <= by_name);
+        // The log is read only if a base would expire.
+        if count <= 1 {
+            return Ok(by_name.cloned());
+        }
+        let bases = Box::pin(base_times::latest(store, &self.bases[..count])).await?;
+        Ok(last_before(&bases, horizon_ms).cloned())
     }
+}
+
+fn last_before(bases: &[Base], horizon_ms: u64) -> Option<&Base> {
+    // A base from a clock that was behind must not expire the ones before it, and a base
+    // from the far future must not keep all later ones.
+    let latest_ms = unix_ms() + CLOCK_LEAD_MS_MAX;
+    let plausible = bases.iter().filter(|base| base.unix_ms <= latest_ms);
+    plausible
+        .take_while(|base| base.unix_ms <= horizon_ms)
+        .last()
 }
 
 /// The objects that retained restore points need and the current metadata does not know.
@@ -100,8 +115,11 @@ impl Retained {
         let status = metadata.archive_status();
         let is_writing = status.is_some_and(|status| status.index > 0 && status.error.is_empty());
         let catalog = Catalog::load(store, marker.cluster_id).await?;
-        let horizon_ms = horizon_ms(metadata, &settings).await;
-        let oldest = horizon_ms.and_then(|horizon_ms| catalog.base_at(horizon_ms));
+        let oldest = match horizon_ms(metadata, &settings).await {
+            Some(horizon_ms) => catalog.base_at(store, horizon_ms).await?,
+            None => None,
+        };
+        let oldest = oldest.as_ref();
         for bases in catalog.bases.chunk_by(|a, b| a.timeline == b.timeline) {
             let timeline = bases[0].timeline;
             let is_own = is_writing && catalog.newest == Some(timeline);
