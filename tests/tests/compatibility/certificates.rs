@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -20,6 +21,9 @@ use serde_json::json;
 use tempfile::TempDir;
 
 const LOOPBACK: &str = "-subj /CN=test -addext subjectAltName=IP:127.0.0.1";
+
+/// The shortest time between two reads of a CA file.
+const REREAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A directory of `NAME.crt` and `NAME.key` files.
 struct Files(TempDir);
@@ -91,6 +95,15 @@ impl Files {
 
     /// Starts an HTTPS server and returns it with its URL.
     fn serve(&self, name: &str, protocol: &str) -> (Receiver, String) {
+        self.serve_with(name, protocol, || ())
+    }
+
+    fn serve_with(
+        &self,
+        name: &str,
+        protocol: &str,
+        before_handshake: impl Fn() + Send + 'static,
+    ) -> (Receiver, String) {
         let (certificate, key) = self.load(name);
         let mut config = ServerConfig::builder()
             .with_no_client_auth()
@@ -99,6 +112,7 @@ impl Files {
         config.alpn_protocols = vec![protocol.into()];
         let config = Arc::new(config);
         let receiver = Receiver::start_with(200, move |stream| {
+            before_handshake();
             let session = ServerConnection::new(Arc::clone(&config));
             StreamOwned::new(session.expect("a TLS session"), stream)
         });
@@ -186,7 +200,19 @@ fn a_self_signed_certificate_works_for_every_service() {
 fn a_self_signed_certificate_works_for_the_store_and_acme() {
     let files = Files::new();
     let ca = files.self_signed("server", LOOPBACK);
-    let [store, acme] = [(); 2].map(|()| files.serve("server", "http/1.1"));
+    let acme = files.serve("server", "http/1.1");
+    // The bundle gets the right certificate only after the node has loaded it.
+    let bundle = files.self_signed("bundle", LOOPBACK);
+    let replacement = files.path("replacement.crt");
+    fs::copy(&ca, &replacement).unwrap();
+    let store = files.serve_with("server", "http/1.1", move || {
+        if fs::rename(&replacement, &bundle).is_ok() {
+            let replaced = Instant::now();
+            until("the next read is due", LONG, || {
+                (replaced.elapsed() >= REREAD_INTERVAL).then_some(())
+            });
+        }
+    });
     let s3 = json!({
         "regionendpoint": store.1, "region": "test", "bucket": "images", "forcepathstyle": true,
         "accesskey": "test", "secretkey": "test",
@@ -196,7 +222,7 @@ fn a_self_signed_certificate_works_for_the_store_and_acme() {
             .with("storage", &format!("s3: {s3}"))
             .with("cluster", "datadir: {folder}/metadata")
             .with("http", "addr: 127.0.0.1:{port}")
-            .variable("AWS_CA_BUNDLE", &ca),
+            .variable("AWS_CA_BUNDLE", &files.path("bundle.crt")),
     );
     stored.spawn();
     wait_for_request(&store.0, "an S3 request arrives");
