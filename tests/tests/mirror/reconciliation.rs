@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use roadstead_tests::cli::{run_cli, run_cli_events};
+use roadstead_tests::cli::{run_cli, run_cli_events, run_cli_json};
 use roadstead_tests::fixture::{self, CONFIG, Document, LAYER};
 use roadstead_tests::proxy::Fault;
 use roadstead_tests::{Proxy, Registry, Repository, Setup};
 use serde_json::{Value, json};
 
+use super::profiles::forward;
 use super::scenario::{
     RULES, attach, caught_up, changes, connect, eventually, has, note, pull, put, replicating,
     rules, settle, signature_tag, site, status, tags, url,
@@ -159,6 +160,49 @@ fn a_pull_rule_keeps_the_signatures_that_another_site_pushed() {
     caught_up(&signing);
     changes(&target);
     assert_eq!(signers(&target, &image), ["us", "vendor"]);
+}
+
+#[test]
+fn a_pull_rule_without_history_replaces_only_the_signatures_of_its_source() {
+    for is_roadstead in [true, false] {
+        let vendor = site();
+        let address = vendor.address();
+        let other_product = Scripted::start(Reply::status(404));
+        other_product.script(move |request| forward(&address, request));
+        let source = match is_roadstead {
+            true => url(&vendor),
+            false => other_product.url(),
+        };
+        let mut target = replicating("pull", &source, json!({ "manual": true }));
+        let signing = replicating("push", &url(&target), json!({}));
+        let countersigned = put(&signing.repository("app"), "v1", note("one"));
+        sign(&signing.repository("app"), &countersigned, &["us"]);
+        caught_up(&signing);
+        let app = vendor.repository("app");
+        let mirrored = put(&app, "v2", note("two"));
+        sign(&app, &mirrored, &["withdrawn"]);
+        changes(&target);
+        target.variable("REGISTRY_AUDIT_RETENTION", "1s");
+        target.restart();
+        let tag = signature_tag(&mirrored);
+        eventually("the history expires", || {
+            let history = run_cli_json(&target, &["tag", "history", &format!("app:{tag}")]);
+            history["entries"] == json!([])
+        });
+
+        if !is_roadstead {
+            let list = app.head_manifest(&tag).expect(200);
+            app.delete_manifest(list.header("docker-content-digest"))
+                .expect(202);
+        }
+        put(&app, "v1", countersigned.clone());
+        sign(&app, &countersigned, &["vendor"]);
+        sign(&app, &mirrored, &["vendor"]);
+        changes(&target);
+        assert_eq!(signers(&target, &countersigned), ["us", "vendor"]);
+        assert_eq!(signers(&target, &mirrored), ["vendor"]);
+        assert!(changes(&target).is_empty());
+    }
 }
 
 /// A source with 20 tags and a referrers API, which serves as many requests as `allowance` has left.

@@ -10,7 +10,8 @@ use crate::base::remote_registry::Head;
 use crate::config::Direction;
 use crate::exchange::replication::Error;
 use crate::exchange::replication::copier::Conflict;
-use crate::exchange::replication::site::Site;
+use crate::exchange::replication::rule::Rule;
+use crate::exchange::replication::site::{Site, absent_if_denied};
 
 impl dyn Site + '_ {
     /// Returns the signatures in those of the manifests that the site has.
@@ -64,8 +65,7 @@ impl ImageCopy<'_> {
             return Ok(false);
         }
         let follows_source = match copier.rule_that(Direction::Pull) {
-            Some(rule) if rule.is_imported(&pair.target, &target.digest)? => false,
-            Some(rule) => !rule.history(&pair.target, tag)?.is_from_client,
+            Some(rule) => self.was_pulled(rule, tag, source, target).await?,
             None => copier.conflict == Conflict::KeepPushed,
         };
         let earlier = match copier.rule_that(Direction::Push) {
@@ -102,5 +102,31 @@ impl ImageCopy<'_> {
         // This comes last: after an interruption, the target must not seem to have had the list.
         self.required(&source.digest, depth).await?;
         Ok(true)
+    }
+
+    /// Returns whether a pull rule wrote the target's list, so that the source may replace it.
+    async fn was_pulled(
+        &self,
+        rule: &Rule,
+        tag: &Tag,
+        source: &Head,
+        target: &Head,
+    ) -> Result<bool, Error> {
+        let name = &self.pair.target;
+        if is_replica(target) != Some(true) || rule.is_imported(name, &target.digest)? {
+            return Ok(false);
+        }
+        let history = rule.history(name, tag)?;
+        if history.changed_at_unix_ms.is_some() {
+            return Ok(!history.is_from_client);
+        }
+        // The history has expired. Other products report no push time, whereas a list that was
+        // signed at another site has one.
+        let push_time = |head: &Head| head.state.as_ref().and_then(|state| state.push_time);
+        if push_time(source).is_none() && push_time(target).is_none() {
+            return Ok(true);
+        }
+        let list = Reference::Digest(target.digest.clone());
+        Ok(absent_if_denied(self.at_source(&list).await)?.is_some())
     }
 }
