@@ -169,16 +169,17 @@ class Check(CopyTest):
         self.harbor.push("shop/web:old", pushed=days_ago(2))
         self.harbor.push("shop/web:new", pushed=days_ago(1))
         self.copy()
-        self.node.apply(retention=[{"repositories": ["**"], "keep": {"pushedwithin": "1s"}}])
 
         def has_expired():
             self.node.run("retention", "run")
             return "old" not in (self.node.tags("shop/web") or [])
 
-        until("retention removes the tag", has_expired)
-        self.assertIn("retention here has removed", self.copy(PROBLEMS)["problems"][0]["detail"])
-        self.node.apply(retention=[])
-        self.copy()
+        for remedy in ([{"repositories": ["**"], "keep": {"pushedwithin": "1h"}}], []):
+            self.node.apply(retention=[{"repositories": ["**"], "keep": {"pushedwithin": "1s"}}])
+            until("retention removes the tag", has_expired)
+            self.assertIn("retention here has removed", self.copy(PROBLEMS)["problems"][0]["detail"])
+            self.node.apply(retention=remedy)
+            self.copy()
 
     def test_a_deleted_tag_that_is_in_use_is_only_a_note(self):
         self.add_shop()

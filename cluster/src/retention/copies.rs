@@ -11,6 +11,7 @@ use crate::metadata::limits::ROWS_PER_SCAN;
 use crate::metadata::retention::attached_to;
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, View, events, keys, policy, resources};
+use crate::unix_ms;
 
 /// The user to whom removals by retention are attributed.
 pub const USER: &str = "system:retention";
@@ -20,7 +21,7 @@ pub fn caused(event: &Event) -> bool {
     event.caller.as_ref().is_some_and(|it| it.user == USER)
 }
 
-/// Returns whether retention removed this exact push of a tag, and `last` has no free slot for it.
+/// Returns whether retention removed this exact push of a tag, and no rule would keep it now.
 /// `pushed_unix_ms` is the push time, if known.
 ///
 /// The check relies on the tag history. After the history is trimmed, the tag is copied and removed
@@ -38,13 +39,19 @@ pub fn has_expired(
     if removal.previous_digest != digest || pushed_unix_ms > Some(removal.at_unix_ms) {
         return Ok(false);
     }
-    let mut document = policy::current(view)?.policy.unwrap_or_default();
-    resources::policies(view, repository)?.add_to(&mut document);
+    let global = policy::current(view)?;
+    let projects = resources::policies(view, repository)?;
+    // Only a later policy can have a longer window, so copying and expiring cannot alternate.
+    let has_later_policy =
+        global.applied_at_unix_ms.max(projects.changed_at_unix_ms()) > removal.at_unix_ms;
+    let mut document = global.policy.unwrap_or_default();
+    projects.add_to(&mut document);
     let mut rules = groups(&document, repository);
     rules.retain(|rule| selects(rule, tag));
     let immutability = policy::immutability(view, repository)?;
     for rule in &rules {
         if is_pinned(rule, &immutability, tag)
+            || has_later_policy && is_within_window(view, rule, &removal, pushed_unix_ms)?
             || has_free_slot(view, rule, &removal, pushed_unix_ms)?
         {
             return Ok(false);
@@ -57,6 +64,21 @@ pub fn has_expired(
 fn removal(view: &dyn View, repository: &str, tag: &str) -> Result<Option<Event>, Fault> {
     let last = events::tag_history(view, repository, tag, u64::MAX, 1)?.pop();
     Ok(last.filter(|it| it.kind() == Kind::TagDelete && caused(it)))
+}
+
+/// Returns whether `pushedwithin` would still keep a removed tag. The window starts at the tag's
+/// arrival. The push time stands in for an arrival that the history does not show.
+fn is_within_window(
+    view: &dyn View,
+    rule: &RetentionRule,
+    removed: &Event,
+    pushed_unix_ms: Option<u64>,
+) -> Result<bool, Fault> {
+    let earlier =
+        events::tag_history(view, &removed.repository, &removed.tag, removed.sequence, 1)?;
+    let arrived_unix_ms = earlier.first().map(|arrival| arrival.at_unix_ms);
+    let start = arrived_unix_ms.max(pushed_unix_ms);
+    Ok(start.is_some_and(|start| unix_ms().saturating_sub(start) < rule.keep_pushed_within_ms))
 }
 
 /// Returns whether `last` would keep a removed tag of this push time. Retention removes the oldest

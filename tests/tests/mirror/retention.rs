@@ -169,6 +169,33 @@ fn a_backup_site_does_not_receive_expired_tags_again() {
 }
 
 #[test]
+fn a_longer_window_brings_back_an_expired_tag() {
+    let source = site();
+    let target = replicating("pull", &url(&source), json!({ "manual": true }));
+    let keep_for = |window: &str| {
+        let rule = json!({ "repositories": ["app"], "keep": { "pushedwithin": window } });
+        apply_policy(&target, &json!({ "retention": [rule] }).to_string());
+    };
+    // The window starts at the arrival, however old the push is.
+    let request = source.repository("app").request("PUT", "manifests/v1");
+    let request = request.header("roadstead-tag-time", "1000000000000");
+    request.body(note("one").bytes()).send().expect(201);
+    assert_eq!(changes(&target), ["copy app:v1"]);
+    keep_for("2s");
+    eventually("the tag expires", || {
+        run_cli(&target, &["retention", "run"]).expect_exit(0);
+        target.repository("app").head_manifest("v1").status == 404
+    });
+    assert!(changes(&target).is_empty());
+    keep_for("1s");
+    assert!(changes(&target).is_empty());
+
+    keep_for("1h");
+    assert_eq!(changes(&target), ["copy app:v1"]);
+    assert_eq!(run_retention(&target), json!(["v1"]));
+}
+
+#[test]
 fn a_free_slot_brings_back_only_the_newest_expired_tag() {
     let target = site();
     let source = replicating("push", &url(&target), json!({ "delete": true }));

@@ -23,7 +23,7 @@ const GATES: [&str; 3] = [
     "prevent_vul",
 ];
 
-const EXPIRED: &str = "retention here has removed this tag; remove the retention rule for this repository and run --images, or pass --exclude";
+const EXPIRED: &str = "retention here has removed this tag; widen or remove the retention rule for this repository and run --images, or pass --exclude";
 
 /// Fails if Harbor does not serve a manifest, or has lost one of its blobs.
 async fn probe(harbor: &Source<'_>, name: &RepositoryName, digest: &Digest) -> Result<(), Error> {
