@@ -4,14 +4,17 @@
 //! every feature level, and write only what the restored level can store.
 
 mod credentials;
+mod revocations;
 mod settings;
 #[cfg(test)]
 mod tests;
 
 use roadstead_proto::rpc::metadata::Response;
+use roadstead_proto::rpc::resources::Entry;
 use roadstead_proto::rpc::state::object::State;
 use roadstead_proto::rpc::state::{AdminCall, Blob, Caller, Event, Object, RestoreReview};
 
+use self::revocations::Revocations;
 use super::level;
 pub use super::level::RESTORE_REVIEW as REVIEW_LEVEL;
 use super::moment::Moment;
@@ -19,6 +22,9 @@ use super::refusal::done;
 use super::transaction::{Changes, Transaction};
 use super::view::{Fault, View, ViewExt};
 use super::{events, import, imported, keys, read, scans, store_move, upload, usage};
+
+/// The user who makes the changes of a restore.
+const USER: &str = "system:restore";
 
 /// The method of the audit entry that a restore leaves.
 const RESTORE: &str = "RestoreCluster";
@@ -28,6 +34,11 @@ const REWOUND: &str = " rewind_all=true";
 
 /// The rows in one read of the search for such an entry.
 const SEARCHED_EVENTS: usize = 1_000;
+
+/// Returns whether a restore has created a resource, and nobody has changed it since.
+pub fn is_placeholder(entry: &Entry) -> bool {
+    entry.created_by == USER && entry.updated_by == USER
+}
 
 /// Returns what awaits an administrator's review.
 pub fn review(view: &dyn View) -> Result<RestoreReview, Fault> {
@@ -98,6 +109,7 @@ impl std::fmt::Debug for Amendment<'_> {
 struct Later<'a> {
     view: &'a dyn View,
     fork_unix_ms: Option<u64>,
+    revoked: &'a Revocations,
 }
 
 impl Later<'_> {
@@ -111,7 +123,7 @@ impl<'a> Amendment<'a> {
     /// Starts without changes.
     pub fn new(view: &'a dyn View, unix_ms: u64) -> Result<Self, Fault> {
         let mut state = Transaction::new(view);
-        state.user = "system:restore".to_owned();
+        state.user = USER.to_owned();
         Ok(Self {
             original: view,
             state,
@@ -131,9 +143,12 @@ impl<'a> Amendment<'a> {
     /// Carries revocations, secrets, block lists, in-use sources and verdicts forward, and
     /// describes them. Call it for each later state, oldest first.
     pub fn carry_trust(&mut self, view: &dyn View) -> Result<Vec<String>, Fault> {
+        let fork = fork_unix_ms(&self.state, view)?;
+        let revoked = Revocations::since(view, fork)?;
         let later = Later {
             view,
-            fork_unix_ms: fork_unix_ms(&self.state, view)?,
+            fork_unix_ms: fork,
+            revoked: &revoked,
         };
         self.accounts(later)?;
         self.robots(later)?;

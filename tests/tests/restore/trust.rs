@@ -154,15 +154,32 @@ fn returning_to_the_newer_state_revokes_only_what_was_revoked() {
     apply(&registry, &user("lee", PASSWORD), "").expect_exit(0);
     let [kept, revoked] =
         ["a", "b"].map(|it| robot(&registry, &format!("create {it} --grant a:pull")));
-    signed_in(&registry, "mia").create_token("3600");
+    let create_robots = |registry: &Registry| {
+        ["c", "shop+c"].map(|name| robot(registry, &format!("create {name} --grant shop:pull")))
+    };
+    let robots = create_robots(&registry);
+    let tokens =
+        ["mia", "sid"].map(|name| basic("token", &signed_in(&registry, name).create_token("3600")));
+    for password in ["another password", PASSWORD] {
+        apply(&registry, &user("jon", password), "").expect_exit(0);
+    }
     let point = now();
     admin(&registry, "robot revoke b").expect_exit(0);
     restore(&mut registry, "backup", 0);
     apply(&registry, &user("gus", "another password"), "").expect_exit(0);
     apply(&registry, &user("lee", PASSWORD), "").expect_exit(0);
     admin(&registry, "delete user lee").expect_exit(0);
+    apply(&registry, "{kind: User, name: jon, disabled: true}", "").expect_exit(0);
+    admin(&registry, "robot revoke a").expect_exit(5);
+    create_robots(&registry);
+    for command in ["robot revoke c", "delete robot shop+c", "user revoke sid"] {
+        admin(&registry, command).expect_exit(0);
+    }
     let report = restore(&mut registry, &format!("--from-store --at {point}"), 0);
     auth::user(&registry, "lee").get("/v2/").expect(401);
+    auth::user(&registry, "jon").get("/v2/").expect(401);
+    assert_eq!(statuses(&registry, &robots), [401, 401]);
+    assert_eq!(statuses(&registry, &tokens), [200, 401]);
     assert_lists(
         &report["widened"],
         &["of mia comes back", "sessions of mia"],

@@ -21,6 +21,12 @@ impl Amendment<'_> {
                 .filter(|current| account.subject.is_empty() || current.subject == account.subject);
             let is_forgotten = current.is_none() && later.knew(account.signed_in_at_unix_ms);
             let current = current.unwrap_or_default();
+            let was_known = |created_unix_ms: u64| {
+                let revoked = later.revoked;
+                later.knew(created_unix_ms)
+                    || revoked.accounts.covers(&user, created_unix_ms)
+                    || revoked.subjects.covers(&account.subject, created_unix_ms)
+            };
             let lists = [
                 ("session", &mut account.sessions, &current.sessions),
                 ("personal token", &mut account.tokens, &current.tokens),
@@ -32,7 +38,7 @@ impl Amendment<'_> {
                         renewed.unwrap_or(credential).expires_at_unix_ms;
                 }
                 let has_ended = |it: &mut Credential| {
-                    later.knew(it.created_at_unix_ms) && valid.iter().all(|other| other.id != it.id)
+                    was_known(it.created_at_unix_ms) && valid.iter().all(|other| other.id != it.id)
                 };
                 for ended in own.extract_if(.., has_ended) {
                     if ended.expires_at_unix_ms > self.moment.unix_ms {
@@ -98,6 +104,7 @@ impl Amendment<'_> {
         let changed_only_here =
             &named_since_fork(&self.state, later)? - &named_since_fork(later.view, later)?;
         for (name, own) in read::robots(&self.state, None, ROBOTS_MAX as usize)?.items {
+            let is_revoked = later.revoked.robots.covers(&name, own.created_at_unix_ms);
             let (change, row) = match read::robot(later.view, &name)? {
                 Some(_) if changed_only_here.contains(&name) => continue,
                 Some(other) if self.is_replaced_original(&name, &own, &other)? => continue,
@@ -132,7 +139,7 @@ impl Amendment<'_> {
                         }),
                     )
                 }
-                None if !later.knew(own.created_at_unix_ms) => continue,
+                None if !is_revoked && !later.knew(own.created_at_unix_ms) => continue,
                 None if has_owner(later.view, &name)? => ("revocation", None),
                 // It went with its project, which comes back. No secret has this hash.
                 None => (

@@ -7,7 +7,7 @@ use roadstead_proto::rpc::resources::{
 };
 use roadstead_proto::rpc::state::Presence;
 
-use super::{Amendment, Later};
+use super::{Amendment, Later, is_placeholder};
 use crate::metadata::level;
 use crate::metadata::refusal::done;
 use crate::metadata::view::{Fault, View, ViewExt};
@@ -24,8 +24,6 @@ impl Amendment<'_> {
             let current = later.view.row(&keys::resources::entry(kind, name))?;
             let original = self.original.row(&keys::resources::entry(kind, name))?;
             // What `protected_users` has left says nothing about the user that this state has.
-            let is_placeholder =
-                |it: &Entry| it.created_by == self.state.user && it.updated_by == self.state.user;
             if kind == Kind::User && current.as_ref().is_some_and(is_placeholder) {
                 continue;
             }
@@ -44,6 +42,7 @@ impl Amendment<'_> {
             // The later state can also have created and deleted the same name after the fork.
             let deletion = resources::deleted::get(later.view, kind, name)?;
             let was_known = later.knew(entry.created_at_unix_ms)
+                || later.revoked.users.covers(name, entry.created_at_unix_ms)
                 || deletion.is_some()
                     && deletion != resources::deleted::get(self.original, kind, name)?;
             let carried = match (&mut resource.spec, current.as_ref().and_then(Entry::spec)) {

@@ -1,8 +1,9 @@
 //! Keeps an unchanged file from enabling a user, robot or webhook that a person has disabled.
 
+use roadstead_cluster::metadata::carry::is_placeholder;
 use roadstead_cluster::resources::kind_of;
-use roadstead_proto::rpc::resources::Resource;
 use roadstead_proto::rpc::resources::resource::Spec;
+use roadstead_proto::rpc::resources::{Kind, Resource};
 use serde_json::{Map, Value};
 
 use super::Context;
@@ -27,6 +28,17 @@ pub(super) fn set(resource: &mut Resource) {
         }
         _ => {}
     }
+}
+
+/// Returns whether a document decides about a user whom only a restore has disabled. That is stored
+/// even if nothing differs, because a return to the newer state would otherwise enable the user.
+pub(super) fn is_confirmed(context: &Context<'_>, kind: Kind, name: &str) -> bool {
+    kind == Kind::User
+        && context.states(kind, name, KEY)
+        && context
+            .snapshot
+            .get(kind, name)
+            .is_some_and(|entry| is_placeholder(entry))
 }
 
 /// Disables `wanted` if the stored resource is disabled and its document does not say otherwise.

@@ -175,10 +175,11 @@ impl Plan {
             entry.map_or(0, |it| it.version),
             context.snapshot.revision() + 1,
         );
+        let is_same = current == wanted.as_ref() && !disabled::is_confirmed(context, kind, name);
         let (mut effect, version) = match (current, &wanted) {
             (_, None) => (Effect::Deleted, 0),
             (None, Some(_)) => (Effect::Created, next),
-            (Some(current), Some(wanted)) if current == wanted => (Effect::Unchanged, kept),
+            (Some(_), Some(_)) if is_same => (Effect::Unchanged, kept),
             (Some(_), Some(_)) => (Effect::Updated, next),
         };
         let mut change = Change {
