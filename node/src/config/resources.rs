@@ -302,6 +302,7 @@ fn part_name(part: Part) -> Option<&'static str> {
         Part::Unspecified => None,
         Part::Platform => Some("platform"),
         Part::Team => Some("team"),
+        Part::Both => Some("both"),
     }
 }
 

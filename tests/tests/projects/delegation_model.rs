@@ -82,6 +82,12 @@ impl Run {
         self.model.visibility = self.pick(&VISIBILITIES);
         let users = self.some_users().into_iter();
         self.model.members = users.map(|user| (user, self.pick(&ROLES))).collect();
+        if self.rng.percent(30) {
+            // Both parts then have the same owners.
+            self.model.members.retain(|_, role| *role != "owner");
+            let owners = self.model.owners.iter().map(|owner| (*owner, "owner"));
+            self.model.members.extend(owners);
+        }
         let members = self.model.members.iter();
         let members = members.map(|(user, role)| json!({ "user": user, "role": role }));
         let mut project = json!({
@@ -130,6 +136,28 @@ impl Run {
                 "{result}"
             );
         }
+    }
+
+    /// Deletes the project, and applies its export.
+    fn recreate(&mut self) {
+        let mut documents = self.robots();
+        documents.push(self.project());
+        for document in &mut documents {
+            document.as_object_mut().expect("a map").remove("version");
+        }
+        let path = format!("/api/v1/projects/{}", self.name);
+        self.admin.request("DELETE", &path).send().expect(200);
+        for result in apply(&self.admin, "", &documents) {
+            assert!(
+                result["effect"] == "created" && result["is_partial"] == false,
+                "{result}"
+            );
+        }
+        // An export lists each member once, with the higher role.
+        let Model {
+            members, owners, ..
+        } = &mut self.model;
+        members.retain(|user, role| *role == "owner" || !owners.contains(user));
     }
 
     /// Gives a user another role, or none, as the members page does.
@@ -185,11 +213,12 @@ fn the_project_depends_only_on_the_latest_two_parts() {
             lead: auth::user(&registry, LEAD),
         };
         run.apply_platform();
-        for step in 0..60 {
-            match run.rng.below(4) {
+        for step in 0..75 {
+            match run.rng.below(5) {
                 0 => run.apply_platform(),
                 1 => run.apply_team(),
                 2 => run.apply_export(),
+                3 => run.recreate(),
                 _ => run.edit(),
             }
             run.check(&format!("seed {seed}, step {step}"));

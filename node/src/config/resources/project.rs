@@ -19,8 +19,8 @@ use super::limits::{
     PROJECT_QUOTAS_MAX, PULL_WINDOW_MIN,
 };
 use super::{
-    Checked, DESCRIPTION, Format, KIND, NAME, PART, VERSION, checked, description, part, part_name,
-    present, validate_description,
+    Checked, DESCRIPTION, Format, KIND, NAME, VERSION, checked, description, part_name, present,
+    validate_description,
 };
 use crate::config::policy_document::invalid;
 use crate::config::reader::{Section, expected};
@@ -69,7 +69,10 @@ const MEMBER: &[Key] = &[
     Key::string("group", "A group name."),
     Key::string("role", "`guest`, `developer`, `maintainer` or `owner`."),
     Key::strings("repositories", "Patterns that limit the role."),
-    PART,
+    Key::string(
+        "part",
+        "Who names the member: `platform`, `team` or `both`.",
+    ),
 ];
 
 pub(crate) fn role_name(role: ProjectRole) -> &'static str {
@@ -217,14 +220,17 @@ fn member(section: &mut Section<'_>) -> Member {
     }
     let wanted = expected("guest, developer, maintainer or owner", "developer");
     let role = section.parsed("role", wanted, parse_role);
-    let part = part(section);
+    let part = section.parsed("part", expected("platform, team or both", "team"), |text| {
+        let mut parts = [Part::Platform, Part::Team, Part::Both].into_iter();
+        parts.find(|part| part_name(*part) == Some(text))
+    });
     let mut name = |key| {
         let name = section.string(key, expected("a name", "\"oidc:developers\""));
         Namespace::canonical(&name.unwrap_or_default())
     };
     Member {
         robot_unix_ms: 0,
-        part: part.into(),
+        part: part.unwrap_or_default().into(),
         user: name("user"),
         group: name("group"),
         role: role.unwrap_or_default().into(),

@@ -13,8 +13,10 @@ use crate::config::resources::{role_name, show_size, visibility_name};
 /// Separates the owners that an administrator's document claims from the other members.
 fn split_by_platform(document: &Project) -> Parts {
     let members = document.members.iter().cloned();
-    let (platform, team): (Vec<_>, Vec<_>) =
+    let (platform, mut team): (Vec<_>, Vec<_>) =
         members.partition(|member| is_owner(member) && member.part() != Part::Team);
+    let shared = platform.iter().filter(|owner| owner.part() == Part::Both);
+    team.extend(shared.cloned());
     Parts::new(platform, team)
 }
 

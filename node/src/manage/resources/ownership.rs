@@ -39,7 +39,7 @@ pub(super) fn part_of(snapshot: &Snapshot, resource: &Resource) -> Part {
     match mark_of(resource) {
         _ if !project.is_some_and(|project| project.is_delegated) => Part::Unspecified,
         Part::Platform => Part::Platform,
-        Part::Team | Part::Unspecified => Part::Team,
+        Part::Team | Part::Both | Part::Unspecified => Part::Team,
     }
 }
 
@@ -126,6 +126,7 @@ pub(super) fn next_mark(
     }
     match mark_of(wanted) {
         Part::Team => return Part::Unspecified,
+        Part::Both => return stored,
         Part::Unspecified if current.is_some_and(|it| !takes_over(context, it, wanted)) => {
             return stored;
         }

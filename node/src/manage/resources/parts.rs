@@ -103,20 +103,23 @@ impl Parts {
         project.required_owners = self.platform;
     }
 
-    /// Lists each member once. An owner whom only one part names is marked, so that the result can
-    /// be applied by either party without changing a part.
+    /// Lists each member once. Owners are marked, so that either party can apply the result without
+    /// changing a part. Marks also identify an export, so without an owner the members have them.
     pub(super) fn show(self, project: &mut Project) {
+        let has_owner = self.platform.iter().chain(&self.team).any(is_owner);
         let mut members = Vec::new();
         for mut member in self.team.iter().cloned() {
             if !names(&self.platform, &member) {
-                if is_owner(&member) {
+                if is_owner(&member) || !has_owner {
                     member.set_part(Part::Team);
                 }
                 members.push(member);
             }
         }
         for mut owner in self.platform.iter().cloned() {
-            if !self.team.contains(&owner) {
+            if self.team.contains(&owner) {
+                owner.set_part(Part::Both);
+            } else {
                 owner.set_part(Part::Platform);
             }
             members.push(owner);
