@@ -114,6 +114,7 @@ class Projects(unittest.TestCase):
         run("tar", "-cf", "layer.tar", "data", cwd=files)
         image_id = docker("import", files / "layer.tar", name)
         docker("login", "--username=admin", "--password-stdin", ADDRESS, stdin=password)
+        self.addCleanup(docker, "logout", ADDRESS)
         docker("push", name)
         docker("rmi", name)
 

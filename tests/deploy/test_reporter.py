@@ -130,7 +130,9 @@ class Reporter(unittest.TestCase):
 
         output = kubectl("get", "pods,deployments,statefulsets,daemonsets,cronjobs", "-A", "-o", "json")
         result = run(BINARY, "in-use", "report", "--source=prod", "-", f"--address={ADMIN}", stdin=output)
-        self.assertIn("(0 added, 0 removed)", result)
+        # The job may have seen the digest of its own pod, which is gone now.
+        self.assertRegex(result, r"\(0 added, [01] removed\)")
+        self.assertEqual(self.in_use(), sorted([*TAGS, "by-digest"]))
 
     def test_other_kinds_count_and_gaps_are_shown(self):
         self.assertNotIn("warning", self.report())
