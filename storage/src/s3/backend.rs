@@ -9,6 +9,7 @@ use url::Url;
 
 use super::bucket::Bucket;
 use super::failure::status;
+use super::requests::object_size;
 use super::{deletion, listing};
 use crate::error::{Error, Result};
 use crate::path::ObjectKey;
@@ -37,14 +38,10 @@ impl Backend for Bucket {
         if response.e_tag() == Some("\"\"") {
             self.size_of(name).await?;
         }
-        let size = match response.content_range() {
-            Some(range) => range.rsplit('/').next().and_then(|size| size.parse().ok()),
-            None if range.is_some() => return Ok(None),
-            None => response
-                .content_length
-                .and_then(|size| size.try_into().ok()),
-        };
-        let size = size.ok_or_else(|| {
+        if range.is_some() && response.content_range().is_none() {
+            return Ok(None);
+        }
+        let size = object_size(&response).ok_or_else(|| {
             Error::unavailable(
                 self.subject("read", name),
                 "the response has no object size",

@@ -2,7 +2,7 @@
 
 use aws_credential_types::provider::ProvideCredentials;
 use aws_sdk_s3::Client;
-use aws_sdk_s3::config::retry::{ClassifyRetry, RetryAction, RetryConfig};
+use aws_sdk_s3::config::retry::{ClassifyRetry, ReconnectMode, RetryAction, RetryConfig};
 use aws_sdk_s3::config::timeout::TimeoutConfig;
 use aws_sdk_s3::config::{
     AppName, BehaviorVersion, Builder, Credentials, Region, RequestChecksumCalculation,
@@ -156,13 +156,18 @@ async fn region_and_credentials(
     Ok((region, credentials))
 }
 
+pub(super) fn retries(attempts: u32) -> RetryConfig {
+    RetryConfig::standard()
+        .with_max_attempts(attempts)
+        .with_max_backoff(STORE_BACKOFF_MAX)
+        // The SDK cannot close the transport's connections, and logs an error whenever it tries.
+        .with_reconnect_mode(ReconnectMode::ReuseAllConnections)
+}
+
 fn builder(options: &Options, region: &str) -> Result<Builder> {
     let timeouts = TimeoutConfig::builder()
         .operation_attempt_timeout(STORE_ATTEMPT_TIME)
         .operation_timeout(STORE_OPERATION_TIME);
-    let retries = RetryConfig::standard()
-        .with_max_attempts(STORE_ATTEMPTS_MAX)
-        .with_max_backoff(STORE_BACKOFF_MAX);
     let mut builder = Builder::new()
         .behavior_version(BehaviorVersion::v2026_01_12())
         .force_path_style(options.force_path_style)
@@ -177,7 +182,7 @@ fn builder(options: &Options, region: &str) -> Result<Builder> {
         // A slow client would look like a stalled store. The reader has its own timeout.
         .stalled_stream_protection(StalledStreamProtectionConfig::disabled())
         .timeout_config(timeouts.build())
-        .retry_config(retries)
+        .retry_config(retries(STORE_ATTEMPTS_MAX))
         .retry_classifier(Conflicts);
     if let Some(endpoint) = &options.endpoint {
         builder = builder.endpoint_url(endpoint_text(endpoint));

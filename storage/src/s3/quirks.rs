@@ -1,11 +1,11 @@
 //! Where S3-compatible servers differ from Amazon S3, and how that is detected at startup.
 
 use aws_sdk_s3::Client;
-use aws_sdk_s3::config::retry::RetryConfig;
 use bytes::Bytes;
 use url::Url;
 
 use super::bucket::Bucket;
+use super::client::retries;
 use super::failure::code;
 use super::listing::uploads_page;
 use super::options::Options;
@@ -72,7 +72,7 @@ async fn try_listing(bucket: &Bucket, path_style: bool) -> Reached {
         .config()
         .to_builder()
         .force_path_style(path_style);
-    let client = Client::from_conf(config.retry_config(RetryConfig::disabled()).build());
+    let client = Client::from_conf(config.retry_config(retries(1)).build());
     let list = client.list_objects_v2().bucket(bucket.name()).max_keys(1);
     match list.prefix(bucket.key(PROBE_PREFIX)).send().await {
         Ok(page) if page.name() == Some(bucket.name()) => Reached::Bucket,

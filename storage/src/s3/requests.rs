@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use aws_sdk_s3::config::Builder;
 use aws_sdk_s3::config::timeout::TimeoutConfig;
+use aws_sdk_s3::operation::get_object::GetObjectOutput;
 use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{
     CompletedMultipartUpload, CompletedPart, ObjectCannedAcl, ServerSideEncryption, StorageClass,
@@ -230,6 +231,14 @@ impl Bucket {
     }
 }
 
+/// Returns the size of the whole object, also if the response has only a range of it.
+pub(super) fn object_size(response: &GetObjectOutput) -> Option<u64> {
+    match response.content_range() {
+        Some(range) => range.rsplit('/').next()?.parse().ok(),
+        None => response.content_length()?.try_into().ok(),
+    }
+}
+
 /// Returns the time that a store is allowed for rewriting `bytes` bytes.
 fn copying_time(bytes: u64) -> Duration {
     STORE_ASSEMBLY_TIME + Duration::from_secs(bytes / STORE_COPIED_PER_SECOND_MIN)
@@ -270,7 +279,7 @@ impl PartStore for Bucket {
     async fn get(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
         let subject = self.subject("read", name);
         let wanted = range.end - range.start;
-        let incomplete = || Error::corrupt(&subject, format!("shorter than {} bytes", range.end));
+        let too_short = || Error::corrupt(&subject, format!("shorter than {} bytes", range.end));
         let get = self
             .client
             .get_object()
@@ -278,15 +287,14 @@ impl PartStore for Bucket {
             .key(self.key(name));
         let response = get.range(http_range(&range)).send().await;
         let response = response.map_err(|error| match status(&error) {
-            Some(416) => incomplete(),
+            Some(416) => too_short(),
             _ => self.failed("read", name, error),
         })?;
-        if response
-            .content_length()
-            .and_then(|length| u64::try_from(length).ok())
-            != Some(wanted)
-        {
-            return Err(incomplete());
+        if object_size(&response).is_some_and(|size| size < range.end) {
+            return Err(too_short());
+        }
+        if response.content_length() != i64::try_from(wanted).ok() {
+            return Err(self.incomplete("read", name));
         }
         let limit = STORE_READ_TIME + Duration::from_secs(wanted / STORE_BYTES_PER_SECOND_MIN);
         let body = timeout(limit, response.body.collect()).await;

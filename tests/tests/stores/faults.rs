@@ -303,5 +303,31 @@ mod s3 {
             let met = proxy.count(|one| one.kind == kind && one.fault == Some(Fault::Conflict));
             assert!(met > 0, "{kind:?} never conflicted");
         }
+        let logs = registry.logs();
+        assert!(!logs.contains(" ERROR "), "{logs}");
+    }
+
+    #[test]
+    fn chunk_can_be_repeated_after_a_short_read_of_its_predecessor() {
+        let bucket_root = BucketRoot::fresh();
+        let proxy = Proxy::in_front_of(bucket_root.bucket.address());
+        let registry = Registry::start(bucket_root.setup_behind(&proxy));
+        let repository = registry.repository("short/app");
+        let content = random(1, 2 * KIB);
+        let (first, second) = content.split_at(KIB);
+        let mut upload = repository.start_upload();
+        upload.chunk(0, first).expect(202);
+
+        proxy.inject(|seen| {
+            let reads_chunk = seen.kind == Kind::Get && seen.path.contains("/objects/");
+            reads_chunk.then_some(Fault::ResponseShort)
+        });
+        upload.chunk(KIB, second).expect_error(503, "UNAVAILABLE");
+        proxy.heal();
+
+        upload.chunk(KIB, second).expect(202);
+        let digest = digest(&content);
+        upload.put(digest.as_str(), &[]).expect(201);
+        assert!(repository.get_blob(&digest).expect(200).body == content);
     }
 }
