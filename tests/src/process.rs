@@ -99,6 +99,11 @@ pub(crate) fn clean(mut command: Command) -> Command {
     }
     // The user's saved contexts could point to a real registry.
     command.env("ROADSTEAD_CONTEXTS", "/dev/null/contexts.json");
+    // No test needs the system's CAs, and an unoptimized binary is slow to parse them.
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/process/unused_root.pem");
+    command.env("SSL_CERT_FILE", root);
+    command.env_remove("SSL_CERT_DIR");
+    command.env_remove("AWS_CA_BUNDLE");
     command.stdin(Stdio::null());
     command
 }
