@@ -259,7 +259,10 @@ class Release(unittest.TestCase):
 
     def test_a_push_can_be_repeated_but_not_replaced(self):
         dist = self.copy()
+        chart = f"{NAME}/charts/roadstead:{VERSION}"
+        signed = crane("digest", chart)
         make("release-push", dist)
+        self.assertEqual(crane("digest", chart), signed)
         self.assertEqual(sha256((dist / CHART).read_bytes()), sha256((self.dist / CHART).read_bytes()))
         stand_in(dist, "--label=rebuilt=true")
         self.assertIn("already published with other content", make("release-push", dist, fails=True))
