@@ -49,17 +49,9 @@ impl Series {
 
     /// Pushes the blobs that all manifests share, and one manifest that keeps them referenced.
     pub(super) fn begin(&self, common: &Common) -> Result<(), Violation> {
-        let mut caller = Caller::new(common, 0);
-        for content in self.blobs() {
-            caller.push(&self.repository, &content)?;
-        }
-        let first = self.document(0);
-        caller.send_with_retries(
-            &self.repository,
-            "PUT of the first manifest",
-            |client| self.put(client, "first", &first),
-            |status, _| status == 201,
-        )?;
+        // This caller avoids nodes that have not started, which would use up the grace period.
+        let mut caller = Caller::new(common, 1);
+        caller.push_image(&self.repository, "first", &self.document(0), &self.blobs())?;
         Ok(())
     }
 

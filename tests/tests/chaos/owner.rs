@@ -11,15 +11,11 @@ use roadstead_tests::{Response, Rng};
 use serde_json::json;
 
 use super::caller::{Caller, Common, Violation, count};
-use super::transfer::Guarantee;
 
 /// The number of layers that many images share across all repositories.
 const SHARED: usize = 4;
 /// The image count at which deletes become more likely than pushes.
 const IMAGES: usize = 12;
-/// The maximum number of push attempts. A retry is needed only if a blob is collected before the
-/// manifest references it, which is rare.
-const ATTEMPTS_MAX: usize = 50;
 
 /// An image whose push was acknowledged.
 #[derive(Debug)]
@@ -105,7 +101,9 @@ impl<'a> Owner<'a> {
         // The layer may be shared, so also make the manifest unique to its owner.
         .with("annotations", json!({ "owner": self.repository }));
         let tag = format!("t{}", self.pushed);
-        let is_settled = self.put(&tag, &document, &blobs)?;
+        let is_settled = self
+            .caller
+            .push_image(&self.repository, &tag, &document, &blobs)?;
         count(&self.caller.common.counts.pushed);
         self.images.push(Image {
             digest: document.digest(),
@@ -115,45 +113,6 @@ impl<'a> Owner<'a> {
             is_settled,
         });
         Ok(())
-    }
-
-    /// Pushes the blobs and the manifest. Returns whether every manifest `PUT` got a response on
-    /// its first attempt.
-    fn put(
-        &mut self,
-        tag: &str,
-        document: &Document,
-        blobs: &[Vec<u8>],
-    ) -> Result<bool, Violation> {
-        let repository = self.repository.clone();
-        let mut is_settled = true;
-        for _ in 0..ATTEMPTS_MAX {
-            let mut promises = Vec::new();
-            for content in blobs {
-                promises.push(self.caller.push(&repository, content)?);
-            }
-            let path = format!("manifests/{tag}");
-            let put = self.caller.send_with_retries(
-                &repository,
-                &format!("PUT {path}"),
-                |client| {
-                    let request = client.repository(&repository).request("PUT", &path);
-                    let request = request.header("content-type", &document.media_type);
-                    request.body(document.bytes())
-                },
-                |status, _| matches!(status, 201 | 404),
-            )?;
-            is_settled &= put.is_first_attempt;
-            if put.response.status == 201 {
-                return Ok(is_settled);
-            }
-            if promises.iter().all(Guarantee::holds) {
-                let message = format!("a blob went before its grace was over: {}", put.response);
-                return Err(self.caller.violation(&repository, &message));
-            }
-        }
-        let message = format!("{tag} cannot be pushed in {ATTEMPTS_MAX} attempts");
-        Err(self.caller.violation(&repository, &message))
     }
 
     /// Pulls an image, by tag or by digest.

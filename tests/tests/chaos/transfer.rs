@@ -1,4 +1,4 @@
-//! Monolithic and chunked blob pushes, with each request sent to a different node.
+//! Pushes of images and their blobs, with each request sent to a different node.
 
 use std::time::{Duration, Instant};
 
@@ -12,6 +12,9 @@ const MARGIN: Duration = Duration::from_millis(5);
 const CHUNK: usize = 40_000;
 /// The maximum number of requests or attempts, far more than a blob needs even if each is retried.
 const ROUNDS_MAX: usize = 200;
+/// The maximum number of push attempts. A retry is needed only if a blob is collected before the
+/// manifest references it, which is rare.
+const ATTEMPTS_MAX: usize = 50;
 
 /// The registry's guarantee that a blob stays in a repository for at least the grace period.
 #[derive(Debug, Clone, Copy)]
@@ -35,6 +38,45 @@ enum UploadOutcome {
 }
 
 impl Caller<'_> {
+    /// Pushes the blobs and the manifest. Returns whether every manifest `PUT` got a response on
+    /// its first attempt.
+    pub(super) fn push_image(
+        &mut self,
+        repository: &str,
+        tag: &str,
+        document: &fixture::Document,
+        blobs: &[Vec<u8>],
+    ) -> Result<bool, Violation> {
+        let mut is_settled = true;
+        for _ in 0..ATTEMPTS_MAX {
+            let mut promises = Vec::new();
+            for content in blobs {
+                promises.push(self.push(repository, content)?);
+            }
+            let path = format!("manifests/{tag}");
+            let put = self.send_with_retries(
+                repository,
+                &format!("PUT {path}"),
+                |client| {
+                    let request = client.repository(repository).request("PUT", &path);
+                    let request = request.header("content-type", &document.media_type);
+                    request.body(document.bytes())
+                },
+                |status, _| matches!(status, 201 | 404),
+            )?;
+            is_settled &= put.is_first_attempt;
+            if put.response.status == 201 {
+                return Ok(is_settled);
+            }
+            if promises.iter().all(Guarantee::holds) {
+                let message = format!("a blob went before its grace was over: {}", put.response);
+                return Err(self.violation(repository, &message));
+            }
+        }
+        let message = format!("{tag} cannot be pushed in {ATTEMPTS_MAX} attempts");
+        Err(self.violation(repository, &message))
+    }
+
     /// Pushes a blob unless it already exists, as real clients do.
     pub(super) fn push(
         &mut self,
