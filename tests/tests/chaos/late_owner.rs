@@ -1,5 +1,4 @@
-//! An upload's owner is paused in the middle of a chunk. Other nodes take over the upload and
-//! commit it, and then the former owner resumes.
+//! Other nodes take over an upload while its owner is paused or unreachable.
 
 use roadstead_tests::client::Request;
 use roadstead_tests::fixture::{self, CONFIG, LAYER};
@@ -8,6 +7,7 @@ use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Response, directory};
 use rustix::process::Signal;
 
+use super::fault::Direction;
 use super::stage::{ClusterOptions, TestCluster, with_nodes};
 
 const CHUNK: usize = 1_000_000;
@@ -108,5 +108,30 @@ fn paused_upload_owner_cannot_corrupt_the_committed_blob() {
             resume_after_takeover(&stage, follower, seed);
             resume_after_takeover(&stage, stage.group.leader(), seed + 5);
         }
+    });
+}
+
+#[test]
+fn upload_returns_to_an_owner_that_missed_the_takeover() {
+    let content = b"abcdefghi";
+    let digest = fixture::digest(content).to_string();
+    with_nodes(&ClusterOptions::of(3), |stage| {
+        let clients = stage.clients();
+        let followers = stage.others(stage.group.leader());
+        stage.cut(followers[0], &followers[1..], Direction::Both);
+        let [first, second] = [followers[0], followers[1]].map(|node| &clients[node]);
+
+        let mut upload = first.repository("a/b").start_upload();
+        upload.through(second).chunk(0, b"abc").expect(202);
+        // A read makes the first node apply the takeover.
+        first.repository("a/b").request("GET", "tags/list").send();
+        upload.chunk(3, b"def").expect(202);
+        upload.through(second).put(&digest, b"ghi").expect(201);
+        // A client repeats the commit if it has lost the response.
+        upload.put(&digest, b"ghi").expect(201);
+
+        let path = format!("blobs/{digest}");
+        let blob = first.repository("a/b").request("GET", &path).send();
+        assert_eq!(blob.expect(200).body, content[..]);
     });
 }

@@ -167,6 +167,21 @@ impl Tools {
         row.ok_or(RegistryError::UploadUnknown(upload))
     }
 
+    /// Returns whether an upload exists and this node owns it. Only a negative answer is confirmed
+    /// with the leader, because `apply` refuses the commands of a former owner anyway.
+    async fn owns(&self, id: UploadId) -> Result<bool, RegistryError> {
+        let (upload, owner) = (id.to_string(), Some(self.owner()));
+        let query = |view: &dyn View| {
+            let row = read::upload(view, &upload)?;
+            Ok(row.is_some_and(|row| row.owner == owner))
+        };
+        let is_owned = match self.metadata.read_rows(query) {
+            Ok(false) => self.metadata.read(query).await,
+            local => local,
+        };
+        is_owned.map_err(RegistryError::metadata)
+    }
+
     /// Cancels an upload regardless of its owner. GC deletes its data.
     pub async fn cancel(&self, id: UploadId) -> Result<(), RegistryError> {
         let epoch = self.row(id).await?.epoch;
@@ -369,6 +384,8 @@ impl Upload {
             start if start == self.offset => Ok(()),
             start if start == acknowledged => self.rewind().await,
             found => {
+                // The client may have sent the missing chunks to another owner.
+                self.check_owned().await?;
                 let offset = acknowledged;
                 Err(UploadError::usable(RegistryError::RangeOutOfOrder {
                     found,

@@ -10,7 +10,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::Upload;
-use super::session::{LastUse, UploadSession};
+use super::session::{LastUse, Release, UploadSession};
 use crate::base::mutex::lock;
 use crate::base::runtime::Arbiters;
 use crate::base::runtime::mailbox::Mailbox;
@@ -63,6 +63,13 @@ impl OpenSessions {
         };
         table.sessions.insert(id, (session.clone(), permit));
         session
+    }
+
+    /// Ends a session whose upload this node no longer owns. Does not wait for it, because it may
+    /// still be receiving a request that its client has abandoned.
+    pub(super) fn discard(&self, id: UploadId, session: &Session) {
+        self.close(id, session.number);
+        session.mailbox.tell(Release);
     }
 
     fn close(&self, id: UploadId, number: u64) {

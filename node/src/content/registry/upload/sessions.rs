@@ -279,7 +279,7 @@ impl Uploads {
         }
     }
 
-    /// Returns the session of an upload, claiming the upload if this node has none.
+    /// Returns the session of an upload, claiming the upload if this node does not own it.
     async fn session(
         &self,
         repository: &RepositoryName,
@@ -287,7 +287,11 @@ impl Uploads {
     ) -> Result<Session, RegistryError> {
         for _ in 0..CLAIM_TRIES {
             if let Some(session) = self.find(repository, id)? {
-                return Ok(session);
+                if self.tools.owns(id).await? {
+                    return Ok(session);
+                }
+                // A node that cannot reach this one claims the upload without a release.
+                self.sessions.discard(id, &session);
             }
             let Some(claiming) = self.claims.begin(id).await else {
                 continue;

@@ -450,3 +450,19 @@ async fn a_late_claim_does_not_end_the_upload_of_the_next_owner() {
     assert!(matches!(error, RegistryError::UploadMoving), "{error}");
     next.acknowledge().await.expect("it is still there");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_former_owner_does_not_report_its_offset() {
+    let node = node().await;
+    let mut former = node.acknowledged().await;
+    let row = node.row(former.id()).await.expect("a row");
+    let next = Upload::claim(&node.tools, former.id(), &repository(), &row).await;
+    let mut next = next.expect("it can be claimed");
+    append_chunk(&mut next, Some(3), b"def").await;
+    next.acknowledge().await.expect("it is durable");
+
+    let appended = former.append(chunk(Some(6), b"ghi", true).await).await;
+    let failure = appended.expect_err("the upload has moved");
+    assert!(matches!(failure.error, RegistryError::UploadMoving));
+    assert!(!failure.is_usable);
+}
