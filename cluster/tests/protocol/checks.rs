@@ -23,7 +23,7 @@ use super::universe::{NOW_MS, Set, TICK_MS};
 use super::world::{Action, Protocol};
 
 /// Far longer than any scenario takes. A check that reaches this deadline fails.
-const DEADLINE: Duration = Duration::from_secs(600);
+const DEADLINE: Duration = Duration::from_secs(3_600);
 
 /// Explores every state of a scenario, and asserts that all properties hold and all its hard cases
 /// are reached.

@@ -12,8 +12,8 @@ use serde_json::Value;
 /// The client timeout, which normally exceeds the time a node takes to report that it is
 /// unavailable.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(6);
-/// The size of each node's disk: enough for the metadata, and small enough to fill quickly.
-const DISK_BYTES: u64 = 192 << 20;
+/// The size of each node's disk: enough for both write-ahead logs, and small enough to fill quickly.
+const DISK_BYTES: u64 = 384 << 20;
 
 /// `gc.grace`: the minimum time that a blob stays usable after a client has seen it.
 pub(super) const GRACE: Duration = Duration::from_secs(1);

@@ -110,7 +110,8 @@ fn large_referrers_are_paginated_with_bounded_memory() {
     }
     let page = repository.referrers(&subject.digest(), "").expect(200);
     let body = page.json();
-    assert_eq!(body["manifests"].as_array().map(Vec::len), Some(2));
+    assert_eq!(body["manifests"].as_array().map(Vec::len), Some(1));
+    assert!(page.body.len() <= 4 << 20);
     assert!(page.next_page().is_some());
     let peak = registry.peak_resident_kib();
     assert!(peak <= RESIDENT_KIB_MAX, "{peak} KiB were resident");
