@@ -60,6 +60,7 @@ pub mod resources;
 pub mod scans;
 pub mod scrub;
 pub mod sightings;
+pub mod step_bytes;
 pub mod store_move;
 pub mod trash;
 pub mod usage;

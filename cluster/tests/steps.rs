@@ -4,7 +4,9 @@ use std::cell::Cell;
 
 use roadstead_cluster::FEATURE_LEVEL;
 use roadstead_cluster::metadata::view::{Fault, Memory, Row};
-use roadstead_cluster::metadata::{Table, Transaction, View, apply, invariant};
+use roadstead_cluster::metadata::{
+    Table, Transaction, View, apply, garbage, invariant, step_bytes,
+};
 use roadstead_cluster::trash::{self, Cursor, Selection};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
@@ -15,7 +17,15 @@ use roadstead_proto::rpc::resources::{Change, ChangeResources, Kind, Resource};
 /// The rows that one step may read and write together.
 const ROWS_MAX: usize = 6_000;
 
+/// The number and size of large manifests.
+const LARGE: usize = 20;
+const MIB: usize = 1 << 20;
+
 const GRACE_MS: u64 = 1_000_000;
+
+fn digest(number: usize) -> String {
+    format!("sha256:{number:064x}")
+}
 
 #[derive(Default)]
 struct Machine {
@@ -24,6 +34,8 @@ struct Machine {
     rows: Cell<usize>,
     /// The rows of the largest step, and of all.
     cost: (usize, usize),
+    /// The most bytes that one step has written.
+    bytes: usize,
 }
 
 impl View for Machine {
@@ -59,6 +71,9 @@ impl Machine {
         let changes = transaction.into_changes();
         let rows = self.rows.take() + changes.len();
         self.cost = (self.cost.0.max(rows), self.cost.1 + rows);
+        self.bytes = self
+            .bytes
+            .max(changes.values().flatten().map(Vec::len).sum());
         self.state.write(changes);
         let outcome = response.outcome.expect("an outcome");
         assert!(!matches!(outcome, Outcome::Refusal(_)), "{outcome:?}");
@@ -91,12 +106,35 @@ impl Machine {
         for number in 0..count {
             machine.apply(Action::PutManifest(rpc::PutManifest {
                 repository: "a".into(),
-                digest: format!("sha256:{:064x}", number * 7_919 % count),
+                digest: digest(number * 7_919 % count),
                 body: "{}".into(),
                 contents: layers.map(content).into(),
                 tags: vec![format!("v{number}")],
                 ..rpc::PutManifest::default()
             }));
+        }
+        machine
+    }
+
+    /// Returns a repository of manifests that consist of one large annotation.
+    fn with_large_manifests(feature_level: u64, change: fn(&mut rpc::PutManifest)) -> Self {
+        let mut machine = Self::default();
+        machine.apply(Action::FoundCluster(rpc::FoundCluster {
+            cluster_id: "c".into(),
+            grace_ms: GRACE_MS,
+            feature_level,
+        }));
+        for number in 0..LARGE {
+            let mut put = rpc::PutManifest {
+                repository: "a".into(),
+                digest: digest(number),
+                body: vec![b'x'; MIB].into(),
+                annotations: [("text".into(), "x".repeat(MIB))].into(),
+                tags: vec![format!("v{number}")],
+                ..rpc::PutManifest::default()
+            };
+            change(&mut put);
+            machine.apply(Action::PutManifest(put));
         }
         machine
     }
@@ -138,6 +176,14 @@ impl Machine {
         });
     }
 
+    fn renew(&mut self) {
+        let selection = Selection::of_repository(&self.state, "a").expect("no fault");
+        self.for_items(&selection, |items| {
+            let repository = "a".into();
+            Action::RenewTrash(rpc::RenewTrash { repository, items })
+        });
+    }
+
     fn purge(&mut self) {
         self.for_items(&Selection::Everything("a".into()), |items| {
             let repository = "a".into();
@@ -173,6 +219,70 @@ fn deleting_restoring_and_destroying_take_linear_work_in_short_steps() {
             assert!(large.1 <= small.1 * 9 / 2, "{small:?} {large:?}");
         }
     }
+}
+
+#[test]
+fn large_manifests_are_deleted_and_restored_in_small_steps() {
+    let mut machine = Machine::with_large_manifests(FEATURE_LEVEL, |_| ());
+    machine.delete();
+    machine.restore();
+    let left = trash::entries(&machine.state, &[], u64::MAX).expect("no fault");
+    assert!(left.items.iter().all(|it| it.digest.is_empty()));
+    machine.delete();
+    machine.renew();
+    assert!(machine.bytes < 7 * MIB, "{}", machine.bytes);
+    assert_eq!(invariant::check(&machine.state).expect("no fault"), [""; 0]);
+}
+
+#[test]
+fn level_4_deletes_large_manifests_in_one_step_as_its_release_does() {
+    let mut machine = Machine::with_large_manifests(4, |_| ());
+    machine.delete();
+    assert!(machine.bytes > 2 * LARGE * MIB, "{}", machine.bytes);
+}
+
+#[test]
+fn large_referrers_are_released_in_small_steps() {
+    let mut machine = Machine::with_large_manifests(FEATURE_LEVEL, |put| {
+        if put.digest != digest(0) {
+            (put.subject, put.tags) = (digest(0), Vec::new());
+        }
+    });
+    let mut outcome = machine.apply(Action::DeleteManifest(rpc::DeleteManifest {
+        repository: "a".into(),
+        digest: digest(0),
+        ..rpc::DeleteManifest::default()
+    }));
+    while matches!(outcome, Outcome::Deletion(it) if !it.is_finished) {
+        outcome = machine.apply(Action::ContinueDeletion(rpc::ContinueDeletion {
+            repository: "a".into(),
+            digest: digest(0),
+        }));
+    }
+    assert!(machine.bytes < 7 * MIB, "{}", machine.bytes);
+    assert_eq!(invariant::check(&machine.state).expect("no fault"), [""; 0]);
+}
+
+#[test]
+fn expiry_and_retention_plan_small_steps_for_large_manifests() {
+    let state = Machine::with_large_manifests(FEATURE_LEVEL, |put| put.tags.clear()).state;
+    let (mut next, mut found) = (Some(Vec::new()), Vec::new());
+    while let Some(from) = next {
+        let page = garbage::unheld(&state, &from, u64::MAX, 32, |_| true).expect("no fault");
+        assert_eq!(page.items.len(), 2);
+        found.extend(page.items.into_iter().map(|it| it.digest));
+        next = page.next;
+    }
+    assert_eq!(found, Vec::from_iter((0..LARGE).map(digest)));
+
+    let mut tags = found.into_iter().map(|digest| {
+        vec![rpc::Removal {
+            digest,
+            ..rpc::Removal::default()
+        }]
+    });
+    let step = step_bytes::next_removals(&state, "a", &mut tags, 64).expect("no fault");
+    assert_eq!((step.len(), tags.len()), (2, LARGE - 2));
 }
 
 #[test]

@@ -15,6 +15,7 @@ use super::moment::Moment;
 use super::read::is_deleting;
 use super::read::step_limit;
 use super::refusal::{deletion, refuse};
+use super::step_bytes::StepBytes;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{immutability, keys, repository, scans, trash};
@@ -136,12 +137,16 @@ fn release_referrers<V: View + ?Sized>(
     let prefix = keys::referrers(repository, subject);
     let limit = step_limit(transaction, REFERRERS_PER_DELETION_STEP)?;
     let found = transaction.keys(&prefix, &prefix.start_after(last), limit + 1)?;
-    let has_more = found.len() > limit;
+    let mut bytes = StepBytes::at_level(transaction)?;
     let mut last_released = None;
-    for key in found.iter().take(limit) {
+    for (count, key) in found.iter().enumerate() {
+        if count == limit || bytes.is_spent() {
+            return Ok(last_released);
+        }
         let referrer = keys::last_part(key);
         renew_unheld(transaction, moment, repository, &referrer)?;
+        bytes.spend_on(transaction, repository, &referrer)?;
         last_released = Some(referrer);
     }
-    Ok(last_released.filter(|_| has_more))
+    Ok(None)
 }

@@ -11,6 +11,7 @@ use roadstead_proto::rpc::state::{Blob, Object, Presence, Reclaimed, Repository,
 use super::collection::has_live_subject;
 use super::keys::{self, Prefix};
 use super::read::is_deleting;
+use super::step_bytes::StepBytes;
 use super::view::{Fault, View, ViewExt};
 
 /// The number of scanned rows after which a filtered page ends, even if it is not full.
@@ -128,7 +129,7 @@ pub fn reclaimed<V: View + ?Sized>(
 
 /// Returns a page of manifests that have been unheld since `until_ms` or earlier, in the
 /// repositories that `is_selected` accepts. A page may be short or empty if most scanned manifests are
-/// in other repositories.
+/// in other repositories, and short if its manifests are large.
 pub fn unheld<V: View + ?Sized>(
     view: &V,
     from: &[u8],
@@ -137,7 +138,7 @@ pub fn unheld<V: View + ?Sized>(
     is_selected: impl Fn(&str) -> bool,
 ) -> Result<Page<ManifestName>, Fault> {
     let (mut items, mut scanned) = (Vec::new(), 0);
-    let mut from = from.to_vec();
+    let (mut from, mut bytes) = (from.to_vec(), StepBytes::default());
     loop {
         let page = due(
             view,
@@ -147,9 +148,15 @@ pub fn unheld<V: View + ?Sized>(
             limit - items.len(),
         )?;
         scanned += page.items.len();
-        for (_since_ms, rest) in page.items {
+        for (since_ms, rest) in page.items {
             let (repository, digest) = pair(&rest)?;
+            if bytes.is_spent() {
+                let key = keys::unheld(since_ms, &repository, &digest);
+                let next = Some(key.bytes().to_vec());
+                return Ok(Page { items, next });
+            }
             if is_selected(&repository) {
+                bytes.spend_on(view, &repository, &digest)?;
                 items.push(ManifestName { repository, digest });
             }
         }

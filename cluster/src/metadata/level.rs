@@ -96,5 +96,7 @@ pub const INLINE_CA: u64 = 5;
 pub const INVENTORIES: u64 = 5;
 /// A delegated project records which robots, webhooks and settings came from the platform.
 pub const PLATFORM_PARTS: u64 = 5;
+/// A step ends early if its manifests are large.
+pub(crate) const STEP_BYTES: u64 = 5;
 /// An in-use source counts the reported tags that no repository has.
 pub const UNRESOLVED_TAGS: u64 = 5;

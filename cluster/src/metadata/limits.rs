@@ -8,6 +8,9 @@
 /// this. Every other command waits while a step is applied.
 pub(crate) const SHORT_STEP_DIVISOR: usize = 4;
 
+/// Bytes of manifests after which a step ends. Ordinary manifests reach the limits on rows first.
+pub(super) const MANIFEST_BYTES_PER_STEP: u64 = 2 << 20;
+
 /// Tags that one step of a manifest's deletion removes.
 pub const TAGS_PER_DELETION_STEP: usize = 256;
 

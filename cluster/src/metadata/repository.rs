@@ -18,6 +18,7 @@ use super::manifest::{remove, remove_tag};
 use super::moment::Moment;
 use super::read::step_limit;
 use super::refusal::{deletion, refuse};
+use super::step_bytes::StepBytes;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{description, immutability, keys, removed, trash};
@@ -84,9 +85,14 @@ fn remove_tags<V: View + ?Sized>(
 ) -> Result<bool, Fault> {
     let tags = keys::tags(repository);
     let limit = step_limit(transaction, TAGS_PER_DELETION_STEP)?;
+    let mut bytes = StepBytes::at_level(transaction)?;
     for (key, row) in transaction.rows(&tags, &tags.start_after(last), limit)? {
         *last = keys::last_part(&key);
         remove_tag(transaction, moment, repository, last, &row.digest)?;
+        bytes.spend_on(transaction, repository, &row.digest)?;
+        if bytes.is_spent() {
+            break;
+        }
     }
     transaction.any_behind(&tags, last)
 }
@@ -102,14 +108,16 @@ fn remove_manifests<V: View + ?Sized>(
     let manifests = keys::manifests(repository);
     let from = manifests.start_after(last);
     let (mut contents, contents_max) = (0, step_limit(transaction, CONTENTS_PER_DELETION_STEP)?);
+    let mut bytes = StepBytes::at_level(transaction)?;
     for key in transaction.keys(&manifests, &from, MANIFESTS_PER_DELETION_STEP)? {
         *last = keys::last_part(&key);
         // The manifest's own deletion may have begun before that of the repository.
         transaction.delete(&keys::deletion(repository, last));
         removed::note(transaction, moment, repository, last)?;
         announce_untagged(transaction, moment, repository, last)?;
+        bytes.spend_on(transaction, repository, last)?;
         contents += remove(transaction, moment, repository, last)?;
-        if contents >= contents_max {
+        if contents >= contents_max || bytes.is_spent() {
             break;
         }
     }

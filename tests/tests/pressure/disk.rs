@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use roadstead_tests::archive::assert_pulls;
@@ -24,6 +25,15 @@ fn setup_on(blobs: &Mount, metadata: &Mount, reserve: &str) -> Setup {
         .with("http", "addr: 127.0.0.1:{port}")
 }
 
+/// Writes a file that leaves `free` bytes on the disk, and returns its path.
+fn fill_until(disk: &Mount, free: u64) -> PathBuf {
+    let space = rustix::fs::statvfs(disk.path()).expect("the disk is mounted");
+    let size = usize::try_from(space.f_bavail * space.f_frsize - free).expect("a small disk");
+    let filler = disk.path().join("filler");
+    fs::write(&filler, vec![0; size]).expect("the filler fits");
+    filler
+}
+
 fn accepts_a_blob(repository: &Repository) -> bool {
     let begun = repository.request("POST", "blobs/uploads/").send();
     if begun.status != 202 {
@@ -41,8 +51,7 @@ fn below_the_reserve_pushes_fail_but_pulls_and_deletes_work() {
     let image = repository.push_image("kept", 1);
     let other = repository.push_image("doomed", 2);
 
-    let filler = disk.path().join("filler");
-    fs::write(&filler, vec![0; 90 << 20]).unwrap();
+    let filler = fill_until(&disk, 16 << 20);
     let refused = until("a push is refused", LONG, || {
         let response = repository.request("POST", "blobs/uploads/").send();
         (response.status == 503).then_some(response)
@@ -102,13 +111,12 @@ fn a_forced_collection_frees_a_full_disk() {
 #[test]
 fn upload_stops_at_the_reserve_and_resumes_from_its_offset() {
     const CHUNK: usize = 1 << 20;
-    let disk = Mount::memory(512 << 20);
+    let disk = Mount::memory(640 << 20);
     let registry = Registry::start(setup_on(&disk, &disk, "256MiB"));
     let repository = registry.repository("team/app");
     let content = random(7, 200 << 20);
     let mut upload = repository.start_upload();
-    let filler = disk.path().join("filler");
-    fs::write(&filler, vec![0; 190 << 20]).unwrap();
+    let filler = fill_until(&disk, 300 << 20);
     // The blob fits on the disk, but not without using the reserve.
     let refused = content
         .chunks(CHUNK)
@@ -259,6 +267,22 @@ fn nearly_full_metadata_disk_accepts_deletes_that_free_space() {
     until("there is room again", LONG, || {
         accepts_a_blob(&repository).then_some(())
     });
+}
+
+#[test]
+fn large_manifests_are_deleted_without_filling_the_metadata_disk() {
+    let (blobs, metadata) = (Mount::memory(1 << 30), Mount::memory(1 << 30));
+    let registry = Registry::start(setup_on(&blobs, &metadata, "2%"));
+    let repository = registry.repository("team/app");
+    // These take little space, except in the write-ahead log, which is not compressed.
+    for number in 0..64 {
+        let annotations = json!({ "filling": "x".repeat(3 << 20), "number": number.to_string() });
+        let manifest = index(&[]).with("annotations", annotations);
+        repository.put_manifest(number, &manifest).expect(201);
+    }
+    fill_until(&metadata, 192 << 20);
+    run_cli(&registry, &["repository", "delete", "team/app", "--yes"]).expect_exit(0);
+    repository.get_manifest("0").expect(404);
 }
 
 #[test]

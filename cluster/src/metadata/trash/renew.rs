@@ -11,6 +11,7 @@ use crate::metadata::limits::TRASH_ROWS_PER_STEP;
 use crate::metadata::moment::Moment;
 use crate::metadata::read::step_limit;
 use crate::metadata::refusal::respond;
+use crate::metadata::step_bytes::StepBytes;
 use crate::metadata::transaction::Transaction;
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, View};
@@ -24,8 +25,9 @@ pub(in crate::metadata) fn apply<V: View + ?Sized>(
     let (repository, now_ms) = (&renew.repository, moment.now_ms + 1);
     let limit = step_limit(transaction, TRASH_ROWS_PER_STEP)?;
     let (mut changed, mut work) = (TrashChanged::default(), 0);
+    let mut bytes = StepBytes::at_level(transaction)?;
     for item in &renew.items {
-        if work >= limit {
+        if work >= limit || bytes.is_spent() {
             break;
         }
         let mut unit = Unit::read(transaction, repository, &item.digest, None)?;
@@ -43,6 +45,7 @@ pub(in crate::metadata) fn apply<V: View + ?Sized>(
             }
             transaction.put(&keys::manifest(repository, &digest), &row);
             work += 1 + row.contents.len();
+            bytes.spend(row.manifest.map_or(0, |it| it.size));
         }
         for (tag, digest) in unit.tags {
             if let Some(mut row) = trash::tag(transaction, repository, &tag, &digest)? {

@@ -16,6 +16,7 @@ use crate::metadata::limits::TRASH_ROWS_PER_STEP;
 use crate::metadata::moment::Moment;
 use crate::metadata::read::step_limit;
 use crate::metadata::refusal::{refuse, refuse_with_details, respond};
+use crate::metadata::step_bytes::StepBytes;
 use crate::metadata::view::ViewExt;
 use crate::metadata::{
     Fault, Transaction, View, activity, description, hold, manifest, read, usage,
@@ -33,6 +34,7 @@ pub(in crate::metadata) fn apply<V: View + ?Sized>(
     }
     let limit = step_limit(transaction, TRASH_ROWS_PER_STEP)?;
     let mut step = Step {
+        bytes: StepBytes::at_level(transaction)?,
         transaction,
         moment,
         repository,
@@ -40,7 +42,7 @@ pub(in crate::metadata) fn apply<V: View + ?Sized>(
         work: 0,
     };
     for item in &restore.items {
-        if step.work >= limit {
+        if step.work >= limit || step.bytes.is_spent() {
             break;
         }
         step.item(item)?;
@@ -57,6 +59,7 @@ struct Step<'s, 'v, V: View + ?Sized> {
     repository: &'s str,
     changed: TrashChanged,
     work: usize,
+    bytes: StepBytes,
 }
 
 impl<V: View + ?Sized> Step<'_, '_, V> {
@@ -77,6 +80,8 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
             return Ok(());
         }
         let unit = Unit::read(self.transaction, repository, digest, removal.as_ref())?;
+        // Returning a tag to a live manifest rewrites that manifest's row.
+        self.bytes.spend_on(self.transaction, repository, digest)?;
         if let Some(refusal) = self.check(digest, &unit)? {
             self.report(tag, digest, refusal);
             return Ok(());
@@ -140,6 +145,7 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
             hold::link(transaction, moment, repository, blob)?;
         }
         let former = trashed.manifest.clone().unwrap_or_default();
+        self.bytes.spend(former.size);
         let body = transaction.row(&keys::body(repository, digest))?;
         let content = |digest: &String| Content {
             digest: digest.clone(),

@@ -5,8 +5,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roadstead_cluster::metadata::View;
 use roadstead_cluster::metadata::import;
 use roadstead_cluster::metadata::level;
+use roadstead_cluster::metadata::step_bytes::next_removals;
 use roadstead_cluster::retention::{self, Facts, Now, Plan};
 use roadstead_cluster::{milliseconds, policy, read, resources, unix_ms};
 use roadstead_proto::RepositoryGlob;
@@ -285,15 +287,14 @@ impl Policies {
         let mut pass = Pass::new(self.clone(), document, None);
         pass.settling = settling;
         while let Some((repository, plan)) = pass.next().await? {
-            let mut expired = plan.expired.into_iter();
+            let mut expired = plan.expired.into_iter().map(|it| it.removals);
             while expired.len() > 0 {
-                let mut removals = Vec::new();
-                // The removals of one tag are never split.
-                while removals.len() < self.metadata.items_per_step()
-                    && let Some(expiry) = expired.next()
-                {
-                    removals.extend(expiry.removals);
-                }
+                let limit = self.metadata.items_per_step();
+                let next = |view: &dyn View| next_removals(view, &repository, &mut expired, limit);
+                let removals = self
+                    .metadata
+                    .read_rows(next)
+                    .map_err(RegistryError::metadata)?;
                 let repository = repository.clone();
                 let removed = self
                     .remove(ApplyRetention {

@@ -1,0 +1,72 @@
+//! Ends a step early if its manifests are large.
+//!
+//! Deleting or restoring a manifest copies its body, and removing its last tag rewrites its
+//! annotations. A limit on rows alone would let one step write hundreds of megabytes.
+
+use roadstead_proto::rpc::metadata::Removal;
+
+use super::limits::MANIFEST_BYTES_PER_STEP;
+use super::view::{Fault, View, ViewExt};
+use super::{keys, level, read};
+
+/// The bytes of manifests that a step may still change. Its last image may exceed them.
+#[derive(Debug)]
+pub(super) struct StepBytes(u64);
+
+impl Default for StepBytes {
+    fn default() -> Self {
+        Self(MANIFEST_BYTES_PER_STEP)
+    }
+}
+
+impl StepBytes {
+    /// Returns the limit of a step that `apply` ends, which all members must agree on.
+    pub(super) fn at_level<V: View + ?Sized>(view: &V) -> Result<Self, Fault> {
+        Ok(if read::feature_level(view)? >= level::STEP_BYTES {
+            Self::default()
+        } else {
+            Self(u64::MAX)
+        })
+    }
+
+    /// Returns whether the step must end.
+    pub(super) fn is_spent(&self) -> bool {
+        self.0 == 0
+    }
+
+    pub(super) fn spend(&mut self, size: u64) {
+        self.0 = self.0.saturating_sub(size);
+    }
+
+    /// Counts a manifest, if the repository has it.
+    pub(super) fn spend_on<V: View + ?Sized>(
+        &mut self,
+        view: &V,
+        repository: &str,
+        digest: &str,
+    ) -> Result<(), Fault> {
+        let row = view.row(&keys::manifest(repository, digest))?;
+        self.spend(row.map_or(0, |row| row.size));
+        Ok(())
+    }
+}
+
+/// Takes about `limit` removals for one step of retention. The removals of one tag are never split.
+pub fn next_removals<V: View + ?Sized>(
+    view: &V,
+    repository: &str,
+    tags: &mut impl Iterator<Item = Vec<Removal>>,
+    limit: usize,
+) -> Result<Vec<Removal>, Fault> {
+    let (mut step, mut bytes) = (Vec::new(), StepBytes::default());
+    while step.len() < limit
+        && !bytes.is_spent()
+        && let Some(removals) = tags.next()
+    {
+        for removal in &removals {
+            bytes.spend_on(view, repository, &removal.digest)?;
+        }
+        step.extend(removals);
+    }
+    Ok(step)
+}
