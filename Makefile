@@ -189,7 +189,7 @@ stores: ## Test the storage drivers against real object stores (STORES="minio az
 	tests/stores/run $(STORES) -- env $(several) $(suite) endpoints
 	tests/stores/run $(STORES) -- env ROADSTEAD_COLLECT_OPERATIONS=20000 $(suite) \
 		collection stress --nocapture
-	tests/stores/run $(STORES) -- $(suite) crash kills --test-threads 1
+	tests/stores/run $(STORES) -- $(suite) crash kills:: --test-threads 1
 
 moves: ## Move between a directory, MinIO and Garage under load, with killed leaders
 	@deploy/setup moves
