@@ -1,22 +1,20 @@
 //! Records the history of one tag and checks that it is linearizable: that there is a total order
 //! in which each call takes effect between its start and end, and returns what a register would.
 //!
-//! The search uses `stateright`. It is exponential in the number of concurrent calls, so each tag
-//! has few clients and a few dozen calls. A call with an unknown outcome may take effect at any
-//! later time, so it is modeled as permanently in flight on a thread of its own.
+//! The search uses the model checker of `stateright`, which visits each combination of a value and
+//! a set of ordered calls once. Its `LinearizabilityTester` tries every order instead, which takes
+//! exponential time when one slow write overlaps many other calls.
+//!
+//! A call with an unknown outcome may take effect at any later time, or never.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
-use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
-use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
+use stateright::{Checker, Model, Property};
 
-/// The search timeout, far longer than it takes to find an order if one exists.
-const SEARCH_MAX: Duration = Duration::from_secs(60);
-/// The first thread ID for calls with an unknown outcome. The search tries threads in ID order, so
-/// it uses these calls only as a last resort.
-const IN_FLIGHT: usize = 1_000_000;
+const COMPLETE: &str = "every answered call is ordered";
 
 /// The model of a tag: the manifest that it points to, if the tag exists.
 #[derive(Clone, Debug, Default, Eq, Hash, PartialEq)]
@@ -44,8 +42,6 @@ pub(super) enum Outcome {
 pub(super) enum Verdict {
     Linearizable,
     NotLinearizable,
-    /// The search timed out.
-    Undecided,
 }
 
 /// All calls made on one tag.
@@ -56,14 +52,14 @@ pub(super) struct History {
     record: Mutex<Record>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Record {
     calls: Vec<Invocation>,
     // Call starts and ends in real-time order.
     moments: Vec<Moment>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Invocation {
     client: usize,
     node: usize,
@@ -78,12 +74,16 @@ enum Moment {
     End(usize),
 }
 
-impl SequentialSpec for Tag {
-    type Op = Call;
-    type Ret = Outcome;
+/// The beginning of a linearization.
+#[derive(Clone, Debug, Default, Eq, Hash, PartialEq)]
+struct Prefix {
+    ordered: BTreeSet<usize>,
+    tag: Tag,
+}
 
-    fn invoke(&mut self, call: &Call) -> Outcome {
-        match *call {
+impl Tag {
+    fn invoke(&mut self, call: Call) -> Outcome {
+        match call {
             Call::Put(value) => {
                 self.0 = Some(value);
                 Outcome::Written
@@ -98,33 +98,44 @@ impl Record {
     fn is_unanswered_write(invocation: &Invocation) -> bool {
         invocation.outcome.is_none() && invocation.call != Call::Get
     }
+}
 
-    fn tester(&self) -> LinearizabilityTester<usize, Tag> {
-        const EACH_ONCE: &str = "a client has one call at a time";
-        let mut tester = LinearizabilityTester::new(Tag::default());
+impl Model for Record {
+    type State = Prefix;
+    type Action = usize;
+
+    fn init_states(&self) -> Vec<Prefix> {
+        vec![Prefix::default()]
+    }
+
+    /// A call can be next unless another remaining call ended before it started.
+    fn actions(&self, prefix: &Prefix, next: &mut Vec<usize>) {
         for moment in &self.moments {
             match *moment {
-                Moment::Start(number) => {
-                    let invocation = &self.calls[number];
-                    let thread = match invocation.outcome {
-                        Some(_) => invocation.client,
-                        // A read without a response does not constrain the history.
-                        None if invocation.call == Call::Get => continue,
-                        None => IN_FLIGHT + number,
-                    };
-                    tester.on_invoke(thread, invocation.call).expect(EACH_ONCE);
-                }
-                Moment::End(number) => {
-                    let invocation = &self.calls[number];
-                    if let Some((_, outcome)) = invocation.outcome {
-                        tester
-                            .on_return(invocation.client, outcome)
-                            .expect(EACH_ONCE);
-                    }
-                }
+                Moment::Start(number) if !prefix.ordered.contains(&number) => next.push(number),
+                Moment::End(number) if !prefix.ordered.contains(&number) => break,
+                _ => {}
             }
         }
-        tester
+    }
+
+    fn next_state(&self, prefix: &Prefix, number: usize) -> Option<Prefix> {
+        let (invocation, mut longer) = (&self.calls[number], prefix.clone());
+        longer.ordered.insert(number);
+        let expected = longer.tag.invoke(invocation.call);
+        let fits = match invocation.outcome {
+            Some((_, outcome)) => outcome == expected,
+            // A read without a response does not constrain the history.
+            None => invocation.call != Call::Get,
+        };
+        fits.then_some(longer)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![Property::<Self>::sometimes(COMPLETE, |record, prefix| {
+            let mut calls = record.calls.iter().enumerate();
+            calls.all(|(number, call)| call.outcome.is_none() || prefix.ordered.contains(&number))
+        })]
     }
 }
 
@@ -173,17 +184,10 @@ impl History {
 
     /// Searches for a linearization.
     pub(super) fn check(&self) -> Verdict {
-        let tester = self.record().tester();
-        let (sender, found) = mpsc::channel();
-        // The search cannot be canceled. On timeout the test fails, and the thread ends with the
-        // process.
-        thread::spawn(move || {
-            let _ = sender.send(tester.is_consistent());
-        });
-        match found.recv_timeout(SEARCH_MAX) {
-            Ok(true) => Verdict::Linearizable,
-            Ok(false) => Verdict::NotLinearizable,
-            Err(_) => Verdict::Undecided,
+        let search = self.record().clone().checker().spawn_dfs();
+        match search.join().discovery(COMPLETE) {
+            Some(_) => Verdict::Linearizable,
+            None => Verdict::NotLinearizable,
         }
     }
 
@@ -311,5 +315,25 @@ fn checker_classifies_known_histories() {
         ("not there", &not_there, NotLinearizable),
     ] {
         assert_eq!(verdict_for(moments), expected, "{name}");
+    }
+}
+
+#[test]
+fn checker_decides_a_slow_write_that_overlaps_many_others() {
+    let put = |value| Ok(Call::Put(value));
+    let written = Err(Outcome::Written);
+    for (read, expected) in [
+        (0, Verdict::Linearizable),
+        (30, Verdict::Linearizable),
+        (29, Verdict::NotLinearizable),
+    ] {
+        let mut moments = vec![(0, put(0)), (3, put(1000))];
+        for value in 1..=30 {
+            moments.extend([(1, put(value)), (2, put(100 + value))]);
+            moments.extend([(1, written), (2, written)]);
+        }
+        let found = Err(Outcome::Found(Some(read)));
+        moments.extend([(0, written), (1, Ok(Call::Get)), (1, found)]);
+        assert_eq!(verdict_for(&moments), expected, "{read}");
     }
 }
