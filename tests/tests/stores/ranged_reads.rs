@@ -14,7 +14,9 @@ use super::stage::{BucketRootExt, UNCACHED};
 pub(super) const MIB: usize = 1 << 20;
 
 pub(super) fn is_blob_read(seen: &RecordedRequest) -> bool {
-    seen.method == "GET" && seen.path.contains("objects")
+    // The JSON API of GCS uses a GET where other stores use a HEAD.
+    let is_metadata = seen.path.starts_with("/storage/v1/") && !seen.query.contains("alt=media");
+    seen.method == "GET" && seen.path.contains("objects") && !is_metadata
 }
 
 fn range_of(seen: &RecordedRequest) -> Option<Range<usize>> {
