@@ -64,8 +64,10 @@ def swift(store: Store) -> None:
         store.run(*builder, "add", f"r1z1-127.0.0.1:{port}/d1", "1")
         store.run(*builder, "rebalance")
         swift_server(store, kind, port, {})
+    # tempauth rejects a valid token if its lookup times out, which by default takes at most two seconds.
+    timeouts = "".join(f"\n{name}_timeout = 30" for name in ("connect", "pool", "io"))
     filters = {
-        "memcache": f"memcache_servers = 127.0.0.1:{cache_port}",
+        "memcache": f"memcache_servers = 127.0.0.1:{cache_port}{timeouts}",
         "tempurl": "",
         "tempauth": f"user_test_tester = {store.secret_key} .admin",
         "copy": "",
