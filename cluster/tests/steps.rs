@@ -1,6 +1,7 @@
 //! Long operations take steps whose size does not depend on the size of a repository.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 
 use roadstead_cluster::FEATURE_LEVEL;
 use roadstead_cluster::metadata::view::{Fault, Memory, Row};
@@ -36,12 +37,15 @@ struct Machine {
     cost: (usize, usize),
     /// The most bytes that one step has written.
     bytes: usize,
+    /// The keys of the large rows that the current step has read, and the most of any step.
+    large: (RefCell<BTreeSet<Vec<u8>>>, usize),
 }
 
 impl View for Machine {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
         self.rows.set(self.rows.get() + 1);
-        self.state.get(table, key)
+        let row = self.state.get(table, key)?;
+        Ok(row.inspect(|row| self.note_read(key, row)))
     }
 
     fn scan(
@@ -53,11 +57,20 @@ impl View for Machine {
     ) -> Result<Vec<Row>, Fault> {
         let rows = self.state.scan(table, prefix, from, limit)?;
         self.rows.set(self.rows.get() + rows.len().max(1));
+        for (key, row) in &rows {
+            self.note_read(key, row);
+        }
         Ok(rows)
     }
 }
 
 impl Machine {
+    fn note_read(&self, key: &[u8], row: &[u8]) {
+        if row.len() >= MIB {
+            self.large.0.borrow_mut().insert(key.to_vec());
+        }
+    }
+
     fn apply(&mut self, action: Action) -> Outcome {
         self.now_ms += 1;
         let command = Command {
@@ -74,6 +87,7 @@ impl Machine {
         self.bytes = self
             .bytes
             .max(changes.values().flatten().map(Vec::len).sum());
+        self.large.1 = self.large.1.max(self.large.0.take().len());
         self.state.write(changes);
         let outcome = response.outcome.expect("an outcome");
         assert!(!matches!(outcome, Outcome::Refusal(_)), "{outcome:?}");
@@ -232,6 +246,22 @@ fn large_manifests_are_deleted_and_restored_in_small_steps() {
     machine.renew();
     assert!(machine.bytes < 7 * MIB, "{}", machine.bytes);
     assert_eq!(invariant::check(&machine.state).expect("no fault"), [""; 0]);
+}
+
+#[test]
+fn a_step_reads_few_large_manifests() {
+    for destroy in [Machine::expire, Machine::purge] {
+        let mut machine = Machine::with_large_manifests(FEATURE_LEVEL, |_| ());
+        for operation in [Machine::delete, Machine::restore, Machine::delete, destroy] {
+            machine.large.1 = 0;
+            operation(&mut machine);
+            // One step can remove the last tags and the first manifests, and looks ahead.
+            assert!((2..=8).contains(&machine.large.1), "{}", machine.large.1);
+        }
+        let left = trash::entries(&machine.state, &[], u64::MAX).expect("no fault");
+        assert_eq!(left.items, []);
+        assert_eq!(invariant::check(&machine.state).expect("no fault"), [""; 0]);
+    }
 }
 
 #[test]

@@ -11,6 +11,9 @@ pub(crate) const SHORT_STEP_DIVISOR: usize = 4;
 /// Bytes of manifests after which a step ends. Ordinary manifests reach the limits on rows first.
 pub(super) const MANIFEST_BYTES_PER_STEP: u64 = 2 << 20;
 
+/// The first page of manifests that a step reads, and the factor by which each next one grows.
+pub(super) const MANIFEST_PAGE_GROWTH: usize = 4;
+
 /// Tags that one step of a manifest's deletion removes.
 pub const TAGS_PER_DELETION_STEP: usize = 256;
 

@@ -109,15 +109,14 @@ fn remove_manifests<V: View + ?Sized>(
     let from = manifests.start_after(last);
     let (mut contents, contents_max) = (0, step_limit(transaction, CONTENTS_PER_DELETION_STEP)?);
     let mut bytes = StepBytes::at_level(transaction)?;
-    for key in transaction.keys(&manifests, &from, MANIFESTS_PER_DELETION_STEP)? {
+    for key in bytes.take_manifests(transaction, &manifests, &from, MANIFESTS_PER_DELETION_STEP)? {
         *last = keys::last_part(&key);
         // The manifest's own deletion may have begun before that of the repository.
         transaction.delete(&keys::deletion(repository, last));
         removed::note(transaction, moment, repository, last)?;
         announce_untagged(transaction, moment, repository, last)?;
-        bytes.spend_on(transaction, repository, last)?;
         contents += remove(transaction, moment, repository, last)?;
-        if contents >= contents_max || bytes.is_spent() {
+        if contents >= contents_max {
             break;
         }
     }

@@ -1,17 +1,19 @@
 //! Ends a step early if its manifests are large.
 //!
 //! Deleting or restoring a manifest copies its body, and removing its last tag rewrites its
-//! annotations. A limit on rows alone would let one step write hundreds of megabytes.
+//! annotations. A limit on rows alone would let one step read and write hundreds of megabytes.
 
 use roadstead_proto::rpc::metadata::Removal;
+use roadstead_proto::rpc::state::Manifest;
 
-use super::limits::MANIFEST_BYTES_PER_STEP;
+use super::keys::Prefix;
+use super::limits::{MANIFEST_BYTES_PER_STEP, MANIFEST_PAGE_GROWTH};
 use super::view::{Fault, View, ViewExt};
 use super::{keys, level, read};
 
 /// The bytes of manifests that a step may still change. Its last image may exceed them.
 #[derive(Debug)]
-pub(super) struct StepBytes(u64);
+pub(super) struct StepBytes(pub(super) u64);
 
 impl Default for StepBytes {
     fn default() -> Self {
@@ -36,6 +38,34 @@ impl StepBytes {
 
     pub(super) fn spend(&mut self, size: u64) {
         self.0 = self.0.saturating_sub(size);
+    }
+
+    /// Returns the keys of the manifests that the step may visit, at most `limit`. A row holds its
+    /// manifest's annotations, so the pages start small.
+    pub(super) fn take_manifests<V: View + ?Sized>(
+        &mut self,
+        view: &V,
+        prefix: &Prefix<Manifest>,
+        from: &[u8],
+        limit: usize,
+    ) -> Result<Vec<Vec<u8>>, Fault> {
+        let (mut taken, mut page) = (Vec::<Vec<u8>>::new(), 1);
+        loop {
+            page = (page * MANIFEST_PAGE_GROWTH).min(limit - taken.len());
+            let next = taken.last().map(|key| keys::after(key));
+            let rows = view.rows(prefix, next.as_deref().unwrap_or(from), page)?;
+            let is_last = rows.len() < page;
+            for (key, row) in rows {
+                taken.push(key);
+                self.spend(row.size);
+                if self.is_spent() {
+                    return Ok(taken);
+                }
+            }
+            if is_last || taken.len() == limit {
+                return Ok(taken);
+            }
+        }
     }
 
     /// Counts a manifest, if the repository has it.

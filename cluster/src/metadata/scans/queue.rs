@@ -11,6 +11,7 @@ use crate::metadata::level;
 use crate::metadata::limits::{ROWS_PER_SCAN, SCAN_SWEEP_BYTES};
 use crate::metadata::moment::Moment;
 use crate::metadata::read::step_limit;
+use crate::metadata::step_bytes::StepBytes;
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, Transaction, View, read};
 
@@ -299,17 +300,13 @@ impl<'a, 'b, V: View + ?Sized> Change<'a, 'b, V> {
         };
         let manifests = Prefix::<Manifest>::whole(Table::Manifests);
         let limit = step_limit(self.transaction, ROWS_PER_SCAN)?;
-        let page = self.transaction.rows(&manifests, &from, limit)?;
-        let mut bytes = 0;
-        for (visited, (key, manifest)) in (1..).zip(&page) {
-            if let Some([repository, digest]) = all::split(key) {
-                self.refresh(repository, digest)?;
-            }
-            bytes += manifest.size;
-            if visited == limit || bytes >= SCAN_SWEEP_BYTES {
-                self.queue.sweep = Some(all::after(key).into());
-                break;
-            }
+        let mut bytes = StepBytes(SCAN_SWEEP_BYTES);
+        let page = bytes.take_manifests(self.transaction, &manifests, &from, limit)?;
+        for [repository, digest] in page.iter().filter_map(|key| all::split(key)) {
+            self.refresh(repository, digest)?;
+        }
+        if page.len() == limit || bytes.is_spent() {
+            self.queue.sweep = page.last().map(|key| all::after(key).into());
         }
         Ok(())
     }

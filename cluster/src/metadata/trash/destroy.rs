@@ -13,6 +13,7 @@ use crate::metadata::limits::TRASH_ROWS_PER_STEP;
 use crate::metadata::moment::Moment;
 use crate::metadata::read::step_limit;
 use crate::metadata::refusal::respond;
+use crate::metadata::step_bytes::StepBytes;
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, Transaction, View, read, removed};
 
@@ -31,9 +32,10 @@ pub(in crate::metadata) fn expire<V: View + ?Sized>(
 
     let limit = step_limit(transaction, TRASH_ROWS_PER_STEP)?;
     let (mut changed, mut work) = (TrashChanged::default(), 0);
+    let mut bytes = StepBytes::at_level(transaction)?;
     for (key, entry) in transaction.rows(&keys::entries(), &state.from, limit + 1)? {
         let at_ms = at_ms(entry.record.as_ref());
-        changed.has_more = at_ms < state.before_ms && work >= limit;
+        changed.has_more = at_ms < state.before_ms && (work >= limit || bytes.is_spent());
         if at_ms >= state.before_ms || changed.has_more {
             break;
         }
@@ -45,6 +47,7 @@ pub(in crate::metadata) fn expire<V: View + ?Sized>(
         } else if let Some(row) = rows::drop_manifest(transaction, moment, repository, digest)? {
             changed.manifests += 1;
             work += row.contents.len();
+            bytes.spend(row.manifest.map_or(0, |it| it.size));
         }
         work += 1;
         state.from = key.into();
@@ -62,10 +65,11 @@ pub(in crate::metadata) fn purge<V: View + ?Sized>(
     let repository = &purge.repository;
     let limit = step_limit(transaction, TRASH_ROWS_PER_STEP)?;
     let (mut changed, mut work) = (TrashChanged::default(), 0);
+    let mut bytes = StepBytes::at_level(transaction)?;
     // Many images share a blob, and its references do not change here.
     let mut examined = BTreeSet::new();
     for item in &purge.items {
-        if work >= limit {
+        if work >= limit || bytes.is_spent() {
             break;
         }
         let (tag, digest) = (&item.tag, &item.digest);
@@ -88,6 +92,7 @@ pub(in crate::metadata) fn purge<V: View + ?Sized>(
             }
             changed.manifests += 1;
             work += row.contents.len();
+            bytes.spend(row.manifest.map_or(0, |it| it.size));
         }
         work += 1;
         changed.handled += 1;
