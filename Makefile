@@ -255,7 +255,11 @@ deploy-test-install: ## Test `cargo install` of HEAD (ROCKSDB_LIB_DIR=directory 
 	@deploy/setup deploy-test-install
 	tests/deploy/run install
 
-upgrade: FROM ?= 5652213
+upgrade upgrade-build: FROM ?= 5652213
+upgrade-build: ## Only build the release that `make upgrade` starts from (FROM=commit of a release)
+	@deploy/setup build
+	tests/upgrade/build-release $(FROM)
+
 upgrade: ## Upgrade from the previous release and roll back under load (FROM=commit of a release)
 	@deploy/setup test
 	$(build_test)
