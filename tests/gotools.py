@@ -69,11 +69,13 @@ def build(tool, folder, say):
             f"module tools\ngo {version}\nrequire {tool.module} {tool.version}\n"
         )
         package = f"{tool.module}/{tool.package}".rstrip("/")
+        # Debug information slows the build down and has no effect on the program's speed.
+        without_dwarf = ("-gcflags=all=-dwarf=false", "-ldflags=-w")
         environment = dict(
             os.environ, GOFLAGS="-mod=mod", GOTOOLCHAIN="local", CGO_ENABLED="0", GOWORK="off"
         )
         built = subprocess.run(
-            [go, "build", "-trimpath", "-o", f"{scratch}/{tool.name}", package],
+            [go, "build", "-trimpath", *without_dwarf, "-o", f"{scratch}/{tool.name}", package],
             env=environment,
             cwd=scratch,
             stdin=subprocess.DEVNULL,
