@@ -13,6 +13,7 @@ from pathlib import Path
 from client import Client
 from failure import DEADLINE, Failure, require, until
 from kit.processes import Daemon, execute
+from kit.sockets import peer_inode
 from relay import Relay
 
 # Shorter waits, which only a test build accepts.
@@ -148,11 +149,10 @@ class Node(Process):
     def has_connection(self, connection):
         """Whether this node has the other end of a local TCP connection."""
         with contextlib.suppress(OSError):
-            ports = rf":{connection.getpeername()[1]:04X} \w+:{connection.getsockname()[1]:04X}"
-            inodes = re.findall(ports + r"(?: +\S+){6} +(\d+)", Path("/proc/net/tcp").read_text())
+            wanted = f"socket:[{peer_inode(connection)}]"
             for descriptor in Path(f"/proc/{self._process.pid}/fd").iterdir():
                 with contextlib.suppress(FileNotFoundError):
-                    if os.readlink(descriptor) in (f"socket:[{inode}]" for inode in inodes):
+                    if os.readlink(descriptor) == wanted:
                         return True
         return False
 
