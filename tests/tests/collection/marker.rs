@@ -80,7 +80,8 @@ fn assert_gc_stops_and_resumes(kind: Change) {
     let image = repository.push_image("kept", 1);
     let alone = repository.push_blob(&fixture::random(2, 3000));
     let mut upload = repository.start_upload();
-    upload.patch(b"half of it").expect(202);
+    // Without a range, these bytes would be stored as a complete object.
+    upload.chunk(0, b"half of it").expect(202);
     let marker = change(&registry, kind);
     let before = directory::digests(&registry.data());
     assert_eq!(before.len(), 3);
