@@ -1,5 +1,6 @@
 """The commands of docs/guides/backup.md that copy a store and restore the copy, on stores with an imported tree."""
 
+import contextlib
 import json
 import shutil
 import unittest
@@ -19,7 +20,9 @@ FAST = {"ROADSTEAD_HEARTBEAT_MS": "1000"}
 class Backup(unittest.TestCase):
     def setUp(self):
         self.files = directory()
-        self.address, self.admin = (f"127.0.0.1:{port}" for port in server.free_ports(2))
+        reservations = contextlib.ExitStack()
+        self.addCleanup(reservations.close)
+        self.address, self.admin = (f"127.0.0.1:{port}" for port in server.reserve_ports(2, reservations))
         self.client = Client(self.address)
 
     def filesystem(self, name):

@@ -24,17 +24,20 @@ BUCKET = "registry"
 Argument = Union[str, Path]
 
 
-def free_ports(count):
-    """So many ports that nobody listens on."""
+def reserve_ports(count: int, reservations: contextlib.ExitStack) -> list[int]:
+    """Returns unused ports that no other caller gets until `reservations` is closed."""
     found = []
-    # Somewhere in the range: a second run beside this one looks at the same time.
+    # A random start makes it unlikely that a server gets the ports of one that has just ended.
     start = secrets.randbelow(len(PORTS))
-    for offset in range(len(PORTS)):
-        port = PORTS[(start + offset) % len(PORTS)]
-        with socket.socket() as probe, contextlib.suppress(OSError):
+    for port in (*PORTS[start:], *PORTS[:start]):
+        with contextlib.ExitStack() as attempt, socket.socket() as probe, contextlib.suppress(OSError):
+            # A server binds its ports seconds later. An abstract socket reserves each one until then,
+            # and disappears if this process is killed.
+            attempt.enter_context(socket.socket(socket.AF_UNIX)).bind(f"\0roadstead-store-port-{port}")
             # As the servers bind it: what is only waiting for late packets does not count.
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             probe.bind(("127.0.0.1", port))
+            reservations.push(attempt.pop_all())
             found.append(port)
             if len(found) == count:
                 return found
@@ -57,7 +60,8 @@ class Store:
         self.access_key = "GK" + secrets.token_hex(12)
         self.secret_key = secrets.token_hex(32)
         self.region = "eu-central-1"
-        self.port, *self.spare_ports = free_ports(8)
+        self._reservations = contextlib.ExitStack()
+        self.port, *self.spare_ports = reserve_ports(8, self._reservations)
         self.endpoint = f"http://127.0.0.1:{self.port}"
         # The driver's section of the configuration, with <placeholders> for the values above.
         self.config = ""
@@ -137,6 +141,7 @@ class Store:
         for process in self._processes:
             process.kill()
             process.wait()
+        self._reservations.close()
 
 
 @contextlib.contextmanager
