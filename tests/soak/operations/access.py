@@ -99,7 +99,8 @@ def carry_credentials(world, site, replaced):
     accounts = valid(world, site)
     for name, headers in list(accounts.items()):
         current = replaced.notes["credentials"].get(name, [])
-        if not headers or set(headers) - replaced.notes["issued"].keys():
+        can_return = name != DEVELOPER or not world.is_at_least(0, 5)
+        if can_return and (not headers or set(headers) - replaced.notes["issued"].keys()):
             # The replaced state never had this credential, so it cannot tell which secret is the last.
             accounts[name] = [header for owner, header in issued(world, site) if owner == name]
         else:

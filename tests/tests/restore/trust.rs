@@ -158,8 +158,6 @@ fn returning_to_the_newer_state_revokes_only_what_was_revoked() {
         ["c", "shop+c"].map(|name| robot(registry, &format!("create {name} --grant shop:pull")))
     };
     let robots = create_robots(&registry);
-    let tokens =
-        ["mia", "sid"].map(|name| basic("token", &signed_in(&registry, name).create_token("3600")));
     for password in ["another password", PASSWORD] {
         apply(&registry, &user("jon", password), "").expect_exit(0);
     }
@@ -172,18 +170,13 @@ fn returning_to_the_newer_state_revokes_only_what_was_revoked() {
     apply(&registry, "{kind: User, name: jon, disabled: true}", "").expect_exit(0);
     admin(&registry, "robot revoke a").expect_exit(5);
     create_robots(&registry);
-    for command in ["robot revoke c", "delete robot shop+c", "user revoke sid"] {
+    for command in ["robot revoke c", "delete robot shop+c"] {
         admin(&registry, command).expect_exit(0);
     }
-    let report = restore(&mut registry, &format!("--from-store --at {point}"), 0);
+    restore(&mut registry, &format!("--from-store --at {point}"), 0);
     auth::user(&registry, "lee").get("/v2/").expect(401);
     auth::user(&registry, "jon").get("/v2/").expect(401);
     assert_eq!(statuses(&registry, &robots), [401, 401]);
-    assert_eq!(statuses(&registry, &tokens), [200, 401]);
-    assert_lists(
-        &report["widened"],
-        &["of mia comes back", "sessions of mia"],
-    );
     let headers = [
         basic("new", PASSWORD),
         kept,
@@ -191,6 +184,34 @@ fn returning_to_the_newer_state_revokes_only_what_was_revoked() {
         basic("gus", PASSWORD),
     ];
     assert_eq!(statuses(&registry, &headers), [200, 200, 401, 401]);
+}
+
+#[test]
+fn returning_to_the_newer_state_brings_back_no_session_or_token() {
+    let mut registry = start();
+    let kept = basic("token", &signed_in(&registry, "olga").create_token("3600"));
+    back_up(&registry);
+    let mut browser = signed_in(&registry, "mia");
+    let tokens = [kept, basic("token", &browser.create_token("3600"))];
+    let newer = format!("--from-store --at {}", now());
+    restore(&mut registry, "backup", 0);
+    // The older state has no credential of hers, so this leaves no trace.
+    admin(&registry, "user revoke --prefix m").expect_exit(0);
+
+    let report = restore(&mut registry, &newer, 0);
+    assert_eq!(statuses(&registry, &tokens), [200, 401]);
+    assert!(!browser.is_signed_in());
+    assert_lists(
+        &report["carried"],
+        &["absence of personal token", "absence of session"],
+    );
+
+    let report = restore(&mut registry, &format!("{newer} --rewind-all"), 0);
+    assert_eq!(statuses(&registry, &tokens), [200, 200]);
+    assert_lists(
+        &report["widened"],
+        &["of mia comes back", "sessions of mia"],
+    );
 }
 
 #[test]

@@ -13,6 +13,8 @@ use crate::metadata::view::{Fault, View, ViewExt};
 use crate::metadata::{accounts, events, imported, keys, read};
 
 impl Amendment<'_> {
+    /// Ends the sessions and personal tokens that the later state lacks, even if an earlier restore
+    /// removed them. Nobody could revoke them while they were absent.
     pub(super) fn accounts(&mut self, later: Later<'_>) -> Result<(), Fault> {
         for (user, mut account) in accounts::list(&self.state, "", ACCOUNTS_MAX as usize)?.items {
             let current = accounts::get(later.view, &user)?;
@@ -21,12 +23,6 @@ impl Amendment<'_> {
                 .filter(|current| account.subject.is_empty() || current.subject == account.subject);
             let is_forgotten = current.is_none() && later.knew(account.signed_in_at_unix_ms);
             let current = current.unwrap_or_default();
-            let was_known = |created_unix_ms: u64| {
-                let revoked = later.revoked;
-                later.knew(created_unix_ms)
-                    || revoked.accounts.covers(&user, created_unix_ms)
-                    || revoked.subjects.covers(&account.subject, created_unix_ms)
-            };
             let lists = [
                 ("session", &mut account.sessions, &current.sessions),
                 ("personal token", &mut account.tokens, &current.tokens),
@@ -37,13 +33,16 @@ impl Amendment<'_> {
                     credential.expires_at_unix_ms =
                         renewed.unwrap_or(credential).expires_at_unix_ms;
                 }
-                let has_ended = |it: &mut Credential| {
-                    was_known(it.created_at_unix_ms) && valid.iter().all(|other| other.id != it.id)
-                };
+                let has_ended = |it: &mut Credential| valid.iter().all(|other| other.id != it.id);
                 for ended in own.extract_if(.., has_ended) {
                     if ended.expires_at_unix_ms > self.moment.unix_ms {
+                        let change = if later.knew(ended.created_at_unix_ms) {
+                            "revocation"
+                        } else {
+                            "absence"
+                        };
                         self.carried
-                            .push(format!("the revocation of {kind} {} of {user}", ended.id));
+                            .push(format!("the {change} of {kind} {} of {user}", ended.id));
                     }
                 }
             }

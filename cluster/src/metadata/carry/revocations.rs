@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use roadstead_proto::rpc::state::AdminCall;
 
 use crate::metadata::view::{Fault, View, ViewExt};
-use crate::metadata::{accounts, events, keys};
+use crate::metadata::{events, keys};
 
 /// The time of the last revocation of each name.
 #[derive(Default)]
@@ -32,10 +32,6 @@ pub(super) struct Revocations {
     pub(super) robots: Names,
     /// The local users who were deleted.
     pub(super) users: Names,
-    /// The users who lost all sessions and personal tokens.
-    pub(super) accounts: Names,
-    /// The subjects of those users, who may have other names.
-    pub(super) subjects: Names,
 }
 
 impl Revocations {
@@ -53,36 +49,20 @@ impl Revocations {
                 break;
             }
             if let Some(call) = &event.admin_call {
-                found.add(view, call, event.at_unix_ms)?;
+                found.add(call, event.at_unix_ms);
             }
         }
         Ok(found)
     }
 
-    fn add(&mut self, view: &dyn View, call: &AdminCall, unix_ms: u64) -> Result<(), Fault> {
-        // The name is the first argument. That of an external user can contain spaces.
+    fn add(&mut self, call: &AdminCall, unix_ms: u64) {
+        // The name is the first argument.
         let (_, rest) = call.arguments.split_once('=').unwrap_or_default();
-        let before = |end: &str| rest.split_once(end).map_or(rest, |(name, _)| name);
+        let name = rest.split_once(' ').map_or(rest, |(name, _)| name);
         match (call.method.as_str(), call.error.as_str()) {
-            ("DeleteRobot" | "RevokeRobot", "") => self.robots.add(before(" "), unix_ms),
-            ("DeleteUser", "") => {
-                self.users.add(before(" "), unix_ms);
-                self.accounts.add(before(" "), unix_ms);
-            }
-            // This call revokes the credentials even if it refuses to free the name.
-            ("ForgetUser", "" | "FailedPrecondition") => {
-                self.accounts.add(before(" keep_roles="), unix_ms);
-            }
-            ("RevokeUserCredentials", "") if !rest.contains(" token=") => {
-                let user = before(" via=");
-                self.accounts.add(user, unix_ms);
-                let subject = accounts::get(view, user)?.unwrap_or_default().subject;
-                if !subject.is_empty() {
-                    self.subjects.add(&subject, unix_ms);
-                }
-            }
+            ("DeleteRobot" | "RevokeRobot", "") => self.robots.add(name, unix_ms),
+            ("DeleteUser", "") => self.users.add(name, unix_ms),
             _ => {}
         }
-        Ok(())
     }
 }
