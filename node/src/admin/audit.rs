@@ -127,6 +127,7 @@ where
                 },
             )
             .await;
+            archive(&metadata).await;
         }));
         Box::pin(async move {
             let response = context.scope(handled).await?;
@@ -160,5 +161,15 @@ async fn record(metadata: &Metadata, caller: &Caller, call: AdminCall) {
             error = with_causes(&error),
             "failed to write an audit entry"
         );
+    }
+}
+
+/// Makes a call and its entry durable on a synchronous node. Commands that background work also
+/// uses, such as cancelling an upload, do not wait for the archive themselves.
+async fn archive(metadata: &Metadata) {
+    let status = metadata.archive_status();
+    if status.is_some_and(|status| status.is_synchronous) {
+        // The archiver reports a failure. The calls that free space must work on a full store.
+        let _ = metadata.archived().await;
     }
 }

@@ -109,6 +109,19 @@ fn a_start_that_crashed_does_not_make_a_restore_need_both_stores() {
 }
 
 #[test]
+fn an_abort_keeps_its_cancellations_and_its_audit_entry_after_a_crash() {
+    let mut it = synchronous();
+    it.must(START_SLOWLY);
+    let mut upload = it.app().start_upload();
+    upload.patch(b"abandoned").expect(202);
+    it.push();
+    it.must("abort --cancel-uploads");
+    recover(&mut it);
+    upload.status().expect(404);
+    assert!(it.admin("audit list").stdout.contains("AbortMove"));
+}
+
+#[test]
 fn a_restore_during_the_copy_needs_and_fences_both_stores() {
     let mut it = synchronous();
     it.must(START_SLOWLY);
