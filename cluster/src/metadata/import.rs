@@ -128,7 +128,10 @@ fn import_entry<V: View + ?Sized>(
     let row = transaction.row(&keys::tag(repository, &entry.name))?;
     let (repository, tag) = (repository.to_owned(), entry.name.clone());
     if !owns_tag(mark.as_ref(), row.as_ref()) {
-        if row.is_some_and(|row| row.digest == entry.digest) {
+        let is_deleted_in_both = row.is_none() && entry.digest.is_empty();
+        if is_deleted_in_both && read::feature_level(transaction)? >= level::FORGOTTEN_TAGS {
+            transaction.delete(&key);
+        } else if row.is_some_and(|row| row.digest == entry.digest) {
             transaction.put(&key, &mark_of(&entry.digest, None));
         }
     } else if entry.digest.is_empty() {

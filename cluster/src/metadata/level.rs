@@ -88,6 +88,8 @@ pub const WEBHOOK_FORMATS: u64 = 4;
 pub const DELETED_NAMES: u64 = 5;
 /// The account of an LDAP user is tied to a directory entry.
 pub const DIRECTORY_SUBJECTS: u64 = 5;
+/// An import forgets a tag that both registries have deleted.
+pub const FORGOTTEN_TAGS: u64 = 5;
 /// A user remembers the passwords that administrators have replaced.
 pub const FORMER_PASSWORDS: u64 = 5;
 /// A webhook, upstream or replication rule can contain the certificates that it trusts.

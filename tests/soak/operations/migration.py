@@ -9,6 +9,7 @@ from operations import SKIPPED, operation
 from servers import PROBLEMS_FOUND, REFUSED, Distribution
 
 IMPORTED = "legacy/app"
+FORGOTTEN_TAGS_LEVEL = 5
 
 
 def agreed(world):
@@ -16,9 +17,9 @@ def agreed(world):
     return world.ledger.books[world.successor.name].notes["migration"]
 
 
-def exported(world):
-    """The tags that an export may have written. A later change in Distribution may count as a conflict."""
-    return world.notes.setdefault("exported", set())
+def contested(world):
+    """The tags whose next change in Distribution may count as a conflict, such as those that an export wrote."""
+    return world.notes.setdefault("contested", set())
 
 
 def pairs(world):
@@ -33,10 +34,13 @@ def pairs(world):
 def record_import(world):
     """Applies the table in docs/guides/import.md: what changed only in Distribution is applied."""
     book = world.ledger.books[world.successor.name]
+    forgets = world.successor.status()["feature_level"] >= FORGOTTEN_TAGS_LEVEL
     for repository, tag, ours, theirs in pairs(world):
         before = agreed(world).get((repository, tag), {None})
         if theirs.tags[tag] != before and not book.is_frozen(repository, tag):
-            if ours.permitted(tag) == before and (repository, tag) not in exported(world):
+            if not forgets and None in theirs.tags[tag] & ours.permitted(tag):
+                contested(world).add((repository, tag))
+            if ours.permitted(tag) == before and (repository, tag) not in contested(world):
                 ours.tags[tag] = set(theirs.tags[tag])
             elif ours.permitted(tag) & (before | {None}) or ours.digests(tag) & {it and it.digest for it in before}:
                 ours.tags[tag] |= theirs.tags[tag]
@@ -69,7 +73,7 @@ def export_back(world, rng):
     for repository, tag, ours, theirs in pairs(world):
         values = ours.permitted(tag)
         if values - {None} - theirs.tags[tag]:
-            exported(world).add((repository, tag))
+            contested(world).add((repository, tag))
         if None not in values and theirs.tags[tag] == {None} == agreed(world).get((repository, tag), {None}):
             theirs.tags[tag] = set(values)
         elif theirs.tags[tag] == agreed(world).get((repository, tag)):

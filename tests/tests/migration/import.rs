@@ -83,6 +83,31 @@ fn everything_is_served_without_copies_or_webhooks() {
 }
 
 #[test]
+fn a_tag_that_both_registries_deleted_is_imported_again_from_level_5() {
+    for (level, conflicts, status) in [("4", 1, 404), ("5", 0, 200)] {
+        let (registry, tree) = start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", level));
+        let app = registry.repository("app");
+        let pushes = [("same", 1), ("other", 2)];
+        for (tag, _) in pushes {
+            tree.image("app", tag, 1);
+        }
+        import(&registry, &[("tags", 2)]);
+        for (tag, _) in pushes {
+            app.delete_manifest(tag).expect(202);
+            tree.untag("app", tag);
+        }
+        import(&registry, &[("tags_removed", 0), ("skipped", 0)]);
+
+        let images = pushes.map(|(tag, seed)| (tag, tree.image("app", tag, seed)));
+        import(&registry, &[("conflicts", conflicts)]);
+        for (tag, image) in images {
+            let body = app.get_manifest(tag).expect(status).body;
+            assert_eq!(body == image.manifest.bytes(), status == 200);
+        }
+    }
+}
+
+#[test]
 fn a_repeat_takes_changes_from_the_tree_and_keeps_local_ones() {
     let (registry, tree) = start(Setup::default());
     for tag in ["moved", "removed", "ours", "both", "deleted", "repushed"] {

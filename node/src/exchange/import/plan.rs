@@ -23,6 +23,8 @@ use crate::content::registry::manifest_command;
 
 pub(super) enum Plan {
     Apply(ImportEntry),
+    /// Both registries deleted the tag. The entry removes its mark, so that a later push is new.
+    Forget(ImportEntry),
     /// An earlier run imported it.
     Unchanged,
     /// Both registries changed the tag.
@@ -116,11 +118,12 @@ impl<'a> Planner<'a> {
         let name = &self.entry.name;
         let mark = self.row(&keys::import::mark(self.repository, Kind::Tag, name))?;
         let tag = self.row(&keys::tag(self.repository, name))?;
+        let is_owned = owns_tag(mark.as_ref(), tag.as_ref());
+        let can_forget = self.scan.importer.metadata().feature_level()? >= level::FORGOTTEN_TAGS;
+        self.entry.previous = mark.unwrap_or_default().digest;
         match self.scan.tree.link(self.repository, Kind::Tag, name).await {
-            Ok(None) if owns_tag(mark.as_ref(), tag.as_ref()) => {
-                self.entry.previous = mark.unwrap_or_default().digest;
-                Ok(Plan::Apply(self.entry))
-            }
+            Ok(None) if is_owned => Ok(Plan::Apply(self.entry)),
+            Ok(None) if tag.is_none() && can_forget => Ok(Plan::Forget(self.entry)),
             Ok(_) | Err(Error::Damaged(_)) => Ok(Plan::Nothing),
             Err(error) => Err(error),
         }

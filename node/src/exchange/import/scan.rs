@@ -148,6 +148,7 @@ impl Scan<'_> {
         });
         let mut plans = plans.buffer_unordered(READS_CONCURRENT).boxed();
         let (mut batch, mut bytes, mut times) = (Vec::new(), 0, None);
+        let mut forgotten = Vec::new();
         while let Some((label, plan)) = plans.next().await {
             match plan {
                 Ok(Plan::Apply(mut entry)) => {
@@ -158,6 +159,7 @@ impl Scan<'_> {
                     bytes += entry.encoded_len();
                     batch.push(entry);
                 }
+                Ok(Plan::Forget(entry)) => forgotten.push(entry),
                 Ok(Plan::Unchanged) => self.reporter.count(|report| *total(report, kind) += 1),
                 Ok(Plan::StaleLink) => self.reporter.count(|report| report.stale_links += 1),
                 Ok(Plan::Conflict) => self.reporter.conflict(repository, label).await,
@@ -172,7 +174,22 @@ impl Scan<'_> {
                 bytes = 0;
             }
         }
+        for entries in forgotten.chunks(BATCH_ENTRIES_MAX) {
+            self.propose(repository, entries).await?;
+        }
         self.commit(repository, batch).await
+    }
+
+    /// Proposes entries, unless this is a dry run.
+    async fn propose(&self, repository: &str, entries: &[ImportEntry]) -> Result<(), Error> {
+        if !self.dry_run {
+            let batch = ImportEntries {
+                repository: repository.to_owned(),
+                entries: entries.to_vec(),
+            };
+            self.importer.propose(Action::ImportEntries(batch)).await?;
+        }
+        Ok(())
     }
 
     /// Reads the repository's push times into `times` on first use.
@@ -210,13 +227,9 @@ impl Scan<'_> {
         if entries.is_empty() {
             return Ok(());
         }
+        self.propose(repository, &entries).await?;
         let mut applied = vec![true; entries.len()];
         if !self.dry_run {
-            let batch = ImportEntries {
-                repository: repository.to_owned(),
-                entries: entries.clone(),
-            };
-            self.importer.propose(Action::ImportEntries(batch)).await?;
             let read = |view: &dyn View| {
                 let is_applied = |entry: &ImportEntry| {
                     let mark =
