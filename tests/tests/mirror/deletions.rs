@@ -88,10 +88,15 @@ fn a_repository_deletion_removes_copies_and_spares_the_targets_own() {
         let (app, copy) = (source.repository("app"), target.repository("app"));
         let (index, [first, second, sbom, nested, signature]) = push_signed(&app);
         let [old, new] = ["old", "new"].map(|text| put(&app, "main", note(text)));
-        put(&app, "taken", note("ours"));
+        let [taken, removed, reused] =
+            ["taken", "removed", "reused"].map(|tag| put(&app, tag, note(tag)));
         let by_digest = put(&app, note("digest").digest().as_str(), note("digest"));
         caught_up(&source);
         put(&copy, "taken", note("theirs"));
+        put(&copy, "renamed", reused.clone());
+        for tag in ["removed", "reused"] {
+            copy.delete_manifest(tag).expect(202);
+        }
         put(
             &copy,
             "own",
@@ -101,11 +106,15 @@ fn a_repository_deletion_removes_copies_and_spares_the_targets_own() {
         run_cli(&source, &["repository", "delete", "app", "--yes"]).expect_exit(0);
         caught_up(&source);
 
-        assert_eq!(tags(&copy), json!(["own", "taken"]));
+        assert_eq!(tags(&copy), json!(["own", "renamed", "taken"]));
+        has(&copy, "renamed", &reused);
         pull(&copy, &second);
         has(&copy, untagged.digest(), &untagged);
         let parts = [first, sbom, nested, signature].map(|it| it.manifest);
-        for manifest in parts.iter().chain([&index, &old, &new, &by_digest]) {
+        for manifest in parts
+            .iter()
+            .chain([&index, &old, &new, &by_digest, &taken, &removed])
+        {
             copy.head_manifest(manifest.digest()).expect(404);
         }
     }

@@ -133,7 +133,11 @@ impl Deletions<'_> {
         if is_push && !self.source_lacks(&item.reference).await? {
             return Ok(Outcome::Unchanged);
         }
-        let Some(head) = rule.target().resolve(&pair.target, &item.reference).await? else {
+        let head = rule.target().resolve(&pair.target, &item.reference).await?;
+        if is_push && let Reference::Tag(tag) = &item.reference {
+            self.queue_former_images(tag, head.as_ref())?;
+        }
+        let Some(head) = head else {
             return Ok(Outcome::Unchanged);
         };
         let is_replica = head.state.as_ref().and_then(|it| it.is_replica);
@@ -150,6 +154,21 @@ impl Deletions<'_> {
             Reference::Tag(tag) => self.tag(tag, head).await,
             Reference::Digest(_) => self.manifest(item.cause, head).await,
         }
+    }
+
+    /// Queues the images that a tag of a deleted repository has had, because they may have no events
+    /// of their own. The one that has the tag at the target goes only with that tag.
+    fn queue_former_images(&mut self, tag: &Tag, target: Option<&Head>) -> Result<(), Error> {
+        let (metadata, source) = (self.rule.local.metadata(), &self.pair.source);
+        let row = metadata.read_local(|view| read::repository(view, source.as_str()))?;
+        if row.is_none() && !self.is_dry_run {
+            for digest in self.rule.history(source, tag)?.digests {
+                if target.is_none_or(|head| head.digest != digest) {
+                    self.pending.push_back(Item::because(Cause::Part, digest));
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn source_lacks(&self, reference: &Reference) -> Result<bool, Error> {
@@ -176,7 +195,6 @@ impl Deletions<'_> {
         {
             return Ok(Outcome::Kept);
         }
-        let mut digests = vec![head.digest.clone()];
         if rule.config.direction == Direction::Push {
             let history = rule.history(&pair.source, tag)?;
             let Some(deleted_at) = history.changed_at_unix_ms else {
@@ -194,12 +212,6 @@ impl Deletions<'_> {
             if !rule.config.forces && (head.tag_time > Some(deleted_at) || !is_ours) {
                 return Ok(Outcome::Kept);
             }
-            // The deletion of a repository has no events for its manifests.
-            let metadata = rule.local.metadata();
-            let row = metadata.read_local(|view| read::repository(view, pair.source.as_str()))?;
-            if row.is_none() {
-                digests.extend(history.digests.into_iter().filter(|it| *it != head.digest));
-            }
         }
         if !self.is_dry_run {
             rule.target().delete_tag(&pair.target, tag).await?;
@@ -207,8 +219,8 @@ impl Deletions<'_> {
                 Some(tagged) if head.is_image => drop(tagged.tags.remove(tag)),
                 tagged => *tagged = None,
             }
-            let parts = digests.into_iter().map(|it| Item::because(Cause::Part, it));
-            self.pending.extend(parts);
+            self.pending
+                .push_back(Item::because(Cause::Part, head.digest));
         }
         Ok(Outcome::Deleted)
     }
