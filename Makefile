@@ -291,19 +291,18 @@ models: ## Run the long model checks, and the random ones on a new seed (CASES=5
 	PROPTEST_CASES=$(or $(CASES),5000) PROPTEST_RNG_SEED=$(SEED) \
 		$(suite) "protocol model" $(ONLY) --include-ignored
 
-fuzz: ## Fuzz the parsers with seeded mutations (CASES=50000 per target, SEED=n, ONLY=names)
+fuzz: ## Fuzz the parsers with seeded mutations (CASES=50000 per parser, SEED=n, ONLY=names)
 	@deploy/setup build
 	ROADSTEAD_FUZZ_CASES=$(or $(CASES),50000) ROADSTEAD_FUZZ_SEED=$(or $(SEED),$$(date +%s)) \
 		$(cargo_test) --lib -- fuzz_$(ONLY)
 
 # tests/fuzz/instrument adds coverage counters to these packages. All others are reused as compiled.
 instrumented := roadstead roadstead-cluster roadstead-fuzz roadstead-proto roadstead-storage coset saphyr-parser
-fuzz_targets = $(or $(ONLY),$(shell sed -n 's|^path = "fuzz_targets/\(.*\)\.rs"|\1|p' tests/fuzz/Cargo.toml))
-fuzz-guided: ## Fuzz the parsers with libFuzzer (SECONDS=300 per target, ONLY=targets)
+fuzz-guided: ## Fuzz the parsers with libFuzzer (SECONDS=60 per parser, JOBS, ONLY=names)
 	@deploy/setup build
-	RUSTC_WRAPPER="$(CURDIR)/tests/fuzz/instrument" $(cargo) build $(selection) $(addprefix --bin ,$(fuzz_targets)) \
+	RUSTC_WRAPPER="$(CURDIR)/tests/fuzz/instrument" $(cargo) build $(selection) --bin parsers \
 		$(foreach crate,$(instrumented),--config 'profile.dev.package.$(crate).debug="line-tables-only"')
-	tests/fuzz/run $(or $(SECONDS),300) $(foreach target,$(fuzz_targets),"$(CARGO_TARGET_DIR)/debug/$(target)")
+	tests/fuzz/run "$(CARGO_TARGET_DIR)/debug/parsers" $(or $(SECONDS),60) $(ONLY)
 
 ##@ Nightly (the slow suites in full, on an optimized build)
 
@@ -313,9 +312,11 @@ nightly-%: export OPT_LEVEL := 3
 
 nightly: $(nightly_parts) ## Run all of the following parts; takes hours
 
-nightly-models: ## Run the model checks and the fuzzers
+nightly-models: ## Run the model checks and the seeded fuzzer
 	$(MAKE) models
 	$(MAKE) fuzz CASES=1000000
+
+nightly-fuzz: ## Run libFuzzer on each parser for ten minutes
 	$(MAKE) fuzz-guided SECONDS=600
 
 nightly-crash: ## Run the crash suite

@@ -1,7 +1,7 @@
-//! The parsers that are fuzzed, grouped into the targets of `tests/fuzz`.
+//! The parsers that are fuzzed.
 //!
 //! Each [`Parser`] is declared in a `fuzzing` module next to the code that it checks. It runs under
-//! libFuzzer, and as a unit test under the mutator in `testing/fuzz.rs`.
+//! libFuzzer in `tests/fuzz`, and as a unit test under the mutator in `testing/fuzz.rs`.
 
 mod proto;
 mod storage;
@@ -27,108 +27,83 @@ pub(crate) struct Parser {
     pub(crate) check: fn(&[u8]) -> bool,
 }
 
-/// Declares the parsers of each target, and a unit test for each parser.
-macro_rules! targets {
-    ($($target:literal { $($(#[$attribute:meta])* $test:ident: $parser:expr,)+ })+) => {
-        fn parsers(target: &str) -> &'static [Parser] {
-            match target {
-                $($target => const { &[$($(#[$attribute])* $parser),+] },)+
-                _ => panic!("unknown fuzz target {target}"),
-            }
-        }
+/// Declares a unit test for each parser. A parser has the name of its test, without `fuzz_`.
+macro_rules! parsers {
+    ($($(#[$attribute:meta])* $test:ident: $parser:expr,)+) => {
+        const PARSERS: &[(&str, Parser)] = &[$($(#[$attribute])* (stringify!($test), $parser)),+];
 
-        $($(
+        $(
             #[test]
             $(#[$attribute])*
             fn $test() {
                 crate::testing::fuzz::run(&($parser.seeds)(), $parser.check);
             }
-        )+)+
+        )+
     };
 }
 
-targets! {
-    "archive" {
-        fuzz_segments: archive::fuzzing::SEGMENTS,
-        fuzz_archive_keys: archive::fuzzing::KEYS,
-        fuzz_backups: archive::fuzzing::BACKUPS,
-        fuzz_markers: storage::MARKERS,
-        fuzz_checkpoints: storage::CHECKPOINTS,
-        fuzz_hash_states: proto::HASH_STATES,
-    }
-    "bundles" {
-        fuzz_bundle_archives: bundle::fuzzing::ARCHIVES,
-        fuzz_bundle_indexes: bundle::fuzzing::INDEXES,
-        fuzz_bundle_contents: bundle::fuzzing::LISTS_OF_CONTENTS,
-        fuzz_inventories: bundle::fuzzing::INVENTORIES,
-        fuzz_bundle_references: bundle::fuzzing::REFERENCES,
-    }
-    "configuration" {
-        fuzz_configuration: config::fuzzing::FILES,
-        fuzz_environment: config::fuzzing::VARIABLES,
-        fuzz_policies: config::fuzzing::POLICIES,
-        fuzz_resources: config::fuzzing::RESOURCES,
-        fuzz_quantities: config::fuzzing::QUANTITIES,
-        fuzz_htpasswd: auth::fuzzing::HTPASSWD,
-    }
-    "manifests" {
-        fuzz_manifests: proto::MANIFESTS,
-    }
-    "reports" {
-        fuzz_reports: vulnerabilities::fuzzing::REPORTS,
-    }
-    "requests" {
-        fuzz_names: proto::NAMES,
-        fuzz_patterns: proto::PATTERNS,
-        fuzz_upload_ranges: proto::UPLOAD_RANGES,
-        fuzz_blob_ranges: http::fuzzing::BLOB_RANGES,
-        fuzz_paths: http::fuzzing::PATHS,
-        fuzz_authorization: auth::fuzzing::AUTHORIZATION,
-        fuzz_scopes: auth::fuzzing::SCOPES,
-        fuzz_forwarded_for: auth::fuzzing::FORWARDED_FOR,
-    }
-    "signatures" {
-        fuzz_cosign_bundles: signatures::fuzzing::COSIGN_BUNDLES,
-        fuzz_cosign_payloads: signatures::fuzzing::COSIGN_PAYLOADS,
-        fuzz_notation_envelopes: signatures::fuzzing::NOTATION_ENVELOPES,
-        fuzz_notation_headers: signatures::fuzzing::NOTATION_HEADERS,
-        fuzz_trust: signatures::fuzzing::TRUST,
-        fuzz_documents: signatures::fuzzing::DOCUMENTS,
-    }
-    "torn" {
-        // A dependency is not compiled with `cfg(test)`, so the cluster crate has its own test.
-        #[cfg(fuzzing)]
-        fuzz_torn_logs: Parser {
-            seeds: roadstead_cluster::fuzzing::seeds,
-            check: |input| {
-                let directory = tempfile::tempdir().expect("a temporary directory");
-                roadstead_cluster::fuzzing::check(directory.path(), input)
-            },
+// `tests/fuzz/run` reads the names from this list.
+parsers! {
+    fuzz_segments: archive::fuzzing::SEGMENTS,
+    fuzz_archive_keys: archive::fuzzing::KEYS,
+    fuzz_backups: archive::fuzzing::BACKUPS,
+    fuzz_markers: storage::MARKERS,
+    fuzz_checkpoints: storage::CHECKPOINTS,
+    fuzz_hash_states: proto::HASH_STATES,
+    fuzz_bundle_archives: bundle::fuzzing::ARCHIVES,
+    fuzz_bundle_indexes: bundle::fuzzing::INDEXES,
+    fuzz_bundle_contents: bundle::fuzzing::LISTS_OF_CONTENTS,
+    fuzz_inventories: bundle::fuzzing::INVENTORIES,
+    fuzz_bundle_references: bundle::fuzzing::REFERENCES,
+    fuzz_configuration: config::fuzzing::FILES,
+    fuzz_environment: config::fuzzing::VARIABLES,
+    fuzz_policies: config::fuzzing::POLICIES,
+    fuzz_resources: config::fuzzing::RESOURCES,
+    fuzz_quantities: config::fuzzing::QUANTITIES,
+    fuzz_htpasswd: auth::fuzzing::HTPASSWD,
+    fuzz_manifests: proto::MANIFESTS,
+    fuzz_reports: vulnerabilities::fuzzing::REPORTS,
+    fuzz_names: proto::NAMES,
+    fuzz_patterns: proto::PATTERNS,
+    fuzz_upload_ranges: proto::UPLOAD_RANGES,
+    fuzz_blob_ranges: http::fuzzing::BLOB_RANGES,
+    fuzz_paths: http::fuzzing::PATHS,
+    fuzz_authorization: auth::fuzzing::AUTHORIZATION,
+    fuzz_scopes: auth::fuzzing::SCOPES,
+    fuzz_forwarded_for: auth::fuzzing::FORWARDED_FOR,
+    fuzz_cosign_bundles: signatures::fuzzing::COSIGN_BUNDLES,
+    fuzz_cosign_payloads: signatures::fuzzing::COSIGN_PAYLOADS,
+    fuzz_notation_envelopes: signatures::fuzzing::NOTATION_ENVELOPES,
+    fuzz_notation_headers: signatures::fuzzing::NOTATION_HEADERS,
+    fuzz_trust: signatures::fuzzing::TRUST,
+    fuzz_documents: signatures::fuzzing::DOCUMENTS,
+    // A dependency is not compiled with `cfg(test)`, so the cluster crate has its own test.
+    #[cfg(fuzzing)]
+    fuzz_torn_logs: Parser {
+        seeds: roadstead_cluster::fuzzing::seeds,
+        check: |input| {
+            let directory = tempfile::tempdir().expect("a temporary directory");
+            roadstead_cluster::fuzzing::check(directory.path(), input)
         },
-    }
-    "transport" {
-        fuzz_frames: http::fuzzing::FRAMES,
-        fuzz_first_request: http::fuzzing::FIRST_REQUEST,
-    }
+    },
+    fuzz_frames: http::fuzzing::FRAMES,
+    fuzz_first_request: http::fuzzing::FIRST_REQUEST,
 }
 
-/// Returns the initial corpus of a target.
-pub fn seeds(target: &str) -> Vec<Vec<u8>> {
-    let numbered = parsers(target).iter().zip(0_u8..);
-    numbered
-        .flat_map(|(parser, number)| {
-            let seeds = (parser.seeds)().into_iter();
-            seeds.map(move |seed| [vec![number], seed].concat())
-        })
-        .collect()
+fn parser(name: &str) -> &'static Parser {
+    let mut parsers = PARSERS.iter();
+    let found = parsers.find(|(test, _)| test.strip_prefix("fuzz_") == Some(name));
+    &found.unwrap_or_else(|| panic!("unknown parser {name}")).1
 }
 
-/// Checks one input of a target. Its first byte selects the parser.
-pub fn check(target: &str, input: &[u8]) {
-    let parsers = parsers(target);
-    if let Some((number, input)) = input.split_first() {
-        (parsers[usize::from(*number) % parsers.len()].check)(input);
-    }
+/// Returns the initial corpus of a parser.
+pub fn seeds(name: &str) -> Vec<Vec<u8>> {
+    (parser(name).seeds)()
+}
+
+/// Checks one input of a parser.
+pub fn check(name: &str, input: &[u8]) {
+    (parser(name).check)(input);
 }
 
 pub(crate) fn samples(samples: &[impl AsRef<[u8]>]) -> Vec<Vec<u8>> {

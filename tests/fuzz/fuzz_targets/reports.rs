@@ -1,7 +1,0 @@
-//! Fuzzes Trivy and Grype reports.
-
-#![no_main]
-
-mod harness;
-
-libfuzzer_sys::fuzz_target!(init: harness::init(), |input: &[u8]| harness::run(input));
