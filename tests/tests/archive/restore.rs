@@ -127,6 +127,39 @@ fn snapshots_from_a_wrong_clock_do_not_move_a_restore_point() {
 }
 
 #[test]
+fn a_clock_that_is_ahead_expires_no_restore_point() {
+    let clock = tempfile::NamedTempFile::new().unwrap();
+    let set_clock = |offset: &str| clock.as_file().write_all_at(offset.as_bytes(), 0).unwrap();
+    set_clock("+0d");
+    let setup = synchronous()
+        .variable("ROADSTEAD_ARCHIVE_BASE_BYTES", "1")
+        .variable("ROADSTEAD_ARCHIVE_MAINTENANCE_MS", "100");
+    let mut registry = Registry::start(setup.with_clock(clock.path()));
+    wait_until_archived(&registry);
+    let app = registry.repository("app");
+    let image = app.push_image("v1", 1);
+    let time = now();
+    app.delete_manifest(image.manifest.digest()).expect(202);
+    // Maintenance prunes before it writes a base.
+    for offset in ["+0d", "+0d", "+9d", "+9d"] {
+        set_clock(offset);
+        let earlier = bases(&registry).pop();
+        until("another base is written", LONG, || {
+            app.push_image("other", 2);
+            (bases(&registry).pop() != earlier).then_some(())
+        });
+    }
+    set_clock("+0d");
+    app.push_image("last", 3);
+    registry.stop();
+    wipe(&mut registry);
+
+    restore(&registry, &["--at", &time, "--take-over"]).expect_exit(0);
+    registry.run();
+    assert_pulls(&app, "v1", &image);
+}
+
+#[test]
 fn mistaken_delete_is_undone_and_so_is_the_restore() {
     let mut registry = Registry::start(Setup::default());
     wait_until_archived(&registry);

@@ -60,34 +60,34 @@ pub(super) async fn corrected(
     Ok(bases)
 }
 
-/// Returns `bases` with the latest times that any earlier clock gives them. A base from a clock that
-/// was set back then cannot expire restore points early, whichever clock was right.
-pub(super) async fn latest(store: &dyn BlobStore, bases: &[Base]) -> Result<Vec<Base>, Error> {
-    let mut bases = bases.to_vec();
-    let timelines: Vec<_> = bases
-        .chunk_by_mut(|a, b| a.timeline == b.timeline)
-        .collect();
-    let mut previous_end_ms = 0;
-    for timeline in timelines {
+/// Returns how many of the first `bases` are at least `age_ms` old in cluster time, which no system
+/// clock affects. A restore sets that time back, so the durations of the timelines are added up.
+pub(super) async fn count_older(
+    store: &dyn BlobStore,
+    bases: &[Base],
+    now_ms: u64,
+    age_ms: u64,
+) -> Result<usize, Error> {
+    let timelines: Vec<_> = bases.chunk_by(|a, b| a.timeline == b.timeline).collect();
+    let (mut count, mut elapsed_ms, mut clock_ms) = (bases.len(), 0, i128::from(now_ms));
+    for timeline in timelines.into_iter().rev() {
         let stamps = Box::pin(sample(store, timeline)).await?;
-        for base in timeline {
-            let earlier = &stamps[..stamps.partition_point(|stamp| stamp.index <= base.index)];
-            let time = latest_end(earlier).unwrap_or(0).max(previous_end_ms);
-            if time >= i128::from(base.unix_ms) + CLOCK_STEP_MS_MIN {
-                base.unix_ms = u64::try_from(time).unwrap_or(base.unix_ms);
+        let last_ms = stamps.last().map_or(0, |stamp| stamp.cluster_ms);
+        // Only the newest timeline lasts until now.
+        let mut later_ms = last_ms.max(std::mem::take(&mut clock_ms));
+        for base in timeline.iter().rev() {
+            let next = stamps.iter().find(|stamp| stamp.index >= base.index);
+            if let Some(stamp) = next.or(stamps.last()) {
+                elapsed_ms += later_ms - stamp.cluster_ms;
+                later_ms = stamp.cluster_ms;
             }
+            if elapsed_ms >= i128::from(age_ms) {
+                return Ok(count);
+            }
+            count -= 1;
         }
-        previous_end_ms = latest_end(&stamps).unwrap_or(previous_end_ms);
     }
-    Ok(bases)
-}
-
-/// Returns the latest time that the clocks of `stamps` give the last one, except future times.
-fn latest_end(stamps: &[Stamp]) -> Option<i128> {
-    let limit_ms = i128::from(unix_ms()) + CLOCK_STEP_MS_MIN;
-    let cluster_ms = stamps.last()?.cluster_ms;
-    let times = stamps.iter().map(|stamp| cluster_ms + stamp.offset_ms);
-    times.filter(|time| *time <= limit_ms).max()
+    Ok(0)
 }
 
 /// Returns whether a clock was set back to `at_unix_ms` or earlier. The log cannot always show

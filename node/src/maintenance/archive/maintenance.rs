@@ -5,7 +5,8 @@ use roadstead_storage::{BlobStore, ObjectInfo};
 use super::catalog::{Catalog, list};
 use super::layout::{Base, SHARD_ENTRIES, Segment, Timeline};
 use super::limits::{PRUNED_PER_CALL, base_after_bytes};
-use super::{Context, Error, base, retained};
+use super::retained::{self, Horizon};
+use super::{Context, Error, base};
 
 /// Whether a restore would use the timeline that this node is writing.
 #[derive(Debug)]
@@ -28,8 +29,8 @@ pub(super) async fn run(
         return Ok(Outcome::Superseded);
     };
     let settings = context.metadata.settings().await?;
-    let pruned = match retained::horizon_ms(&context.metadata, &settings).await {
-        Some(horizon_ms) => prune(store, &catalog, horizon_ms).await,
+    let pruned = match retained::horizon(&context.metadata, &settings).await {
+        Some(horizon) => prune(store, &catalog, horizon).await,
         None => Ok(()),
     };
     let has_gap = chain.contiguous_end() < index;
@@ -48,10 +49,10 @@ pub(super) async fn run(
     pruned.map(|()| Outcome::Current)
 }
 
-/// Deletes what no restore to `horizon_ms` or later needs. Bases go last, because they are how
+/// Deletes what no restore to `horizon` or later needs. Bases go last, because they are how
 /// the next run finds the segments that an interrupted one left.
-async fn prune(store: &dyn BlobStore, catalog: &Catalog, horizon_ms: u64) -> Result<(), Error> {
-    let Some(kept) = catalog.base_at(store, horizon_ms).await? else {
+async fn prune(store: &dyn BlobStore, catalog: &Catalog, horizon: Horizon) -> Result<(), Error> {
+    let Some(kept) = catalog.base_at(store, horizon).await? else {
         return Ok(());
     };
     let (mut expired, mut timelines, mut from) = (Vec::new(), Vec::new(), kept.index);
@@ -102,38 +103,55 @@ mod tests {
     use super::super::segment;
     use super::*;
 
-    #[tokio::test]
-    async fn a_base_from_a_clock_that_was_set_back_expires_nothing_early() {
-        let store = Memory::new();
-        let timeline = Timeline {
-            number: 1,
-            cluster_id: Uuid::nil(),
-            incarnation: 1,
-            nonce: 0,
+    /// Writes a base and a segment with its last command.
+    async fn add_base(store: &Memory, timeline: Timeline, index: u64, now_ms: u64, unix_ms: u64) {
+        let command = Command {
+            now_ms,
+            unix_ms,
+            ..Command::default()
         };
-        // By the first clock, the second base is from 90,000.
-        for (index, now_ms, unix_ms) in [(1, 0, 50_000), (2, 40_000, 55_000)] {
-            let command = Command {
-                now_ms,
-                unix_ms,
-                ..Command::default()
-            };
-            let mut entry = Entry {
-                log_id: None,
-                payload: Some(Payload::Command(command)),
-            };
-            entry.log_id.get_or_insert_default().index = index;
-            let entries = [entry.encode_to_vec().into()];
-            segment::write(&store, timeline, index, &entries)
-                .await
-                .unwrap();
-            let key = timeline.base_key(index, unix_ms).unwrap();
-            store.put(&key, "x".into()).await.unwrap();
+        let mut entry = Entry {
+            log_id: None,
+            payload: Some(Payload::Command(command)),
+        };
+        entry.log_id.get_or_insert_default().index = index;
+        let entries = [entry.encode_to_vec().into()];
+        segment::write(store, timeline, index, &entries)
+            .await
+            .unwrap();
+        for key in [timeline.base_key(index, unix_ms), timeline.head_key()] {
+            store.put(&key.unwrap(), "x".into()).await.unwrap();
         }
-        let catalog = Catalog::load(&store, Uuid::nil()).await.unwrap();
-        for (horizon, is_kept) in [(89_999, true), (90_000, false)] {
-            prune(&store, &catalog, horizon).await.unwrap();
-            assert_eq!(store.size(&catalog.bases[0].key).await.is_ok(), is_kept);
+    }
+
+    #[tokio::test]
+    async fn bases_expire_by_cluster_time_whatever_the_system_clock_did() {
+        let [old, new] = [1, 2].map(|number| Timeline {
+            number,
+            cluster_id: Uuid::nil(),
+            incarnation: number,
+            nonce: 0,
+        });
+        for unix_ms in [[10, 20, 30, 40, 50], [9_000, 5_000, 10, 9_000, 10]] {
+            let store = Memory::new();
+            // A restore has set cluster time back. The ages at 500 are 900, 600, 400, 400 and 200.
+            let bases = [(old, 0), (old, 300), (old, 500), (new, 100), (new, 300)];
+            for (index, ((timeline, now_ms), unix_ms)) in (1..).zip(bases.into_iter().zip(unix_ms))
+            {
+                add_base(&store, timeline, index, now_ms, unix_ms).await;
+            }
+            for (retention_ms, kept) in [(901, 5), (601, 5), (600, 4), (401, 4), (400, 2), (200, 1)]
+            {
+                let horizon = Horizon {
+                    unix_ms: 1_000_000,
+                    now_ms: 500,
+                    retention_ms,
+                };
+                let catalog = Catalog::load(&store, Uuid::nil()).await.unwrap();
+                prune(&store, &catalog, horizon).await.unwrap();
+                let catalog = Catalog::load(&store, Uuid::nil()).await.unwrap();
+                assert_eq!(catalog.bases.len(), kept, "{retention_ms}");
+            }
         }
     }
 
@@ -168,7 +186,12 @@ mod tests {
         }
         for horizon in [0, 19, 20, 29, 30, 99] {
             let catalog = Catalog::load(&store, Uuid::nil()).await.unwrap();
-            prune(&store, &catalog, horizon).await.unwrap();
+            let by_name = Horizon {
+                unix_ms: horizon,
+                now_ms: 0,
+                retention_ms: 0,
+            };
+            prune(&store, &catalog, by_name).await.unwrap();
             for (key, until) in &objects {
                 assert_eq!(
                     store.size(key).await.is_ok(),

@@ -9,7 +9,7 @@ use roadstead_storage::BlobStore;
 use uuid::Uuid;
 
 use super::catalog::{Catalog, Chain};
-use super::retained::horizon_ms;
+use super::retained::horizon;
 use super::{Error, base_times, segment};
 
 /// A state of the metadata.
@@ -36,7 +36,8 @@ pub(crate) async fn restorable_times(
 ) -> Result<Vec<RangeInclusive<u64>>, Error> {
     let cluster = Uuid::try_parse(&settings.cluster_id).unwrap_or_default();
     let spans = Catalog::load(store, cluster).await?.spans(store).await?;
-    let horizon_ms = horizon_ms(metadata, settings).await.unwrap_or_default();
+    let horizon = horizon(metadata, settings).await;
+    let horizon_ms = horizon.map_or(0, |horizon| horizon.unix_ms);
     let mut times = Vec::new();
     for Span { first, last } in spans.into_iter().rev() {
         // The latest state does not expire.

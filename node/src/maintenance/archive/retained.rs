@@ -25,45 +25,56 @@ use super::limits::{
 use super::{Error, Recovery, base_times};
 use crate::base::integrity::ownership;
 
-/// The time before which restore points have expired. `None` while all of them are kept.
-pub(super) async fn horizon_ms(metadata: &Metadata, settings: &Settings) -> Option<u64> {
+/// The time before which restore points have expired. A point must be old enough by both clocks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Horizon {
+    pub(super) unix_ms: u64,
+    /// The current cluster time.
+    pub(super) now_ms: u64,
+    pub(super) retention_ms: u64,
+}
+
+/// Returns `None` while all restore points are kept.
+pub(super) async fn horizon(metadata: &Metadata, settings: &Settings) -> Option<Horizon> {
     if settings.collection_paused || ownership::check_settings(settings).is_err() {
         return None;
     }
     // Restore points last as long as the blobs that they need.
     let retention_ms = read::reading_delay_ms(settings)?;
+    let now_ms = match metadata.cluster_time().await {
+        Ok(now_ms) => now_ms,
+        Err(_) => metadata.read_local(|view| read::now_ms(view)).ok()?,
+    };
     // An operator who verifies a restore gets a whole period to undo it. A synchronous node may be
     // verified at every start, and would then never prune.
     let is_synchronous = metadata
         .archive_status()
         .is_some_and(|status| status.is_synchronous);
-    if settings.verified_ms > 0 && !is_synchronous {
-        let now_ms = match metadata.cluster_time().await {
-            Ok(now_ms) => now_ms,
-            Err(_) => metadata.read_local(|view| read::now_ms(view)).ok()?,
-        };
-        if now_ms < settings.verified_ms.saturating_add(retention_ms) {
-            return None;
-        }
-    }
-    Some(unix_ms().saturating_sub(retention_ms))
+    let may_be_undone =
+        settings.verified_ms > 0 && now_ms < settings.verified_ms.saturating_add(retention_ms);
+    (is_synchronous || !may_be_undone).then(|| Horizon {
+        unix_ms: unix_ms().saturating_sub(retention_ms),
+        now_ms,
+        retention_ms,
+    })
 }
 
 impl Catalog {
-    /// The first base that a restore to `horizon_ms` or later can need.
+    /// The first base that a restore to `horizon` or later can need.
     pub(super) async fn base_at(
         &self,
         store: &dyn BlobStore,
-        horizon_ms: u64,
+        horizon: Horizon,
     ) -> Result<Option<Base>, Error> {
-        let by_name = last_before(&self.bases, horizon_ms);
-        let count = self.bases.partition_point(|base| Some(base) <= by_name);
         // The log is read only if a base would expire.
-        if count <= 1 {
+        let by_name = last_before(&self.bases, horizon.unix_ms);
+        if by_name <= self.bases.first() {
             return Ok(by_name.cloned());
         }
-        let bases = Box::pin(base_times::latest(store, &self.bases[..count])).await?;
-        Ok(last_before(&bases, horizon_ms).cloned())
+        let count =
+            base_times::count_older(store, &self.bases, horizon.now_ms, horizon.retention_ms);
+        let older = &self.bases[..Box::pin(count).await?];
+        Ok(last_before(older, horizon.unix_ms).cloned())
     }
 }
 
@@ -115,8 +126,8 @@ impl Retained {
         let status = metadata.archive_status();
         let is_writing = status.is_some_and(|status| status.index > 0 && status.error.is_empty());
         let catalog = Catalog::load(store, marker.cluster_id).await?;
-        let oldest = match horizon_ms(metadata, &settings).await {
-            Some(horizon_ms) => catalog.base_at(store, horizon_ms).await?,
+        let oldest = match horizon(metadata, &settings).await {
+            Some(horizon) => catalog.base_at(store, horizon).await?,
             None => None,
         };
         let oldest = oldest.as_ref();
