@@ -103,7 +103,9 @@ impl Amendment<'_> {
         let changed_only_here =
             &named_since_fork(&self.state, later)? - &named_since_fork(later.view, later)?;
         for (name, own) in read::robots(&self.state, None, ROBOTS_MAX as usize)?.items {
-            let is_revoked = later.revoked.robots.covers(&name, own.created_at_unix_ms);
+            let is_revoked = later.knew(own.created_at_unix_ms)
+                || later.revoked.robots.covers(&name, own.created_at_unix_ms);
+            let may_be_revoked = own.created_at_unix_ms < later.revoked.incomplete_before_unix_ms;
             let (change, row) = match read::robot(later.view, &name)? {
                 Some(_) if changed_only_here.contains(&name) => continue,
                 Some(other) if self.is_replaced_original(&name, &own, &other)? => continue,
@@ -138,11 +140,15 @@ impl Amendment<'_> {
                         }),
                     )
                 }
-                None if !is_revoked && !later.knew(own.created_at_unix_ms) => continue,
-                None if has_owner(later.view, &name)? => ("revocation", None),
-                // It went with its project, which comes back. No secret has this hash.
+                None if !is_revoked && !may_be_revoked => continue,
+                None if is_revoked && has_owner(later.view, &name)? => ("revocation", None),
+                // It went with its project, which comes back, or the audit log cannot tell. No
+                // secret has this hash.
                 None => (
-                    "revocation of the secret",
+                    match is_revoked {
+                        true => "revocation of the secret",
+                        false => "possible revocation of the secret",
+                    },
                     Some(Robot {
                         secret_hash: "revoked".into(),
                         previous: None,

@@ -32,6 +32,8 @@ pub(super) struct Revocations {
     pub(super) robots: Names,
     /// The local users who were deleted.
     pub(super) users: Names,
+    /// The audit log no longer has every entry before this time.
+    pub(super) incomplete_before_unix_ms: u64,
 }
 
 impl Revocations {
@@ -41,10 +43,14 @@ impl Revocations {
             return Ok(found);
         };
         let bounds = events::bounds(view)?;
-        for sequence in (bounds.trimmed + 1..=bounds.last).rev() {
+        let mut next_unix_ms = u64::MAX;
+        // The last trimmed event stands for all of them.
+        for sequence in (bounds.trimmed.max(1)..=bounds.last).rev() {
             let Some(event) = view.row(&keys::event(sequence))? else {
+                found.incomplete_before_unix_ms = found.incomplete_before_unix_ms.max(next_unix_ms);
                 continue;
             };
+            next_unix_ms = event.at_unix_ms;
             if event.at_unix_ms <= fork {
                 break;
             }

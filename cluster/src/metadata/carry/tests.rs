@@ -270,3 +270,40 @@ fn an_ldap_account_that_was_tied_later_keeps_its_credentials() {
     assert_eq!(account.subject, "");
     assert_eq!(account.sessions.len(), 1);
 }
+
+#[test]
+fn a_robot_loses_its_secret_if_the_audit_log_cannot_rule_out_its_revocation() {
+    let trim = Action::TrimEvents(rpc::TrimEvents {
+        before_ms: 0,
+        keep_max: 1,
+    });
+    let evict = |cluster: &Cluster| {
+        let sequences = vec![events::bounds(&cluster.state).unwrap().last - 1];
+        Action::EvictEvents(rpc::EvictEvents { sequences })
+    };
+    for loss in ["none", "trimmed", "evicted"] {
+        let [mut newer, mut between] = [0; 2].map(|_| Cluster::scanned(level::FEATURE_LEVEL));
+        newer.run(Action::CreateRobot(rpc::CreateRobot {
+            name: "ci".into(),
+            secret_hash: "hash".into(),
+            credential_id: "id".into(),
+            ..Default::default()
+        }));
+        for repository in ["b", "c", "d"] {
+            newer.push(repository);
+        }
+        between.now_ms += 100;
+        between.push("e");
+        between.push("f");
+        match loss {
+            "trimmed" => between.run(trim.clone()),
+            "evicted" => between.run(evict(&between)),
+            _ => None,
+        };
+
+        let carried = newer.carry(&between);
+        let robot = read::robot(&newer.state, "ci").unwrap().unwrap();
+        assert_eq!(robot.credential_id == "id", loss == "none", "{loss}");
+        assert_eq!(carried.is_empty(), loss == "none", "{carried:?}");
+    }
+}
