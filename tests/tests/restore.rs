@@ -6,5 +6,6 @@ mod newer_state;
 mod procedures;
 mod repairs;
 pub(crate) mod scenario;
+mod signatures;
 mod trust;
 mod verdicts;

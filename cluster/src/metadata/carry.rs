@@ -6,6 +6,7 @@
 mod credentials;
 mod revocations;
 mod settings;
+mod signatures;
 #[cfg(test)]
 mod tests;
 
@@ -38,6 +39,14 @@ const SEARCHED_EVENTS: usize = 1_000;
 /// Returns whether a restore has created a resource, and nobody has changed it since.
 pub fn is_placeholder(entry: &Entry) -> bool {
     entry.created_by == USER && entry.updated_by == USER
+}
+
+/// Returns whether a restore has caused an event.
+pub fn is_from_restore(event: &Event) -> bool {
+    event
+        .caller
+        .as_ref()
+        .is_some_and(|caller| caller.user == USER)
 }
 
 /// Returns what awaits an administrator's review.
@@ -198,6 +207,10 @@ impl<'a> Amendment<'a> {
             error: String::new(),
         };
         events::record_admin_call(&mut self.state, &call);
+        self.append_events()
+    }
+
+    fn append_events(&mut self) -> Result<(), Fault> {
         let caller = Caller {
             user: self.state.user.clone(),
             ..Caller::default()

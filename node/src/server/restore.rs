@@ -5,6 +5,7 @@
 //! A restore that is interrupted earlier has changed nothing and can be repeated.
 
 pub(crate) mod explicit;
+mod history;
 mod later;
 mod limits;
 pub(crate) mod marker;

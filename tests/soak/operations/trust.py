@@ -1,8 +1,12 @@
 """Trust that is withdrawn after a backup must stay withdrawn after its restore."""
 
+import json
+
 import credentials
 import restores
 from failure import require
+from images import Image
+from kit.images import INDEX, descriptor, index_of
 from operations import SKIPPED, operation
 from operations.access import sign_in, valid
 from operations.backups import back_up, return_to
@@ -15,6 +19,7 @@ from team import basic, has_teams, robot_header
 REPOSITORY = "withdrawn/app"
 NEW_PASSWORD = "another password"
 REFUSALS = (401, 429)
+NOTATION = "application/vnd.cncf.notary.signature"
 
 
 def expect(site, what, header, statuses):
@@ -63,6 +68,27 @@ def users(world, rng, site, prefix):
         expect(site, f"the former password of {name}", basic(name, credentials.PASSWORD), REFUSALS)
 
 
+def signature(world, rng, site, prefix):
+    """These manifests have no blobs, which the ledger would have to track."""
+
+    def push(reference, **fields):
+        manifest = Image(INDEX, json.dumps({**index_of([]), **fields}).encode())
+        response = site.client.put(REPOSITORY, reference or manifest.digest, manifest)
+        require(response.ok, f"{site.name} answers a push with {response}")
+        return manifest
+
+    image = push(f"{prefix}-signed", annotations={"name": prefix})
+    subject = descriptor(INDEX, image.body)
+    revoked, kept = (push(None, artifactType=NOTATION, subject=subject, annotations={"signer": it}) for it in "ab")
+    yield
+    response = site.client.request("DELETE", f"/v2/{REPOSITORY}/manifests/{revoked.digest}")
+    require(response.ok, f"{site.name} answers the deletion of a signature with {response}")
+    yield
+    listed = [it["digest"] for it in site.client.listing(f"{REPOSITORY}/referrers/{image.digest}", "manifests")]
+    require(revoked.digest not in listed, f"a restore of {site.name} brought back a revoked signature")
+    require(kept.digest in listed, f"a restore of {site.name} lost a signature")
+
+
 def block(world, rng, site, prefix):
     image = world.ledger.images.image(rng)
     yield
@@ -92,7 +118,11 @@ def restore_to_before_withdrawal(world, rng):
     if not restores.carry_forward(world):
         return SKIPPED
     site, prefix = rng.choice(world.sites), f"trust{len(world.history)}"
-    kinds = [robots, users, block, source] if site in sites(world) else [robots]
+    kinds = [robots]
+    if site in sites(world):
+        # `block` purges the repository, so it follows `signature`.
+        kinds += [signature] if world.is_at_least(0, 5) else []
+        kinds += [users, block, source]
     kinds += [overlap] if has_teams(world, site) else []
     cases = [kind(world, rng, site, prefix) for kind in kinds]
 

@@ -12,7 +12,6 @@ use crate::policies::scenario::file;
 use crate::projects::fixture::{
     ACCESS, admin, admin_json, apply, apply_policy, project, shop, start, user,
 };
-use crate::signatures::fixture::{key, sign_by_tag};
 use crate::upkeep::scenario::{conditions, eventually, wait_until_cleared};
 
 fn statuses<const N: usize>(registry: &Registry, headers: &[String; N]) -> [u16; N] {
@@ -398,22 +397,7 @@ fn a_purged_image_that_comes_back_is_named() {
             .to_string()
     });
     admin(&registry, "image delete shop/web:trashed --yes").expect_exit(0);
-    let signed = auth::user(&registry, "root").repository("shop/signed");
-    let images = [1, 2, 3].map(|seed| signed.push_image(&format!("v{seed}"), seed).manifest);
-    let by_tag = sign_by_tag(&signed, &images[0], &key());
-    let referrer = sign_by_tag(&signed, &images[2], &key())
-        .with(
-            "artifactType",
-            json!("application/vnd.cncf.notary.signature"),
-        )
-        .with("subject", images[1].descriptor());
-    signed
-        .put_manifest(referrer.digest(), &referrer)
-        .expect(201);
     back_up(&registry);
-    for signature in [by_tag, referrer] {
-        signed.delete_manifest(signature.digest()).expect(202);
-    }
     for command in [
         "image delete shop/api:deleted",
         "image delete shop/web:live",
@@ -426,11 +410,9 @@ fn a_purged_image_that_comes_back_is_named() {
     let expected = [
         format!("shop/web@{live} may have been purged, and comes back as shop/web:live"),
         format!("shop/web@{trashed} may have been purged, and comes back in the trash"),
-        format!("a deleted signature of shop/signed@{}", images[0].digest()),
-        format!("a deleted signature of shop/signed@{}", images[1].digest()),
     ];
     assert_lists(&report["widened"], &expected.each_ref().map(String::as_str));
-    assert_eq!(report["widened"].as_array().unwrap().len(), 4, "{report}");
+    assert_eq!(report["widened"].as_array().unwrap().len(), 2, "{report}");
     assert_eq!(report["awaits_review"], true);
 }
 

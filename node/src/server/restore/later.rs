@@ -8,6 +8,7 @@ use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::{Replay, milliseconds, unix_ms};
 
 use super::limits::{REVIEW_ITEMS_MAX, archive_silence};
+use super::signatures::{self, Deleted};
 use crate::base::error::with_causes;
 use crate::base::integrity::divergence;
 use crate::maintenance::archive::{self, Catalog, Rebuilt, Recovery};
@@ -149,9 +150,6 @@ impl Later {
         let mut reversal = state.read(|own| read(latest, |it| Reversal::between(it, own)))?;
         let purged = state.read(|own| read(latest, |it| super::purges::undone(it, own)))?;
         reversal.widened.extend(purged);
-        let revived =
-            state.read(|own| read(latest, |other| super::signatures::revived(other, own)))?;
-        reversal.widened.extend(revived);
         if rewinds_all {
             reversal.widened.extend(
                 std::mem::take(&mut carried)
@@ -165,7 +163,26 @@ impl Later {
                     .to_owned(),
             );
         }
+        let mut revived = state.read(|own| read(latest, |it| signatures::deleted(it, own)))?;
+        if !rewinds_all {
+            let revoked = self.revoked_signatures(state)?;
+            let names = BTreeSet::from_iter(revoked.iter().map(Deleted::name));
+            revived.retain(|signature| !names.contains(&signature.name()));
+            // This comes last, because its events would look like those of an earlier restore.
+            carried.extend(signatures::revoke(state, &revoked)?);
+        }
+        let revived = BTreeSet::from_iter(revived.iter().map(Deleted::describe_return));
+        reversal.widened.extend(revived);
         Ok((carried.into_iter().collect(), reversal))
+    }
+
+    fn revoked_signatures(&self, state: &Replay) -> io::Result<Vec<Deleted>> {
+        let mut deleted = Vec::new();
+        for later in &self.states {
+            deleted.extend(state.read(|own| read(later, |it| signatures::deleted(it, own)))?);
+        }
+        deleted.retain(|signature| signature.is_revoked);
+        Ok(deleted)
     }
 
     /// Stores the risks for review, with what an earlier restore has left. Returns whether anything

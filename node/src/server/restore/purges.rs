@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, carry, keys, trash};
+use roadstead_cluster::metadata::{Fault, View, keys, trash};
 use roadstead_cluster::{events, read};
 
-use super::limits::ROWS_PER_STEP;
+use super::history::each_event;
 
 /// Describes each image that `restored` has and `latest` lacks, in the repositories that were purged
 /// in between. The audit log does not say which of them a purge removed.
@@ -32,22 +32,13 @@ pub(super) fn undone(latest: &dyn View, restored: &dyn View) -> Result<Vec<Strin
 }
 
 fn purged_repositories(latest: &dyn View, restored: &dyn View) -> Result<BTreeSet<String>, Fault> {
-    let (mut position, since_unix_ms) = match carry::fork_unix_ms(restored, latest)? {
-        Some(fork) => (0, fork),
-        None => (events::bounds(restored)?.last, 0),
-    };
     let mut repositories = BTreeSet::new();
-    loop {
-        let page = events::after(latest, position, ROWS_PER_STEP)?;
-        let Some(last) = page.last() else {
-            return Ok(repositories);
-        };
-        position = last.sequence;
-        let purges = page
-            .into_iter()
-            .filter(|it| it.at_unix_ms >= since_unix_ms && events::is_purge(it));
-        repositories.extend(purges.map(|it| it.repository));
-    }
+    each_event(latest, restored, |event| {
+        if events::is_purge(&event) {
+            repositories.insert(event.repository);
+        }
+    })?;
+    Ok(repositories)
 }
 
 /// Returns the digests in a repository and in its trash.

@@ -1,73 +1,229 @@
-//! The deleted signatures that a restore brings back. Deleting one is how it is revoked.
+//! The signatures that were deleted after a restored state. Deleting one is how it is revoked.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
+use std::io;
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, keys};
-use roadstead_cluster::read;
+use roadstead_cluster::metadata::{Fault, View, carry, keys};
+use roadstead_cluster::{Replay, events, read};
+use roadstead_proto::Reference;
 use roadstead_proto::digest_tag::{Suffix, subject_of};
-use serde_json::Value;
+use roadstead_proto::rpc::state::event::Kind;
 
-use crate::supply_chain::signatures::format_of;
+use super::history::each_event;
+use crate::base::image::Signatures;
+use crate::supply_chain::signatures::{format_of, signature_tag};
 
-/// Describes each image that `latest` still has, but without a signature that it has in `restored`.
-pub(super) fn revived(latest: &dyn View, restored: &dyn View) -> Result<Vec<String>, Fault> {
-    let mut lines = Vec::new();
-    for key in restored.keys(&keys::repositories(), &[], usize::MAX)? {
-        let repository = keys::last_part(&key);
-        let mut subjects = by_referrer(latest, restored, &repository)?;
-        subjects.extend(by_tag(latest, restored, &repository)?);
-        for subject in subjects {
-            if read::manifest(latest, &repository, &subject)?.is_some() {
-                lines.push(format!("a deleted signature of {repository}@{subject} comes back; if it was revoked, delete it again"));
-            }
+/// A signature of the restored state that a later state has deleted without its image.
+pub(super) struct Deleted {
+    repository: String,
+    subject: String,
+    reference: Reference,
+    digest: String,
+    /// Whether the deletion certainly withdrew trust. It need not have if the image was then deleted,
+    /// pushed or signed again, or if a cache evicted the signature.
+    pub(super) is_revoked: bool,
+}
+
+impl Deleted {
+    /// Returns the name under which the trash has the signature.
+    pub(super) fn name(&self) -> String {
+        match &self.reference {
+            Reference::Tag(tag) => format!("{}:{tag}@{}", self.repository, self.digest),
+            Reference::Digest(digest) => format!("{}@{digest}", self.repository),
         }
+    }
+
+    /// Describes the return of the signature, for review.
+    pub(super) fn describe_return(&self) -> String {
+        format!(
+            "a deleted signature of {}@{} comes back; if it was revoked, delete it again",
+            self.repository, self.subject
+        )
+    }
+}
+
+/// Removes signatures from `state`, and describes that.
+pub(super) fn revoke(state: &Replay, revoked: &[Deleted]) -> io::Result<BTreeSet<String>> {
+    if revoked.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let references = revoked
+        .iter()
+        .map(|signature| (signature.repository.as_str(), &signature.reference));
+    let run = state.amend(|amendment| amendment.remove_signatures(&Vec::from_iter(references)))?;
+    let describe = |signature: &Deleted| {
+        let remedy = match run {
+            Some(_) => format!("run `roadstead trash restore {}`", signature.name()),
+            None => "sign the image again".to_owned(),
+        };
+        format!(
+            "the deletion of a signature of {}@{}; if that was a mistake, {remedy}",
+            signature.repository, signature.subject
+        )
+    };
+    let mut lines = BTreeSet::from_iter(revoked.iter().map(describe));
+    if let (Some(run), count @ 2..) = (run, lines.len()) {
+        lines.insert(format!(
+            "the deletion of these {count} signatures; only if none of them was revoked, run \
+             `roadstead trash restore --run {run}`"
+        ));
     }
     Ok(lines)
 }
 
-fn by_referrer(
-    latest: &dyn View,
-    restored: &dyn View,
-    repository: &str,
-) -> Result<BTreeSet<String>, Fault> {
+/// Returns the signatures of `restored` that `later` has deleted without their images.
+pub(super) fn deleted(later: &dyn View, restored: &dyn View) -> Result<Vec<Deleted>, Fault> {
+    let (has_events, mut found) = (read::feature_level(restored)? >= events::LEVEL, Vec::new());
+    let fork_unix_ms = carry::fork_unix_ms(restored, later)?;
+    let removals = Removals::read(later, restored)?;
+    for key in restored.keys(&keys::repositories(), &[], usize::MAX)? {
+        let repository = keys::last_part(&key);
+        for subject in signed_images(restored, &repository)? {
+            let own = Signed::read(restored, &repository, &subject)?;
+            let other = Signed::read(later, &repository, &subject)?;
+            let is_same_image = own.pushed_at_unix_ms == other.pushed_at_unix_ms
+                && other.missing_from(&own).is_empty();
+            for signature in own.missing_from(&other) {
+                // After an earlier restore, the later state may never have had it.
+                let was_known = fork_unix_ms.is_none_or(|fork| signature.stored_unix_ms <= fork);
+                let removed_ms = removals.time_of(&repository, &signature.reference);
+                let is_deleted = match (own.pushed_at_unix_ms, other.pushed_at_unix_ms) {
+                    (None, _) => false,
+                    (_, Some(_)) => was_known || removed_ms.is_some(),
+                    (_, None) => {
+                        removed_ms.is_some() && removed_ms < removals.time_of(&repository, &subject)
+                    }
+                };
+                // A list that has only shrunk may have lost a signature that `restored` lacks too.
+                let is_certain = was_known || removed_ms.is_some() && other.tagged.is_none();
+                if is_deleted {
+                    let invalid = |_| Fault::Corrupt(format!("{repository} has an invalid name"));
+                    found.push(Deleted {
+                        repository: repository.clone(),
+                        subject: subject.clone(),
+                        reference: signature.reference.parse().map_err(invalid)?,
+                        digest: signature.digest.clone(),
+                        // Without events, an earlier restore cannot be recognized.
+                        is_revoked: has_events
+                            && is_certain
+                            && is_same_image
+                            && !signature.is_cached,
+                    });
+                }
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// The cluster times at which a later state last removed something, other than in a restore. The
+/// key is a repository with a tag or a digest, or with an empty name for the repository itself.
+struct Removals(HashMap<(String, String), u64>);
+
+impl Removals {
+    fn read(later: &dyn View, restored: &dyn View) -> Result<Self, Fault> {
+        let mut times = HashMap::new();
+        each_event(later, restored, |event| {
+            let moves_list = !event.previous_digest.is_empty()
+                && subject_of(&event.tag, &[Suffix::Signatures]).is_some();
+            let name = match event.kind() {
+                _ if carry::is_from_restore(&event) => return,
+                Kind::TagDelete | Kind::ManifestPush if moves_list => event.tag,
+                Kind::ManifestDelete => event.digest,
+                Kind::RepositoryDelete => String::new(),
+                _ => return,
+            };
+            times.insert((event.repository, name), event.at_ms);
+        })?;
+        Ok(Self(times))
+    }
+
+    /// The deletion of a repository removes all its content at the time at which it begins.
+    fn time_of(&self, repository: &str, name: &str) -> Option<u64> {
+        let time = |name: &str| self.0.get(&(repository.to_owned(), name.to_owned()));
+        time(name).into_iter().chain(time("")).min().copied()
+    }
+}
+
+fn signed_images(view: &dyn View, repository: &str) -> Result<BTreeSet<String>, Fault> {
     let mut subjects = BTreeSet::new();
-    for (key, row) in restored.rows(&keys::manifests(repository), &[], usize::MAX)? {
-        if !row.deleting
-            && format_of(&row.artifact_type, |name| row.annotations.get(name)).is_some()
-            && read::manifest(latest, repository, &keys::last_part(&key))?.is_none()
-        {
+    for (_, row) in view.rows(&keys::manifests(repository), &[], usize::MAX)? {
+        if format_of(&row.artifact_type, |name| row.annotations.get(name)).is_some() {
             subjects.insert(row.subject);
         }
     }
-    Ok(subjects)
-}
-
-fn by_tag(latest: &dyn View, restored: &dyn View, repository: &str) -> Result<Vec<String>, Fault> {
-    let mut subjects = Vec::new();
-    for key in restored.keys(
-        &keys::tags_beginning(repository, "sha256-"),
-        &[],
-        usize::MAX,
-    )? {
-        let tag = keys::last_part(&key);
-        if let Some(subject) = subject_of(&tag, &[Suffix::Signatures])
-            && !layers(restored, repository, &tag)?.is_subset(&layers(latest, repository, &tag)?)
-        {
-            subjects.push(subject.to_string());
-        }
+    let tags = keys::tags_beginning(repository, "sha256-");
+    for key in view.keys(&tags, &[], usize::MAX)? {
+        let subject = subject_of(&keys::last_part(&key), &[Suffix::Signatures]);
+        subjects.extend(subject.map(|digest| digest.to_string()));
     }
     Ok(subjects)
 }
 
-/// Returns the signatures under a tag. The tag also moves when cosign adds one.
-fn layers(view: &dyn View, repository: &str, tag: &str) -> Result<BTreeSet<String>, Fault> {
-    let Some(row) = read::tag(view, repository, tag)? else {
-        return Ok(BTreeSet::new());
-    };
-    let body = read::manifest_body(view, repository, &row.digest)?;
-    let mut manifest: Value = serde_json::from_slice(&body).unwrap_or_default();
-    manifest.sort_all_objects();
-    let layers = manifest["layers"].as_array().into_iter().flatten();
-    Ok(layers.map(Value::to_string).collect())
+/// A manifest with signatures: a referrer, or the one under cosign's tag.
+struct Signature {
+    reference: String,
+    digest: String,
+    stored_unix_ms: u64,
+    is_cached: bool,
+}
+
+/// An image and its signatures in one state.
+#[derive(Default)]
+struct Signed {
+    /// `None` if the state lacks the image.
+    pushed_at_unix_ms: Option<u64>,
+    referrers: HashMap<String, Signature>,
+    tagged: Option<Signature>,
+    /// The layers of `tagged`.
+    list: Signatures,
+}
+
+impl Signed {
+    fn read(view: &dyn View, repository: &str, subject: &str) -> Result<Self, Fault> {
+        let image = read::manifest(view, repository, subject)?;
+        let mut signed = Self {
+            pushed_at_unix_ms: image.map(|row| row.pushed_at_unix_ms),
+            ..Self::default()
+        };
+        for key in view.keys(&keys::referrers(repository, subject), &[], usize::MAX)? {
+            let digest = keys::last_part(&key);
+            if let Some(row) = read::manifest(view, repository, &digest)?
+                && format_of(&row.artifact_type, |name| row.annotations.get(name)).is_some()
+            {
+                let signature = Signature {
+                    reference: digest.clone(),
+                    digest: digest.clone(),
+                    stored_unix_ms: row.pushed_at_unix_ms,
+                    is_cached: row.is_cached,
+                };
+                signed.referrers.insert(digest, signature);
+            }
+        }
+        let reference = signature_tag(subject);
+        if let Some(tag) = read::tag(view, repository, &reference)? {
+            let row = read::manifest(view, repository, &tag.digest)?.unwrap_or_default();
+            signed.list = Signatures::of(&read::manifest_body(view, repository, &tag.digest)?);
+            signed.tagged = Some(Signature {
+                reference,
+                digest: tag.digest,
+                stored_unix_ms: tag.updated_at_unix_ms.max(tag.arrived_unix_ms),
+                is_cached: row.is_cached,
+            });
+        }
+        Ok(signed)
+    }
+
+    /// Returns each manifest with a signature that `other` lacks.
+    fn missing_from(&self, other: &Self) -> Vec<&Signature> {
+        let referrers = self
+            .referrers
+            .values()
+            .filter(|signature| !other.referrers.contains_key(&signature.digest));
+        let tagged = self.tagged.as_ref();
+        referrers
+            .chain(tagged.filter(|_| !other.list.includes(&self.list)))
+            .collect()
+    }
 }
