@@ -69,6 +69,7 @@ pub use apply::apply;
 pub use collection::untagged_age_ms;
 pub use keys::{Key, Table};
 pub use level::FEATURE_LEVEL;
+pub use manifest::PULL_RULE_CREDENTIAL;
 pub use reach::Reach;
 pub use transaction::Transaction;
 pub use upload::REPAIR_CREDENTIAL;

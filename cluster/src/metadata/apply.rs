@@ -34,6 +34,12 @@ pub fn apply<V: View + ?Sized>(
     let moment = advance_clock(transaction, command)?;
     let user = command.caller.as_ref().map(|caller| caller.user.clone());
     (transaction.user, transaction.removal) = (user.unwrap_or_default(), None);
+    transaction.pull_rule = command.caller.as_ref().and_then(|caller| {
+        let name = caller
+            .credential
+            .strip_prefix(manifest::PULL_RULE_CREDENTIAL);
+        name.map(str::to_owned)
+    });
     transaction.is_repair = command
         .caller
         .as_ref()

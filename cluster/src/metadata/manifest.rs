@@ -12,12 +12,16 @@ use roadstead_proto::rpc::state::{Contents, Event, Manifest, ManifestBody, Prese
 use super::events::event;
 use super::hold::{renew, repository_or_new, retain};
 use super::level;
+use super::limits::PULL_RULES_PER_TAG;
 use super::moment::Moment;
 use super::read::{self, is_deleting};
 use super::refusal::{done, refuse, refuse_with_details};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{activity, immutability, keys, notices, policy, removed, scans, trash, usage};
+
+/// Precedes the name of a pull rule in the credential of its commands.
+pub const PULL_RULE_CREDENTIAL: &str = "rule:";
 
 /// Stores a manifest and points its tags to it, atomically (OCI end-7).
 pub(super) fn put<V: View + ?Sized>(
@@ -40,6 +44,7 @@ pub(super) fn put<V: View + ?Sized>(
     if is_superseded(transaction, put, stored.is_some())? {
         if has_origin {
             update_push_time(transaction, moment, put)?;
+            add_pull_rule(transaction, put)?;
         }
         return Ok(done());
     }
@@ -82,6 +87,7 @@ pub(super) fn put<V: View + ?Sized>(
             store(transaction, moment, put, has_origin)?
         }
     };
+    let has_pull_rules = has_origin && read::feature_level(transaction)? >= level::PULL_RULES;
     let pointer = Tag {
         digest: put.digest.clone(),
         // A time in the future would block later replicas.
@@ -92,6 +98,8 @@ pub(super) fn put<V: View + ?Sized>(
         pushed_at_ms: is_tracked.then_some(moment.now_ms),
         origin_unix_ms: has_origin.then_some(put.origin_unix_ms.min(moment.unix_ms)),
         arrived_unix_ms: if has_origin { moment.unix_ms } else { 0 },
+        has_pull_rules,
+        pull_rules: Vec::from_iter(transaction.pull_rule.clone().filter(|_| has_pull_rules)),
     };
     if put.tags.is_empty() {
         transaction.emit(pushed(repository, &pointer));
@@ -166,6 +174,28 @@ fn update_push_time<V: View + ?Sized>(
             row.arrived_unix_ms = moment.unix_ms;
             set_tag(transaction, moment, &put.repository, tag, &row)?;
         } else {
+            transaction.put(&keys::tag(&put.repository, tag), &row);
+        }
+    }
+    Ok(())
+}
+
+/// Records the proposing pull rule in the replicated tags that already have the digest.
+fn add_pull_rule<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    put: &PutManifest,
+) -> Result<(), Fault> {
+    let Some(rule) = transaction.pull_rule.clone() else {
+        return Ok(());
+    };
+    for tag in &put.tags {
+        if let Some(mut row) = read::tag(transaction, &put.repository, tag)?
+            && row.digest == put.digest
+            && row.has_pull_rules
+            && !row.pull_rules.contains(&rule)
+        {
+            row.pull_rules.insert(0, rule.clone());
+            row.pull_rules.truncate(PULL_RULES_PER_TAG);
             transaction.put(&keys::tag(&put.repository, tag), &row);
         }
     }

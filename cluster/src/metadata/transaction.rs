@@ -23,6 +23,8 @@ pub struct Transaction<'a, V: View + ?Sized> {
     emitted: Vec<Event>,
     /// The user who proposed the current command.
     pub(super) user: String,
+    /// The pull rule that proposed the current command.
+    pub(super) pull_rule: Option<String>,
     /// Whether the current command belongs to the repair of a damaged blob.
     pub(super) is_repair: bool,
     /// Describes what the current command removes. Without it, nothing enters the trash.
@@ -38,6 +40,7 @@ impl<'a, V: View + ?Sized> Transaction<'a, V> {
             written_level: 0,
             emitted: Vec::new(),
             user: String::new(),
+            pull_rule: None,
             is_repair: false,
             removal: None,
         }

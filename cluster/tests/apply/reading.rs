@@ -161,6 +161,8 @@ fn a_tag_describes_its_manifest_until_deletion_begins() {
         is_replica: false,
         origin_unix_ms: None,
         arrived_unix_ms: 0,
+        has_pull_rules: false,
+        pull_rules: Vec::new(),
     };
     let key = keys::tag("a", "t256");
     let found = read::tag(&machine.state, "a", "t256").unwrap();

@@ -287,6 +287,8 @@ fn tags(repository: &str) -> String {
         is_replica: false,
         origin_unix_ms: None,
         arrived_unix_ms: 0,
+        has_pull_rules: false,
+        pull_rules: Vec::new(),
     };
     line(&keys::tag(repository, "latest"), &row)
 }

@@ -163,6 +163,35 @@ fn removed_signatures_go_while_their_image_stays() {
 }
 
 #[test]
+fn the_source_can_revoke_the_signatures_of_an_image_from_the_trash() {
+    let source = site();
+    let app = source.repository("app");
+    let [revoked, deleted] = [1, 2].map(|seed| {
+        let image = app.push_image(&format!("v{seed}"), seed).manifest;
+        let by_tag = app.push_image(&signature_tag(&image), seed + 10).manifest;
+        let referrer = attach(&app, &image, seed + 20).manifest;
+        [image, by_tag, referrer]
+    });
+    let rule = json!({ "manual": true, "delete": true });
+    let mut target = replicating("pull", &url(&source), rule);
+    changes(&target);
+    run_cli(&target, &["repository", "delete", "app", "--yes"]).expect_exit(0);
+    run_cli(&target, &["trash", "restore", "app"]).expect_exit(0);
+    // This ends the period in which a restored image is protected.
+    target.variable("REGISTRY_GC_TRASH", "0s");
+    target.restart();
+
+    for manifest in revoked[1..].iter().chain(&deleted) {
+        app.delete_manifest(manifest.digest()).expect(202);
+    }
+    changes(&target);
+    let copy = target.repository("app");
+    assert_eq!(tags(&copy), json!([signature_tag(&deleted[0]), "v1", "v2"]));
+    copy.get_manifest(revoked[2].digest()).expect(404);
+    copy.get_manifest(deleted[2].digest()).expect(200);
+}
+
+#[test]
 fn a_pull_rule_keeps_what_its_source_lost_in_a_restore() {
     let mut source = site();
     let rule = json!({ "delete": true, "manual": true });

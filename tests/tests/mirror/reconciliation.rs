@@ -164,16 +164,18 @@ fn a_pull_rule_keeps_the_signatures_that_another_site_pushed() {
 
 #[test]
 fn a_pull_rule_without_history_replaces_only_the_signatures_of_its_source() {
-    for is_roadstead in [true, false] {
+    for (level, is_roadstead) in [("4", true), ("4", false), ("5", true), ("5", false)] {
+        let records_rule = level == "5";
         let vendor = site();
-        let address = vendor.address();
-        let other_product = Scripted::start(Reply::status(404));
-        other_product.script(move |request| forward(&address, request));
+        let other_product = as_other_product(&vendor);
         let source = match is_roadstead {
             true => url(&vendor),
             false => other_product.url(),
         };
-        let mut target = replicating("pull", &source, json!({ "manual": true }));
+        let setup = Setup::default()
+            .variable("ROADSTEAD_FEATURE_LEVEL", level)
+            .variable(RULES, &rules("pull", &source, json!({ "manual": true })));
+        let mut target = Registry::start(setup);
         let signing = replicating("push", &url(&target), json!({}));
         let countersigned = put(&signing.repository("app"), "v1", note("one"));
         sign(&signing.repository("app"), &countersigned, &["us"]);
@@ -182,16 +184,10 @@ fn a_pull_rule_without_history_replaces_only_the_signatures_of_its_source() {
         let mirrored = put(&app, "v2", note("two"));
         sign(&app, &mirrored, &["withdrawn"]);
         changes(&target);
-        target.variable("REGISTRY_AUDIT_RETENTION", "1s");
-        target.restart();
-        let tag = signature_tag(&mirrored);
-        eventually("the history expires", || {
-            let history = run_cli_json(&target, &["tag", "history", &format!("app:{tag}")]);
-            history["entries"] == json!([])
-        });
+        expire_history(&mut target, &mirrored);
 
-        if !is_roadstead {
-            let list = app.head_manifest(&tag).expect(200);
+        if records_rule || !is_roadstead {
+            let list = app.head_manifest(signature_tag(&mirrored)).expect(200);
             app.delete_manifest(list.header("docker-content-digest"))
                 .expect(202);
         }
@@ -203,6 +199,81 @@ fn a_pull_rule_without_history_replaces_only_the_signatures_of_its_source() {
         assert_eq!(signers(&target, &mirrored), ["vendor"]);
         assert!(changes(&target).is_empty());
     }
+}
+
+#[test]
+fn a_pull_rule_without_history_keeps_a_relayed_signature() {
+    let (vendor, auditor, image) = (site(), site(), note("image"));
+    for (site, signer) in [(&auditor, "auditor"), (&vendor, "vendor")] {
+        put(&site.repository("app"), "v1", image.clone());
+        sign(&site.repository("app"), &image, &[signer]);
+    }
+    let [vendor, auditor] = [&vendor, &auditor].map(as_other_product);
+    let mut target = replicating("pull", &vendor.url(), json!({ "manual": true }));
+    let mut relay = replicating("pull", &auditor.url(), json!({ "manual": true }));
+    changes(&relay);
+    relay.variable(RULES, &rules("push", &url(&target), json!({})));
+    relay.restart();
+    caught_up(&relay);
+    relay.stop();
+    expire_history(&mut target, &image);
+
+    changes(&target);
+    assert_eq!(signers(&target, &image), ["auditor", "vendor"]);
+}
+
+#[test]
+fn two_pull_rules_merge_their_signatures() {
+    let (sources, image) = ([site(), site()], note("image"));
+    let rules = ["east", "west"].into_iter().zip(&sources).map(|(name, site)| {
+        put(&site.repository("app"), "v1", image.clone());
+        sign(&site.repository("app"), &image, &[name]);
+        json!({ "name": name, "direction": "pull", "url": url(site), "repositories": ["**"], "manual": true })
+    });
+    let rules = Value::from_iter(rules).to_string();
+    let target = Registry::start(Setup::default().variable(RULES, &rules));
+    changes(&target);
+    assert_eq!(signers(&target, &image), ["east", "west"]);
+    assert!(changes(&target).is_empty());
+}
+
+#[test]
+fn a_pull_rule_deletes_only_tags_that_its_source_has_had() {
+    let (source, image) = (site(), note("image"));
+    let rule = json!({ "manual": true, "delete": true });
+    let target = replicating("pull", &url(&source), rule);
+    let other = replicating("push", &url(&target), json!({}));
+    for site in [&source, &other] {
+        put(&site.repository("app"), "v1", image.clone());
+        put(&site.repository("app"), "seeded", note("seeded"));
+    }
+    put(&other.repository("app"), "hotfix", note("hotfix"));
+    sign(&other.repository("app"), &image, &["other"]);
+    caught_up(&other);
+    assert!(changes(&target).is_empty());
+
+    let app = source.repository("app");
+    app.delete_manifest("seeded").expect(202);
+    changes(&target);
+    let expected = json!(["hotfix", signature_tag(&image), "v1"]);
+    assert_eq!(tags(&target.repository("app")), expected);
+}
+
+/// Serves a site without the headers by which Roadstead reports push times.
+fn as_other_product(site: &Registry) -> Scripted {
+    let (address, proxy) = (site.address(), Scripted::start(Reply::status(404)));
+    proxy.script(move |request| forward(&address, request));
+    proxy
+}
+
+/// Waits until the signatures of an image have no tag history.
+fn expire_history(site: &mut Registry, image: &Document) {
+    site.variable("REGISTRY_AUDIT_RETENTION", "1s");
+    site.restart();
+    let tag = format!("app:{}", signature_tag(image));
+    eventually("the history expires", || {
+        run_cli_json(site, &["tag", "history", &tag])["entries"] == json!([])
+    });
 }
 
 /// A source with 20 tags and a referrers API, which serves as many requests as `allowance` has left.

@@ -19,7 +19,7 @@ use crate::metadata::refusal::{refuse, refuse_with_details, respond};
 use crate::metadata::step_bytes::StepBytes;
 use crate::metadata::view::ViewExt;
 use crate::metadata::{
-    Fault, Transaction, View, activity, description, hold, manifest, read, usage,
+    Fault, Transaction, View, activity, description, hold, level, manifest, read, usage,
 };
 use crate::retention::push_time;
 
@@ -164,10 +164,14 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
             ..PutManifest::default()
         };
         let uncounted = usage::uncounted(transaction, &put)?;
-        // It is no longer a replica, so a pull rule does not delete it again.
+        // An image is no longer a replica, so a pull rule does not delete it again. A referrer still
+        // is, so that its source can revoke it.
+        let is_replica = former.is_replica
+            && !put.subject.is_empty()
+            && read::feature_level(transaction)? >= level::PULL_RULES;
         let row = Manifest {
             pushed_at_unix_ms: former.pushed_at_unix_ms,
-            ..manifest::store(transaction, moment, &put, false)?
+            ..manifest::store(transaction, moment, &put, is_replica)?
         };
         transaction.put(&live::manifest(repository, digest), &row);
         let mut counters = hold::repository_or_new(transaction, moment, repository)?;

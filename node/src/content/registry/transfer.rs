@@ -34,7 +34,13 @@ impl Transfers {
 
     /// Returns a context that attributes events to a background task.
     pub(crate) fn context(&self, agent: &str) -> RequestContext {
+        self.context_with(agent, String::new())
+    }
+
+    /// Like [`Self::context`], with a credential by which `apply` recognizes the task.
+    pub(crate) fn context_with(&self, agent: &str, credential: String) -> RequestContext {
         let caller = Caller {
+            credential,
             user_agent: agent.to_owned(),
             node_instance: self.metadata().identity().instance.to_string(),
             ..Caller::default()
@@ -47,11 +53,7 @@ impl Transfers {
 
     /// Returns a context in which uploads only repair damaged blobs.
     pub(crate) fn repair_context(&self) -> RequestContext {
-        let mut context = self.context("roadstead-repair");
-        if let Some(caller) = context.caller.as_mut().map(Arc::make_mut) {
-            REPAIR_CREDENTIAL.clone_into(&mut caller.credential);
-        }
-        context
+        self.context_with("roadstead-repair", REPAIR_CREDENTIAL.to_owned())
     }
 
     /// Opens a blob without redirecting to the store.

@@ -190,7 +190,7 @@ impl<'a> ImageCopy<'a> {
                 self.repair_source(&source).await?;
                 let is_outdated = self.refresh(tag, &source, &target, depth).await?;
                 if !is_outdated {
-                    return Ok(());
+                    return self.record_rule(tag, &target.digest, times).await;
                 }
             }
             Some(target) => {
@@ -216,6 +216,26 @@ impl<'a> ImageCopy<'a> {
         }
         let document = self.required(&source.digest, depth).await?;
         self.put(&reference, &document, times).await
+    }
+
+    /// Records that a pull rule's source has a tag that arrived in another way, as in a bundle. The
+    /// rule may then delete or replace it. Writing the same value changes nothing else.
+    async fn record_rule(&self, tag: &Tag, digest: &Digest, times: TagTimes) -> Result<(), Error> {
+        let (target, name) = (self.copier.target, &self.pair.target);
+        if let Some(rule) = self.copier.rule_that(Direction::Pull)
+            && !self.is_dry_run
+            && rule.has_seen(name, tag)? == Some(false)
+            && let Some(document) = target.manifest(name, digest).await?
+        {
+            let reference = Reference::Tag(tag.clone());
+            let stored = target.put_manifest(name, &reference, &document, Some(times));
+            return match stored.await {
+                // The image was blocked after it arrived, which is no failure of the rule.
+                Err(Error::Local(RegistryError::Denied(_))) => Ok(()),
+                result => result,
+            };
+        }
+        Ok(())
     }
 
     /// Copies a manifest that a tag of the source points to.

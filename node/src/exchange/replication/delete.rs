@@ -144,7 +144,7 @@ impl Deletions<'_> {
         let is_own = if is_push {
             matches!(item.cause, Cause::Referrer | Cause::Expired) && is_replica == Some(false)
         } else {
-            is_replica != Some(true)
+            !self.is_from_source(&item.reference, is_replica == Some(true))?
                 || rule.is_imported(&pair.target, &head.digest)?
                 || !self.source_lacks(&item.reference).await?
         };
@@ -169,6 +169,18 @@ impl Deletions<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Whether a pull rule's source has had this, unlike a tag from a bundle or another rule.
+    fn is_from_source(&self, reference: &Reference, is_replica: bool) -> Result<bool, Error> {
+        let Reference::Tag(tag) = reference else {
+            return Ok(is_replica);
+        };
+        Ok(match self.rule.has_seen(&self.pair.target, tag)? {
+            // A tag from the trash is no replica, but the source can still revoke a signature.
+            Some(has_seen) => has_seen && (is_replica || cosign_subject(tag.as_str()).is_some()),
+            None => is_replica,
+        })
     }
 
     async fn source_lacks(&self, reference: &Reference) -> Result<bool, Error> {

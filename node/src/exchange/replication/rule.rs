@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
-use roadstead_cluster::{activity, events};
+use roadstead_cluster::{activity, events, read};
 use roadstead_proto::rpc::replication::Change;
 use roadstead_proto::{Digest, RepositoryName, Tag};
 use tokio::sync::mpsc;
@@ -135,6 +135,15 @@ impl Rule {
         let metadata = self.local.metadata();
         let row = metadata.read_local(|view| activity::of(view, name.as_str(), digest.as_str()))?;
         Ok(row.origin_unix_ms > 0)
+    }
+
+    /// Whether this pull rule has found a local tag, with its present digest, at the source.
+    /// `None` if the tag was pushed here, or was copied below feature level 5.
+    pub(super) fn has_seen(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<bool>, Error> {
+        let metadata = self.local.metadata();
+        let row = metadata.read_local(|view| read::tag(view, name.as_str(), tag.as_str()))?;
+        let copied = row.filter(|row| row.has_pull_rules);
+        Ok(copied.map(|row| row.pull_rules.contains(&self.config.name)))
     }
 
     pub(super) fn history(&self, name: &RepositoryName, tag: &Tag) -> Result<History, Error> {

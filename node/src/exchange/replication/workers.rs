@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use roadstead_cluster::metadata::PULL_RULE_CREDENTIAL;
 use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::notices;
 use roadstead_cluster::{events, unix_ms};
@@ -92,8 +93,15 @@ impl Rule {
                 sleep(POLL_INTERVAL).await;
             }
         };
+        let context = match self.config.direction {
+            Direction::Push => self.local.context(REPLICATION_AGENT),
+            Direction::Pull => {
+                let credential = format!("{PULL_RULE_CREDENTIAL}{}", self.config.name);
+                self.local.context_with(REPLICATION_AGENT, credential)
+            }
+        };
         tokio::select! {
-            result = self.local.context(REPLICATION_AGENT).scope(work) => {
+            result = context.scope(work) => {
                 self.check_current()?;
                 Ok(result)
             }

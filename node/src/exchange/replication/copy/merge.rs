@@ -66,11 +66,11 @@ impl ImageCopy<'_> {
         }
         let follows_source = match copier.rule_that(Direction::Pull) {
             Some(rule) => self.was_pulled(rule, tag, source, target).await?,
-            None => copier.conflict == Conflict::KeepPushed,
+            None => copier.conflict == Conflict::KeepPushed && is_replica(target) == Some(true),
         };
         let earlier = match copier.rule_that(Direction::Push) {
             Some(rule) => rule.history(&pair.source, tag)?.digests,
-            None if follows_source && is_replica(target) == Some(true) => return Ok(false),
+            None if follows_source => return Ok(false),
             None => Vec::new(),
         };
         if earlier.contains(&target.digest) {
@@ -104,7 +104,7 @@ impl ImageCopy<'_> {
         Ok(true)
     }
 
-    /// Returns whether a pull rule wrote the target's list, so that the source may replace it.
+    /// Returns whether the target's list came from the source, which may then replace it.
     async fn was_pulled(
         &self,
         rule: &Rule,
@@ -113,7 +113,13 @@ impl ImageCopy<'_> {
         target: &Head,
     ) -> Result<bool, Error> {
         let name = &self.pair.target;
-        if is_replica(target) != Some(true) || rule.is_imported(name, &target.digest)? {
+        if rule.is_imported(name, &target.digest)? {
+            return Ok(false);
+        }
+        if let Some(has_seen) = rule.has_seen(name, tag)? {
+            return Ok(has_seen);
+        }
+        if is_replica(target) != Some(true) {
             return Ok(false);
         }
         let history = rule.history(name, tag)?;
