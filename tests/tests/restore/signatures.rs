@@ -21,9 +21,9 @@ fn sign_by_referrer(repository: &Repository, image: &Document, key: &KeyPair) ->
 
 /// Adds a second signature to cosign's tag.
 fn countersign(repository: &Repository, image: &Document, list: &Document) {
-    let mut layers = serde_json::from_slice::<Value>(&list.bytes()).unwrap()["layers"].take();
+    let mut layers = serde_json::from_slice::<Value>(&list.bytes()).expect("JSON")["layers"].take();
     let added = blob(repository, SIMPLE_SIGNING, "another payload");
-    layers.as_array_mut().unwrap().push(added);
+    layers.as_array_mut().expect("a list").push(added);
     let list = list.clone().with("layers", layers);
     repository
         .put_manifest(signature_tag(image), &list)
@@ -32,8 +32,8 @@ fn countersign(repository: &Repository, image: &Document, list: &Document) {
 
 /// Returns the lines of a report's list that concern one signature each.
 fn lines<'a>(report: &'a Value, list: &str) -> Vec<&'a str> {
-    let lines = report[list].as_array().unwrap().iter();
-    let lines = lines.map(|line| line.as_str().unwrap());
+    let lines = report[list].as_array().expect("a list").iter();
+    let lines = lines.map(|line| line.as_str().expect("text"));
     lines.filter(|line| line.contains("signature of")).collect()
 }
 
@@ -47,7 +47,7 @@ fn assert_names(lines: &[&str], images: &[&Document]) {
 }
 
 fn undo(registry: &Registry, line: &str) {
-    let command = line.split('`').nth(1).unwrap();
+    let command = line.split('`').nth(1).expect("a command");
     let arguments = Vec::from_iter(command.split(' ').skip(1));
     run_cli(registry, &arguments).expect_exit(0);
 }
