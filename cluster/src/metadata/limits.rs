@@ -88,8 +88,8 @@ pub const EVENTS_PER_TRIM: usize = 1_024;
 /// Consumers of the event log.
 pub const CURSORS_MAX: usize = 1_024;
 
-/// Maximum number of pull rules that a replicated tag records.
-pub(crate) const PULL_RULES_PER_TAG: usize = 8;
+/// Maximum number of pull rules that a replicated tag or referrer records.
+pub(crate) const PULL_RULES_PER_ROW: usize = 8;
 
 /// Deliveries that are kept for each webhook.
 pub const DELIVERIES_MAX: usize = 20;

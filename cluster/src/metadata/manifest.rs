@@ -12,7 +12,7 @@ use roadstead_proto::rpc::state::{Contents, Event, Manifest, ManifestBody, Prese
 use super::events::event;
 use super::hold::{renew, repository_or_new, retain};
 use super::level;
-use super::limits::PULL_RULES_PER_TAG;
+use super::limits::PULL_RULES_PER_ROW;
 use super::moment::Moment;
 use super::read::{self, is_deleting};
 use super::refusal::{done, refuse, refuse_with_details};
@@ -180,7 +180,8 @@ fn update_push_time<V: View + ?Sized>(
     Ok(())
 }
 
-/// Records the proposing pull rule in the replicated tags that already have the digest.
+/// Records the proposing pull rule in a replicated referrer, and in the replicated tags that already
+/// have the digest.
 fn add_pull_rule<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     put: &PutManifest,
@@ -188,14 +189,26 @@ fn add_pull_rule<V: View + ?Sized>(
     let Some(rule) = transaction.pull_rule.clone() else {
         return Ok(());
     };
+    let add = |rules: &mut Vec<String>| {
+        let is_new = !rules.contains(&rule);
+        if is_new {
+            rules.insert(0, rule.clone());
+            rules.truncate(PULL_RULES_PER_ROW);
+        }
+        is_new
+    };
+    if let Some(mut row) = read::manifest(transaction, &put.repository, &put.digest)?
+        && row.has_pull_rules
+        && add(&mut row.pull_rules)
+    {
+        transaction.put(&keys::manifest(&put.repository, &put.digest), &row);
+    }
     for tag in &put.tags {
         if let Some(mut row) = read::tag(transaction, &put.repository, tag)?
             && row.digest == put.digest
             && row.has_pull_rules
-            && !row.pull_rules.contains(&rule)
+            && add(&mut row.pull_rules)
         {
-            row.pull_rules.insert(0, rule.clone());
-            row.pull_rules.truncate(PULL_RULES_PER_TAG);
             transaction.put(&keys::tag(&put.repository, tag), &row);
         }
     }
@@ -252,6 +265,14 @@ pub(super) fn pushed(repository: &str, manifest: &Tag) -> Event {
     }
 }
 
+pub(super) fn tag_deleted(repository: &str, tag: &str, digest: &str) -> Event {
+    Event {
+        tag: tag.to_owned(),
+        previous_digest: digest.to_owned(),
+        ..event(Kind::TagDelete, repository, "")
+    }
+}
+
 /// Returns the digests of required content that is missing or damaged.
 fn missing_contents<V: View + ?Sized>(
     transaction: &Transaction<'_, V>,
@@ -291,6 +312,9 @@ pub(super) fn store<V: View + ?Sized>(
     is_replica: bool,
 ) -> Result<Manifest, Fault> {
     let (repository, digest) = (put.repository.as_str(), put.digest.as_str());
+    let has_pull_rules = is_replica
+        && !put.subject.is_empty()
+        && read::feature_level(transaction)? >= level::PULL_RULES;
     let row = Manifest {
         media_type: put.media_type.clone(),
         size: put.body.len() as u64,
@@ -303,6 +327,8 @@ pub(super) fn store<V: View + ?Sized>(
         is_cached: put.is_cached,
         is_replica,
         is_counted: usage::is_detailed(transaction, repository)?,
+        has_pull_rules,
+        pull_rules: Vec::from_iter(transaction.pull_rule.clone().filter(|_| has_pull_rules)),
     };
     usage::count_manifest(transaction, repository, &row, u64::saturating_add)?;
     transaction.put(&keys::manifest(repository, digest), &row);
@@ -391,11 +417,7 @@ pub(super) fn remove_tag<V: View + ?Sized>(
 ) -> Result<(), Fault> {
     trash::rows::add_tag(transaction, repository, tag)?;
     transaction.delete(&keys::tag(repository, tag));
-    transaction.emit(Event {
-        tag: tag.to_owned(),
-        previous_digest: digest.to_owned(),
-        ..event(Kind::TagDelete, repository, "")
-    });
+    transaction.emit(tag_deleted(repository, tag, digest));
     let mut counters = repository_or_new(transaction, moment, repository)?;
     counters.tags = counters.tags.checked_sub(1).ok_or_else(|| {
         Fault::Corrupt(format!(

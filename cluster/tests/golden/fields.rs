@@ -228,6 +228,16 @@ fn push_times_and_origins_keep_their_encoding() {
 }
 
 #[test]
+fn the_pull_rules_of_a_referrer_keep_their_encoding() {
+    let row = roadstead_proto::rpc::state::Manifest {
+        has_pull_rules: true,
+        pull_rules: vec![text("r")],
+        ..Default::default()
+    };
+    expect!["b02c01ba2c0172"].assert_eq(&encoded(&row));
+}
+
+#[test]
 fn the_pull_rules_of_a_tag_keep_their_encoding() {
     let row = roadstead_proto::rpc::state::Tag {
         has_pull_rules: true,

@@ -259,6 +259,34 @@ fn a_pull_rule_deletes_only_tags_that_its_source_has_had() {
     assert_eq!(tags(&target.repository("app")), expected);
 }
 
+#[test]
+fn a_pull_rule_deletes_only_referrers_that_its_source_has_had() {
+    let (source, image) = (site(), note("image"));
+    let rule = json!({ "manual": true, "delete": true });
+    let target = replicating("pull", &url(&source), rule);
+    let other = replicating("push", &url(&target), json!({}));
+    let [app, theirs, copy] = [&source, &other, &target].map(|site| site.repository("app"));
+    let [seeded, _] = [&app, &theirs].map(|app| {
+        put(app, "v1", image.clone());
+        attach(app, &image, 1).manifest
+    });
+    caught_up(&other);
+    assert!(changes(&target).is_empty());
+    let foreign = attach(&theirs, &image, 2).manifest;
+    caught_up(&other);
+
+    app.delete_manifest(seeded.digest()).expect(202);
+    assert_eq!(
+        changes(&target),
+        [format!("delete app@{}", seeded.digest())]
+    );
+    copy.get_manifest(foreign.digest()).expect(200);
+
+    app.delete_manifest(image.digest()).expect(202);
+    changes(&target);
+    copy.get_manifest(foreign.digest()).expect(404);
+}
+
 /// Serves a site without the headers by which Roadstead reports push times.
 fn as_other_product(site: &Registry) -> Scripted {
     let (address, proxy) = (site.address(), Scripted::start(Reply::status(404)));

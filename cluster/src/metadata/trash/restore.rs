@@ -171,6 +171,8 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
             && read::feature_level(transaction)? >= level::PULL_RULES;
         let row = Manifest {
             pushed_at_unix_ms: former.pushed_at_unix_ms,
+            has_pull_rules: former.has_pull_rules,
+            pull_rules: former.pull_rules,
             ..manifest::store(transaction, moment, &put, is_replica)?
         };
         transaction.put(&live::manifest(repository, digest), &row);

@@ -190,7 +190,7 @@ impl<'a> ImageCopy<'a> {
                 self.repair_source(&source).await?;
                 let is_outdated = self.refresh(tag, &source, &target, depth).await?;
                 if !is_outdated {
-                    return self.record_rule(tag, &target.digest, times).await;
+                    return self.record_rule(&reference, &target.digest, times).await;
                 }
             }
             Some(target) => {
@@ -218,17 +218,21 @@ impl<'a> ImageCopy<'a> {
         self.put(&reference, &document, times).await
     }
 
-    /// Records that a pull rule's source has a tag that arrived in another way, as in a bundle. The
-    /// rule may then delete or replace it. Writing the same value changes nothing else.
-    async fn record_rule(&self, tag: &Tag, digest: &Digest, times: TagTimes) -> Result<(), Error> {
+    /// Records that a pull rule's source has a tag or referrer that arrived in another way, as in a
+    /// bundle. The rule may then delete or replace it. Writing the same value changes nothing else.
+    async fn record_rule(
+        &self,
+        reference: &Reference,
+        digest: &Digest,
+        times: TagTimes,
+    ) -> Result<(), Error> {
         let (target, name) = (self.copier.target, &self.pair.target);
         if let Some(rule) = self.copier.rule_that(Direction::Pull)
             && !self.is_dry_run
-            && rule.has_seen(name, tag)? == Some(false)
+            && rule.has_seen(name, reference)? == Some(false)
             && let Some(document) = target.manifest(name, digest).await?
         {
-            let reference = Reference::Tag(tag.clone());
-            let stored = target.put_manifest(name, &reference, &document, Some(times));
+            let stored = target.put_manifest(name, reference, &document, Some(times));
             return match stored.await {
                 // The image was blocked after it arrived, which is no failure of the rule.
                 Err(Error::Local(RegistryError::Denied(_))) => Ok(()),
@@ -284,7 +288,13 @@ impl<'a> ImageCopy<'a> {
             return Ok(false);
         };
         let is_same = !ours.members.is_empty() && ours.members == theirs.members;
-        if is_same && !target.is_damaged() && !self.copier.checks_blobs {
+        let is_recorded = match self.copier.rule_that(Direction::Pull) {
+            Some(rule) if is_same && rule.config.deletes => {
+                !rule.has_unseen_referrer(&self.pair.target, &target.digest)?
+            }
+            _ => true,
+        };
+        if is_same && is_recorded && !target.is_damaged() && !self.copier.checks_blobs {
             self.visited.insert(source.digest.clone());
         } else {
             self.required(&source.digest, depth).await?;

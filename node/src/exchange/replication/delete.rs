@@ -144,7 +144,7 @@ impl Deletions<'_> {
         let is_own = if is_push {
             matches!(item.cause, Cause::Referrer | Cause::Expired) && is_replica == Some(false)
         } else {
-            !self.is_from_source(&item.reference, is_replica == Some(true))?
+            !self.is_from_source(item, is_replica == Some(true))?
                 || rule.is_imported(&pair.target, &head.digest)?
                 || !self.source_lacks(&item.reference).await?
         };
@@ -171,15 +171,15 @@ impl Deletions<'_> {
         Ok(())
     }
 
-    /// Whether a pull rule's source has had this, unlike a tag from a bundle or another rule.
-    fn is_from_source(&self, reference: &Reference, is_replica: bool) -> Result<bool, Error> {
-        let Reference::Tag(tag) = reference else {
-            return Ok(is_replica);
-        };
-        Ok(match self.rule.has_seen(&self.pair.target, tag)? {
+    /// Whether a pull rule's source has had this, unlike what came from a bundle or another rule.
+    fn is_from_source(&self, item: &Item, is_replica: bool) -> Result<bool, Error> {
+        let has_seen = self.rule.has_seen(&self.pair.target, &item.reference)?;
+        Ok(match (has_seen, &item.reference) {
+            // The referrers of a deleted image go with it, wherever they came from.
+            (Some(false), _) if item.cause != Cause::Referrer => false,
             // A tag from the trash is no replica, but the source can still revoke a signature.
-            Some(has_seen) => has_seen && (is_replica || cosign_subject(tag.as_str()).is_some()),
-            None => is_replica,
+            (Some(true), Reference::Tag(tag)) if cosign_subject(tag.as_str()).is_some() => true,
+            _ => is_replica,
         })
     }
 

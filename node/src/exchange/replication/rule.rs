@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
-use roadstead_cluster::{activity, events, read};
+use roadstead_cluster::{activity, events, image, read};
 use roadstead_proto::rpc::replication::Change;
-use roadstead_proto::{Digest, RepositoryName, Tag};
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 use tokio::sync::mpsc;
 
 use super::Error;
@@ -137,13 +137,41 @@ impl Rule {
         Ok(row.origin_unix_ms > 0)
     }
 
-    /// Whether this pull rule has found a local tag, with its present digest, at the source.
-    /// `None` if the tag was pushed here, or was copied below feature level 5.
-    pub(super) fn has_seen(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<bool>, Error> {
+    /// Whether this pull rule has found a local referrer, or a tag with its present digest, at the
+    /// source. `None` if that was not replicated, or was copied below feature level 5.
+    pub(super) fn has_seen(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<bool>, Error> {
+        let (metadata, name) = (self.local.metadata(), name.as_str());
+        let rules = metadata.read_local(|view| {
+            Ok(match reference {
+                Reference::Tag(tag) => read::tag(view, name, tag.as_str())?
+                    .and_then(|row| row.has_pull_rules.then_some(row.pull_rules)),
+                Reference::Digest(digest) => read::manifest(view, name, digest.as_str())?
+                    .and_then(|row| row.has_pull_rules.then_some(row.pull_rules)),
+            })
+        })?;
+        Ok(rules.map(|rules| rules.contains(&self.config.name)))
+    }
+
+    /// Whether a local image has a referrer that this pull rule has not yet found at the source.
+    pub(super) fn has_unseen_referrer(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<bool, Error> {
         let metadata = self.local.metadata();
-        let row = metadata.read_local(|view| read::tag(view, name.as_str(), tag.as_str()))?;
-        let copied = row.filter(|row| row.has_pull_rules);
-        Ok(copied.map(|row| row.pull_rules.contains(&self.config.name)))
+        let image =
+            metadata.read_local(|view| image::find(view, name.as_str(), digest.as_str()))?;
+        let members = image.into_iter().flat_map(|image| image.members);
+        for member in members.filter_map(|member| member.parse().ok()) {
+            if self.has_seen(name, &Reference::Digest(member))? == Some(false) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     pub(super) fn history(&self, name: &RepositoryName, tag: &Tag) -> Result<History, Error> {

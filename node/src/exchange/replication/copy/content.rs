@@ -90,6 +90,9 @@ impl ImageCopy<'_> {
         }
         if target.is_none() {
             self.put(&reference, document, TagTimes::FORCED).await?;
+        } else if document.manifest.subject.is_some() {
+            self.record_rule(&reference, &document.digest, TagTimes::FORCED)
+                .await?;
         }
         if !self.is_dry_run {
             for digest in blobs.into_keys() {

@@ -116,7 +116,7 @@ impl ImageCopy<'_> {
         if rule.is_imported(name, &target.digest)? {
             return Ok(false);
         }
-        if let Some(has_seen) = rule.has_seen(name, tag)? {
+        if let Some(has_seen) = rule.has_seen(name, &Reference::Tag(tag.clone()))? {
             return Ok(has_seen);
         }
         if is_replica(target) != Some(true) {
