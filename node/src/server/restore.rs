@@ -4,6 +4,7 @@
 //! The marker is written after all other work, and the directory is renamed into place after that.
 //! A restore that is interrupted earlier has changed nothing and can be repeated.
 
+mod absent_signatures;
 pub(crate) mod explicit;
 mod history;
 mod later;
@@ -12,6 +13,7 @@ pub(crate) mod marker;
 mod objects;
 pub(crate) mod preview;
 mod purges;
+mod removals;
 mod signatures;
 
 use std::fs::{self, TryLockError};

@@ -81,11 +81,13 @@ def signature(world, rng, site, prefix):
     subject = descriptor(INDEX, image.body)
     revoked, kept = (push(None, artifactType=NOTATION, subject=subject, annotations={"signer": it}) for it in "ab")
     yield
-    response = site.client.request("DELETE", f"/v2/{REPOSITORY}/manifests/{revoked.digest}")
-    require(response.ok, f"{site.name} answers the deletion of a signature with {response}")
+    later = push(None, artifactType=NOTATION, subject=subject, annotations={"signer": "c"})
+    for manifest in (revoked, later):
+        response = site.client.request("DELETE", f"/v2/{REPOSITORY}/manifests/{manifest.digest}")
+        require(response.ok, f"{site.name} answers the deletion of a signature with {response}")
     yield
     listed = [it["digest"] for it in site.client.listing(f"{REPOSITORY}/referrers/{image.digest}", "manifests")]
-    require(revoked.digest not in listed, f"a restore of {site.name} brought back a revoked signature")
+    require(not {revoked.digest, later.digest} & set(listed), f"a restore of {site.name} brought back a signature")
     require(kept.digest in listed, f"a restore of {site.name} lost a signature")
 
 

@@ -3,8 +3,9 @@
 use rcgen::KeyPair;
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::Document;
-use roadstead_tests::{Registry, Repository};
-use serde_json::Value;
+use roadstead_tests::wait::{LONG, until};
+use roadstead_tests::{Registry, Repository, Setup};
+use serde_json::{Value, json};
 
 use super::scenario::{back_up, now, restore};
 use crate::signatures::fixture::{
@@ -151,4 +152,145 @@ fn returning_to_the_newer_state_revokes_only_the_signatures_that_were_deleted() 
     for image in [newer, reverted] {
         app.get_manifest(image.digest()).expect(200);
     }
+}
+
+#[test]
+fn an_image_returns_from_the_trash_without_a_signature_that_was_revoked_later() {
+    let (mut registry, app, key) = protected();
+    let images: [_; 5] = images(&app);
+    let [by_tag, by_referrer, left_behind, pushed_again, kept] = &images;
+    for image in [by_tag, left_behind, pushed_again, kept] {
+        sign_by_tag(&app, image, &key);
+    }
+    let referrer = sign_by_referrer(&app, by_referrer, &key);
+    for name in ["v0", "v1", "v3", "v4"].map(|tag| format!("prod/app:{tag}")) {
+        run_cli(&registry, &["image", "delete", &name, "--yes"]).expect_exit(0);
+    }
+    app.delete_manifest(left_behind.digest()).expect(202);
+    app.push_image("again", 3);
+    back_up(&registry);
+    let empty_trash = |registry: &Registry| {
+        for name in (0..images.len()).map(|at| format!("prod/app:v{at}")) {
+            run_cli(registry, &["trash", "restore", &name]).expect_exit(0);
+        }
+    };
+    empty_trash(&registry);
+    for image in [by_tag, left_behind, pushed_again] {
+        app.delete_manifest(signature_tag(image)).expect(202);
+    }
+    app.delete_manifest(referrer.digest()).expect(202);
+
+    for _ in 0..2 {
+        restore(&mut registry, "backup", 0);
+        run_cli(&registry, &["verify"]).expect_exit(0);
+        empty_trash(&registry);
+        for image in &images[..4] {
+            denied(&app, image.digest(), UNSIGNED);
+        }
+        app.get_manifest(kept.digest()).expect(200);
+    }
+}
+
+#[test]
+fn a_revocation_is_remembered_in_a_state_that_lacks_the_image() {
+    let (mut registry, app, key) = protected();
+    let [by_tag, by_referrer] = images(&app);
+    sign_by_tag(&app, &by_tag, &key);
+    let referrer = sign_by_referrer(&app, &by_referrer, &key);
+    back_up(&registry);
+    for name in ["prod/app:v0", "prod/app:v1"] {
+        run_cli(&registry, &["image", "delete", name, "--yes"]).expect_exit(0);
+    }
+    let newer = format!("--from-store --at {}", now());
+    restore(&mut registry, "backup", 0);
+    app.delete_manifest(signature_tag(&by_tag)).expect(202);
+    app.delete_manifest(referrer.digest()).expect(202);
+    for _ in 0..2 {
+        restore(&mut registry, &newer, 0);
+    }
+
+    let report = restore(&mut registry, "backup", 0);
+    assert_names(&lines(&report, "widened"), &[&by_tag, &by_referrer]);
+}
+
+/// Configures a rule that replicates deletions.
+fn replicate(registry: &mut Registry, direction: &str, other: &Registry) {
+    let rules = json!([{
+        "name": "rule", "direction": direction, "url": format!("http://{}", other.address()),
+        "repositories": ["**"], "delete": true, "manual": direction == "pull",
+    }]);
+    registry.variable("REGISTRY_REPLICATION_RULES", &rules.to_string());
+    registry.restart();
+}
+
+#[test]
+fn other_sites_learn_of_a_revocation_that_was_pending_at_the_restore() {
+    let key = KeyPair::generate().unwrap();
+    let [mut source, mut pushed, mut pulling] = [(); 3].map(|()| Registry::start(Setup::default()));
+    replicate(&mut source, "push", &pushed);
+    replicate(&mut pulling, "pull", &source);
+    let app = source.repository("prod/app");
+    let [by_tag, by_referrer, countersigned, kept] = images(&app);
+    let list = sign_by_tag(&app, &countersigned, &key);
+    back_up(&source);
+    countersign(&app, &countersigned, &list);
+    let newer = app.push_image("newer", 9).manifest;
+    for image in [&by_tag, &kept, &newer] {
+        sign_by_tag(&app, image, &key);
+    }
+    let referrer = sign_by_referrer(&app, &by_referrer, &key);
+    let run = |site: &Registry| run_cli(site, &["replication", "run", "rule"]).expect_exit(0);
+    run(&source);
+    run(&pulling);
+    pushed.stop();
+    let revoked = [
+        signature_tag(&by_tag),
+        signature_tag(&countersigned),
+        referrer.digest().to_string(),
+    ];
+    for name in revoked.iter().chain([&signature_tag(&newer)]) {
+        app.delete_manifest(name).expect(202);
+    }
+
+    let report = restore(&mut source, "backup", 0);
+    let review = report["widened"].as_array().unwrap();
+    assert_eq!(review.len(), 1, "{review:?}");
+    assert!(review[0].as_str().unwrap().contains(&signature_tag(&newer)));
+    restore(&mut source, "backup", 0);
+    pushed.run();
+    run_cli(&source, &["verify"]).expect_exit(0);
+    run_cli(&source, &["replication", "resume", "--yes"]).expect_exit(0);
+    run(&pulling);
+    for copy in [&pushed, &pulling].map(|site| site.repository("prod/app")) {
+        until("the deletions arrive", LONG, || {
+            let is_absent = |name: &String| copy.head_manifest(name).status == 404;
+            revoked.iter().all(is_absent).then_some(())
+        });
+        copy.get_manifest(signature_tag(&kept)).expect(200);
+        copy.get_manifest("newer").expect(200);
+    }
+}
+
+#[test]
+fn a_withdrawal_from_a_later_list_is_listed_for_review() {
+    let (mut registry, app, key) = protected();
+    let [withdrawn, extended] = images(&app);
+    let lists = [&withdrawn, &extended].map(|image| sign_by_tag(&app, image, &key));
+    back_up(&registry);
+    countersign(&app, &withdrawn, &lists[0]);
+    countersign(&app, &extended, &lists[1]);
+    app.put_manifest(signature_tag(&withdrawn), &lists[0])
+        .expect(201);
+
+    let report = restore(&mut registry, "backup", 0);
+    let review = report["widened"].as_array().unwrap();
+    assert_eq!(review.len(), 1, "{review:?}");
+    assert!(
+        review[0]
+            .as_str()
+            .unwrap()
+            .contains(&signature_tag(&withdrawn))
+    );
+    assert_eq!(report["carried"], json!([]));
+    app.get_manifest(withdrawn.digest()).expect(200);
 }

@@ -1,11 +1,12 @@
 //! Removes the signatures that a later state has revoked. The caller knows their formats.
 
 use roadstead_proto::Reference;
+use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::trash_record::Cause;
 
 use super::Amendment;
-use crate::metadata::view::Fault;
-use crate::metadata::{deletion, manifest, read, trash};
+use crate::metadata::view::{Fault, ViewExt};
+use crate::metadata::{deletion, events, keys, manifest, read, trash};
 
 impl Amendment<'_> {
     /// Deletes tags and manifests, by repository. Returns the run under which the trash has them,
@@ -36,5 +37,37 @@ impl Amendment<'_> {
         }
         self.append_events()?;
         Ok(self.state.removal.take().map(|record| record.run))
+    }
+
+    /// Destroys one value of a tag in the trash, or a manifest there, so that it does not come back
+    /// with its image.
+    pub fn destroy_signature(
+        &mut self,
+        repository: &str,
+        reference: &Reference,
+        digest: &str,
+    ) -> Result<(), Fault> {
+        let state = &mut self.state;
+        if let Reference::Tag(tag) = reference {
+            return trash::rows::drop_tag(state, repository, tag.as_str(), digest).map(drop);
+        }
+        for key in state.keys(&keys::trash::holders(repository, digest), &[], usize::MAX)? {
+            trash::rows::drop_tag(state, repository, &keys::last_part(&key), digest)?;
+        }
+        trash::rows::drop_manifest(state, self.moment, repository, digest).map(drop)
+    }
+
+    /// Adds the event for the deletion of a signature that the state lacks. Replication forwards it.
+    pub fn repeat_deletion(
+        &mut self,
+        repository: &str,
+        reference: &Reference,
+        digest: &str,
+    ) -> Result<(), Fault> {
+        self.state.emit(match reference {
+            Reference::Tag(tag) => manifest::tag_deleted(repository, tag.as_str(), digest),
+            Reference::Digest(_) => events::event(Kind::ManifestDelete, repository, digest),
+        });
+        self.append_events()
     }
 }

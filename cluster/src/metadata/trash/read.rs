@@ -3,8 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use roadstead_proto::Reference;
 use roadstead_proto::media_type::{DOCKER_MANIFEST, OCI_IMAGE_MANIFEST};
-use roadstead_proto::rpc::state::{Blob, TrashEntry, TrashRecord, TrashedManifest, TrashedTag};
+use roadstead_proto::rpc::state::{
+    Blob, Manifest, ManifestBody, TrashEntry, TrashRecord, TrashedManifest, TrashedTag,
+};
 
 use super::{at_ms, expired_before_ms, period_ms, rows};
 use crate::metadata::garbage::Page;
@@ -29,6 +32,18 @@ pub(super) fn manifest<V: View + ?Sized>(
     Ok((at_ms(row.record.as_ref()) >= expired_before_ms(view)?).then_some(row))
 }
 
+/// Returns the row and the body of a manifest in the trash.
+pub fn removed_manifest(
+    view: &dyn View,
+    repository: &str,
+    digest: &str,
+) -> Result<Option<(Manifest, ManifestBody)>, Fault> {
+    let Some(row) = manifest(view, repository, digest)? else {
+        return Ok(None);
+    };
+    Ok(row.manifest.zip(view.row(&keys::body(repository, digest))?))
+}
+
 pub(super) fn tag<V: View + ?Sized>(
     view: &V,
     repository: &str,
@@ -39,6 +54,32 @@ pub(super) fn tag<V: View + ?Sized>(
         return Ok(None);
     };
     Ok((at_ms(row.record.as_ref()) >= expired_before_ms(view)?).then_some(row))
+}
+
+/// Returns whether restoring `subject` would bring back a referrer, or one value of an attached tag.
+pub fn returns_with(
+    view: &dyn View,
+    repository: &str,
+    subject: &str,
+    (reference, digest): (&Reference, &str),
+) -> Result<bool, Fault> {
+    // If the subject was pushed again, its attachments return with one of its tags.
+    let mut removals = vec![None];
+    for key in view.keys(&keys::holders(repository, subject), &[], ROWS_PER_SCAN)? {
+        let row = tag(view, repository, &live::last_part(&key), subject)?;
+        removals.extend(row.map(|row| row.record));
+    }
+    for removal in removals {
+        let unit = Unit::read(view, repository, subject, removal.as_ref())?;
+        let is_part = match reference {
+            Reference::Tag(tag) => unit.tags.contains(&(tag.to_string(), digest.to_owned())),
+            Reference::Digest(_) => unit.manifests.iter().any(|(it, _)| it == digest),
+        };
+        if is_part {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// The parts of an image that are in the trash.

@@ -7,6 +7,7 @@ use roadstead_cluster::metadata::carry::{self, Amendment};
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::{Replay, milliseconds, unix_ms};
 
+use super::absent_signatures::{self, States};
 use super::limits::{REVIEW_ITEMS_MAX, archive_silence};
 use super::signatures::{self, Deleted};
 use crate::base::error::with_causes;
@@ -163,26 +164,52 @@ impl Later {
                     .to_owned(),
             );
         }
-        let mut revived = state.read(|own| read(latest, |it| signatures::deleted(it, own)))?;
-        if !rewinds_all {
-            let revoked = self.revoked_signatures(state)?;
-            let names = BTreeSet::from_iter(revoked.iter().map(Deleted::name));
-            revived.retain(|signature| !names.contains(&signature.name()));
-            // This comes last, because its events would look like those of an earlier restore.
-            carried.extend(signatures::revoke(state, &revoked)?);
-        }
-        let revived = BTreeSet::from_iter(revived.iter().map(Deleted::describe_return));
+        let (revoked, revived) = self.carry_signatures(state, latest, rewinds_all)?;
+        carried.extend(revoked);
         reversal.widened.extend(revived);
         Ok((carried.into_iter().collect(), reversal))
     }
 
-    fn revoked_signatures(&self, state: &Replay) -> io::Result<Vec<Deleted>> {
-        let mut deleted = Vec::new();
-        for later in &self.states {
-            deleted.extend(state.read(|own| read(later, |it| signatures::deleted(it, own)))?);
+    /// Returns what was carried forward, and what needs a review. This must be the last amendment
+    /// that compares states, because its events would look like those of an earlier restore.
+    fn carry_signatures(
+        &self,
+        state: &Replay,
+        latest: &Rebuilt,
+        rewinds_all: bool,
+    ) -> io::Result<(BTreeSet<String>, BTreeSet<String>)> {
+        let mut revoked = Vec::new();
+        for later in self.states.iter().filter(|_| !rewinds_all) {
+            revoked.extend(state.read(|own| read(later, |it| signatures::deleted(it, own)))?);
         }
-        deleted.retain(|signature| signature.is_revoked);
-        Ok(deleted)
+        revoked.retain(|signature| signature.is_revoked);
+        let names = BTreeSet::from_iter(revoked.iter().map(Deleted::name));
+
+        let mut absent = Vec::new();
+        for later in &self.states {
+            absent.extend(state.read(|restored| {
+                read(later, |later| {
+                    read(latest, |latest| {
+                        States {
+                            restored,
+                            later,
+                            latest,
+                        }
+                        .find(&names)
+                    })
+                })
+            })?);
+        }
+        let mut revived = state.read(|own| read(latest, |it| signatures::deleted(it, own)))?;
+        revived.retain(|signature| !names.contains(&signature.name()));
+        let mut review = BTreeSet::from_iter(revived.iter().map(Deleted::describe_return));
+        review.extend(absent.iter().filter_map(|it| it.review(rewinds_all)));
+
+        let mut carried = signatures::revoke(state, &revoked)?;
+        if !rewinds_all {
+            carried.extend(absent_signatures::revoke(state, &absent)?);
+        }
+        Ok((carried, review))
     }
 
     /// Stores the risks for review, with what an earlier restore has left. Returns whether anything

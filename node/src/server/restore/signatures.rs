@@ -4,13 +4,12 @@ use std::collections::{BTreeSet, HashMap};
 use std::io;
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, carry, keys};
+use roadstead_cluster::metadata::{Fault, View, carry, keys, trash};
 use roadstead_cluster::{Replay, events, read};
 use roadstead_proto::Reference;
 use roadstead_proto::digest_tag::{Suffix, subject_of};
-use roadstead_proto::rpc::state::event::Kind;
 
-use super::history::each_event;
+use super::removals::Removals;
 use crate::base::image::Signatures;
 use crate::supply_chain::signatures::{format_of, signature_tag};
 
@@ -23,15 +22,14 @@ pub(super) struct Deleted {
     /// Whether the deletion certainly withdrew trust. It need not have if the image was then deleted,
     /// pushed or signed again, or if a cache evicted the signature.
     pub(super) is_revoked: bool,
+    /// Whether the image is in the trash, from where it would bring the signature back.
+    is_image_in_trash: bool,
 }
 
 impl Deleted {
     /// Returns the name under which the trash has the signature.
     pub(super) fn name(&self) -> String {
-        match &self.reference {
-            Reference::Tag(tag) => format!("{}:{tag}@{}", self.repository, self.digest),
-            Reference::Digest(digest) => format!("{}@{digest}", self.repository),
-        }
+        trash_name(&self.repository, &self.reference, &self.digest)
     }
 
     /// Describes the return of the signature, for review.
@@ -43,6 +41,13 @@ impl Deleted {
     }
 }
 
+pub(super) fn trash_name(repository: &str, reference: &Reference, digest: &str) -> String {
+    match reference {
+        Reference::Tag(tag) => format!("{repository}:{tag}@{digest}"),
+        Reference::Digest(digest) => format!("{repository}@{digest}"),
+    }
+}
+
 /// Removes signatures from `state`, and describes that.
 pub(super) fn revoke(state: &Replay, revoked: &[Deleted]) -> io::Result<BTreeSet<String>> {
     if revoked.is_empty() {
@@ -51,19 +56,27 @@ pub(super) fn revoke(state: &Replay, revoked: &[Deleted]) -> io::Result<BTreeSet
     let references = revoked
         .iter()
         .map(|signature| (signature.repository.as_str(), &signature.reference));
-    let run = state.amend(|amendment| amendment.remove_signatures(&Vec::from_iter(references)))?;
-    let describe = |signature: &Deleted| {
-        let remedy = match run {
-            Some(_) => format!("run `roadstead trash restore {}`", signature.name()),
-            None => "sign the image again".to_owned(),
+    let run = state.amend(|amendment| {
+        let run = amendment.remove_signatures(&Vec::from_iter(references))?;
+        for it in revoked.iter().filter(|it| it.is_image_in_trash) {
+            amendment.destroy_signature(&it.repository, &it.reference, &it.digest)?;
+        }
+        Ok(run)
+    })?;
+    let (mut lines, mut restorable) = (BTreeSet::new(), BTreeSet::new());
+    for signature in revoked {
+        let remedy = if run.is_some() && !signature.is_image_in_trash {
+            restorable.insert(signature.name());
+            format!("run `roadstead trash restore {}`", signature.name())
+        } else {
+            "sign the image again".to_owned()
         };
-        format!(
+        lines.insert(format!(
             "the deletion of a signature of {}@{}; if that was a mistake, {remedy}",
             signature.repository, signature.subject
-        )
-    };
-    let mut lines = BTreeSet::from_iter(revoked.iter().map(describe));
-    if let (Some(run), count @ 2..) = (run, lines.len()) {
+        ));
+    }
+    if let (Some(run), count @ 2..) = (run, restorable.len()) {
         lines.insert(format!(
             "the deletion of these {count} signatures; only if none of them was revoked, run \
              `roadstead trash restore --run {run}`"
@@ -80,7 +93,12 @@ pub(super) fn deleted(later: &dyn View, restored: &dyn View) -> Result<Vec<Delet
     for key in restored.keys(&keys::repositories(), &[], usize::MAX)? {
         let repository = keys::last_part(&key);
         for subject in signed_images(restored, &repository)? {
-            let own = Signed::read(restored, &repository, &subject)?;
+            let mut own = Signed::read(restored, &repository, &subject)?;
+            // A client that deletes only the image leaves its signatures in place.
+            let removed_image = trash::removed_manifest(restored, &repository, &subject)?;
+            if let Some((row, _)) = &removed_image {
+                own.pushed_at_unix_ms = Some(row.pushed_at_unix_ms);
+            }
             let other = Signed::read(later, &repository, &subject)?;
             let is_same_image = own.pushed_at_unix_ms == other.pushed_at_unix_ms
                 && other.missing_from(&own).is_empty();
@@ -89,11 +107,9 @@ pub(super) fn deleted(later: &dyn View, restored: &dyn View) -> Result<Vec<Delet
                 let was_known = fork_unix_ms.is_none_or(|fork| signature.stored_unix_ms <= fork);
                 let removed_ms = removals.time_of(&repository, &signature.reference);
                 let is_deleted = match (own.pushed_at_unix_ms, other.pushed_at_unix_ms) {
-                    (None, _) => false,
-                    (_, Some(_)) => was_known || removed_ms.is_some(),
-                    (_, None) => {
-                        removed_ms.is_some() && removed_ms < removals.time_of(&repository, &subject)
-                    }
+                    (None, Some(_)) => removed_ms.is_some(),
+                    (Some(_), Some(_)) => was_known || removed_ms.is_some(),
+                    (_, None) => removals.was_alone(&repository, &signature.reference, &subject),
                 };
                 // A list that has only shrunk may have lost a signature that `restored` lacks too.
                 let is_certain = was_known || removed_ms.is_some() && other.tagged.is_none();
@@ -109,41 +125,13 @@ pub(super) fn deleted(later: &dyn View, restored: &dyn View) -> Result<Vec<Delet
                             && is_certain
                             && is_same_image
                             && !signature.is_cached,
+                        is_image_in_trash: removed_image.is_some(),
                     });
                 }
             }
         }
     }
     Ok(found)
-}
-
-/// The cluster times at which a later state last removed something, other than in a restore. The
-/// key is a repository with a tag or a digest, or with an empty name for the repository itself.
-struct Removals(HashMap<(String, String), u64>);
-
-impl Removals {
-    fn read(later: &dyn View, restored: &dyn View) -> Result<Self, Fault> {
-        let mut times = HashMap::new();
-        each_event(later, restored, |event| {
-            let moves_list = !event.previous_digest.is_empty()
-                && subject_of(&event.tag, &[Suffix::Signatures]).is_some();
-            let name = match event.kind() {
-                _ if carry::is_from_restore(&event) => return,
-                Kind::TagDelete | Kind::ManifestPush if moves_list => event.tag,
-                Kind::ManifestDelete => event.digest,
-                Kind::RepositoryDelete => String::new(),
-                _ => return,
-            };
-            times.insert((event.repository, name), event.at_ms);
-        })?;
-        Ok(Self(times))
-    }
-
-    /// The deletion of a repository removes all its content at the time at which it begins.
-    fn time_of(&self, repository: &str, name: &str) -> Option<u64> {
-        let time = |name: &str| self.0.get(&(repository.to_owned(), name.to_owned()));
-        time(name).into_iter().chain(time("")).min().copied()
-    }
 }
 
 fn signed_images(view: &dyn View, repository: &str) -> Result<BTreeSet<String>, Fault> {

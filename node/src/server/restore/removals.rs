@@ -1,0 +1,76 @@
+//! The deletions in the audit log of a later state that can concern signatures.
+
+use std::collections::{BTreeSet, HashMap};
+
+use roadstead_cluster::metadata::{Fault, View, carry};
+use roadstead_proto::digest_tag::{Suffix, subject_of};
+use roadstead_proto::rpc::state::event::Kind;
+
+use super::history::each_event;
+use crate::base::agent::CACHE_AGENT;
+
+/// The key is a repository with a digest or cosign's tag, or with an empty name for the repository.
+pub(super) struct Removals(HashMap<(String, String), Removal>);
+
+#[derive(Default)]
+pub(super) struct Removal {
+    /// The cluster time of the last removal, other than in a restore.
+    at_ms: Option<u64>,
+    /// Whether a restore made the last removal. A restore removes only signatures.
+    pub(super) is_from_restore: bool,
+    /// The manifests that the name has lost, other than in a cache.
+    pub(super) digests: BTreeSet<String>,
+}
+
+impl Removals {
+    pub(super) fn read(later: &dyn View, restored: &dyn View) -> Result<Self, Fault> {
+        let mut removals = HashMap::<_, Removal>::new();
+        each_event(later, restored, |event| {
+            let moves_list = !event.previous_digest.is_empty()
+                && subject_of(&event.tag, &[Suffix::Signatures]).is_some();
+            let is_from_restore = carry::is_from_restore(&event);
+            let caller = event.caller.as_ref();
+            let is_cached =
+                caller.is_some_and(|it| it.user_agent == CACHE_AGENT && it.address.is_empty());
+            let (name, digest) = match event.kind() {
+                Kind::TagDelete | Kind::ManifestPush if moves_list => {
+                    (event.tag, Some(event.previous_digest))
+                }
+                Kind::ManifestDelete => (event.digest.clone(), Some(event.digest)),
+                Kind::RepositoryDelete => (String::new(), None),
+                _ => return,
+            };
+            let removal = removals.entry((event.repository, name)).or_default();
+            removal.is_from_restore = is_from_restore;
+            removal.digests.extend(digest.filter(|_| !is_cached));
+            if !is_from_restore {
+                removal.at_ms = Some(event.at_ms);
+            }
+        })?;
+        Ok(Self(removals))
+    }
+
+    /// Returns each repository and name with its removal.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &str, &Removal)> {
+        let entries = self.0.iter();
+        entries.map(|((repository, name), removal)| (repository.as_str(), name.as_str(), removal))
+    }
+
+    fn get(&self, repository: &str, name: &str) -> Option<&Removal> {
+        self.0.get(&(repository.to_owned(), name.to_owned()))
+    }
+
+    /// The deletion of a repository removes all its content at the time at which it begins.
+    pub(super) fn time_of(&self, repository: &str, name: &str) -> Option<u64> {
+        let time = |name: &str| self.get(repository, name)?.at_ms;
+        time(name).into_iter().chain(time("")).min()
+    }
+
+    /// Returns whether a signature was removed separately from its image, which is gone too.
+    pub(super) fn was_alone(&self, repository: &str, signature: &str, subject: &str) -> bool {
+        let removal = self.get(repository, signature);
+        let removed_ms = self.time_of(repository, signature);
+        removal.is_some_and(|removal| removal.is_from_restore)
+            || removed_ms.is_some() && removed_ms < self.time_of(repository, subject)
+    }
+}
