@@ -12,7 +12,7 @@ use roadstead_proto::rpc::state::Activity;
 
 pub use self::deletion::{Deletion, Obstacle, plan_deletion};
 use self::graph::Graph;
-pub use self::protection::{belongs_to_used, is_protected, users};
+pub use self::protection::{belongs_to_used, is_protected, owners, users};
 pub(crate) use self::protection::{is_protected_from, reachable};
 use crate::metadata::{Fault, View};
 

@@ -16,6 +16,7 @@ mod pull;
 mod push;
 mod reconciliation;
 mod retention;
+mod revocations;
 pub(crate) mod scenario;
 mod scripted;
 mod transfers;

@@ -77,6 +77,16 @@ pub(crate) fn is_protected_from<V: View + ?Sized>(
 
 /// Returns whether a manifest is a platform or an attachment, at any depth, of an image in use.
 pub fn belongs_to_used(view: &dyn View, repository: &str, digest: &str) -> Result<bool, Fault> {
+    for owner in owners(view, repository, digest)? {
+        if !users(view, repository, &owner)?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns a manifest and those of which it is a platform or an attachment, at any depth.
+pub fn owners(view: &dyn View, repository: &str, digest: &str) -> Result<Vec<String>, Fault> {
     let owners = |digest: &str| {
         let names = |prefix| {
             Ok(view
@@ -94,12 +104,7 @@ pub fn belongs_to_used(view: &dyn View, repository: &str, digest: &str) -> Resul
         );
         Ok(owners)
     };
-    for owner in reachable(vec![digest.to_owned()], owners)? {
-        if !users(view, repository, &owner)?.is_empty() {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+    reachable(vec![digest.to_owned()], owners)
 }
 
 /// Returns `pending` and the digests to which `next` leads from them, up to the size of an image.

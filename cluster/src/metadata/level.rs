@@ -98,8 +98,8 @@ pub const INLINE_CA: u64 = 5;
 pub const INVENTORIES: u64 = 5;
 /// A delegated project records which robots, webhooks and settings came from the platform.
 pub const PLATFORM_PARTS: u64 = 5;
-/// A replicated tag or referrer records the pull rules whose sources have had it, and a referrer stays
-/// a replica when it is restored from the trash.
+/// A replicated tag or referrer records the pull rules whose sources have had it, and replication can
+/// still delete an attachment that is restored from the trash.
 pub(crate) const PULL_RULES: u64 = 5;
 /// A step ends early if its manifests are large.
 pub(crate) const STEP_BYTES: u64 = 5;

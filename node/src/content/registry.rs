@@ -19,6 +19,7 @@ pub(crate) mod recheck;
 pub(crate) mod replicas;
 pub(crate) mod repositories;
 mod repository_actor;
+pub(crate) mod revocations;
 pub(crate) mod room;
 mod signature_tags;
 mod transfer;

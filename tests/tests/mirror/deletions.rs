@@ -173,13 +173,10 @@ fn the_source_can_revoke_the_signatures_of_an_image_from_the_trash() {
         [image, by_tag, referrer]
     });
     let rule = json!({ "manual": true, "delete": true });
-    let mut target = replicating("pull", &url(&source), rule);
+    let target = replicating("pull", &url(&source), rule);
     changes(&target);
     run_cli(&target, &["repository", "delete", "app", "--yes"]).expect_exit(0);
     run_cli(&target, &["trash", "restore", "app"]).expect_exit(0);
-    // This ends the period in which a restored image is protected.
-    target.variable("REGISTRY_GC_TRASH", "0s");
-    target.restart();
 
     for manifest in revoked[1..].iter().chain(&deleted) {
         app.delete_manifest(manifest.digest()).expect(202);
@@ -198,7 +195,13 @@ fn a_pull_rule_keeps_what_its_source_lost_in_a_restore() {
     let target = replicating("pull", &url(&source), rule);
     let old = source.repository("app").push_image("old", 1);
     put(&source.repository("app"), "deleted", note("deleted"));
+    put(&source.repository("app"), "reused", note("first"));
+    source
+        .repository("app")
+        .delete_manifest("reused")
+        .expect(202);
     release::back_up(&source);
+    put(&source.repository("app"), "reused", note("second"));
     let signature = attach(&source.repository("app"), &old.manifest, 2);
     let new = source.repository("app").push_image("new", 3);
     changes(&target);

@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use roadstead_tests::cli::{run_cli, run_cli_events, run_cli_json};
-use roadstead_tests::fixture::{self, CONFIG, Document, LAYER};
+use roadstead_tests::fixture::{self, Document};
 use roadstead_tests::proxy::Fault;
-use roadstead_tests::{Proxy, Registry, Repository, Setup};
+use roadstead_tests::{Proxy, Registry, Setup};
 use serde_json::{Value, json};
 
 use super::profiles::forward;
 use super::scenario::{
     RULES, attach, caught_up, changes, connect, eventually, has, note, pull, put, replicating,
-    rules, settle, signature_tag, site, status, tags, url,
+    rules, settle, sign, signature_tag, signers, site, status, tags, url,
 };
 use super::scripted::{Reply, Scripted};
 
@@ -43,30 +43,6 @@ fn untagged_images_from_before_the_rule_arrive() {
     caught_up(&source);
     pull(&target.repository("app"), &old);
     pull(&target.repository("app"), &signature);
-}
-
-/// Sets the signatures of an image, as cosign stores them.
-fn sign(app: &Repository, subject: &Document, signers: &[&str]) {
-    let layer = |signer: &&str| {
-        let mut layer = fixture::descriptor(LAYER, b"payload");
-        layer["annotations"] = json!({ "dev.cosignproject.cosign/signature": signer });
-        layer
-    };
-    let config = signers.concat();
-    app.push_blob(b"payload");
-    app.push_blob(config.as_bytes());
-    let config = fixture::descriptor(CONFIG, config.as_bytes());
-    let manifest = fixture::image(&config, &Vec::from_iter(signers.iter().map(layer)));
-    put(app, &signature_tag(subject), manifest);
-}
-
-fn signers(site: &Registry, subject: &Document) -> Vec<Value> {
-    let manifest = site.repository("app").get_manifest(signature_tag(subject));
-    let manifest = manifest.expect(200).json();
-    let layers = manifest["layers"].as_array().expect("layers").iter();
-    layers
-        .map(|it| it["annotations"]["dev.cosignproject.cosign/signature"].clone())
-        .collect()
 }
 
 /// Waits for the first exchange. A merge can untag a site's list while that site reconciles, so the

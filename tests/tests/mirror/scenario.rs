@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use roadstead_tests::cli::{run_cli, run_cli_events, run_cli_json};
 use roadstead_tests::client::Image;
-use roadstead_tests::fixture::{self, Document, digest};
+use roadstead_tests::fixture::{self, CONFIG, Document, LAYER, digest};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Repository, Setup};
 use serde_json::{Value, json};
@@ -78,6 +78,30 @@ pub(crate) fn attach(repository: &Repository, subject: &Document, seed: u64) -> 
 
 pub(crate) fn signature_tag(subject: &Document) -> String {
     format!("sha256-{}.sig", subject.digest().hex())
+}
+
+/// Sets the signatures of an image, as cosign stores them.
+pub(crate) fn sign(app: &Repository, subject: &Document, signers: &[&str]) {
+    let layer = |signer: &&str| {
+        let mut layer = fixture::descriptor(LAYER, b"payload");
+        layer["annotations"] = json!({ "dev.cosignproject.cosign/signature": signer });
+        layer
+    };
+    let config = signers.concat();
+    app.push_blob(b"payload");
+    app.push_blob(config.as_bytes());
+    let config = fixture::descriptor(CONFIG, config.as_bytes());
+    let manifest = fixture::image(&config, &Vec::from_iter(signers.iter().map(layer)));
+    put(app, &signature_tag(subject), manifest);
+}
+
+pub(crate) fn signers(site: &Registry, subject: &Document) -> Vec<Value> {
+    let manifest = site.repository("app").get_manifest(signature_tag(subject));
+    let manifest = manifest.expect(200).json();
+    let layers = manifest["layers"].as_array().expect("layers").iter();
+    layers
+        .map(|it| it["annotations"]["dev.cosignproject.cosign/signature"].clone())
+        .collect()
 }
 
 #[track_caller]

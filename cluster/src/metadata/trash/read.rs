@@ -44,6 +44,15 @@ pub fn removed_manifest(
     Ok(row.manifest.zip(view.row(&keys::body(repository, digest))?))
 }
 
+/// Returns when and why a manifest was moved to the trash.
+pub fn removal_of(
+    view: &dyn View,
+    repository: &str,
+    digest: &str,
+) -> Result<Option<TrashRecord>, Fault> {
+    Ok(manifest(view, repository, digest)?.and_then(|row| row.record))
+}
+
 pub(super) fn tag<V: View + ?Sized>(
     view: &V,
     repository: &str,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{
@@ -193,8 +194,7 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
         transaction.emit(manifest::pushed(repository, &pointer));
         self.changed.manifests += 1;
         self.work += 1 + trashed.contents.len();
-        self.mark_restored(digest, trashed.activity.unwrap_or_default());
-        Ok(())
+        self.mark_restored(digest, &put.subject, trashed.activity.unwrap_or_default())
     }
 
     fn tag(&mut self, tag: &str, digest: &str) -> Result<(), Fault> {
@@ -229,16 +229,31 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
         self.transaction
             .put(&live::repository(repository), &counters);
         self.changed.tags += 1;
-        self.mark_restored(digest, activity::of(self.transaction, repository, digest)?);
-        Ok(())
+        let subject = cosign_subject(tag).map(|it| it.to_string());
+        let activity = activity::of(self.transaction, repository, digest)?;
+        self.mark_restored(digest, &subject.unwrap_or_default(), activity)
     }
 
-    fn mark_restored(&mut self, digest: &str, activity: Activity) {
+    /// Protects a manifest from automatic removal. An attachment needs no protection while its
+    /// subject exists, and with it, replication could not revoke a signature.
+    fn mark_restored(
+        &mut self,
+        digest: &str,
+        subject: &str,
+        activity: Activity,
+    ) -> Result<(), Fault> {
+        let (view, repository) = (&*self.transaction, self.repository);
+        // The restore of a repository can reach an attachment first.
+        let is_attached = !subject.is_empty()
+            && read::feature_level(view)? >= level::PULL_RULES
+            && (read::manifest(view, repository, subject)?.is_some()
+                || trash::manifest(view, repository, subject)?.is_some());
         let row = Activity {
-            restored_at_ms: self.moment.now_ms,
+            restored_at_ms: if is_attached { 0 } else { self.moment.now_ms },
             ..activity
         };
         self.transaction
             .put(&live::policy::activity(self.repository, digest), &row);
+        Ok(())
     }
 }

@@ -50,7 +50,11 @@ impl Client {
         call.url = self
             .call(Method::GET, name, &format!("manifests/{tag}"))
             .url;
-        let response = self.send(&call).await?;
+        let response = match self.send(&call).await {
+            // The tag is gone, which says nothing of the digest.
+            Err(absent) if absent.is_not_found() => return Err(error),
+            response => response?,
+        };
         let served = response.headers().get("docker-content-digest");
         if served.is_some_and(|it| !it.is_empty() && it != digest.as_str()) {
             // The tag has moved.

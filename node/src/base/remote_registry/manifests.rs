@@ -12,8 +12,8 @@ use uuid::Uuid;
 
 use super::response::{body, header};
 use super::sites::{
-    EXPIRED, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, REPLACED, STATE, State, TAG_TIME,
-    TagTimes,
+    Attachment, EXPIRED, FORMER, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, REPLACED,
+    REVOKED, Revocation, STATE, State, TAG_TIME, TagTimes,
 };
 use super::transport::Call;
 use super::{Client, Error, optional};
@@ -250,6 +250,46 @@ impl Client {
         }
     }
 
+    /// Returns how a Roadstead site has revoked an attachment, if it has.
+    pub(crate) async fn revocation(
+        &self,
+        name: &RepositoryName,
+        attachment: &Attachment,
+    ) -> Result<Option<Revocation>, Error> {
+        let mut call = self.manifest_call(Method::HEAD, name, &attachment.reference);
+        let value = match attachment.reference {
+            Reference::Tag(_) => &attachment.digest,
+            Reference::Digest(_) => &attachment.subject,
+        };
+        call.headers.push((REVOKED, value.to_string()));
+        match self.send(&call).await {
+            Ok(response) => {
+                let mut known = Revocation::ALL.into_iter();
+                Ok(known.find(|it| header(&response, REVOKED) == Some(it.as_str())))
+            }
+            Err(error) if error.is_outage() => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// Returns the digests that cosign's tag has recently lost at a Roadstead site.
+    pub(crate) async fn former_lists(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+    ) -> Result<Vec<Digest>, Error> {
+        let mut call = self.manifest_call(Method::HEAD, name, &Reference::Tag(tag.clone()));
+        call.headers.push((FORMER, "true".to_owned()));
+        match self.send(&call).await {
+            Ok(response) => {
+                let digests = header(&response, FORMER).unwrap_or_default().split(',');
+                Ok(digests.filter_map(|it| it.parse().ok()).collect())
+            }
+            Err(error) if error.is_outage() => Err(error),
+            Err(_) => Ok(Vec::new()),
+        }
+    }
+
     pub(crate) async fn manifest(
         &self,
         name: &RepositoryName,
@@ -279,16 +319,18 @@ impl Client {
     }
 
     /// Whether the registry itself reports a manifest as unknown. A bare 404 is not enough to
-    /// delete a copy: a gateway returns that when it has lost its backend.
+    /// delete a copy: a gateway returns that when it has lost its backend. A restored Roadstead does
+    /// so if it may have lost a tag that was pushed at `copy_unix_ms`.
     pub(crate) async fn confirms_absence(
         &self,
         name: &RepositoryName,
         reference: &Reference,
+        copy_unix_ms: Option<u64>,
     ) -> Result<bool, Error> {
-        match self
-            .send(&self.manifest_call(Method::GET, name, reference))
-            .await
-        {
+        let mut call = self.manifest_call(Method::GET, name, reference);
+        let time = copy_unix_ms.map(|time| (PUSH_TIME, time.to_string()));
+        call.headers.extend(time);
+        match self.send(&call).await {
             Err(Error::Status { status, detail }) if status == 404 => Ok(!detail.is_empty()),
             result => result.map(|_| false),
         }

@@ -1,13 +1,15 @@
 //! The headers with which Roadstead sites coordinate replication and caching. Other registries ignore them.
 
-use roadstead_proto::Descriptor;
+use roadstead_proto::digest_tag::cosign_subject;
+use roadstead_proto::{Descriptor, Digest, Reference, Tag};
 use serde::{Deserialize, Serialize};
 
 /// The time that resolves conflicts over a tag, in Unix milliseconds. Roadstead returns this header
 /// from a `HEAD` that has it, and ignores a `PUT` whose value is older than that of the tag.
 pub(crate) const TAG_TIME: &str = "roadstead-tag-time";
 
-/// When a tag was pushed to its first registry, in Unix milliseconds, or 0 if that is unknown.
+/// When a tag was pushed to its first registry, in Unix milliseconds, or 0 if that is unknown. In a
+/// `GET` that checks the absence of a tag, it is the time of the copy that would be deleted.
 pub(crate) const PUSH_TIME: &str = "roadstead-push-time";
 
 /// A [`State`] as JSON, in the response to a `HEAD` from replication.
@@ -19,6 +21,14 @@ pub(crate) const PULLED: &str = "roadstead-pulled";
 /// In a `HEAD`, asks whether retention removed the tag while it had this digest. The response has
 /// the same header if it did, or if a deletion of the tag has yet to be replicated.
 pub(crate) const EXPIRED: &str = "roadstead-expired";
+
+/// In a `HEAD`, asks whether an [`Attachment`] was deleted without its image. The value is the digest
+/// of a tag, or the subject of a referrer. If it was, the response has a [`Revocation`] in this header.
+pub(crate) const REVOKED: &str = "roadstead-revoked";
+
+/// In a `HEAD` for cosign's tag, asks for the digests that it has recently lost. The response has them
+/// in this header, separated by commas.
+pub(crate) const FORMER: &str = "roadstead-former";
 
 /// In a pusher's `HEAD`, asks whether the site itself has moved the tag away from this digest. The
 /// response has the header [`GATE`] if it has.
@@ -40,6 +50,51 @@ pub(crate) const OFFER: &str = "roadstead-offer";
 
 /// In a pusher's `GET` of the tag list, asks for the repository's [`super::Retention`] instead.
 pub(crate) const RETENTION: &str = "roadstead-retention";
+
+/// A referrer, or one value of cosign's tags.
+#[derive(Debug)]
+pub(crate) struct Attachment {
+    pub(crate) reference: Reference,
+    pub(crate) digest: Digest,
+    pub(crate) subject: Digest,
+}
+
+impl Attachment {
+    /// Returns `None` for any other tag.
+    pub(crate) fn tag(tag: &Tag, digest: &Digest) -> Option<Self> {
+        Some(Self {
+            reference: Reference::Tag(tag.clone()),
+            digest: digest.clone(),
+            subject: cosign_subject(tag.as_str())?,
+        })
+    }
+
+    pub(crate) fn referrer(digest: &Digest, subject: &Digest) -> Self {
+        Self {
+            reference: Reference::Digest(digest.clone()),
+            digest: digest.clone(),
+            subject: subject.clone(),
+        }
+    }
+}
+
+/// How an attachment was revoked at a site.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Revocation {
+    Local,
+    Replicated,
+}
+
+impl Revocation {
+    pub(crate) const ALL: [Self; 2] = [Self::Local, Self::Replicated];
+
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Local => "local",
+            Self::Replicated => "replicated",
+        }
+    }
+}
 
 /// What the pull gate needs to know of an image that it has not seen.
 #[derive(Debug, Serialize, Deserialize)]

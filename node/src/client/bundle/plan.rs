@@ -11,7 +11,7 @@ use super::import::Importer;
 use super::retention::is_kept_again;
 use super::{Error, Status, unthrottled};
 use crate::base::image::{Signatures, Update};
-use crate::base::remote_registry::sites::{Question, TagTimes};
+use crate::base::remote_registry::sites::{Attachment, Question, TagTimes};
 use crate::base::remote_registry::{Document, Head, optional};
 
 /// What one step has to do.
@@ -81,9 +81,23 @@ impl<'a> Importer<'a> {
         Ok(!is_kept_again(&self.arrivals.retention, step) && !self.is_protected(step).await?)
     }
 
+    /// Returns whether the site has deleted an attachment without its image.
+    async fn is_revoked(&self, attachment: Option<Attachment>) -> Result<bool, Error> {
+        let Some(attachment) = attachment.filter(|_| !self.options.is_forced) else {
+            return Ok(false);
+        };
+        let ask = || self.client.revocation(&self.name, &attachment);
+        Ok(unthrottled(ask).await?.is_some())
+    }
+
     pub(super) async fn plan_manifest(&self, step: &Entry) -> Result<Plan, Error> {
         let (reference, document) = (Reference::Digest(step.digest.clone()), self.document(step)?);
         let head = self.resolve(&reference).await?;
+        let subject = document.manifest.subject.as_ref();
+        let referrer = subject.map(|it| Attachment::referrer(&step.digest, &it.digest));
+        if head.is_none() && Box::pin(self.is_revoked(referrer)).await? {
+            return Ok(Plan::default());
+        }
         // A copy's manifests must not count as newly pushed.
         let times = self.bundle.contents.as_ref().map(|_| TagTimes::FORCED);
         Ok(Plan {
@@ -114,6 +128,10 @@ impl<'a> Importer<'a> {
         let head = self.resolve(&reference).await?;
         let is_new = head.is_none();
         let follows_history = times.is_some() && !is_forced && !is_cosign;
+        let is_present = head.as_ref().is_some_and(|it| it.digest == step.digest);
+        if !is_present && Box::pin(self.is_revoked(Attachment::tag(tag, &step.digest))).await? {
+            return Ok(withhold(Status::Kept));
+        }
         match head {
             None if follows_history && Box::pin(self.has_expired(tag, step)).await? => {
                 return Ok(withhold(Status::Expired));

@@ -102,3 +102,12 @@ pub(super) const REPLACEMENTS_SEARCHED_MAX: usize = 32;
 
 /// Links that are searched for a blob that an upload beyond its quota may repeat.
 pub(super) const REPEATED_LINKS_MAX: usize = 5_000;
+
+/// Changes of cosign's tag that are searched for a revoked signature.
+pub(super) const ATTACHMENT_HISTORY_MAX: usize = 256;
+
+/// Events in one read of the search for a deleted manifest.
+pub(super) const EVENTS_PER_SEARCH_STEP: u64 = 64;
+
+/// Former values of cosign's tag that another site can query. They must fit in a header.
+pub(super) const FORMER_LISTS_MAX: usize = 16;

@@ -80,11 +80,13 @@ pub(crate) fn head(
 }
 
 /// Returns whether this registry can confirm that an absent tag or manifest was deleted. After a
-/// restore it may have been lost instead, so that another site has the only copy.
+/// restore it may have been lost instead, so that another site has the only copy. A deletion that
+/// precedes the time of that copy proves nothing.
 pub(crate) fn confirms_absence(
     view: &dyn View,
     repository: &str,
     reference: &Reference,
+    copy_unix_ms: u64,
 ) -> Result<bool, Fault> {
     // Each restore raises the incarnation.
     if read::settings(view)?.unwrap_or_default().incarnation <= 1 {
@@ -93,7 +95,7 @@ pub(crate) fn confirms_absence(
     Ok(match reference {
         Reference::Tag(tag) => events::tag_history(view, repository, tag.as_str(), u64::MAX, 1)?
             .iter()
-            .any(|event| event.kind() == Kind::TagDelete),
+            .any(|event| event.kind() == Kind::TagDelete && event.at_unix_ms >= copy_unix_ms),
         Reference::Digest(digest) => {
             let last = events::bounds(view)?.last;
             let position = last.saturating_sub(REMOVED_EVENTS_SEARCHED as u64);

@@ -151,7 +151,7 @@ impl CachedRepository {
         let is_needed = self.registry().read_local(|view| {
             roadstead_cluster::image::belongs_to_used(view, self.name.as_str(), digest)
         })?;
-        if is_cached && !is_needed && client.confirms_absence(&name, reference).await? {
+        if is_cached && !is_needed && client.confirms_absence(&name, reference, None).await? {
             match self
                 .registry()
                 .delete_copy(&self.name, reference, Cause::CacheEviction)

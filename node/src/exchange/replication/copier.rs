@@ -145,14 +145,14 @@ impl<'a> Copier<'a> {
     }
 }
 
-pub(super) async fn target_has(
-    target: &dyn Site,
-    pair: &Pair,
+pub(super) async fn site_has(
+    site: &dyn Site,
+    name: &RepositoryName,
     digest: &Digest,
 ) -> Result<bool, Error> {
     let reference = Reference::Digest(digest.clone());
-    match target.resolve(&pair.target, &reference).await {
-        // The target may refuse a manifest until it has its signature.
+    match site.resolve(name, &reference).await {
+        // A site may refuse a manifest until it has its signature.
         Err(Error::Remote(error)) if error.is_forbidden() => Ok(true),
         found => Ok(absent_if_denied(found)?.is_some()),
     }

@@ -12,14 +12,14 @@ use roadstead_proto::digest_tag::{cosign_subject, is_attachment_tag, referrers_s
 use roadstead_proto::{Digest, Reference, Tag};
 
 use super::Error;
-use super::copier::{Conflict, Copier, Outcome, Pair, target_has};
+use super::copier::{Conflict, Copier, Outcome, Pair, site_has};
 use super::delete::Item;
 use super::rule::Pass;
 use super::site::absent_if_denied;
 use crate::base::error::RegistryError;
 use crate::base::image::Walk;
 use crate::base::mutex::lock;
-use crate::base::remote_registry::sites::TagTimes;
+use crate::base::remote_registry::sites::{Attachment, Revocation, TagTimes};
 use crate::base::remote_registry::{Document, Head};
 use crate::config::Direction;
 
@@ -43,11 +43,16 @@ impl<'a> Request<'a> {
 }
 
 impl Pass<'_> {
-    /// Copies a tag or an untagged manifest, if the rule selects it.
-    pub(super) async fn copy(&mut self, pair: &Pair, request: Request<'_>) -> Result<(), Error> {
+    /// Copies a tag or an untagged manifest, if the rule selects it. Returns the image of a tag that
+    /// both sites have, if it was compared.
+    pub(super) async fn copy(
+        &mut self,
+        pair: &Pair,
+        request: Request<'_>,
+    ) -> Result<Option<Digest>, Error> {
         let image = pair.describe(request.reference);
         let copier = Copier::of_rule(self.rule, self.is_dry_run);
-        let (result, stale) = loop {
+        let (result, stale, compared) = loop {
             self.rule.check_current()?;
             let mut copy = ImageCopy::new(&copier, pair, request.is_thorough);
             // One image can take more requests than a rate limit allows at a time.
@@ -63,12 +68,13 @@ impl Pass<'_> {
                 *lock(&self.rule.partial) = Some((image.clone(), copy.completed));
             }
             if !self.waits_out(&result).await {
-                break (result, copy.stale);
+                break (result, copy.stale, copy.compared);
             }
         };
         self.note(image, result).await?;
         self.delete(pair, stale.into_iter().map(Item::manifest).collect())
-            .await
+            .await?;
+        Ok(compared)
     }
 }
 
@@ -86,6 +92,8 @@ pub(super) struct ImageCopy<'a> {
     completed: HashSet<Digest>,
     /// Referrers at the target that the source does not list.
     stale: Vec<Digest>,
+    /// The image of the requested tag, once both sites have it with the source's attachments.
+    compared: Option<Digest>,
     bytes: u64,
     has_changes: bool,
     has_conflict: bool,
@@ -103,6 +111,7 @@ impl<'a> ImageCopy<'a> {
             visited: HashSet::new(),
             completed: HashSet::new(),
             stale: Vec::new(),
+            compared: None,
             bytes: 0,
             has_changes: false,
             has_conflict: false,
@@ -160,7 +169,7 @@ impl<'a> ImageCopy<'a> {
     }
 
     async fn target_has(&self, digest: &Digest) -> Result<bool, Error> {
-        target_has(self.copier.target, self.pair, digest).await
+        site_has(self.copier.target, &self.pair.target, digest).await
     }
 
     async fn at_source(&self, reference: &Reference) -> Result<Option<Head>, Error> {
@@ -189,6 +198,9 @@ impl<'a> ImageCopy<'a> {
             Some(target) if target.digest == source.digest => {
                 self.repair_source(&source).await?;
                 let is_outdated = self.refresh(tag, &source, &target, depth).await?;
+                if depth == 0 {
+                    self.compared = Some(source.digest.clone());
+                }
                 if !is_outdated {
                     return self.record_rule(&reference, &target.digest, times).await;
                 }
@@ -212,10 +224,32 @@ impl<'a> ImageCopy<'a> {
                 self.visited.insert(source.digest);
                 return Ok(());
             }
+            None if self
+                .is_revoked(Attachment::tag(tag, &source.digest))
+                .await? =>
+            {
+                return Ok(());
+            }
             None => {}
         }
         let document = self.required(&source.digest, depth).await?;
+        if depth == 0 {
+            self.compared = Some(source.digest);
+        }
         self.put(&reference, &document, times).await
+    }
+
+    /// Returns whether a rule must not bring back an attachment that the target has revoked. The
+    /// source can still undo a revocation that was replicated.
+    async fn is_revoked(&mut self, attachment: Option<Attachment>) -> Result<bool, Error> {
+        let rule = self.copier.rule.filter(|it| !it.config.forces);
+        let (Some(rule), Some(attachment)) = (rule, attachment) else {
+            return Ok(false);
+        };
+        let found = rule.target().revocation(&self.pair.target, &attachment);
+        let is_revoked = found.await? == Some(Revocation::Local);
+        self.has_conflict |= is_revoked;
+        Ok(is_revoked)
     }
 
     /// Records that a pull rule's source has a tag or referrer that arrived in another way, as in a

@@ -6,16 +6,17 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use futures::FutureExt;
 use roadstead_cluster::metadata::untagged_age_ms;
 use roadstead_cluster::{read, unix_ms};
-use roadstead_proto::digest_tag::{cosign_subject, cosign_tags};
+use roadstead_proto::digest_tag::{cosign_subject, cosign_tags, lists_signatures};
 use roadstead_proto::{Digest, Reference, Tag};
 
 use super::Error;
-use super::copier::{Outcome, Pair};
+use super::copier::{Outcome, Pair, site_has};
 use super::rule::{Pass, Rule};
 use super::site::Site;
 use crate::base::error::RegistryError;
 use crate::base::image::Signatures;
-use crate::base::remote_registry::Head;
+use crate::base::remote_registry::sites::Attachment;
+use crate::base::remote_registry::{Document, Head};
 use crate::config::Direction;
 
 /// Why something may have to be deleted.
@@ -130,7 +131,7 @@ impl Deletions<'_> {
         }
         // Ask this site first, because requests to the other one may be rate limited.
         let is_push = rule.config.direction == Direction::Push;
-        if is_push && !self.source_lacks(&item.reference).await? {
+        if is_push && !self.source_lacks(&item.reference, None).await? {
             return Ok(Outcome::Unchanged);
         }
         let head = rule.target().resolve(&pair.target, &item.reference).await?;
@@ -144,9 +145,13 @@ impl Deletions<'_> {
         let is_own = if is_push {
             matches!(item.cause, Cause::Referrer | Cause::Expired) && is_replica == Some(false)
         } else {
-            !self.is_from_source(item, is_replica == Some(true))?
-                || rule.is_imported(&pair.target, &head.digest)?
-                || !self.source_lacks(&item.reference).await?
+            if rule.is_imported(&pair.target, &head.digest)? {
+                true
+            } else if self.is_from_source(item, is_replica == Some(true))? {
+                !self.source_lacks(&item.reference, head.tag_time).await?
+            } else {
+                return self.revoke_foreign(item, head).await;
+            }
         };
         match &item.reference {
             _ if is_own => Ok(Outcome::Unchanged),
@@ -183,17 +188,58 @@ impl Deletions<'_> {
         })
     }
 
-    async fn source_lacks(&self, reference: &Reference) -> Result<bool, Error> {
-        self.rule.source().lacks(&self.pair.source, reference).await
+    /// Applies the revocations of a pull rule's source to an attachment that arrived in another way,
+    /// or that has the merged signatures of several sites.
+    async fn revoke_foreign(&mut self, item: &Item, head: Head) -> Result<Outcome, Error> {
+        let (rule, pair) = (self.rule, self.pair);
+        match &item.reference {
+            Reference::Tag(tag) if lists_signatures(tag.as_str()) => {
+                let former = rule.remote.former_lists(&pair.source, tag).await?;
+                if let Some(attachment) = former.first().and_then(|it| Attachment::tag(tag, it))
+                    && self.is_revoked(&attachment).await?
+                    && self.source_lacks(&item.reference, None).await?
+                {
+                    return self.withdraw(tag, &head, &former).await;
+                }
+            }
+            Reference::Digest(digest) if item.cause == Cause::Deleted => {
+                if let Some(document) = rule.target().manifest(&pair.target, digest).await?
+                    && let Some(subject) = &document.manifest.subject
+                    && self
+                        .is_revoked(&Attachment::referrer(digest, &subject.digest))
+                        .await?
+                {
+                    return self.manifest(item.cause, head).await;
+                }
+            }
+            _ => {}
+        }
+        Ok(Outcome::Unchanged)
+    }
+
+    async fn source_lacks(
+        &self,
+        reference: &Reference,
+        copy_unix_ms: Option<u64>,
+    ) -> Result<bool, Error> {
+        let source = self.rule.source();
+        source
+            .lacks(&self.pair.source, reference, copy_unix_ms)
+            .await
+    }
+
+    async fn is_revoked(&self, attachment: &Attachment) -> Result<bool, Error> {
+        let found = self.rule.source().revocation(&self.pair.source, attachment);
+        Ok(found.await?.is_some())
     }
 
     /// Whether an attachment went with its image at the source, while the target keeps that image.
     /// If the source keeps the image too, the attachment was removed on purpose.
-    async fn outlives_source(&self, subject: &Digest) -> Result<bool, Error> {
-        Ok(self.rule.target_has(self.pair, subject).await?
-            && self
-                .source_lacks(&Reference::Digest(subject.clone()))
-                .await?)
+    async fn outlives_source(&self, attachment: &Attachment) -> Result<bool, Error> {
+        let (rule, pair, subject) = (self.rule, self.pair, &attachment.subject);
+        Ok(rule.target_has(pair, subject).await?
+            && !site_has(rule.source(), &pair.source, subject).await?
+            && !self.is_revoked(attachment).await?)
     }
 
     async fn tag(&mut self, tag: &Tag, head: Head) -> Result<Outcome, Error> {
@@ -202,8 +248,8 @@ impl Deletions<'_> {
             return Ok(Outcome::Unchanged);
         }
         let subject = cosign_subject(tag.as_str());
-        if let Some(subject) = &subject
-            && self.outlives_source(subject).await?
+        if let Some(attachment) = Attachment::tag(tag, &head.digest)
+            && self.outlives_source(&attachment).await?
         {
             return Ok(Outcome::Kept);
         }
@@ -244,10 +290,11 @@ impl Deletions<'_> {
             return Ok(Outcome::Unchanged);
         };
         let present = Signatures::of(&document.body);
-        let former = <dyn Site>::signatures(rule.source(), &pair.source, former).await?;
-        let remaining = present.without(&former);
+        let remaining = present.without(&rule.former_signatures(pair, former).await?);
         if remaining.includes(&present) {
             return Ok(Outcome::Kept);
+        } else if self.is_dry_run {
+            return Ok(Outcome::Deleted);
         } else if remaining.is_empty() {
             rule.target().delete_tag(&pair.target, tag).await?;
         } else {
@@ -267,11 +314,18 @@ impl Deletions<'_> {
         if is_needed {
             return Ok(Outcome::Kept);
         }
-        let Some(document) = target.manifest(name, digest).await? else {
-            return Ok(Outcome::Unchanged);
+        let document = match target.manifest(name, digest).await {
+            Ok(None) => return Ok(Outcome::Unchanged),
+            // The target's pull gate refuses it, which must not keep it there.
+            Err(Error::Remote(error)) if error.is_forbidden() && head.state.is_some() => None,
+            document => document?,
         };
-        if let Some(subject) = &document.manifest.subject
-            && self.outlives_source(&subject.digest).await?
+        if let Some(subject) = document
+            .as_ref()
+            .and_then(|it| it.manifest.subject.as_ref())
+            && self
+                .outlives_source(&Attachment::referrer(digest, &subject.digest))
+                .await?
         {
             return Ok(Outcome::Kept);
         }
@@ -279,9 +333,22 @@ impl Deletions<'_> {
             return Ok(Outcome::Deleted);
         }
         let referrers = target.referrers(name, digest).await?;
+        // In the trash, a revoked signature must precede its image, or it would return with it. The
+        // events of a push rule already have that order.
+        if self.rule.config.direction == Direction::Pull {
+            for referrer in &referrers {
+                if self
+                    .is_revoked(&Attachment::referrer(referrer, digest))
+                    .await?
+                {
+                    target.delete_manifest(name, referrer).await?;
+                }
+            }
+        }
         target.delete_manifest(name, digest).await?;
         let part = |child: &Digest| Item::because(Cause::Part, child.clone());
-        self.pending.extend(document.children().map(part));
+        self.pending
+            .extend(document.iter().flat_map(Document::children).map(part));
         self.pending.extend(
             referrers
                 .into_iter()

@@ -1,10 +1,11 @@
 //! This registry as one end of a rule.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::slice;
 
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
+use roadstead_cluster::image;
 use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_proto::rpc::state::trash_record::Cause;
@@ -17,9 +18,9 @@ use super::limits::PAGE_ROWS;
 use super::rule::Rule;
 use super::site::{Chunks, LazyBlob, RuleSite, Site};
 use crate::base::error::RegistryError;
-use crate::base::remote_registry::sites::TagTimes;
+use crate::base::remote_registry::sites::{Attachment, Revocation, TagTimes};
 use crate::base::remote_registry::{Document, Head};
-use crate::content::registry::{Provenance, Transfers, replicas};
+use crate::content::registry::{Provenance, Transfers, replicas, revocations};
 
 fn optional<T>(result: Result<T, RegistryError>) -> Result<Option<T>, Error> {
     use RegistryError as E;
@@ -51,6 +52,37 @@ pub(super) fn untagged(
         .filter_map(|(key, _)| keys::last_part(key).parse().ok());
     let last = rows.last().map(|(key, _)| keys::last_part(key));
     Ok((digests.collect(), last))
+}
+
+/// Returns the referrers at a pull rule's target, by subject. It omits those of the images in
+/// `compared`, and of their platforms and attachments.
+pub(super) async fn uncompared_referrers(
+    rule: &Rule,
+    pair: &Pair,
+    compared: &HashSet<Digest>,
+) -> Result<BTreeMap<Digest, Vec<Digest>>, Error> {
+    let (metadata, name) = (rule.local.metadata(), pair.target.as_str());
+    let is_compared = |owner: &String| owner.parse().is_ok_and(|it: Digest| compared.contains(&it));
+    let (prefix, mut found) = (keys::manifests(name), BTreeMap::<_, Vec<_>>::new());
+    let mut from = Some(Vec::new());
+    while let Some(start) = from {
+        from = metadata.read_local(|view| {
+            let rows = view.rows(&prefix, &start, PAGE_ROWS)?;
+            for (key, row) in rows.iter().filter(|(_, row)| row.is_replica) {
+                if let (Ok(subject), Ok(digest)) =
+                    (row.subject.parse(), keys::last_part(key).parse())
+                    && !image::owners(view, name, &row.subject)?
+                        .iter()
+                        .any(is_compared)
+                {
+                    found.entry(subject).or_default().push(digest);
+                }
+            }
+            Ok(rows.last().map(|(key, _)| keys::after(key)))
+        })?;
+        yield_now().await;
+    }
+    Ok(found)
 }
 
 async fn delete(
@@ -102,8 +134,24 @@ impl RuleSite for Transfers {
         }
     }
 
-    async fn lacks(&self, name: &RepositoryName, reference: &Reference) -> Result<bool, Error> {
+    async fn lacks(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        _copy_unix_ms: Option<u64>,
+    ) -> Result<bool, Error> {
         Ok(self.resolve(name, reference).await?.is_none())
+    }
+
+    async fn revocation(
+        &self,
+        name: &RepositoryName,
+        attachment: &Attachment,
+    ) -> Result<Option<Revocation>, Error> {
+        let found = self
+            .metadata()
+            .read(|view| revocations::find(view, name.as_str(), attachment));
+        Ok(found.await?)
     }
 
     async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {

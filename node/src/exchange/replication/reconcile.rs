@@ -1,11 +1,11 @@
 //! Compares every selected tag of the source with the target.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use roadstead_cluster::{read, retention, unix_ms};
 use roadstead_proto::digest_tag::is_attachment_tag;
-use roadstead_proto::{Reference, Tag};
+use roadstead_proto::{Digest, Reference, Tag};
 
 use super::Error;
 use super::copier::{Outcome, Pair};
@@ -179,6 +179,7 @@ impl Pass<'_> {
                 tag,
             ));
         }
+        let mut compared = HashSet::new();
         for (is_attached, time, tag) in ordered {
             let position = (name.to_owned(), Some((is_attached, time, tag.clone())));
             if sweep.has_ended(&position) {
@@ -190,7 +191,7 @@ impl Pass<'_> {
                     is_thorough: thorough.contains(tag),
                     ..Request::new(&reference)
                 };
-                self.copy(&pair, request).await?;
+                compared.extend(self.copy(&pair, request).await?);
             }
         }
         match self.rule.config.direction {
@@ -199,10 +200,43 @@ impl Pass<'_> {
             Direction::Pull if self.rule.config.deletes => {
                 let local = self.rule.local.tags(&pair.target).await?;
                 let items = local.difference(&tags).cloned().map(Item::tag).collect();
-                self.delete(&pair, items).await
+                self.delete(&pair, items).await?;
+                self.stale_referrers(&pair, &compared).await
             }
             Direction::Pull => Ok(()),
         }
+    }
+
+    /// Deletes the referrers that the source has removed from images to which none of its tags led.
+    /// Deployments may pin their digests.
+    async fn stale_referrers(
+        &mut self,
+        pair: &Pair,
+        compared: &HashSet<Digest>,
+    ) -> Result<(), Error> {
+        // These have no position to continue from.
+        let was_patient = std::mem::replace(&mut self.is_patient, true);
+        let referrers = super::local::uncompared_referrers(self.rule, pair, compared).await?;
+        for (subject, mut stale) in referrers {
+            let result = loop {
+                let listed = self.rule.source().referrers(&pair.source, &subject).await;
+                let result = listed.map(|listed| {
+                    stale.retain(|it| !listed.contains(it));
+                    Outcome::Unchanged
+                });
+                if !self.waits_out(&result).await {
+                    break result;
+                }
+            };
+            if result.is_ok() {
+                self.delete(pair, stale.into_iter().map(Item::manifest).collect())
+                    .await?;
+            }
+            self.note(pair.describe(&Reference::Digest(subject)), result)
+                .await?;
+        }
+        self.is_patient = was_patient;
+        Ok(())
     }
 
     /// A push rule sends the oldest tag first, because a target that cannot store push times orders

@@ -11,13 +11,14 @@ use tokio::sync::mpsc;
 
 use super::Error;
 use super::bandwidth::Bandwidth;
-use super::copier::{Memory, Outcome, Pair, target_has};
+use super::copier::{Memory, Outcome, Pair, site_has};
 use super::coverage::Coverage;
 use super::limits::{HISTORY_MAX, PREFIX_REPEATS_MAX};
 use super::metrics::Counters;
 use super::reconcile::Progress;
-use super::site::RuleSite;
+use super::site::{RuleSite, Site, absent_if_denied};
 use crate::base::error::RegistryError;
+use crate::base::image::Signatures;
 use crate::base::live_settings::Version;
 use crate::base::remote_registry::Client;
 use crate::config::{Direction, ReplicationRule};
@@ -123,7 +124,7 @@ impl Rule {
     }
 
     pub(super) async fn target_has(&self, pair: &Pair, digest: &Digest) -> Result<bool, Error> {
-        target_has(self.target(), pair, digest).await
+        site_has(self.target(), &pair.target, digest).await
     }
 
     /// Whether a local manifest came from Harbor. It is stored as a replica, but may be the only copy.
@@ -188,6 +189,31 @@ impl Rule {
             changed_at_unix_ms: changes.first().map(|it| it.at_unix_ms),
             digests: Vec::from_iter(digests.collect::<BTreeSet<Digest>>()),
         })
+    }
+
+    /// The signatures in former values of the source's tag, as far as either site still has those.
+    pub(super) async fn former_signatures(
+        &self,
+        pair: &Pair,
+        lists: &[Digest],
+    ) -> Result<Signatures, Error> {
+        let (local, remote) = match self.config.direction {
+            Direction::Push => (&pair.source, &pair.target),
+            Direction::Pull => (&pair.target, &pair.source),
+        };
+        let mut signatures = Signatures::default();
+        for digest in lists {
+            let document = match self.local.manifest(local, digest).await? {
+                None => absent_if_denied(Site::manifest(&*self.remote, remote, digest).await)?,
+                document => document,
+            };
+            signatures.add(
+                document
+                    .map(|it| Signatures::of(&it.body))
+                    .unwrap_or_default(),
+            );
+        }
+        Ok(signatures)
     }
 
     /// Whether other images would fail too.

@@ -10,7 +10,7 @@ use futures::{StreamExt, TryStreamExt};
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
 use super::Error;
-use crate::base::remote_registry::sites::TagTimes;
+use crate::base::remote_registry::sites::{Attachment, Revocation, TagTimes};
 use crate::base::remote_registry::{Client, Document, Head, optional};
 
 pub(crate) type Chunks = BoxStream<'static, Result<Bytes, Error>>;
@@ -96,8 +96,20 @@ pub(super) trait RuleSite: Site {
     async fn repositories(&self) -> Result<Vec<String>, Error>;
     async fn tags(&self, name: &RepositoryName) -> Result<BTreeSet<Tag>, Error>;
 
-    /// Whether the site certainly does not have a tag or manifest.
-    async fn lacks(&self, name: &RepositoryName, reference: &Reference) -> Result<bool, Error>;
+    /// Whether the site certainly does not have a tag or manifest. See [`Client::confirms_absence`].
+    async fn lacks(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        copy_unix_ms: Option<u64>,
+    ) -> Result<bool, Error>;
+
+    /// How an attachment was deleted without its image, if it was.
+    async fn revocation(
+        &self,
+        name: &RepositoryName,
+        attachment: &Attachment,
+    ) -> Result<Option<Revocation>, Error>;
     async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error>;
     async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error>;
 }
@@ -112,8 +124,21 @@ impl RuleSite for Client {
         Ok(Client::tags(self, name).await?)
     }
 
-    async fn lacks(&self, name: &RepositoryName, reference: &Reference) -> Result<bool, Error> {
-        Ok(self.confirms_absence(name, reference).await?)
+    async fn lacks(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        copy_unix_ms: Option<u64>,
+    ) -> Result<bool, Error> {
+        Ok(self.confirms_absence(name, reference, copy_unix_ms).await?)
+    }
+
+    async fn revocation(
+        &self,
+        name: &RepositoryName,
+        attachment: &Attachment,
+    ) -> Result<Option<Revocation>, Error> {
+        Ok(Client::revocation(self, name, attachment).await?)
     }
 
     async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {

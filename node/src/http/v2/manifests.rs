@@ -11,7 +11,6 @@ use super::sites;
 use crate::base::error::RegistryError;
 use crate::base::error::limits::TAGS_PER_PUT_MAX;
 use crate::config::Action;
-use crate::content::registry::replicas;
 use crate::http::Shared;
 use crate::http::agent;
 use crate::http::body::read_manifest;
@@ -112,6 +111,12 @@ pub(crate) async fn head(
     if let Some(response) = sites::expiry(shared, request, name, reference).await? {
         return Ok(response);
     }
+    if let Some(response) = sites::revocation(shared, request, name, reference).await? {
+        return Ok(response);
+    }
+    if let Some(response) = sites::former_lists(shared, request, name, reference).await? {
+        return Ok(response);
+    }
     if let Some(response) = sites::gate_answer(shared, request, name, reference).await? {
         return Ok(response);
     }
@@ -149,15 +154,12 @@ pub(crate) async fn get(
     name: &RepositoryName,
     reference: &Reference,
 ) -> Result<HttpResponse, RegistryError> {
-    let registry = &shared.registry;
     loop {
         let pulled = pull(shared, request, name, reference).await;
         if matches!(
             pulled,
             Err(PullError::Registry(RegistryError::ManifestUnknown(_)))
-        ) && sites::checks_absence(request)
-            && !registry
-                .read_local(|view| replicas::confirms_absence(view, name.as_str(), reference))?
+        ) && sites::doubts_absence(shared, request, name, reference)?
         {
             return Ok(sites::unconfirmed_absence());
         }

@@ -10,10 +10,10 @@ use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::sites::{
-    EXPIRED, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, REPLACED, RETENTION, STATE, TAG_TIME,
-    TagTimes,
+    Attachment, EXPIRED, FORMER, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, REPLACED,
+    RETENTION, REVOKED, STATE, TAG_TIME, TagTimes,
 };
-use crate::content::registry::{Provenance, arrivals, replicas};
+use crate::content::registry::{Provenance, arrivals, replicas, revocations};
 use crate::http::agent;
 use crate::http::body::read_manifest;
 use crate::http::limits::REASON_PHRASE_BYTES_MAX;
@@ -31,6 +31,22 @@ pub(super) fn is_pull(request: &HttpRequest) -> bool {
 /// Returns whether a pull rule is checking that content is gone before it deletes its copy.
 pub(super) fn checks_absence(request: &HttpRequest) -> bool {
     agent::of(request).is_replication() && !request.headers().contains_key(TAG_TIME)
+}
+
+/// Returns whether a pull rule is about to delete its copy of something absent that may be lost.
+pub(super) fn doubts_absence(
+    shared: &Shared,
+    request: &HttpRequest,
+    name: &RepositoryName,
+    reference: &Reference,
+) -> Result<bool, RegistryError> {
+    if !checks_absence(request) {
+        return Ok(false);
+    }
+    let (name, copy_unix_ms) = (name.as_str(), time(request, PUSH_TIME)?.unwrap_or(0));
+    let registry = &shared.registry;
+    Ok(!registry
+        .read_local(|view| replicas::confirms_absence(view, name, reference, copy_unix_ms))?)
 }
 
 /// Returns a 404 without an error document. No release of replication deletes a copy in response to
@@ -87,6 +103,53 @@ pub(super) async fn expiry(
             .insert_header((CACHE_CONTROL, NO_CACHE))
             .finish()
     }))
+}
+
+/// Returns the response to a `HEAD` that queries whether an attachment was revoked.
+pub(super) async fn revocation(
+    shared: &Shared,
+    request: &HttpRequest,
+    name: &RepositoryName,
+    reference: &Reference,
+) -> Result<Option<HttpResponse>, RegistryError> {
+    let value = request.headers().get(REVOKED);
+    let value = value.and_then(|it| it.to_str().ok()?.parse::<Digest>().ok());
+    let Some(attachment) = value.and_then(|value| match reference {
+        Reference::Tag(tag) => Attachment::tag(tag, &value),
+        Reference::Digest(digest) => Some(Attachment::referrer(digest, &value)),
+    }) else {
+        return Ok(None);
+    };
+    let registry = &shared.registry;
+    Box::pin(registry.check_metadata()).await?;
+    let found = registry.read_local(|view| revocations::find(view, name.as_str(), &attachment))?;
+    let mut response = HttpResponse::NoContent();
+    response.insert_header((CACHE_CONTROL, NO_CACHE));
+    if let Some(revocation) = found {
+        response.insert_header((REVOKED, revocation.as_str()));
+    }
+    Ok(Some(response.finish()))
+}
+
+/// Returns the response to a `HEAD` that queries the former values of cosign's tag.
+pub(super) async fn former_lists(
+    shared: &Shared,
+    request: &HttpRequest,
+    name: &RepositoryName,
+    reference: &Reference,
+) -> Result<Option<HttpResponse>, RegistryError> {
+    let (Reference::Tag(tag), true) = (reference, request.headers().contains_key(FORMER)) else {
+        return Ok(None);
+    };
+    let registry = &shared.registry;
+    Box::pin(registry.check_metadata()).await?;
+    let digests =
+        registry.read_local(|view| revocations::former_lists(view, name.as_str(), tag.as_str()))?;
+    let mut response = HttpResponse::NoContent();
+    response.insert_header((CACHE_CONTROL, NO_CACHE));
+    Ok(Some(
+        response.insert_header((FORMER, digests.join(","))).finish(),
+    ))
 }
 
 /// Returns the response to a pusher who asks whether this site has replaced the image of a tag.

@@ -12,7 +12,7 @@ use super::ImageCopy;
 use crate::base::error::RegistryError;
 use crate::base::image::{Role, Step, Walk};
 use crate::base::mutex::lock;
-use crate::base::remote_registry::sites::TagTimes;
+use crate::base::remote_registry::sites::{Attachment, TagTimes};
 use crate::base::remote_registry::{Blob, Document, Head};
 use crate::config::Direction;
 use crate::content::registry::damage::damaged_blobs;
@@ -83,6 +83,12 @@ impl ImageCopy<'_> {
         let blobs = BTreeMap::from_iter(document.blobs());
         let reference = Reference::Digest(document.digest.clone());
         let target = self.at_target(&reference).await?;
+        if let (None, Some(subject)) = (&target, &document.manifest.subject) {
+            let referrer = Attachment::referrer(&document.digest, &subject.digest);
+            if self.is_revoked(Some(referrer)).await? {
+                return Ok(());
+            }
+        }
         if self.copier.checks_blobs || target.as_ref().is_none_or(Head::is_damaged) {
             let bytes = self.blobs(&blobs).await?;
             self.bytes = self.bytes.saturating_add(bytes);

@@ -2,7 +2,7 @@
 
 use futures::{FutureExt, StreamExt, stream};
 use roadstead_proto::digest_tag::lists_signatures;
-use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
+use roadstead_proto::{Reference, RepositoryName, Tag};
 
 use super::{ImageCopy, is_replica};
 use crate::base::image::{Rewritten, Signatures, Update};
@@ -14,21 +14,6 @@ use crate::exchange::replication::rule::Rule;
 use crate::exchange::replication::site::{Site, absent_if_denied};
 
 impl dyn Site + '_ {
-    /// Returns the signatures in those of the manifests that the site has.
-    pub(in crate::exchange::replication) async fn signatures(
-        &self,
-        name: &RepositoryName,
-        manifests: &[Digest],
-    ) -> Result<Signatures, Error> {
-        let mut signatures = Signatures::default();
-        for digest in manifests {
-            if let Some(document) = self.manifest(name, digest).await? {
-                signatures.add(Signatures::of(&document.body));
-            }
-        }
-        Ok(signatures)
-    }
-
     /// Stores a rewritten manifest as a client's push.
     pub(in crate::exchange::replication) async fn put_signatures(
         &self,
@@ -68,9 +53,12 @@ impl ImageCopy<'_> {
             Some(rule) => self.was_pulled(rule, tag, source, target).await?,
             None => copier.conflict == Conflict::KeepPushed && is_replica(target) == Some(true),
         };
-        let earlier = match copier.rule_that(Direction::Push) {
-            Some(rule) => rule.history(&pair.source, tag)?.digests,
-            None if follows_source => return Ok(false),
+        let earlier = match copier.rule {
+            _ if follows_source => return Ok(false),
+            Some(rule) if rule.config.direction == Direction::Push => {
+                rule.history(&pair.source, tag)?.digests
+            }
+            Some(rule) => rule.remote.former_lists(&pair.source, tag).await?,
             None => Vec::new(),
         };
         if earlier.contains(&target.digest) {
@@ -82,7 +70,10 @@ impl ImageCopy<'_> {
         ) else {
             return Ok(false);
         };
-        let earlier = copier.source.signatures(&pair.source, &earlier).await?;
+        let earlier = match copier.rule {
+            Some(rule) => rule.former_signatures(pair, &earlier).await?,
+            None => Signatures::default(),
+        };
         let merged = match Update::of(&theirs, &ours, &earlier)? {
             // A newer list lacks a signature on purpose only if its site has had that signature.
             Update::Replace if is_target_newer && !self.target_has(&source.digest).await? => {

@@ -1,0 +1,217 @@
+//! A deleted signature disappears at every site, and no copy brings it back.
+
+use roadstead_tests::cli::run_cli;
+use roadstead_tests::fixture::Document;
+use roadstead_tests::{Registry, Repository, Setup};
+use serde_json::{Value, json};
+
+use super::scenario::{
+    RULES, attach, caught_up, changes, connect, note, push_index, put, replicating, settle, sign,
+    signature_tag, signers, site, url,
+};
+use crate::signatures::fixture::{SIGN, attest, protected, sign_by_tag};
+
+/// The names of an image's signatures in both forms.
+type Names = [String; 2];
+
+fn sign_twice(app: &Repository, image: &Document) -> Names {
+    sign(app, image, &["signer"]);
+    let referrer = attach(app, image, 1).manifest;
+    [signature_tag(image), referrer.digest().to_string()]
+}
+
+fn revoke(app: &Repository, names: &Names) {
+    for name in names {
+        app.delete_manifest(name).expect(202);
+    }
+}
+
+#[track_caller]
+fn expect(app: &Repository, names: &Names, status: u16) {
+    for name in names {
+        app.head_manifest(name).expect(status);
+    }
+}
+
+fn pulling(source: &Registry) -> Registry {
+    let rule = json!({ "manual": true, "delete": true });
+    replicating("pull", &url(source), rule)
+}
+
+#[test]
+fn a_pull_rule_revokes_the_signatures_of_an_image_whose_tag_has_moved() {
+    let source = site();
+    let (target, app) = (pulling(&source), source.repository("app"));
+    let (index, [platform, _]) = push_index(&app, "v1");
+    let [revoked, kept] = [&platform.manifest, &index].map(|image| sign_twice(&app, image));
+    changes(&target);
+    put(&app, "v1", note("newer"));
+    changes(&target);
+
+    revoke(&app, &revoked);
+    changes(&target);
+    expect(&target.repository("app"), &revoked, 404);
+    expect(&target.repository("app"), &kept, 200);
+}
+
+#[test]
+fn a_pull_rule_without_an_exemption_revokes_signatures() {
+    let (source, app, key) = protected();
+    let image = app.push_image("v1", 1).manifest;
+    sign_by_tag(&app, &image, &key);
+    let referrer = attest(&app, &image, &key, SIGN);
+    let target = pulling(&source);
+    changes(&target);
+    let (copy, names) = (
+        target.repository("prod/app"),
+        [signature_tag(&image), referrer.digest().to_string()],
+    );
+    expect(&copy, &names, 200);
+
+    revoke(&app, &names);
+    run_cli(&target, &["replication", "run"]);
+    expect(&copy, &names, 404);
+}
+
+#[test]
+fn a_push_rule_deletes_an_image_that_the_gate_of_its_target_refuses() {
+    let (target, copy, _) = protected();
+    let source = replicating("push", &url(&target), json!({ "delete": true }));
+    let image = source.repository("prod/app").push_image("v1", 1).manifest;
+    caught_up(&source);
+    copy.get_manifest(image.digest()).expect(403);
+
+    run_cli(&source, &["image", "delete", "prod/app:v1", "--yes"]).expect_exit(0);
+    caught_up(&source);
+    copy.get_manifest(image.digest()).expect(404);
+}
+
+#[test]
+fn the_other_site_does_not_undo_a_revocation_that_it_has_missed() {
+    for direction in ["push", "pull"] {
+        let mut sites = [site(), site()];
+        connect(&mut sites, direction, &json!({ "delete": true }));
+        let [own, other] = sites.each_ref().map(|site| site.repository("app"));
+        let names = sign_twice(&own, &put(&own, "v1", note("image")));
+        for site in &sites {
+            changes(site);
+        }
+        settle(&sites);
+        expect(&other, &names, 200);
+
+        // The site that copies from the other one reconciles before any deletion can travel.
+        let [revoking, copying] = if direction == "push" { [0, 1] } else { [1, 0] };
+        sites[revoking].variable(RULES, "[]");
+        sites[revoking].restart();
+        revoke(&own, &names);
+        let kept = changes(&sites[copying]);
+        assert!(kept.iter().all(|it| it.starts_with("keep ")), "{kept:?}");
+        assert_ne!(kept, [""; 0]);
+        expect(&own, &names, 404);
+    }
+}
+
+#[test]
+fn the_source_can_undo_a_revocation() {
+    let (pushed, pulled) = (site(), site());
+    let pushing = replicating("push", &url(&pushed), json!({ "delete": true }));
+    let pulling = pulling(&pulled);
+    let synchronize = || {
+        caught_up(&pushing);
+        changes(&pulling);
+    };
+    for (source, target) in [(&pushing, &pushed), (&pulled, &pulling)] {
+        let app = source.repository("app");
+        let names = sign_twice(&app, &put(&app, "v1", note("image")));
+        synchronize();
+        revoke(&app, &names);
+        synchronize();
+        expect(&target.repository("app"), &names, 404);
+
+        for name in [format!("app:{}", names[0]), format!("app@{}", names[1])] {
+            run_cli(source, &["trash", "restore", &name]).expect_exit(0);
+        }
+        synchronize();
+        expect(&target.repository("app"), &names, 200);
+    }
+}
+
+#[test]
+fn an_image_that_the_target_deleted_is_copied_again_with_its_signatures() {
+    let source = site();
+    let (target, app) = (pulling(&source), source.repository("app"));
+    let names = sign_twice(&app, &put(&app, "v1", note("image")));
+    changes(&target);
+    for (kind, name) in [("image", "app:v1"), ("repository", "app")] {
+        run_cli(&target, &[kind, "delete", name, "--yes"]).expect_exit(0);
+        changes(&target);
+        expect(&target.repository("app"), &names, 200);
+    }
+}
+
+#[test]
+fn a_signature_that_was_revoked_before_its_image_was_deleted_stays_in_the_trash() {
+    let source = site();
+    let (target, app) = (pulling(&source), source.repository("app"));
+    put(&app, "other", note("other"));
+    let [revoked, kept] = ["v1", "v2"].map(|tag| sign_twice(&app, &put(&app, tag, note(tag))));
+    changes(&target);
+    revoke(&app, &revoked);
+    run_cli(&source, &["image", "delete", "app:v1", "app:v2", "--yes"]).expect_exit(0);
+    changes(&target);
+
+    for name in ["app:v1", "app:v2"] {
+        run_cli(&target, &["trash", "restore", name]).expect_exit(0);
+    }
+    expect(&target.repository("app"), &revoked, 404);
+    expect(&target.repository("app"), &kept, 200);
+}
+
+#[test]
+fn each_source_revokes_its_part_of_a_merged_tag() {
+    let (sources, image) = ([site(), site()], note("image"));
+    let rules = ["east", "west"].into_iter().zip(&sources).map(|(name, site)| {
+        put(&site.repository("app"), "v1", image.clone());
+        sign(&site.repository("app"), &image, &[name, &format!("{name}2")]);
+        json!({ "name": name, "direction": "pull", "url": url(site), "repositories": ["**"], "manual": true, "delete": true })
+    });
+    let rules = Value::from_iter(rules).to_string();
+    let target = Registry::start(Setup::default().variable(RULES, &rules));
+    changes(&target);
+    let [east, west] = sources.each_ref().map(|site| site.repository("app"));
+
+    sign(&west, &image, &["west"]);
+    east.delete_manifest(signature_tag(&image)).expect(202);
+    changes(&target);
+    assert_eq!(signers(&target, &image), ["west"]);
+
+    west.delete_manifest(signature_tag(&image)).expect(202);
+    changes(&target);
+    let copy = target.repository("app");
+    copy.head_manifest(signature_tag(&image)).expect(404);
+}
+
+#[test]
+fn a_bundle_brings_back_a_revoked_signature_only_by_force() {
+    let source = site();
+    let (target, app) = (pulling(&source), source.repository("app"));
+    let names = sign_twice(&app, &put(&app, "v1", note("image")));
+    let (file, copy) = (source.directory().join("bundle"), target.repository("app"));
+    let bundle = |site: &Registry, arguments: &[&str]| {
+        let (file, url) = (file.display().to_string(), url(site));
+        let arguments = [&["bundle"], arguments, &[&file, "--registry", &url]].concat();
+        run_cli(site, &arguments).expect_exit(0);
+    };
+    bundle(&source, &["create", "app:v1", "--to"]);
+    bundle(&target, &["import"]);
+    expect(&copy, &names, 200);
+
+    // The rule never sees these signatures at its source.
+    revoke(&app, &names);
+    changes(&target);
+    expect(&copy, &names, 404);
+    bundle(&target, &["import"]);
+    expect(&copy, &names, 404);
+    bundle(&target, &["import", "--force"]);
+    expect(&copy, &names, 200);
+}
