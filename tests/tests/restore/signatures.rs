@@ -294,3 +294,38 @@ fn a_withdrawal_from_a_later_list_is_listed_for_review() {
     assert_eq!(report["carried"], json!([]));
     app.get_manifest(withdrawn.digest()).expect(200);
 }
+
+#[test]
+fn a_restore_names_the_images_that_lose_a_signature() {
+    let (mut registry, app, key) = protected();
+    let [by_tag, by_referrer, unchanged] = images(&app);
+    sign_by_tag(&app, &unchanged, &key);
+    back_up(&registry);
+    sign_by_tag(&app, &by_tag, &key);
+    sign_by_referrer(&app, &by_referrer, &key);
+
+    let report = restore(&mut registry, "backup", 0);
+    let warnings = report["warnings"].as_array().unwrap().iter();
+    let warnings = warnings.map(|line| line.as_str().unwrap());
+    let lost = Vec::from_iter(warnings.filter(|line| line.contains("loses a signature")));
+    assert_names(&lost, &[&by_tag, &by_referrer]);
+}
+
+#[test]
+fn an_image_stays_revoked_in_a_newer_state_that_has_another_signature() {
+    let (mut registry, app, key) = protected();
+    let [revoked, kept] = images(&app);
+    back_up(&registry);
+    for image in [&revoked, &kept] {
+        sign_by_referrer(&app, image, &key);
+    }
+    let newer = format!("--from-store --at {}", now());
+    restore(&mut registry, "backup", 0);
+    let replacement = sign_by_referrer(&app, &revoked, &key);
+    app.delete_manifest(replacement.digest()).expect(202);
+
+    let report = restore(&mut registry, &newer, 0);
+    assert_names(&lines(&report, "carried"), &[&revoked]);
+    denied(&app, revoked.digest(), UNSIGNED);
+    app.get_manifest(kept.digest()).expect(200);
+}

@@ -10,10 +10,10 @@ use roadstead_proto::Reference;
 use roadstead_proto::digest_tag::{Suffix, subject_of};
 use roadstead_proto::rpc::state::Manifest;
 
-use super::removals::{Removal, Removals};
+use super::removals::{Removal, Removals, is_signature};
 use super::signatures::trash_name;
+use crate::base::format::count;
 use crate::base::image::Signatures;
-use crate::supply_chain::signatures::format_of;
 
 /// A referrer or a value of cosign's tag, with a signature that was deleted without its image.
 pub(super) struct Absent {
@@ -46,10 +46,14 @@ impl Absent {
         }
         let is_forwarded = self.is_repeatable && self.has_image && !rewinds_all;
         (self.is_revoked && !is_forwarded).then(|| {
+            // Another site may have merged its own signatures into the tag.
+            let name = match &self.reference {
+                Reference::Tag(tag) => format!("{}:{tag}", self.repository),
+                Reference::Digest(_) => self.name(),
+            };
             format!(
-                "other sites may still have the deleted signature {}; if it was revoked, delete \
-                 it there",
-                self.name()
+                "other sites may still have a deleted signature in {name}; if it was revoked, \
+                 delete it there"
             )
         })
     }
@@ -74,9 +78,10 @@ pub(super) fn revoke(state: &Replay, absent: &[Absent]) -> io::Result<BTreeSet<S
             }
         }
         if !repeated.is_empty() {
-            let line = "the deletion of signatures that this state lacks, so that replication \
-                        forwards it";
-            lines.insert(line.to_owned());
+            lines.insert(format!(
+                "the deletion of {} that this state lacks, so that replication forwards it",
+                count(repeated.len() as u64, "signature")
+            ));
         }
         Ok(lines)
     })
@@ -151,9 +156,7 @@ impl States<'_> {
             }
             Reference::Digest(digest) => self
                 .manifest(repository, digest.as_str())?
-                .filter(|(row, _)| {
-                    format_of(&row.artifact_type, |name| row.annotations.get(name)).is_some()
-                })
+                .filter(|(row, _)| is_signature(row))
                 .map(|(row, _)| row.subject),
         })
     }

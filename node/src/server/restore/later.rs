@@ -120,9 +120,9 @@ impl Later {
     /// Describes what could not be checked.
     pub(super) fn warning(&self) -> Option<String> {
         Some(format!(
-            "{}. Credentials that were revoked or changed since then, blocks and scan verdicts \
-             could not be checked, so old credentials may work and denied images may be served; \
-             in-use sources may be missing",
+            "{}. Credentials that were revoked or changed since then, deleted signatures, blocks \
+             and scan verdicts could not be checked, so old credentials may work and denied images \
+             may be served; in-use sources may be missing",
             self.gap.as_ref()?
         ))
     }
@@ -151,6 +151,8 @@ impl Later {
         let mut reversal = state.read(|own| read(latest, |it| Reversal::between(it, own)))?;
         let purged = state.read(|own| read(latest, |it| super::purges::undone(it, own)))?;
         reversal.widened.extend(purged);
+        let lost = state.read(|own| read(latest, |it| signatures::lost(it, own)))?;
+        reversal.warnings.extend(lost);
         if rewinds_all {
             reversal.widened.extend(
                 std::mem::take(&mut carried)

@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use roadstead_cluster::metadata::{Fault, View, carry};
+use roadstead_cluster::metadata::{Fault, View, carry, trash};
+use roadstead_cluster::read;
 use roadstead_proto::digest_tag::{Suffix, subject_of};
+use roadstead_proto::rpc::state::Manifest;
 use roadstead_proto::rpc::state::event::Kind;
 
 use super::history::each_event;
 use crate::base::agent::CACHE_AGENT;
+use crate::supply_chain::signatures::format_of;
 
 /// The key is a repository with a digest or cosign's tag, or with an empty name for the repository.
 pub(super) struct Removals(HashMap<(String, String), Removal>);
@@ -16,6 +19,7 @@ pub(super) struct Removals(HashMap<(String, String), Removal>);
 pub(super) struct Removal {
     /// The cluster time of the last removal, other than in a restore.
     at_ms: Option<u64>,
+    at_unix_ms: u64,
     /// Whether a restore made the last removal. A restore removes only signatures.
     pub(super) is_from_restore: bool,
     /// The manifests that the name has lost, other than in a cache.
@@ -44,7 +48,7 @@ impl Removals {
             removal.is_from_restore = is_from_restore;
             removal.digests.extend(digest.filter(|_| !is_cached));
             if !is_from_restore {
-                removal.at_ms = Some(event.at_ms);
+                (removal.at_ms, removal.at_unix_ms) = (Some(event.at_ms), event.at_unix_ms);
             }
         })?;
         Ok(Self(removals))
@@ -54,6 +58,30 @@ impl Removals {
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &str, &Removal)> {
         let entries = self.0.iter();
         entries.map(|((repository, name), removal)| (repository.as_str(), name.as_str(), removal))
+    }
+
+    /// Returns when each image, by repository and digest, last lost a signature outside a restore.
+    pub(super) fn by_image(
+        &self,
+        later: &dyn View,
+        restored: &dyn View,
+    ) -> Result<HashMap<(&str, String), u64>, Fault> {
+        let mut times = HashMap::new();
+        for (repository, name, removal) in self.iter() {
+            let subject = match subject_of(name, &[Suffix::Signatures]) {
+                Some(subject) => Some(subject.to_string()),
+                None => trash::removed_manifest(later, repository, name)?
+                    .map(|(row, _)| row)
+                    .or(read::manifest(restored, repository, name)?)
+                    .filter(is_signature)
+                    .map(|row| row.subject),
+            };
+            if let Some(subject) = subject {
+                let time = times.entry((repository, subject)).or_default();
+                *time = removal.at_unix_ms.max(*time);
+            }
+        }
+        Ok(times)
     }
 
     fn get(&self, repository: &str, name: &str) -> Option<&Removal> {
@@ -73,4 +101,9 @@ impl Removals {
         removal.is_some_and(|removal| removal.is_from_restore)
             || removed_ms.is_some() && removed_ms < self.time_of(repository, subject)
     }
+}
+
+/// Returns whether a referrer claims to be a signature.
+pub(super) fn is_signature(row: &Manifest) -> bool {
+    format_of(&row.artifact_type, |name| row.annotations.get(name)).is_some()
 }

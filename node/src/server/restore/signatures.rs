@@ -9,9 +9,9 @@ use roadstead_cluster::{Replay, events, read};
 use roadstead_proto::Reference;
 use roadstead_proto::digest_tag::{Suffix, subject_of};
 
-use super::removals::Removals;
+use super::removals::{Removals, is_signature};
 use crate::base::image::Signatures;
-use crate::supply_chain::signatures::{format_of, signature_tag};
+use crate::supply_chain::signatures::signature_tag;
 
 /// A signature of the restored state that a later state has deleted without its image.
 pub(super) struct Deleted {
@@ -90,6 +90,7 @@ pub(super) fn deleted(later: &dyn View, restored: &dyn View) -> Result<Vec<Delet
     let (has_events, mut found) = (read::feature_level(restored)? >= events::LEVEL, Vec::new());
     let fork_unix_ms = carry::fork_unix_ms(restored, later)?;
     let removals = Removals::read(later, restored)?;
+    let unsigned_unix_ms = removals.by_image(later, restored)?;
     for key in restored.keys(&keys::repositories(), &[], usize::MAX)? {
         let repository = keys::last_part(&key);
         for subject in signed_images(restored, &repository)? {
@@ -102,9 +103,14 @@ pub(super) fn deleted(later: &dyn View, restored: &dyn View) -> Result<Vec<Delet
             let other = Signed::read(later, &repository, &subject)?;
             let is_same_image = own.pushed_at_unix_ms == other.pushed_at_unix_ms
                 && other.missing_from(&own).is_empty();
+            let withdrawn_unix_ms = unsigned_unix_ms
+                .get(&(repository.as_str(), subject.clone()))
+                .filter(|_| other.tagged.is_none() && other.referrers.is_empty());
             for signature in own.missing_from(&other) {
-                // After an earlier restore, the later state may never have had it.
-                let was_known = fork_unix_ms.is_none_or(|fork| signature.stored_unix_ms <= fork);
+                // After an earlier restore, the later state may never have had it. Deleting all that
+                // it did have is a revocation of the image.
+                let was_known = fork_unix_ms.is_none_or(|fork| signature.stored_unix_ms <= fork)
+                    || withdrawn_unix_ms.is_some_and(|time| signature.stored_unix_ms <= *time);
                 let removed_ms = removals.time_of(&repository, &signature.reference);
                 let is_deleted = match (own.pushed_at_unix_ms, other.pushed_at_unix_ms) {
                     (None, Some(_)) => removed_ms.is_some(),
@@ -134,10 +140,30 @@ pub(super) fn deleted(later: &dyn View, restored: &dyn View) -> Result<Vec<Delet
     Ok(found)
 }
 
+/// Describes each image of `restored` that has another signature in `latest`.
+pub(super) fn lost(latest: &dyn View, restored: &dyn View) -> Result<Vec<String>, Fault> {
+    let mut lines = Vec::new();
+    for key in restored.keys(&keys::repositories(), &[], usize::MAX)? {
+        let repository = keys::last_part(&key);
+        for subject in signed_images(latest, &repository)? {
+            let own = Signed::read(restored, &repository, &subject)?;
+            let other = Signed::read(latest, &repository, &subject)?;
+            let lost = other.missing_from(&own);
+            if own.pushed_at_unix_ms.is_some() && lost.iter().any(|it| !it.is_cached) {
+                lines.push(format!(
+                    "{repository}@{subject} loses a signature. Other sites keep their copies of it, \
+                     so to revoke the image later, delete its signatures at each site"
+                ));
+            }
+        }
+    }
+    Ok(lines)
+}
+
 fn signed_images(view: &dyn View, repository: &str) -> Result<BTreeSet<String>, Fault> {
     let mut subjects = BTreeSet::new();
     for (_, row) in view.rows(&keys::manifests(repository), &[], usize::MAX)? {
-        if format_of(&row.artifact_type, |name| row.annotations.get(name)).is_some() {
+        if is_signature(&row) {
             subjects.insert(row.subject);
         }
     }
@@ -178,7 +204,7 @@ impl Signed {
         for key in view.keys(&keys::referrers(repository, subject), &[], usize::MAX)? {
             let digest = keys::last_part(&key);
             if let Some(row) = read::manifest(view, repository, &digest)?
-                && format_of(&row.artifact_type, |name| row.annotations.get(name)).is_some()
+                && is_signature(&row)
             {
                 let signature = Signature {
                     reference: digest.clone(),
