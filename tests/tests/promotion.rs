@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use roadstead_tests::cli::CliOutput;
+use roadstead_tests::cli::{CliOutput, run_cli};
 use roadstead_tests::fixture::{self, digest};
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::wait::{LONG, until};
@@ -421,4 +421,26 @@ fn the_rate_limit_applies_to_the_cli() {
             .contains("rate limit")
     };
     eventually("a call is refused", || (0..3).any(|_| is_limited()));
+}
+
+#[test]
+fn a_repeated_copy_does_not_bring_back_a_revoked_signature() {
+    let (registry, prod, key) = signatures::protected();
+    let staging = registry.repository("staging/app");
+    let image = staging.push_image("1", 1).manifest;
+    sign_by_tag(&staging, &image, &key);
+    let referrer = attest(&staging, &image, &key, SIGN);
+    let promote = || run_cli(&registry, &["image", "copy", "staging/app:1", "prod/app"]);
+    promote().expect_exit(0);
+
+    prod.delete_manifest(referrer.digest()).expect(202);
+    promote().expect_exit(0);
+    prod.head_manifest(referrer.digest()).expect(404);
+
+    prod.delete_manifest(signature_tag(&image)).expect(202);
+    promote().expect_failure(7, &["revokes the image"]);
+    prod.get_manifest("1").expect(403);
+
+    sign_by_tag(&prod, &image, &key);
+    promote().expect_exit(0);
 }

@@ -176,6 +176,7 @@ async fn print_changes(
                 format!("({}; the target has {current_digest})", size(bytes))
             }
             "copy" | "repair" => format!("({})", size(bytes)),
+            "keep" if !error.is_empty() => format!("({error})"),
             "keep" => "(newer at the target)".to_owned(),
             _ => error.clone(),
         };

@@ -6,6 +6,7 @@
 
 mod limits;
 mod names;
+mod revoked;
 mod source;
 mod target;
 
@@ -200,7 +201,8 @@ impl Promoter {
             }
         };
         let reading = source::read(self, principal, from, &reference, options.is_dry_run);
-        let image = Box::pin(reading).await?.ok_or_else(|| not_found(source))?;
+        let mut image = Box::pin(reading).await?.ok_or_else(|| not_found(source))?;
+        revoked::omit(registry, name, &mut image)?;
         let digest = &image.root().digest;
         // This precedes the forecast, so that a scan that ends in between still counts.
         let must_wait = options.requires_pullable && self.must_wait(from, name, tag, digest)?;

@@ -12,6 +12,7 @@ use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{
     Change, ChangeResources, Kind, Member, Project, ProjectRole, Resource,
 };
+use roadstead_proto::rpc::state::Caller;
 
 #[derive(Default)]
 pub(crate) struct State {
@@ -57,8 +58,19 @@ impl State {
     }
 
     pub(crate) fn apply(&mut self, action: Action) -> Outcome {
-        self.now_ms += 1;
+        self.apply_after(1, None, action)
+    }
+
+    /// Applies a caller's command once some time has passed.
+    pub(crate) fn apply_after(
+        &mut self,
+        delay_ms: u64,
+        caller: Option<Caller>,
+        action: Action,
+    ) -> Outcome {
+        self.now_ms += delay_ms;
         let command = Command {
+            caller: caller.map(Box::new),
             now_ms: self.now_ms,
             unix_ms: self.now_ms,
             action: Some(action),

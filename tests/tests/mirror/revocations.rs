@@ -1,14 +1,18 @@
 //! A deleted signature disappears at every site, and no copy brings it back.
 
+use std::sync::Once;
+
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::Document;
 use roadstead_tests::{Registry, Repository, Setup};
 use serde_json::{Value, json};
 
+use super::profiles::forward;
 use super::scenario::{
-    RULES, attach, caught_up, changes, connect, note, push_index, put, replicating, settle, sign,
-    signature_tag, signers, site, url,
+    RULES, apply_policy, attach, caught_up, changes, connect, note, push_index, put, replicating,
+    settle, sign, signature_tag, signers, site, url,
 };
+use super::scripted::{Reply, Scripted};
 use crate::signatures::fixture::{SIGN, attest, protected, sign_by_tag};
 
 /// The names of an image's signatures in both forms.
@@ -200,7 +204,7 @@ fn a_bundle_brings_back_a_revoked_signature_only_by_force() {
     let bundle = |site: &Registry, arguments: &[&str]| {
         let (file, url) = (file.display().to_string(), url(site));
         let arguments = [&["bundle"], arguments, &[&file, "--registry", &url]].concat();
-        run_cli(site, &arguments).expect_exit(0);
+        run_cli(site, &arguments).expect_exit(0).stdout
     };
     bundle(&source, &["create", "app:v1", "--to"]);
     bundle(&target, &["import"]);
@@ -210,8 +214,196 @@ fn a_bundle_brings_back_a_revoked_signature_only_by_force() {
     revoke(&app, &names);
     changes(&target);
     expect(&copy, &names, 404);
-    bundle(&target, &["import"]);
+    let report = bundle(&target, &["import"]);
+    assert!(report.contains("is left out"), "{report}");
     expect(&copy, &names, 404);
     bundle(&target, &["import", "--force"]);
     expect(&copy, &names, 200);
+}
+
+/// Returns a source, a target, and the position of the site with the rule between them.
+fn replicated(direction: &str) -> ([Registry; 2], usize) {
+    let other = site();
+    let rule = json!({ "delete": true, "manual": direction == "pull" });
+    let owner = replicating(direction, &url(&other), rule);
+    match direction {
+        "push" => ([owner, other], 0),
+        _ => ([other, owner], 1),
+    }
+}
+
+#[test]
+fn a_longer_list_does_not_bring_back_a_revoked_signature() {
+    for direction in ["push", "pull"] {
+        let (sites, owner) = replicated(direction);
+        let [app, copy] = sites.each_ref().map(|site| site.repository("app"));
+        let image = put(&app, "v1", note("image"));
+        sign(&app, &image, &["revoked"]);
+        changes(&sites[owner]);
+        copy.delete_manifest(signature_tag(&image)).expect(202);
+
+        sign(&app, &image, &["revoked", "another"]);
+        let report = run_cli(&sites[owner], &["replication", "run"]).expect_exit(0);
+        assert!(
+            report.stdout.contains("deleted at the target"),
+            "{report:?}"
+        );
+        copy.head_manifest(signature_tag(&image)).expect(404);
+
+        run_cli(&sites[1], &["image", "delete", "app:v1", "--yes"]).expect_exit(0);
+        changes(&sites[owner]);
+        copy.head_manifest("v1").expect(200);
+        copy.head_manifest(signature_tag(&image)).expect(404);
+    }
+}
+
+#[test]
+fn a_rule_fails_while_an_immutable_image_keeps_a_revoked_signature() {
+    for direction in ["push", "pull"] {
+        let (sites, owner) = replicated(direction);
+        apply_policy(
+            &sites[1],
+            "immutability: [{repositories: [app], tags: [v1]}]",
+        );
+        let app = sites[0].repository("app");
+        let image = put(&app, "v1", note("image"));
+        sign(&app, &image, &["signer"]);
+        changes(&sites[owner]);
+        app.delete_manifest(signature_tag(&image)).expect(202);
+
+        for _ in 0..2 {
+            let report = run_cli(&sites[owner], &["replication", "run"]).expect_exit(1);
+            assert!(report.stdout.contains("image delete"), "{report:?}");
+        }
+        let name = format!("app:{}", signature_tag(&image));
+        run_cli(&sites[1], &["image", "delete", &name, "--yes"]).expect_exit(0);
+        run_cli(&sites[owner], &["replication", "run"]).expect_exit(0);
+    }
+}
+
+#[test]
+fn an_image_from_the_trash_of_the_target_follows_the_signatures_of_its_source() {
+    for direction in ["push", "pull"] {
+        let (sites, owner) = replicated(direction);
+        let [app, copy] = sites.each_ref().map(|site| site.repository("app"));
+        let [extended, revoked] = ["v1", "v2"].map(|tag| put(&app, tag, note(tag)));
+        sign(&app, &extended, &["first"]);
+        let names = sign_twice(&app, &revoked);
+        changes(&sites[owner]);
+        let delete = ["image", "delete", "app:v1", "app:v2", "--yes"];
+        let drain = || (direction == "push").then(|| caught_up(&sites[0]));
+        drain();
+        run_cli(&sites[1], &delete).expect_exit(0);
+        sign(&app, &extended, &["first", "second"]);
+        revoke(&app, &names);
+        drain();
+
+        for name in ["app:v1", "app:v2"] {
+            run_cli(&sites[1], &["trash", "restore", name]).expect_exit(0);
+        }
+        changes(&sites[owner]);
+        assert_eq!(signers(&sites[1], &extended), ["first", "second"]);
+        expect(&copy, &names, 404);
+    }
+}
+
+#[test]
+fn a_pull_rule_keeps_a_signature_that_was_restored_by_its_name() {
+    let ([source, target], _) = replicated("pull");
+    let app = source.repository("app");
+    let names = sign_twice(&app, &put(&app, "v1", note("image")));
+    changes(&target);
+    revoke(&app, &names);
+    changes(&target);
+    for name in [format!("app:{}", names[0]), format!("app@{}", names[1])] {
+        run_cli(&target, &["trash", "restore", &name]).expect_exit(0);
+    }
+    changes(&target);
+    expect(&target.repository("app"), &names, 200);
+}
+
+#[test]
+fn a_countersignature_survives_a_deletion_that_the_source_undoes() {
+    let ([source, target], _) = replicated("push");
+    let (app, image) = (source.repository("app"), note("image"));
+    put(&app, "v1", image.clone());
+    sign(&app, &image, &["source"]);
+    caught_up(&source);
+    sign(&target.repository("app"), &image, &["source", "target"]);
+
+    run_cli(&source, &["image", "delete", "app:v1", "--yes"]).expect_exit(0);
+    caught_up(&source);
+    run_cli(&source, &["trash", "restore", "app:v1"]).expect_exit(0);
+    caught_up(&source);
+    assert_eq!(signers(&target, &image), ["source", "target"]);
+}
+
+#[test]
+fn a_signature_that_arrives_during_a_slow_copy_is_kept() {
+    let (other, image) = (site(), note("image"));
+    let (address, link) = (other.address(), Scripted::start(Reply::status(404)));
+    let own = replicating("push", &link.url(), json!({ "manual": true }));
+    for (site, signer) in [(&own, "own"), (&other, "other")] {
+        put(&site.repository("app"), "v1", image.clone());
+        sign(&site.repository("app"), &image, &[signer]);
+    }
+    // The other site's merge arrives while the rule asks for that site's tag.
+    let (app, subject, merge) = (own.repository("app"), image.clone(), Once::new());
+    link.script(move |request| {
+        if request.line.ends_with(".sig") {
+            merge.call_once(|| sign(&app, &subject, &["other", "own"]));
+        }
+        let removes = request.method() == "PUT"
+            && request.line.ends_with(".sig")
+            && !String::from_utf8_lossy(&request.body).contains("other");
+        match removes {
+            true => Reply::status(400),
+            false => forward(&address, request),
+        }
+    });
+    run_cli(&own, &["replication", "run"]).expect_exit(0);
+    assert_eq!(signers(&other, &image), ["other", "own"]);
+}
+
+#[test]
+fn a_revocation_reaches_three_sites_and_can_be_undone() {
+    // A hub with two-way push rules, and sites that all pull from each other.
+    let hub: [&[usize]; 3] = [&[1], &[0, 2], &[1]];
+    for (direction, links) in [("push", hub), ("pull", [&[1, 2], &[0, 2], &[0, 1]])] {
+        let mut sites = [site(), site(), site()];
+        for (at, others) in links.into_iter().enumerate() {
+            let rules = others.iter().map(|other| {
+                json!({
+                    "name": format!("site{other}"), "direction": direction, "url": url(&sites[*other]),
+                    "repositories": ["**"], "delete": true, "manual": direction == "pull",
+                })
+            });
+            let rules = Value::from_iter(rules).to_string();
+            sites[at].variable(RULES, &rules);
+            sites[at].restart();
+        }
+        // The last site precedes the middle one, so that it can still have the signatures.
+        let exchange = || {
+            for at in [0, 2, 1, 2, 1] {
+                changes(&sites[at]);
+            }
+        };
+        let apps = sites.each_ref().map(|site| site.repository("app"));
+        let names = sign_twice(&apps[0], &put(&apps[0], "v1", note("image")));
+        exchange();
+        expect(&apps[2], &names, 200);
+
+        revoke(&apps[0], &names);
+        exchange();
+        for app in &apps {
+            expect(app, &names, 404);
+        }
+        for name in [format!("app:{}", names[0]), format!("app@{}", names[1])] {
+            run_cli(&sites[0], &["trash", "restore", &name]).expect_exit(0);
+        }
+        exchange();
+        for app in &apps {
+            expect(app, &names, 200);
+        }
+    }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use roadstead_proto::Reference;
+use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::media_type::{DOCKER_MANIFEST, OCI_IMAGE_MANIFEST};
 use roadstead_proto::rpc::state::{
     Blob, Manifest, ManifestBody, TrashEntry, TrashRecord, TrashedManifest, TrashedTag,
@@ -19,7 +20,7 @@ use crate::metadata::{Fault, View, import, read};
 
 /// Clients and replication remove an image with several requests. Those within this time count as
 /// one removal.
-pub(super) const TOGETHER_MS: u64 = 60_000;
+pub const TOGETHER_MS: u64 = 60_000;
 
 pub(super) fn manifest<V: View + ?Sized>(
     view: &V,
@@ -89,6 +90,28 @@ pub fn returns_with(
         }
     }
     Ok(false)
+}
+
+/// Returns the referrers and cosign's tags in the trash of a repository, each as its tag or digest, its
+/// digest and its subject. It includes those that have expired, until their rows are dropped.
+pub fn attachments(
+    view: &dyn View,
+    repository: &str,
+) -> Result<Vec<(String, String, String)>, Fault> {
+    let mut found = Vec::new();
+    for key in view.keys(&keys::tags(repository, "sha256-"), &[], usize::MAX)? {
+        if let Some([_, _, tag, digest]) = live::split(&key)
+            && let Some(subject) = cosign_subject(tag)
+        {
+            found.push((tag.to_owned(), digest.to_owned(), subject.to_string()));
+        }
+    }
+    for key in view.keys(&keys::all_referrers(repository), &[], usize::MAX)? {
+        if let Some([_, _, subject, digest]) = live::split(&key) {
+            found.push((digest.to_owned(), digest.to_owned(), subject.to_owned()));
+        }
+    }
+    Ok(found)
 }
 
 /// The parts of an image that are in the trash.

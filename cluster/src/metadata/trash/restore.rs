@@ -88,11 +88,11 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
             return Ok(());
         }
         for (digest, row) in &unit.manifests {
-            self.manifest(digest, row)?;
+            self.manifest(item, digest, row)?;
         }
         // Signatures precede the tag in the event log, so that replicas get them in time.
         for (tag, digest) in unit.tags.iter().chain([&(tag.clone(), digest.clone())]) {
-            self.tag(tag, digest)?;
+            self.tag(item, tag, digest)?;
         }
         for (digest, _) in &unit.manifests {
             manifest::update_unheld(self.transaction, self.moment, repository, digest)?;
@@ -139,7 +139,13 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
         usage::check_quotas(view, repository, &Vec::from_iter(added))
     }
 
-    fn manifest(&mut self, digest: &str, trashed: &TrashedManifest) -> Result<(), Fault> {
+    fn manifest(
+        &mut self,
+        item: &TrashItem,
+        digest: &str,
+        trashed: &TrashedManifest,
+    ) -> Result<(), Fault> {
+        let is_part = self.returns_with_subject(item, digest, rows::subject(trashed))?;
         let (transaction, moment, repository) =
             (&mut *self.transaction, self.moment, self.repository);
         for blob in rows::blobs(trashed) {
@@ -167,11 +173,15 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
         let uncounted = usage::uncounted(transaction, &put)?;
         // An image is no longer a replica, so a pull rule does not delete it again. A referrer still
         // is, so that its source can revoke it.
-        let is_replica = former.is_replica
-            && !put.subject.is_empty()
-            && read::feature_level(transaction)? >= level::PULL_RULES;
+        let is_referrer =
+            !put.subject.is_empty() && read::feature_level(transaction)? >= level::PULL_RULES;
+        let is_replica = former.is_replica && is_referrer;
         let row = Manifest {
-            pushed_at_unix_ms: former.pushed_at_unix_ms,
+            // Like a tag, a referrer wins against its own deletion at other sites.
+            pushed_at_unix_ms: match is_referrer && !is_part {
+                true => moment.unix_ms,
+                false => former.pushed_at_unix_ms,
+            },
             has_pull_rules: former.has_pull_rules,
             pull_rules: former.pull_rules,
             ..manifest::store(transaction, moment, &put, is_replica)?
@@ -194,10 +204,11 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
         transaction.emit(manifest::pushed(repository, &pointer));
         self.changed.manifests += 1;
         self.work += 1 + trashed.contents.len();
-        self.mark_restored(digest, &put.subject, trashed.activity.unwrap_or_default())
+        self.mark_restored(digest, trashed.activity.unwrap_or_default(), is_part);
+        Ok(())
     }
 
-    fn tag(&mut self, tag: &str, digest: &str) -> Result<(), Fault> {
+    fn tag(&mut self, item: &TrashItem, tag: &str, digest: &str) -> Result<(), Fault> {
         let (moment, repository) = (self.moment, self.repository);
         let Some(former) =
             trash::tag(self.transaction, repository, tag, digest)?.and_then(|it| it.tag)
@@ -215,9 +226,15 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
             self.report(tag, digest, refusal);
             return Ok(());
         }
+        let subject = cosign_subject(tag).map(|it| it.to_string());
+        let is_part = self.returns_with_subject(item, digest, &subject.unwrap_or_default())?;
         // The tag wins against its own deletion at other sites, but keeps its place for retention.
         let row = Tag {
-            updated_at_unix_ms: moment.unix_ms,
+            updated_at_unix_ms: if is_part {
+                former.updated_at_unix_ms
+            } else {
+                moment.unix_ms
+            },
             origin_unix_ms: Some(push_time(&former).unwrap_or(0)),
             is_replica: false,
             ..former
@@ -229,31 +246,33 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
         self.transaction
             .put(&live::repository(repository), &counters);
         self.changed.tags += 1;
-        let subject = cosign_subject(tag).map(|it| it.to_string());
         let activity = activity::of(self.transaction, repository, digest)?;
-        self.mark_restored(digest, &subject.unwrap_or_default(), activity)
+        self.mark_restored(digest, activity, is_part);
+        Ok(())
     }
 
-    /// Protects a manifest from automatic removal. An attachment needs no protection while its
-    /// subject exists, and with it, replication could not revoke a signature.
-    fn mark_restored(
-        &mut self,
+    /// Returns whether an attachment was not asked for by itself. It then neither counts as new nor is
+    /// protected, so that replication can still update or revoke it. Its subject keeps it.
+    fn returns_with_subject(
+        &self,
+        item: &TrashItem,
         digest: &str,
         subject: &str,
-        activity: Activity,
-    ) -> Result<(), Fault> {
-        let (view, repository) = (&*self.transaction, self.repository);
-        // The restore of a repository can reach an attachment first.
-        let is_attached = !subject.is_empty()
+    ) -> Result<bool, Fault> {
+        let view = &*self.transaction;
+        // The restore of a repository can reach an attachment before its subject.
+        Ok(!subject.is_empty()
             && read::feature_level(view)? >= level::PULL_RULES
-            && (read::manifest(view, repository, subject)?.is_some()
-                || trash::manifest(view, repository, subject)?.is_some());
+            && (digest != item.digest
+                || trash::manifest(view, self.repository, subject)?.is_some()))
+    }
+
+    fn mark_restored(&mut self, digest: &str, activity: Activity, is_part: bool) {
         let row = Activity {
-            restored_at_ms: if is_attached { 0 } else { self.moment.now_ms },
+            restored_at_ms: if is_part { 0 } else { self.moment.now_ms },
             ..activity
         };
         self.transaction
             .put(&live::policy::activity(self.repository, digest), &row);
-        Ok(())
     }
 }

@@ -44,6 +44,11 @@ impl Head {
         }
     }
 
+    /// When the tag was pushed, or the manifest was stored.
+    pub(crate) fn written_unix_ms(&self) -> Option<u64> {
+        self.tag_time.or_else(|| self.state.as_ref()?.stored)
+    }
+
     /// Whether the site knows that it has lost a blob of the image.
     pub(crate) fn is_damaged(&self) -> bool {
         self.state.as_ref().is_some_and(|it| it.damaged > 0)
@@ -264,8 +269,7 @@ impl Client {
         call.headers.push((REVOKED, value.to_string()));
         match self.send(&call).await {
             Ok(response) => {
-                let mut known = Revocation::ALL.into_iter();
-                Ok(known.find(|it| header(&response, REVOKED) == Some(it.as_str())))
+                Ok(header(&response, REVOKED).and_then(|it| serde_json::from_str(it).ok()))
             }
             Err(error) if error.is_outage() => Err(error),
             Err(_) => Ok(None),

@@ -23,7 +23,8 @@ pub(crate) const PULLED: &str = "roadstead-pulled";
 pub(crate) const EXPIRED: &str = "roadstead-expired";
 
 /// In a `HEAD`, asks whether an [`Attachment`] was deleted without its image. The value is the digest
-/// of a tag, or the subject of a referrer. If it was, the response has a [`Revocation`] in this header.
+/// of a tag, or the subject of a referrer. If it was, the response has this header with a [`Revocation`] as
+/// JSON.
 pub(crate) const REVOKED: &str = "roadstead-revoked";
 
 /// In a `HEAD` for cosign's tag, asks for the digests that it has recently lost. The response has them
@@ -79,21 +80,14 @@ impl Attachment {
 }
 
 /// How an attachment was revoked at a site.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum Revocation {
     Local,
-    Replicated,
-}
-
-impl Revocation {
-    pub(crate) const ALL: [Self; 2] = [Self::Local, Self::Replicated];
-
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::Local => "local",
-            Self::Replicated => "replicated",
-        }
-    }
+    /// A rule deleted it at this Unix time in milliseconds.
+    Replicated(u64),
+    /// Like [`Self::Local`], but its image followed at once, as in a script that cleans up.
+    CleanUp,
 }
 
 /// What the pull gate needs to know of an image that it has not seen.
@@ -188,6 +182,9 @@ pub(crate) struct State {
     pub(crate) pulled: u64,
     /// Pulls until this time may have gone unrecorded, because they followed `pulled` closely.
     pub(crate) pulled_until: u64,
+    /// When the site stored the manifest. Unknown below feature level 5, where the restore of a
+    /// referrer from the trash does not count.
+    pub(crate) stored: Option<u64>,
     /// Whether replication wrote it. Unknown for manifests below feature level 3.
     pub(crate) is_replica: Option<bool>,
     /// Whether a pull-through cache fetched the manifest, so that it may lack the blobs.

@@ -35,7 +35,9 @@ fn outcome(row: &Row, is_dry_run: bool) -> String {
         Status::Failed => format!("failed: {}", row.reason.as_deref().unwrap_or_default()),
     };
     let status = match (row.status, &row.reason) {
-        (Status::Included | Status::Imported, Some(doubt)) => format!("{status}, but {doubt}"),
+        (Status::Included | Status::Imported | Status::Unchanged, Some(doubt)) => {
+            format!("{status}, but {doubt}")
+        }
         (Status::Expired, Some(doubt)) => format!("expired: {doubt}"),
         _ => status,
     };
@@ -66,7 +68,7 @@ fn short_digest(row: &Row) -> String {
 fn table(rows: &[Row], is_dry_run: bool) -> String {
     let lists_expired = number(rows, Status::Expired) <= EXPIRED_ROWS_MAX;
     let rows = Vec::from_iter(rows.iter().filter(|it| match it.status {
-        Status::Unchanged => it.pull.is_some(),
+        Status::Unchanged => it.pull.is_some() || it.reason.is_some(),
         Status::Expired => lists_expired,
         _ => true,
     }));

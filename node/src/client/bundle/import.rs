@@ -27,6 +27,9 @@ use crate::base::remote_registry::{Blob, Client, Error as RemoteError};
 const SHORT_LIVED: &str = "retention will remove it at its next run; copy it to another tag with \
                            `roadstead image copy`, or add it to `keep.tags`";
 
+const REVOKED: &str = "a signature or other attachment that was deleted here is left out; \
+                       --force --only imports it";
+
 const UNSCANNED: &str = "its tag is set only after its scan; run the import again then";
 
 /// How to import.
@@ -157,7 +160,7 @@ async fn over_quota<'a>(importers: &[Importer<'a>]) -> Result<HashMap<&'a Entry,
 /// What became of an image.
 struct Outcome {
     status: Status,
-    /// Why the image of a kept tag is not stored, or that expiry is a guess.
+    /// Why the image of a kept tag is not stored, that expiry is a guess, or what is left out.
     reason: Option<String>,
     /// The answer of the pull gate, if that kept the tag from moving.
     obstacle: Option<String>,
@@ -184,6 +187,8 @@ struct Work<'a> {
     is_new: bool,
     /// Why its tag is not set.
     withheld: Option<Status>,
+    /// What is left out.
+    reason: Option<String>,
 }
 
 /// Imports into one repository.
@@ -329,7 +334,11 @@ impl<'a> Importer<'a> {
             && !self.is_protected(&image.root).await?;
         let fate = if may_expire { fate } else { Fate::Kept };
         if let Some(status) = withheld.filter(|it| *it != Status::Kept) {
-            return Ok(Err(status.into()));
+            let reason = plan.is_revoked.then(|| REVOKED.to_owned());
+            return Ok(Err(Outcome {
+                reason,
+                ..status.into()
+            }));
         }
         if fate == Fate::Removed {
             return Ok(Err(Status::Expired.into()));
@@ -345,9 +354,12 @@ impl<'a> Importer<'a> {
                 )));
             }
         }
-        let (mut steps, mut blobs) = (Vec::new(), BTreeMap::new());
+        let (mut steps, mut blobs, mut reason) = (Vec::new(), BTreeMap::new(), None);
         for step in &image.steps {
             let plan = self.plan(step).await?;
+            if plan.is_revoked && withheld.is_none() {
+                reason = Some(REVOKED.to_owned());
+            }
             if plan.put.is_some() || plan.is_damaged {
                 for (digest, blob) in self.document(step)?.blobs() {
                     blobs.entry(digest).or_insert(blob).is_optional &= blob.is_optional;
@@ -356,7 +368,10 @@ impl<'a> Importer<'a> {
             }
         }
         if steps.is_empty() {
-            return Ok(Err(withheld.unwrap_or(Status::Unchanged).into()));
+            return Ok(Err(Outcome {
+                reason,
+                ..withheld.unwrap_or(Status::Unchanged).into()
+            }));
         }
         self.check_push().await?;
         let transfers = async {
@@ -386,6 +401,7 @@ impl<'a> Importer<'a> {
                     moves_tag: plan.moves_tag,
                     is_new: plan.is_new,
                     withheld,
+                    reason,
                 }),
         })
     }
@@ -427,7 +443,10 @@ impl<'a> Importer<'a> {
                 withheld = reason;
             }
         }
-        Ok(withheld.unwrap_or(Status::Imported).into())
+        Ok(Outcome {
+            reason: work.reason.filter(|_| withheld.is_none()),
+            ..withheld.unwrap_or(Status::Imported).into()
+        })
     }
 
     /// Returns the answer of the gate that keeps an image from getting its tag.

@@ -28,6 +28,8 @@ pub(super) struct Plan {
     pub(super) moves_tag: bool,
     /// Why the tag is not set.
     pub(super) withheld: Option<Status>,
+    /// Whether it is an attachment that the site has revoked.
+    pub(super) is_revoked: bool,
 }
 
 impl<'a> Importer<'a> {
@@ -96,7 +98,10 @@ impl<'a> Importer<'a> {
         let subject = document.manifest.subject.as_ref();
         let referrer = subject.map(|it| Attachment::referrer(&step.digest, &it.digest));
         if head.is_none() && Box::pin(self.is_revoked(referrer)).await? {
-            return Ok(Plan::default());
+            return Ok(Plan {
+                is_revoked: true,
+                ..Plan::default()
+            });
         }
         // A copy's manifests must not count as newly pushed.
         let times = self.bundle.contents.as_ref().map(|_| TagTimes::FORCED);
@@ -130,7 +135,11 @@ impl<'a> Importer<'a> {
         let follows_history = times.is_some() && !is_forced && !is_cosign;
         let is_present = head.as_ref().is_some_and(|it| it.digest == step.digest);
         if !is_present && Box::pin(self.is_revoked(Attachment::tag(tag, &step.digest))).await? {
-            return Ok(withhold(Status::Kept));
+            // A list that has only grown here is no revocation.
+            return Ok(Plan {
+                is_revoked: is_new,
+                ..withhold(Status::Unchanged)
+            });
         }
         match head {
             None if follows_history && Box::pin(self.has_expired(tag, step)).await? => {

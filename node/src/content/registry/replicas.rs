@@ -59,6 +59,7 @@ pub(crate) fn head(
             Some(tag) => Some(tag.is_replica),
             None => (level >= level::PUSH_TIMES).then_some(manifest.is_replica),
         },
+        stored: (level >= level::PULL_RULES).then_some(manifest.pushed_at_unix_ms),
         is_needed: holds.by_tag || holds.by_index || holds.by_platform || holds.by_use,
         is_protected: holds.by_use,
         is_immutable: match reference {

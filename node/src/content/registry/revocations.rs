@@ -6,7 +6,7 @@ use roadstead_cluster::metadata::limits::REMOVED_EVENTS_SEARCHED;
 use roadstead_cluster::metadata::{Fault, View, carry, trash};
 use roadstead_cluster::{events, read};
 use roadstead_proto::Reference;
-use roadstead_proto::digest_tag::lists_signatures;
+use roadstead_proto::digest_tag::{Suffix, lists_signatures, subject_of};
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Event, TrashRecord};
@@ -31,7 +31,7 @@ impl From<&Event> for Removal {
             at_ms: event.at_ms,
             at_unix_ms: event.at_unix_ms,
             origin: client.map(|it| match Agent::parse(&it.user_agent).is_replication() {
-                true => Revocation::Replicated,
+                true => Revocation::Replicated(event.at_unix_ms),
                 false => Revocation::Local,
             }),
             is_from_restore: carry::is_from_restore(event),
@@ -46,7 +46,7 @@ impl From<TrashRecord> for Removal {
             at_unix_ms: record.at_unix_ms,
             origin: match record.cause() {
                 Cause::Request => Some(Revocation::Local),
-                Cause::Replication => Some(Revocation::Replicated),
+                Cause::Replication => Some(Revocation::Replicated(record.at_unix_ms)),
                 _ => None,
             },
             is_from_restore: false,
@@ -67,22 +67,72 @@ pub(crate) fn find(
             let (tag, limit) = (tag.as_str(), ATTACHMENT_HISTORY_MAX);
             let history = events::tag_history(view, repository, tag, u64::MAX, limit)?;
             let had_digest = history.iter().any(|it| it.previous_digest == digest);
-            let last = history
-                .first()
-                .filter(|it| had_digest && it.digest != digest);
-            last.map(Removal::from)
+            // Cosign appends to a list, so a longer one would bring the deleted signatures back.
+            let covers = |last: &Event| {
+                last.kind() == Kind::TagDelete
+                    && subject_of(tag, &[Suffix::Signatures]).is_some()
+                    && Removal::from(last).origin == Some(Revocation::Local)
+            };
+            let last = history.first().filter(|it| it.digest != digest);
+            last.filter(|it| had_digest || covers(it))
+                .map(Removal::from)
         }
         Reference::Digest(_) if read::manifest(view, repository, digest)?.is_some() => None,
-        Reference::Digest(_) => removal_of(view, repository, digest, pushed_unix_ms.unwrap_or(0))?,
+        Reference::Digest(_) => match trash::removal_of(view, repository, digest)? {
+            Some(record) => Some(record.into()),
+            None => {
+                let (mut found, _) =
+                    deletions(view, repository, digest, pushed_unix_ms.unwrap_or(0))?;
+                found.retain(|event| event.kind() == Kind::ManifestDelete);
+                found.first().map(Removal::from)
+            }
+        },
     };
-    let Some(removal) = removal else {
+    let Some(removal) = removal.filter(|it| it.origin.is_some()) else {
         return Ok(None);
     };
-    let was_alone = removal.is_from_restore
-        || pushed_unix_ms.is_some_and(|pushed| pushed <= removal.at_unix_ms)
-        || trash::removal_of(view, repository, subject)?
-            .is_some_and(|image| removal.at_ms < image.at_ms);
-    Ok(removal.origin.filter(|_| was_alone))
+    if removal.is_from_restore || pushed_unix_ms.is_some_and(|it| it <= removal.at_unix_ms) {
+        return Ok(removal.origin);
+    }
+    // The image was deleted too, and may have been pushed again since.
+    let since_unix_ms = removal.at_unix_ms.saturating_sub(trash::TOGETHER_MS);
+    let image_ms = match deletions(view, repository, subject, since_unix_ms)? {
+        (found, true) => found.last().map(|event| event.at_ms),
+        (_, false) => trash::removal_of(view, repository, subject)?.map(|it| it.at_ms),
+    };
+    Ok(
+        match (
+            image_ms.unwrap_or(0).saturating_sub(removal.at_ms),
+            removal.origin,
+        ) {
+            (0, _) => None,
+            (..=trash::TOGETHER_MS, Some(Revocation::Local)) => Some(Revocation::CleanUp),
+            (_, origin) => origin,
+        },
+    )
+}
+
+/// Returns the attachments in the trash that were revoked, and whose images are still here.
+pub(crate) fn in_trash(
+    view: &dyn View,
+    repository: &str,
+) -> Result<Vec<(Attachment, Revocation)>, Fault> {
+    let mut revoked = Vec::new();
+    for (reference, digest, subject) in trash::attachments(view, repository)? {
+        if read::manifest(view, repository, &subject)?.is_some()
+            && let (Ok(reference), Ok(digest), Ok(subject)) =
+                (reference.parse(), digest.parse(), subject.parse())
+            && let attachment = (Attachment {
+                reference,
+                digest,
+                subject,
+            })
+            && let Some(revocation) = find(view, repository, &attachment)?
+        {
+            revoked.push((attachment, revocation));
+        }
+    }
+    Ok(revoked)
 }
 
 /// Returns the last few digests that cosign's tag has lost, other than in a cache.
@@ -101,33 +151,121 @@ pub(crate) fn former_lists(
     Ok(history.into_iter().map(|it| it.previous_digest).collect())
 }
 
-/// Finds the last removal of a manifest in the trash, or else in the recent events since a time.
-fn removal_of(
+/// Returns the recent deletions of a manifest or its repository since a time, newest first, and
+/// whether the search reached that time.
+fn deletions(
     view: &dyn View,
     repository: &str,
     digest: &str,
     since_unix_ms: u64,
-) -> Result<Option<Removal>, Fault> {
-    if let Some(record) = trash::removal_of(view, repository, digest)? {
-        return Ok(Some(record.into()));
-    }
+) -> Result<(Vec<Event>, bool), Fault> {
     let bounds = events::bounds(view)?;
     let oldest = bounds.last.saturating_sub(REMOVED_EVENTS_SEARCHED as u64);
-    let (oldest, mut end) = (oldest.max(bounds.trimmed), bounds.last);
+    let (oldest, mut end, mut found) = (oldest.max(bounds.trimmed), bounds.last, Vec::new());
     while end > oldest {
         let start = end.saturating_sub(EVENTS_PER_SEARCH_STEP).max(oldest);
-        for event in events::between(view, start, end)?.iter().rev() {
+        for event in events::between(view, start, end)?.into_iter().rev() {
             if event.at_unix_ms < since_unix_ms {
-                return Ok(None);
+                return Ok((found, true));
             }
-            if event.kind() == Kind::ManifestDelete
-                && event.repository == repository
-                && event.digest == digest
-            {
-                return Ok(Some(event.into()));
+            let is_match = event.kind() == Kind::RepositoryDelete
+                || event.kind() == Kind::ManifestDelete && event.digest == digest;
+            if is_match && event.repository == repository {
+                found.push(event);
             }
         }
         end = start;
     }
-    Ok(None)
+    Ok((found, oldest == 0))
+}
+
+#[cfg(test)]
+mod tests {
+    use roadstead_proto::rpc::metadata::command::Action;
+    use roadstead_proto::rpc::metadata::{DeleteManifest, DeleteRepository, PutManifest};
+    use roadstead_proto::rpc::state::Caller;
+    use roadstead_proto::{Digest, media_type};
+
+    use super::*;
+    use crate::testing::state::State;
+
+    const MINUTE_MS: u64 = 60_000;
+
+    fn digest(number: usize) -> Digest {
+        format!("sha256:{number:064x}").parse().unwrap()
+    }
+
+    fn delete(state: &mut State, delay_ms: u64, number: usize) {
+        let action = Action::DeleteManifest(DeleteManifest {
+            repository: "app".into(),
+            digest: digest(number).to_string(),
+            ..DeleteManifest::default()
+        });
+        state.apply_after(delay_ms, Some(Caller::default()), action);
+    }
+
+    /// Returns image 1, with the signatures 2 and 3.
+    fn signed() -> (State, [Attachment; 2]) {
+        let mut state = State::with_projects();
+        state.push("app", 1);
+        let tag = format!("sha256-{}.sig", digest(1).hex());
+        for (number, tags, subject) in [
+            (2, vec![tag.clone()], String::new()),
+            (3, Vec::new(), digest(1).to_string()),
+        ] {
+            state.apply(Action::PutManifest(PutManifest {
+                repository: "app".into(),
+                digest: digest(number).to_string(),
+                media_type: media_type::OCI_IMAGE_MANIFEST.into(),
+                body: "{}".into(),
+                tags,
+                subject,
+                ..PutManifest::default()
+            }));
+        }
+        let tagged = Attachment::tag(&tag.parse().unwrap(), &digest(2)).unwrap();
+        (
+            state,
+            [tagged, Attachment::referrer(&digest(3), &digest(1))],
+        )
+    }
+
+    #[track_caller]
+    fn expect(state: &State, signatures: &[Attachment; 2], expected: Option<Revocation>) {
+        for signature in signatures {
+            assert_eq!(find(state, "app", signature).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn a_revocation_outlasts_a_later_deletion_of_its_image() {
+        let local = Some(Revocation::Local);
+        for (delay_ms, kind) in [(2 * MINUTE_MS, local), (5, Some(Revocation::CleanUp))] {
+            let (mut state, signatures) = signed();
+            expect(&state, &signatures, None);
+            delete(&mut state, 1, 2);
+            delete(&mut state, 1, 3);
+            expect(&state, &signatures, local);
+            delete(&mut state, delay_ms, 1);
+            expect(&state, &signatures, kind);
+            state.push("app", 1);
+            expect(&state, &signatures, kind);
+        }
+    }
+
+    #[test]
+    fn a_signature_that_followed_its_image_is_not_revoked_by_a_later_deletion() {
+        let (mut state, signatures) = signed();
+        state.push("app", 4);
+        for number in 1..=3 {
+            delete(&mut state, 1, number);
+        }
+        expect(&state, &signatures, None);
+        let action = Action::DeleteRepository(DeleteRepository {
+            repository: "app".into(),
+            ..DeleteRepository::default()
+        });
+        state.apply_after(2 * MINUTE_MS, Some(Caller::default()), action);
+        expect(&state, &signatures, None);
+    }
 }

@@ -45,6 +45,8 @@ pub(crate) enum Outcome {
     Deleted,
     /// The target's tag is newer, or the target still needs what the source deleted.
     Kept,
+    /// An attachment was not copied, because the target has revoked it.
+    Withheld,
 }
 
 /// What happens to a tag that has another digest at the target.

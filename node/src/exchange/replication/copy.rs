@@ -97,6 +97,8 @@ pub(super) struct ImageCopy<'a> {
     bytes: u64,
     has_changes: bool,
     has_conflict: bool,
+    /// Whether the target has revoked an attachment.
+    has_withheld: bool,
     /// Whether a damaged blob was replaced, at either site.
     has_repairs: bool,
 }
@@ -115,6 +117,7 @@ impl<'a> ImageCopy<'a> {
             bytes: 0,
             has_changes: false,
             has_conflict: false,
+            has_withheld: false,
             has_repairs: false,
         }
     }
@@ -143,6 +146,7 @@ impl<'a> ImageCopy<'a> {
             (true, _) => Outcome::Copied { bytes: self.bytes },
             _ if self.has_repairs => Outcome::Repaired { bytes: self.bytes },
             (false, true) => Outcome::Kept,
+            _ if self.has_withheld => Outcome::Withheld,
             (false, false) => Outcome::Unchanged,
         })
     }
@@ -239,16 +243,24 @@ impl<'a> ImageCopy<'a> {
         self.put(&reference, &document, times).await
     }
 
-    /// Returns whether a rule must not bring back an attachment that the target has revoked. The
-    /// source can still undo a revocation that was replicated.
+    /// Returns whether a rule must not bring back an attachment that the target has revoked. A
+    /// revocation that was replicated is undone if the source has stored the attachment since.
     async fn is_revoked(&mut self, attachment: Option<Attachment>) -> Result<bool, Error> {
         let rule = self.copier.rule.filter(|it| !it.config.forces);
         let (Some(rule), Some(attachment)) = (rule, attachment) else {
             return Ok(false);
         };
         let found = rule.target().revocation(&self.pair.target, &attachment);
-        let is_revoked = found.await? == Some(Revocation::Local);
-        self.has_conflict |= is_revoked;
+        let is_revoked = match found.await? {
+            Some(Revocation::Local | Revocation::CleanUp) => true,
+            Some(Revocation::Replicated(revoked_unix_ms)) => {
+                let source = self.at_source(&attachment.reference).await?;
+                let stored = source.and_then(|head| head.written_unix_ms());
+                stored.is_some_and(|stored_unix_ms| stored_unix_ms < revoked_unix_ms)
+            }
+            None => false,
+        };
+        self.has_withheld |= is_revoked;
         Ok(is_revoked)
     }
 

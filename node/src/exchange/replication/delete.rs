@@ -1,21 +1,22 @@
 //! Propagates deletions. An image goes as a unit, and nothing goes that the target has of its own
 //! or that a remaining image needs.
 
+mod attachments;
+
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use futures::FutureExt;
 use roadstead_cluster::metadata::untagged_age_ms;
 use roadstead_cluster::{read, unix_ms};
-use roadstead_proto::digest_tag::{cosign_subject, cosign_tags, lists_signatures};
+use roadstead_proto::digest_tag::{cosign_subject, cosign_tags};
 use roadstead_proto::{Digest, Reference, Tag};
 
+use self::attachments::is_undone;
 use super::Error;
-use super::copier::{Outcome, Pair, site_has};
+use super::copier::{Outcome, Pair};
 use super::rule::{Pass, Rule};
-use super::site::Site;
 use crate::base::error::RegistryError;
-use crate::base::image::Signatures;
-use crate::base::remote_registry::sites::Attachment;
+use crate::base::remote_registry::sites::{Attachment, Revocation};
 use crate::base::remote_registry::{Document, Head};
 use crate::config::Direction;
 
@@ -26,6 +27,8 @@ pub(super) enum Cause {
     Deleted,
     /// `gc.untagged` removed it at the source, which did not know of the target's pulls.
     Expired,
+    /// It is an attachment whose deletion was sent before, and may have been refused.
+    Revoked(Revocation),
     /// A deleted tag or index pointed to it.
     Part,
     /// Its subject was deleted.
@@ -49,6 +52,14 @@ impl Item {
 
     pub(super) fn manifest(digest: Digest) -> Self {
         Self::because(Cause::Deleted, digest)
+    }
+
+    /// Whether a pull rule deletes it as an attachment of an image that stays.
+    fn is_attachment(&self) -> bool {
+        match &self.reference {
+            Reference::Tag(tag) => cosign_subject(tag.as_str()).is_some(),
+            Reference::Digest(_) => self.cause == Cause::Deleted,
+        }
     }
 
     fn because(cause: Cause, digest: Digest) -> Self {
@@ -97,8 +108,12 @@ impl Pass<'_> {
             };
             has_progressed |= matches!(result, Ok(Outcome::Deleted));
             match result {
-                // An immutable tag is kept on purpose, and would fail in every reconciliation.
-                Ok(Outcome::Kept) | Err(Error::Local(RegistryError::Denied(_))) => kept.push(item),
+                // An immutable tag is kept on purpose, and would fail in every reconciliation. A
+                // revoked signature must fail until an administrator removes it.
+                Err(Error::Local(RegistryError::Denied(_))) if !item.is_attachment() => {
+                    kept.push(item)
+                }
+                Ok(Outcome::Kept) => kept.push(item),
                 // The parts of an image are not reported on their own.
                 Ok(_) if matches!(item.cause, Cause::Part | Cause::Referrer) => {}
                 result => self.note(pair.describe(&item.reference), result).await?,
@@ -143,15 +158,17 @@ impl Deletions<'_> {
         };
         let is_replica = head.state.as_ref().and_then(|it| it.is_replica);
         let is_own = if is_push {
-            matches!(item.cause, Cause::Referrer | Cause::Expired) && is_replica == Some(false)
-        } else {
-            if rule.is_imported(&pair.target, &head.digest)? {
-                true
-            } else if self.is_from_source(item, is_replica == Some(true))? {
-                !self.source_lacks(&item.reference, head.tag_time).await?
-            } else {
-                return self.revoke_foreign(item, head).await;
+            match item.cause {
+                Cause::Referrer | Cause::Expired => is_replica == Some(false),
+                Cause::Revoked(revocation) => is_undone(revocation, &head),
+                Cause::Deleted | Cause::Part => false,
             }
+        } else if rule.is_imported(&pair.target, &head.digest)? {
+            true
+        } else if self.is_from_source(item, is_replica == Some(true))? {
+            !self.source_lacks(&item.reference, head.tag_time).await?
+        } else {
+            return self.revoke_foreign(item, head).await;
         };
         match &item.reference {
             _ if is_own => Ok(Outcome::Unchanged),
@@ -188,35 +205,6 @@ impl Deletions<'_> {
         })
     }
 
-    /// Applies the revocations of a pull rule's source to an attachment that arrived in another way,
-    /// or that has the merged signatures of several sites.
-    async fn revoke_foreign(&mut self, item: &Item, head: Head) -> Result<Outcome, Error> {
-        let (rule, pair) = (self.rule, self.pair);
-        match &item.reference {
-            Reference::Tag(tag) if lists_signatures(tag.as_str()) => {
-                let former = rule.remote.former_lists(&pair.source, tag).await?;
-                if let Some(attachment) = former.first().and_then(|it| Attachment::tag(tag, it))
-                    && self.is_revoked(&attachment).await?
-                    && self.source_lacks(&item.reference, None).await?
-                {
-                    return self.withdraw(tag, &head, &former).await;
-                }
-            }
-            Reference::Digest(digest) if item.cause == Cause::Deleted => {
-                if let Some(document) = rule.target().manifest(&pair.target, digest).await?
-                    && let Some(subject) = &document.manifest.subject
-                    && self
-                        .is_revoked(&Attachment::referrer(digest, &subject.digest))
-                        .await?
-                {
-                    return self.manifest(item.cause, head).await;
-                }
-            }
-            _ => {}
-        }
-        Ok(Outcome::Unchanged)
-    }
-
     async fn source_lacks(
         &self,
         reference: &Reference,
@@ -228,28 +216,14 @@ impl Deletions<'_> {
             .await
     }
 
-    async fn is_revoked(&self, attachment: &Attachment) -> Result<bool, Error> {
-        let found = self.rule.source().revocation(&self.pair.source, attachment);
-        Ok(found.await?.is_some())
-    }
-
-    /// Whether an attachment went with its image at the source, while the target keeps that image.
-    /// If the source keeps the image too, the attachment was removed on purpose.
-    async fn outlives_source(&self, attachment: &Attachment) -> Result<bool, Error> {
-        let (rule, pair, subject) = (self.rule, self.pair, &attachment.subject);
-        Ok(rule.target_has(pair, subject).await?
-            && !site_has(rule.source(), &pair.source, subject).await?
-            && !self.is_revoked(attachment).await?)
-    }
-
     async fn tag(&mut self, tag: &Tag, head: Head) -> Result<Outcome, Error> {
         let (rule, pair) = (self.rule, self.pair);
         if head.is_fallback_index(tag) {
             return Ok(Outcome::Unchanged);
         }
-        let subject = cosign_subject(tag.as_str());
-        if let Some(attachment) = Attachment::tag(tag, &head.digest)
-            && self.outlives_source(&attachment).await?
+        let attachment = Attachment::tag(tag, &head.digest);
+        if let Some(attachment) = &attachment
+            && self.outlives_source(attachment).await?
         {
             return Ok(Outcome::Kept);
         }
@@ -258,13 +232,21 @@ impl Deletions<'_> {
             let Some(deleted_at) = history.changed_at_unix_ms else {
                 return Ok(Outcome::Unchanged);
             };
-            let is_ours = history.digests.contains(&head.digest)
-                || match &subject {
-                    // It may hold the merged signatures of both sites.
-                    Some(subject) => !rule.target_has(pair, subject).await?,
-                    None => false,
-                };
-            if !rule.config.forces && !is_ours && subject.is_some() {
+            // If the tag has returned meanwhile, the history includes its present value.
+            if !self
+                .source_lacks(&Reference::Tag(tag.clone()), None)
+                .await?
+            {
+                return Ok(Outcome::Unchanged);
+            }
+            let is_ours = history.digests.contains(&head.digest);
+            if let Some(attachment) = attachment.filter(|_| !rule.config.forces && !is_ours) {
+                // The target's own signatures stay, as its own referrers do. The image may return.
+                if !rule.target_has(pair, &attachment.subject).await?
+                    && !self.is_revoked(&attachment).await?
+                {
+                    return Ok(Outcome::Unchanged);
+                }
                 return self.withdraw(tag, &head, &history.digests).await;
             }
             if !rule.config.forces && (head.tag_time > Some(deleted_at) || !is_ours) {
@@ -279,27 +261,6 @@ impl Deletions<'_> {
             }
             self.pending
                 .push_back(Item::because(Cause::Part, head.digest));
-        }
-        Ok(Outcome::Deleted)
-    }
-
-    /// Removes the source's former signatures from a tag that also holds the target's own.
-    async fn withdraw(&self, tag: &Tag, head: &Head, former: &[Digest]) -> Result<Outcome, Error> {
-        let (rule, pair) = (self.rule, self.pair);
-        let Some(document) = rule.target().manifest(&pair.target, &head.digest).await? else {
-            return Ok(Outcome::Unchanged);
-        };
-        let present = Signatures::of(&document.body);
-        let remaining = present.without(&rule.former_signatures(pair, former).await?);
-        if remaining.includes(&present) {
-            return Ok(Outcome::Kept);
-        } else if self.is_dry_run {
-            return Ok(Outcome::Deleted);
-        } else if remaining.is_empty() {
-            rule.target().delete_tag(&pair.target, tag).await?;
-        } else {
-            let rewritten = remaining.rewrite(&document)?;
-            <dyn Site>::put_signatures(rule.target(), &pair.target, tag, rewritten).await?;
         }
         Ok(Outcome::Deleted)
     }

@@ -11,12 +11,13 @@ use super::Error;
 use super::copier::{Outcome, Pair};
 use super::copy::Request;
 use super::coverage::Mismatch;
-use super::delete::Item;
+use super::delete::{Cause, Item};
 use super::limits::{THOROUGH_MIN, THOROUGH_SHARE};
 use super::rule::Pass;
 use super::site::RuleSite;
 use crate::base::mutex::lock;
 use crate::config::Direction;
+use crate::content::registry::revocations;
 
 /// A repository, and the tag that is being copied from it. Tags are ordered by time, and attached
 /// tags come last.
@@ -194,6 +195,7 @@ impl Pass<'_> {
                 compared.extend(self.copy(&pair, request).await?);
             }
         }
+        self.repeat_revocations(&pair).await?;
         match self.rule.config.direction {
             Direction::Push if self.rule.config.filters_tags() => Ok(()),
             Direction::Push => self.untagged(&pair, sweep.untagged_since_unix_ms).await,
@@ -205,6 +207,27 @@ impl Pass<'_> {
             }
             Direction::Pull => Ok(()),
         }
+    }
+
+    /// Sends the recent revocations of a push rule's source again, so that the rule keeps failing while
+    /// the target refuses one. This also passes on those that came from another site.
+    async fn repeat_revocations(&mut self, pair: &Pair) -> Result<(), Error> {
+        let rule = self.rule;
+        // The preview of a resume already lists the deletions in the backlog.
+        if rule.config.direction == Direction::Pull
+            || !rule.config.deletes
+            || rule.awaits_resume()?
+        {
+            return Ok(());
+        }
+        let metadata = rule.local.metadata();
+        let revoked =
+            metadata.read_local(|view| revocations::in_trash(view, pair.source.as_str()))?;
+        let items = revoked.into_iter().map(|(attachment, revocation)| Item {
+            reference: attachment.reference,
+            cause: Cause::Revoked(revocation),
+        });
+        self.delete(pair, items.collect()).await
     }
 
     /// Deletes the referrers that the source has removed from images to which none of its tags led.

@@ -25,6 +25,9 @@ use crate::config::{Direction, ReplicationRule};
 use crate::content::registry::Transfers;
 use crate::exchange::pull_through::Cache;
 
+const WITHHELD: &str = "a signature or other attachment was deleted at the target, so it is not \
+                        copied; to undo that, run `roadstead trash restore` or attach it there";
+
 pub(crate) struct Rule {
     pub(crate) config: ReplicationRule,
     /// `None` for a rule of the file.
@@ -288,12 +291,16 @@ impl<'a> Pass<'a> {
         target: String,
         result: Result<Outcome, Error>,
     ) -> Result<(), Error> {
+        let reason = match result {
+            Ok(Outcome::Withheld) => WITHHELD,
+            _ => "",
+        };
         let (action, bytes) = match result {
             Ok(Outcome::Unchanged) => return Ok(()),
             Ok(Outcome::Copied { bytes }) => ("copy", bytes),
             Ok(Outcome::Repaired { bytes }) => ("repair", bytes),
             Ok(Outcome::Deleted) => ("delete", 0),
-            Ok(Outcome::Kept) => ("keep", 0),
+            Ok(Outcome::Kept | Outcome::Withheld) => ("keep", 0),
             Err(error) => {
                 if self.rule.is_outage(&error).await {
                     return Err(error);
@@ -316,6 +323,7 @@ impl<'a> Pass<'a> {
             Change {
                 target,
                 bytes,
+                error: reason.to_owned(),
                 ..Change::default()
             },
         )

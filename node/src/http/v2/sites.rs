@@ -125,8 +125,8 @@ pub(super) async fn revocation(
     let found = registry.read_local(|view| revocations::find(view, name.as_str(), &attachment))?;
     let mut response = HttpResponse::NoContent();
     response.insert_header((CACHE_CONTROL, NO_CACHE));
-    if let Some(revocation) = found {
-        response.insert_header((REVOKED, revocation.as_str()));
+    if let Some(revocation) = found.and_then(|it| serde_json::to_string(&it).ok()) {
+        response.insert_header((REVOKED, revocation));
     }
     Ok(Some(response.finish()))
 }

@@ -61,6 +61,13 @@ impl ImageCopy<'_> {
             Some(rule) => rule.remote.former_lists(&pair.source, tag).await?,
             None => Vec::new(),
         };
+        // If the tag has moved meanwhile, its new signatures would look withdrawn.
+        if !earlier.is_empty() {
+            let now = self.at_source(&Reference::Tag(tag.clone())).await?;
+            if now.is_none_or(|it| it.digest != source.digest) {
+                return Ok(true);
+            }
+        }
         if earlier.contains(&target.digest) {
             return Ok(false);
         }
