@@ -275,8 +275,10 @@ fn every_copy_stores_a_rewritten_signature_once() {
     let subject = put(&source, "v1", image(&source, "clean"));
     let tag = signature_tag(&subject);
     let signers = [key(), key(), key()];
-    let [shared, ours, theirs] = signers.each_ref().map(|key| {
-        let manifest = sign_by_tag(&source, &subject, key).bytes();
+    // A signature that the source has had and lost would count as revoked.
+    let places = [&source, &source, &sites.receiver.repository("elsewhere")];
+    let [shared, ours, theirs] = [0, 1, 2].map(|at| {
+        let manifest = sign_by_tag(places[at], &subject, &signers[at]).bytes();
         serde_json::from_slice::<Value>(&manifest).unwrap()
     });
     let layer = |manifest: &Value| manifest["layers"][0].clone();
