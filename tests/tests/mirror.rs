@@ -19,6 +19,7 @@ mod retention;
 mod revocations;
 pub(crate) mod scenario;
 mod scripted;
+mod signature_lists;
 mod transfers;
 mod trash;
 mod unreferenced;

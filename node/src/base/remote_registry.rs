@@ -15,6 +15,7 @@ pub(crate) mod mirror;
 mod referrers;
 mod response;
 pub(crate) mod retention;
+pub(crate) mod signature_history;
 pub(crate) mod sites;
 mod tokens;
 mod transport;

@@ -66,6 +66,8 @@ pub(crate) enum Error {
     Loop,
     #[error("the rule has been changed or deleted")]
     Retired,
+    #[error("the target's signatures changed while they were merged; repeat the copy")]
+    ListChanged,
     /// The failure of a site that is not a registry.
     #[error("{0}")]
     Other(String),
@@ -102,7 +104,7 @@ impl Error {
                     | E::Draining
             ),
             Self::Retired => true,
-            Self::TooDeep(_) | Self::Loop | Self::Other(_) => false,
+            Self::TooDeep(_) | Self::Loop | Self::ListChanged | Self::Other(_) => false,
         }
     }
 }

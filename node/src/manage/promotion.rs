@@ -228,6 +228,7 @@ impl Promoter {
             push,
             from,
             name,
+            revoked: &image.revoked,
             is_dry_run: options.is_dry_run,
         };
         let written = Box::pin(writer.write(&image, tag)).await?;
@@ -281,7 +282,11 @@ impl Promoter {
         image: &source::Image,
     ) -> Result<Decision, RegistryError> {
         let digest = &image.root().digest;
-        let mut forecast = self.gate.forecast_of_copy(from, name, digest).await?;
+        let copied = revoked::remaining(self.registry(), from, image).await?;
+        let mut forecast = self
+            .gate
+            .forecast_of_copy(from, name, digest, copied.as_deref())
+            .await?;
         if image.is_partial && forecast.serves() {
             forecast.result = Admission::Unknown;
             forecast.missing_platforms = self

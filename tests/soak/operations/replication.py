@@ -1,13 +1,9 @@
 """Replication: new rules, reconciliation and broken links. The ledger follows the copies."""
 
 import contextlib
-import json
 
 import doctor
 import writes
-from failure import require, until
-from images import Image, signature_tag
-from kit.images import INDEX, descriptor, index_of
 from operations import SKIPPED, operation, traffic
 from operations.content import any_tag, new_version
 
@@ -43,51 +39,6 @@ def reconcile(world, rng):
     result = world.registries[flow.owner].admin("replication", "run", flow.name, *options, allow=(1,))
     world.log(f"  {flow.owner} replication run {flow.name} {' '.join(options)}: exit {result.returncode}")
     world.ledger.changed.add(f"{flow.prefix}/app")
-
-
-@operation("replication")
-def revoke_attachments(world, rng):
-    """Both sites end without the deleted attachments. These have no blobs, and are outside the ledger."""
-    sites = {site.name: site for site in world.sites if world.ledger.books[site.name].has_trash}
-    flows = [flow for flow in active(world) if flow.deletes and {flow.source, flow.target} <= sites.keys()]
-    if not flows or not world.is_at_least(0, 5):
-        return SKIPPED
-    flow, name = rng.choice(flows), f"v{len(world.history)}"
-    source, target, repository = sites[flow.source], sites[flow.target], f"{flow.prefix}/revoked"
-    books = [world.ledger.books[site] for site in sites]
-    if any(book.rules(section, repository) for book in books for section in ("immutability", "retention")):
-        return SKIPPED
-
-    def push(tag, note, **fields):
-        manifest = Image(INDEX, json.dumps({**index_of([]), "annotations": {name: note}, **fields}).encode())
-        response = source.client.put(repository, tag or manifest.digest, manifest)
-        require(response.ok, f"{source.name} answers a push with {response}")
-        return manifest
-
-    def replicate():
-        # The opposite rule comes first, because it could bring an attachment back.
-        for rule in [*(it for it in world.ledger.flows_from(flow.target, repository) if it.is_active), flow]:
-            world.registries[rule.owner].admin("replication", "run", rule.name, allow=(1, 6, 7))
-
-    def status(site, reference):
-        return site.client.manifest(repository, reference).status
-
-    image = push(name, "image")
-    revoked, kept = (push(None, note, subject=descriptor(INDEX, image.body)) for note in ("revoked", "kept"))
-    references = [revoked.digest, signature_tag(image.digest)]
-    push(references[1], "signature")
-    until("the attachments arrive", lambda: replicate() or all(status(target, it) == 200 for it in references))
-    if rng.random() < 0.5:
-        push(name, "newer image")
-    for reference in references:
-        response = source.client.request("DELETE", f"/v2/{repository}/manifests/{reference}")
-        require(response.ok, f"{source.name} answers the deletion of an attachment with {response}")
-    world.log(f"  {source.name} revokes the attachments of {repository}:{name}")
-    places = [(site, reference) for site in (source, target) for reference in references]
-    until("the revocation arrives", lambda: replicate() or all(status(*it) == 404 for it in places))
-    require(status(target, kept.digest) == 200, f"{target.name} lost an attachment that was not revoked")
-    world.ledger.changed.add(f"{flow.prefix}/app")
-    return None
 
 
 @operation("replication", weight=1.5)

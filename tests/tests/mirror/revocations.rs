@@ -222,7 +222,7 @@ fn a_bundle_brings_back_a_revoked_signature_only_by_force() {
 }
 
 /// Returns a source, a target, and the position of the site with the rule between them.
-fn replicated(direction: &str) -> ([Registry; 2], usize) {
+pub(super) fn replicated(direction: &str) -> ([Registry; 2], usize) {
     let other = site();
     let rule = json!({ "delete": true, "manual": direction == "pull" });
     let owner = replicating(direction, &url(&other), rule);

@@ -82,6 +82,11 @@ pub(crate) fn signature_tag(subject: &Document) -> String {
 
 /// Sets the signatures of an image, as cosign stores them.
 pub(crate) fn sign(app: &Repository, subject: &Document, signers: &[&str]) {
+    put(app, &signature_tag(subject), signature_list(app, signers));
+}
+
+/// Pushes the blobs of a manifest for cosign's tag.
+pub(crate) fn signature_list(app: &Repository, signers: &[&str]) -> Document {
     let layer = |signer: &&str| {
         let mut layer = fixture::descriptor(LAYER, b"payload");
         layer["annotations"] = json!({ "dev.cosignproject.cosign/signature": signer });
@@ -91,8 +96,7 @@ pub(crate) fn sign(app: &Repository, subject: &Document, signers: &[&str]) {
     app.push_blob(b"payload");
     app.push_blob(config.as_bytes());
     let config = fixture::descriptor(CONFIG, config.as_bytes());
-    let manifest = fixture::image(&config, &Vec::from_iter(signers.iter().map(layer)));
-    put(app, &signature_tag(subject), manifest);
+    fixture::image(&config, &Vec::from_iter(signers.iter().map(layer)))
 }
 
 pub(crate) fn signers(site: &Registry, subject: &Document) -> Vec<Value> {

@@ -3,10 +3,10 @@
 //! Cosign keeps all signatures of an image as the layers of one manifest. If two sites sign the same
 //! image, replacing one manifest with the other would lose a signature.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use roadstead_proto::{Algorithm, Digest};
+use roadstead_proto::{Algorithm, Descriptor, Digest};
 use serde_json::{Value, json};
 
 use crate::base::remote_registry::{Document, Error};
@@ -23,7 +23,7 @@ pub(crate) enum Update {
     Either,
     Keep,
     Replace,
-    /// Each has a signature that the other lacks.
+    /// Neither has the right signatures.
     Merge(Rewritten),
 }
 
@@ -72,6 +72,26 @@ impl Signatures {
         Self(rest)
     }
 
+    /// Returns the short names by which sites refer to these signatures.
+    pub(crate) fn fingerprints(&self) -> BTreeSet<String> {
+        self.0
+            .keys()
+            .map(|identity| fingerprint(identity))
+            .collect()
+    }
+
+    /// Returns the signatures whose fingerprints match.
+    pub(crate) fn select(&self, matches: impl Fn(&str) -> bool) -> Self {
+        let mut selected = self.0.clone();
+        selected.retain(|identity, _| matches(&fingerprint(identity)));
+        Self(selected)
+    }
+
+    pub(crate) fn into_layers(self) -> Vec<Descriptor> {
+        let layers = self.0.into_values().map(serde_json::from_value);
+        layers.filter_map(Result::ok).collect()
+    }
+
     /// Returns `base` with these signatures. The config lists them, as cosign's does.
     pub(crate) fn rewrite(self, base: &Document) -> Result<Rewritten, Error> {
         let digests = Vec::from_iter(self.0.values().map(|layer| &layer["digest"]));
@@ -96,25 +116,29 @@ impl Signatures {
     }
 }
 
+fn fingerprint(identity: &str) -> String {
+    Algorithm::Sha256.digest(identity.as_bytes()).to_string()
+}
+
 impl Update {
-    /// Of the signatures that the source had `earlier`, those that it lacks now are withdrawn.
+    /// The tag gets the signatures of both manifests, except those in `excluded`.
     pub(crate) fn of(
-        existing: &Document,
+        existing: Option<&Document>,
         incoming: &Document,
-        earlier: &Signatures,
+        excluded: &Signatures,
     ) -> Result<Self, Error> {
-        let known = Signatures::of(&existing.body);
+        let known = existing.map_or_else(Signatures::default, |list| Signatures::of(&list.body));
         let offered = Signatures::of(&incoming.body);
         // Both sites choose the same base, so that concurrent merges have the same digest.
-        let (base, mut all) = if incoming.digest > existing.digest {
-            (incoming, known.clone())
-        } else {
-            (existing, offered.clone())
+        let (base, mut all) = match existing {
+            Some(existing) if existing.digest >= incoming.digest => (existing, offered.clone()),
+            _ => (incoming, known.clone()),
         };
         all.add(Signatures::of(&base.body));
-        let merged = all.without(&earlier.without(&offered));
-        let is_known = known.includes(&merged) && merged.includes(&known);
-        Ok(match (is_known, offered.includes(&merged)) {
+        let merged = all.without(excluded);
+        let is_merged = |list: &Signatures| list.0.keys().eq(merged.0.keys());
+        Ok(match (is_merged(&known), is_merged(&offered)) {
+            (_, true) if existing.is_none() => Self::Replace,
             (true, true) => Self::Either,
             (true, false) => Self::Keep,
             (false, true) => Self::Replace,
@@ -144,9 +168,10 @@ mod tests {
         Document::parse(manifest.to_string().into(), Algorithm::Sha256, None).unwrap()
     }
 
-    fn update(existing: &str, incoming: &str, earlier: &str) -> Update {
-        let earlier = Signatures::of(&signed_by(earlier).body);
-        Update::of(&signed_by(existing), &signed_by(incoming), &earlier).unwrap()
+    fn update(existing: &str, incoming: &str, excluded: &str) -> Update {
+        let excluded = Signatures::of(&signed_by(excluded).body);
+        let existing = (!existing.is_empty()).then(|| signed_by(existing));
+        Update::of(existing.as_ref(), &signed_by(incoming), &excluded).unwrap()
     }
 
     #[test]
@@ -154,7 +179,23 @@ mod tests {
         assert!(matches!(update("ab", "BA", ""), Update::Either));
         assert!(matches!(update("ab", "A", ""), Update::Keep));
         assert!(matches!(update("a", "Ab", ""), Update::Replace));
-        assert!(matches!(update("Ab", "b", "ab"), Update::Replace));
+        assert!(matches!(update("Ab", "b", "a"), Update::Replace));
+    }
+
+    #[test]
+    fn an_excluded_signature_is_left_out() {
+        assert!(matches!(update("a", "aB", "b"), Update::Keep));
+        assert!(matches!(update("", "b", "b"), Update::Keep));
+        assert!(matches!(update("", "a", "b"), Update::Replace));
+        for existing in ["", "a"] {
+            let Update::Merge(merged) = update(existing, "abc", "b") else {
+                panic!("not merged")
+            };
+            assert_eq!(
+                Signatures::of(&merged.document.body).fingerprints(),
+                Signatures::of(&signed_by("ac").body).fingerprints()
+            );
+        }
     }
 
     #[test]

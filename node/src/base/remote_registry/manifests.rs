@@ -127,7 +127,12 @@ fn digest_of(reference: &Reference, response: &Response) -> Option<Digest> {
 }
 
 impl Client {
-    fn manifest_call(&self, method: Method, name: &RepositoryName, reference: &Reference) -> Call {
+    pub(super) fn manifest_call(
+        &self,
+        method: Method,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Call {
         let mut call = self.call(method, name, &format!("manifests/{reference}"));
         call.headers.push(("accept", MANIFESTS.join(", ")));
         call

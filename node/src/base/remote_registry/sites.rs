@@ -31,6 +31,9 @@ pub(crate) const REVOKED: &str = "roadstead-revoked";
 /// in this header, separated by commas.
 pub(crate) const FORMER: &str = "roadstead-former";
 
+/// In a `GET` for cosign's tag, asks for its [`super::signature_history::SignatureHistory`] instead.
+pub(crate) const SIGNATURE_HISTORY: &str = "roadstead-signature-history";
+
 /// In a pusher's `HEAD`, asks whether the site itself has moved the tag away from this digest. The
 /// response has the header [`GATE`] if it has.
 pub(crate) const REPLACED: &str = "roadstead-replaced";
@@ -88,6 +91,17 @@ pub(crate) enum Revocation {
     Replicated(u64),
     /// Like [`Self::Local`], but its image followed at once, as in a script that cleans up.
     CleanUp,
+}
+
+impl Revocation {
+    /// Returns whether a rule must leave out a copy that its source stored at this time. A later copy
+    /// undoes a revocation that was replicated.
+    pub(crate) fn excludes(self, stored_unix_ms: Option<u64>) -> bool {
+        match self {
+            Self::Local | Self::CleanUp => true,
+            Self::Replicated(unix_ms) => stored_unix_ms.is_some_and(|stored| stored < unix_ms),
+        }
+    }
 }
 
 /// What the pull gate needs to know of an image that it has not seen.

@@ -1,7 +1,8 @@
 //! Asks the receiver's pull gate about the images of an import.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
+use std::rc::Rc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -36,6 +37,9 @@ pub(super) fn may_be_database(document: &Document) -> bool {
     let kind = document.manifest.artifact_type.as_deref();
     document.manifest.layers().len() == 1 && !CONFIG_TYPES.contains(&kind.unwrap_or_default())
 }
+
+/// The attachments that an import leaves out or rewrites, by their digest in the bundle.
+pub(super) type Substitutes = HashMap<Digest, Option<Rc<Document>>>;
 
 /// The gate of one repository.
 pub(super) struct Gate<'a> {
@@ -137,7 +141,10 @@ impl<'a> Gate<'a> {
         };
         let answer = self.ask(question, &image.root.digest).await?;
         // The registry cannot tell a chart from an image before it is stored.
-        if answer.is_some() && is_dry_run && !self.offer(image).await?.is_runnable {
+        if answer.is_some()
+            && is_dry_run
+            && !self.offer(image, &Substitutes::new()).await?.is_runnable
+        {
             return Ok(None);
         }
         Ok(answer.as_deref().map(printable))
@@ -145,27 +152,35 @@ impl<'a> Gate<'a> {
 
     /// Returns why clients could not pull an image after its import. An attachment is not judged,
     /// because the gate would have to read all of it.
-    pub(super) async fn forecast(&self, image: &Image) -> Option<String> {
+    pub(super) async fn forecast(
+        &self,
+        image: &Image,
+        substitutes: impl Future<Output = Result<Substitutes, Error>>,
+    ) -> Option<String> {
         let (root, document) = (&image.root, self.manifests.get(&image.root.digest)?);
         let answer = async {
             let is_attached = is_attachment(root) || document.manifest.subject.is_some();
             if is_attached || !self.has_rules(&root.digest).await? {
                 return Ok(None);
             }
-            let offer = self.offer(image).await?;
+            let offer = self.offer(image, &substitutes.await?).await?;
             Ok(unthrottled(|| self.client.offer(&self.name, &root.digest, &offer)).await?)
         };
         shown(answer.await)
     }
 
-    async fn offer(&self, image: &Image) -> Result<Offer, Error> {
+    async fn offer(&self, image: &Image, substitutes: &Substitutes) -> Result<Offer, Error> {
         let (digest, mut bytes) = (&image.root.digest, 0);
         let mut offer = Offer {
             is_runnable: false,
             signatures: Vec::new(),
         };
         for step in &image.steps {
-            let Some(manifest) = self.manifests.get(&step.digest).map(|it| &it.manifest) else {
+            let document = match substitutes.get(&step.digest) {
+                Some(substitute) => substitute.as_ref(),
+                None => self.manifests.get(&step.digest),
+            };
+            let Some(manifest) = document.map(|it| &it.manifest) else {
                 continue;
             };
             let kind = manifest.artifact_type.as_deref().unwrap_or_default();

@@ -217,13 +217,15 @@ impl<'a> Importer<'a> {
 
     /// Predicts the gate's answer. A digest tag passes with the image that contains its manifest.
     async fn forecast(&self, image: &Image) -> Option<String> {
-        if !is_digest_tag(&image.root) {
-            return self.gate.forecast(image).await;
-        }
         let is_target = |step: &Entry| step.digest == image.root.digest;
         let mut images = self.images.iter().copied();
-        let owner = images.find(|other| other.steps.iter().any(is_target));
-        self.gate.forecast(owner.unwrap_or(image)).await
+        let owner = match is_digest_tag(&image.root) {
+            true => images.find(|other| other.steps.iter().any(is_target)),
+            false => None,
+        };
+        let image = owner.unwrap_or(image);
+        let substitutes = Box::pin(self.substitutes(image));
+        self.gate.forecast(image, substitutes).await
     }
 
     /// Returns whether each image would be stored without its tag, and what it would add to the quotas.

@@ -7,6 +7,8 @@ use roadstead_proto::digest_tag::{cosign_subject, lists_signatures};
 use roadstead_proto::{Digest, Reference, Tag};
 
 use super::contents::Entry;
+use super::gate::Substitutes;
+use super::images::Image;
 use super::import::Importer;
 use super::retention::is_kept_again;
 use super::{Error, Status, unthrottled};
@@ -28,8 +30,16 @@ pub(super) struct Plan {
     pub(super) moves_tag: bool,
     /// Why the tag is not set.
     pub(super) withheld: Option<Status>,
-    /// Whether it is an attachment that the site has revoked.
+    /// Whether it is an attachment that the site has revoked, as a whole or in part.
     pub(super) is_revoked: bool,
+}
+
+fn check_movable(tag: &Tag, head: &Head) -> Result<(), Error> {
+    if head.state.as_ref().is_some_and(|state| state.is_immutable) {
+        let reason = format!("the tag {tag} is immutable, and has another image");
+        return Err(Error::Image(reason));
+    }
+    Ok(())
 }
 
 impl<'a> Importer<'a> {
@@ -92,6 +102,78 @@ impl<'a> Importer<'a> {
         Ok(unthrottled(ask).await?.is_some())
     }
 
+    /// Returns the signatures in a list that the site has removed from cosign's tag.
+    async fn revoked_signatures(&self, tag: &Tag, list: &Document) -> Result<Signatures, Error> {
+        if self.options.is_forced {
+            return Ok(Signatures::default());
+        }
+        let history = unthrottled(|| self.client.signature_history(&self.name, tag)).await?;
+        Ok(Signatures::of(&list.body)
+            .select(|fingerprint| history.revocation(fingerprint).is_some()))
+    }
+
+    /// Merges the bundle's list of signatures with another one that the site has, or has had.
+    async fn plan_list(
+        &self,
+        step: &Entry,
+        tag: &Tag,
+        head: Option<&Head>,
+        times: Option<TagTimes>,
+    ) -> Result<Plan, Error> {
+        let (reference, document) = (Reference::Tag(tag.clone()), self.document(step)?);
+        let revoked = self.revoked_signatures(tag, document).await?;
+        let mut plan = Plan {
+            is_revoked: !revoked.is_empty(),
+            ..Plan::default()
+        };
+        if self.is_revoked(Attachment::tag(tag, &step.digest)).await? {
+            // A list that has only grown here is no revocation.
+            plan.is_revoked |= head.is_none();
+            plan.withheld = Some(Status::Unchanged);
+            return Ok(plan);
+        }
+        let existing = match head {
+            Some(_) => Some(unthrottled(|| self.client.manifest(&self.name, &reference)).await?),
+            None => None,
+        };
+        plan.put = Some(match Update::of(existing.as_ref(), document, &revoked)? {
+            Update::Either | Update::Keep => return Ok(plan),
+            Update::Replace => (
+                reference,
+                Rc::clone(document),
+                times.filter(|_| head.is_none()),
+            ),
+            Update::Merge(merged) => {
+                plan.config = Some((merged.config_digest, merged.config));
+                (reference, Rc::new(merged.document), None)
+            }
+        });
+        head.map_or(Ok(()), |head| check_movable(tag, head))?;
+        plan.is_new = head.is_none();
+        plan.moves_tag = head.is_some();
+        Ok(plan)
+    }
+
+    /// Returns what the registry would get in place of each attachment that is not imported whole.
+    pub(super) async fn substitutes(&self, image: &Image) -> Result<Substitutes, Error> {
+        let mut substitutes = Substitutes::new();
+        for step in &image.steps {
+            let document = self.bundle.manifests.get(&step.digest);
+            let is_list = step
+                .tag
+                .as_ref()
+                .is_some_and(|tag| lists_signatures(tag.as_str()));
+            if document.is_some_and(|document| is_list || document.manifest.subject.is_some()) {
+                let plan = self.plan(step).await?;
+                if plan.is_revoked || plan.withheld.is_some() {
+                    let document = plan.put.map(|(_, document, _)| document);
+                    substitutes.insert(step.digest.clone(), document);
+                }
+            }
+        }
+        Ok(substitutes)
+    }
+
     pub(super) async fn plan_manifest(&self, step: &Entry) -> Result<Plan, Error> {
         let (reference, document) = (Reference::Digest(step.digest.clone()), self.document(step)?);
         let head = self.resolve(&reference).await?;
@@ -119,8 +201,8 @@ impl<'a> Importer<'a> {
             return self.plan_manifest(step).await;
         };
         let (reference, is_forced) = (Reference::Tag(tag.clone()), self.options.is_forced);
-        let mut document = Rc::clone(self.document(step)?);
-        let mut times = step.tag_time.map(|time| TagTimes {
+        let document = Rc::clone(self.document(step)?);
+        let times = step.tag_time.map(|time| TagTimes {
             tag: if is_forced { u64::MAX } else { time },
             push: step.push_time,
         });
@@ -128,14 +210,15 @@ impl<'a> Importer<'a> {
             withheld: Some(status),
             ..Plan::default()
         };
-        let mut config = None;
         let is_cosign = cosign_subject(tag.as_str()).is_some();
         let head = self.resolve(&reference).await?;
         let is_new = head.is_none();
         let follows_history = times.is_some() && !is_forced && !is_cosign;
         let is_present = head.as_ref().is_some_and(|it| it.digest == step.digest);
+        if !is_present && lists_signatures(tag.as_str()) {
+            return Box::pin(self.plan_list(step, tag, head.as_ref(), times)).await;
+        }
         if !is_present && Box::pin(self.is_revoked(Attachment::tag(tag, &step.digest))).await? {
-            // A list that has only grown here is no revocation.
             return Ok(Plan {
                 is_revoked: is_new,
                 ..withhold(Status::Unchanged)
@@ -164,20 +247,7 @@ impl<'a> Importer<'a> {
                 // A cache knows only when it fetched a tag, which may have been set long before.
                 let is_dated = head.state.as_ref().is_some_and(|it| it.push_time.is_some());
                 let may_be_older = step.push_time.is_none() && is_dated && !is_forced;
-                if lists_signatures(tag.as_str()) {
-                    let existing =
-                        unthrottled(|| self.client.manifest(&self.name, &reference)).await?;
-                    match Update::of(&existing, &document, &Signatures::default())? {
-                        Update::Either | Update::Keep => return Ok(Plan::default()),
-                        Update::Replace => {}
-                        Update::Merge(merged) => {
-                            document = Rc::new(merged.document);
-                            config = Some((merged.config_digest, merged.config));
-                        }
-                    }
-                    times = None;
-                } else if times
-                    .is_some_and(|it| may_be_older || theirs > (Some(it.tag), &step.digest))
+                if times.is_some_and(|it| may_be_older || theirs > (Some(it.tag), &step.digest))
                     || (follows_history && self.was_replaced(tag, &step.digest).await?)
                 {
                     // Deployments may pin the digest, and later increments may omit its blobs.
@@ -186,15 +256,11 @@ impl<'a> Importer<'a> {
                         ..self.plan_manifest(step).await?
                     });
                 }
-                if head.state.is_some_and(|it| it.is_immutable) {
-                    let reason = format!("the tag {tag} is immutable, and has another image");
-                    return Err(Error::Image(reason));
-                }
+                check_movable(tag, &head)?;
             }
         }
         Ok(Plan {
             put: Some((reference, document, times)),
-            config,
             is_new,
             moves_tag: !is_new,
             ..Plan::default()

@@ -111,3 +111,12 @@ pub(super) const EVENTS_PER_SEARCH_STEP: u64 = 64;
 
 /// Former values of cosign's tag that another site can query. They must fit in a header.
 pub(super) const FORMER_LISTS_MAX: usize = 16;
+
+/// Changes of cosign's tag whose lists are compared, signature by signature.
+pub(super) const COMPARED_LISTS_MAX: usize = 32;
+
+/// The size of those lists after which the comparison ends.
+pub(super) const COMPARED_LIST_BYTES_MAX: usize = 4 << 20;
+
+/// The longest time that cosign is assumed to take between reading its tag and writing it.
+pub(super) const SIGNING_RACE_MS: u64 = 60_000;

@@ -2,6 +2,8 @@
 //!
 //! The trash and the audit log have the evidence, so a revocation is forgotten when they expire.
 
+mod lists;
+
 use roadstead_cluster::metadata::limits::REMOVED_EVENTS_SEARCHED;
 use roadstead_cluster::metadata::{Fault, View, carry, trash};
 use roadstead_cluster::{events, read};
@@ -11,6 +13,7 @@ use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Event, TrashRecord};
 
+pub(crate) use self::lists::signature_history;
 use super::limits::{ATTACHMENT_HISTORY_MAX, EVENTS_PER_SEARCH_STEP, FORMER_LISTS_MAX};
 use crate::base::agent::{Agent, CACHE_AGENT};
 use crate::base::remote_registry::sites::{Attachment, Revocation};
@@ -74,6 +77,12 @@ pub(crate) fn find(
                     && Removal::from(last).origin == Some(Revocation::Local)
             };
             let last = history.first().filter(|it| it.digest != digest);
+            if had_digest
+                && last.is_some_and(|last| last.kind() != Kind::TagDelete)
+                && lists::was_overwritten(view, repository, tag, digest)?
+            {
+                return Ok(None);
+            }
             last.filter(|it| had_digest || covers(it))
                 .map(Removal::from)
         }
@@ -88,9 +97,23 @@ pub(crate) fn find(
             }
         },
     };
-    let Some(removal) = removal.filter(|it| it.origin.is_some()) else {
+    match removal {
+        Some(removal) => unless_with_image(view, repository, subject, &removal),
+        None => Ok(None),
+    }
+}
+
+/// Returns the revocation that a removal amounts to, unless the attachment only followed its image.
+fn unless_with_image(
+    view: &dyn View,
+    repository: &str,
+    subject: &str,
+    removal: &Removal,
+) -> Result<Option<Revocation>, Fault> {
+    if removal.origin.is_none() {
         return Ok(None);
-    };
+    }
+    let pushed_unix_ms = read::manifest(view, repository, subject)?.map(|it| it.pushed_at_unix_ms);
     if removal.is_from_restore || pushed_unix_ms.is_some_and(|it| it <= removal.at_unix_ms) {
         return Ok(removal.origin);
     }

@@ -3,6 +3,7 @@
 //! The tag is written last, so it never names an image that is incomplete or not yet signed.
 
 mod content;
+mod losses;
 mod merge;
 
 use std::collections::HashSet;
@@ -19,7 +20,7 @@ use super::site::absent_if_denied;
 use crate::base::error::RegistryError;
 use crate::base::image::Walk;
 use crate::base::mutex::lock;
-use crate::base::remote_registry::sites::{Attachment, Revocation, TagTimes};
+use crate::base::remote_registry::sites::{Attachment, TagTimes};
 use crate::base::remote_registry::{Document, Head};
 use crate::config::Direction;
 
@@ -67,7 +68,7 @@ impl Pass<'_> {
             if result.as_ref().is_err_and(|it| it.retry_after().is_some()) && !self.is_dry_run {
                 *lock(&self.rule.partial) = Some((image.clone(), copy.completed));
             }
-            if !self.waits_out(&result).await {
+            if !self.repeats(&result).await {
                 break (result, copy.stale, copy.compared);
             }
         };
@@ -213,7 +214,11 @@ impl<'a> ImageCopy<'a> {
                 let is_newer = (target.tag_time, &target.digest)
                     > (Some(times.tag), &source.digest)
                     || conflict == Conflict::KeepPushed && is_replica(&target) != Some(true);
-                if self.merge(tag, &source, &target, is_newer, depth).await? {
+                if self
+                    .merge(tag, &source, Some(&target), is_newer, depth)
+                    .boxed()
+                    .await?
+                {
                     return Ok(());
                 } else if is_newer {
                     self.has_conflict = true;
@@ -234,6 +239,7 @@ impl<'a> ImageCopy<'a> {
             {
                 return Ok(());
             }
+            None if self.merge(tag, &source, None, false, depth).boxed().await? => return Ok(()),
             None => {}
         }
         let document = self.required(&source.digest, depth).await?;
@@ -243,23 +249,18 @@ impl<'a> ImageCopy<'a> {
         self.put(&reference, &document, times).await
     }
 
-    /// Returns whether a rule must not bring back an attachment that the target has revoked. A
-    /// revocation that was replicated is undone if the source has stored the attachment since.
+    /// Returns whether a rule must not bring back an attachment that the target has revoked.
     async fn is_revoked(&mut self, attachment: Option<Attachment>) -> Result<bool, Error> {
         let rule = self.copier.rule.filter(|it| !it.config.forces);
         let (Some(rule), Some(attachment)) = (rule, attachment) else {
             return Ok(false);
         };
         let found = rule.target().revocation(&self.pair.target, &attachment);
-        let is_revoked = match found.await? {
-            Some(Revocation::Local | Revocation::CleanUp) => true,
-            Some(Revocation::Replicated(revoked_unix_ms)) => {
-                let source = self.at_source(&attachment.reference).await?;
-                let stored = source.and_then(|head| head.written_unix_ms());
-                stored.is_some_and(|stored_unix_ms| stored_unix_ms < revoked_unix_ms)
-            }
-            None => false,
+        let Some(revocation) = found.await? else {
+            return Ok(false);
         };
+        let source = self.at_source(&attachment.reference).await?;
+        let is_revoked = revocation.excludes(source.and_then(|head| head.written_unix_ms()));
         self.has_withheld |= is_revoked;
         Ok(is_revoked)
     }

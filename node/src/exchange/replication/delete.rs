@@ -102,7 +102,7 @@ impl Pass<'_> {
             let result = loop {
                 self.rule.check_current()?;
                 let result = deletions.step(&item).boxed().await;
-                if !self.waits_out(&result).await {
+                if !self.repeats(&result).await {
                     break result;
                 }
             };

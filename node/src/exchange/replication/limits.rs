@@ -47,3 +47,6 @@ pub(super) const THOROUGH_MIN: usize = 3;
 
 /// Attempts to upload one blob in one pass.
 pub(super) const UPLOAD_ATTEMPTS_MAX: u32 = 4;
+
+/// Times that a merge is repeated immediately, because the target's list has changed meanwhile.
+pub(super) const MERGE_REPEATS_MAX: u32 = 3;

@@ -18,6 +18,7 @@ use super::limits::PAGE_ROWS;
 use super::rule::Rule;
 use super::site::{Chunks, LazyBlob, RuleSite, Site};
 use crate::base::error::RegistryError;
+use crate::base::remote_registry::signature_history::SignatureHistory;
 use crate::base::remote_registry::sites::{Attachment, Revocation, TagTimes};
 use crate::base::remote_registry::{Document, Head};
 use crate::content::registry::{Provenance, Transfers, replicas, revocations};
@@ -152,6 +153,17 @@ impl RuleSite for Transfers {
             .metadata()
             .read(|view| revocations::find(view, name.as_str(), attachment));
         Ok(found.await?)
+    }
+
+    async fn signature_history(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+    ) -> Result<SignatureHistory, Error> {
+        let history = self
+            .metadata()
+            .read(|view| revocations::signature_history(view, name.as_str(), tag.as_str()));
+        Ok(history.await?)
     }
 
     async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {

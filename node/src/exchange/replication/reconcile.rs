@@ -247,7 +247,7 @@ impl Pass<'_> {
                     stale.retain(|it| !listed.contains(it));
                     Outcome::Unchanged
                 });
-                if !self.waits_out(&result).await {
+                if !self.repeats(&result).await {
                     break result;
                 }
             };

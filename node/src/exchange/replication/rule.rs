@@ -13,7 +13,7 @@ use super::Error;
 use super::bandwidth::Bandwidth;
 use super::copier::{Memory, Outcome, Pair, site_has};
 use super::coverage::Coverage;
-use super::limits::{HISTORY_MAX, PREFIX_REPEATS_MAX};
+use super::limits::{HISTORY_MAX, MERGE_REPEATS_MAX, PREFIX_REPEATS_MAX};
 use super::metrics::Counters;
 use super::reconcile::Progress;
 use super::site::{RuleSite, Site, absent_if_denied};
@@ -241,6 +241,8 @@ pub(super) struct Pass<'a> {
     pub(super) failed: String,
     /// The images whose failure may be temporary. An empty name stands for the whole pass.
     pub(super) retryable: Vec<String>,
+    /// How often the current merge has been repeated.
+    pub(super) merge_repeats: u32,
 }
 
 impl<'a> Pass<'a> {
@@ -253,11 +255,17 @@ impl<'a> Pass<'a> {
             error: None,
             failed: String::new(),
             retryable: Vec::new(),
+            merge_repeats: 0,
         }
     }
 
-    /// Returns `true` after waiting for the end of a rate limit.
-    pub(super) async fn waits_out(&self, result: &Result<Outcome, Error>) -> bool {
+    /// Returns whether to repeat a step. If a rate limit stopped it, this waits for the limit to end.
+    pub(super) async fn repeats(&mut self, result: &Result<Outcome, Error>) -> bool {
+        if matches!(result, Err(Error::ListChanged)) && self.merge_repeats < MERGE_REPEATS_MAX {
+            self.merge_repeats += 1;
+            return true;
+        }
+        self.merge_repeats = 0;
         let delay = result.as_ref().err().and_then(Error::retry_after);
         let Some(delay) = delay.filter(|_| self.is_patient) else {
             return false;

@@ -10,6 +10,7 @@ use futures::{StreamExt, TryStreamExt};
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
 use super::Error;
+use crate::base::remote_registry::signature_history::SignatureHistory;
 use crate::base::remote_registry::sites::{Attachment, Revocation, TagTimes};
 use crate::base::remote_registry::{Client, Document, Head, optional};
 
@@ -110,6 +111,11 @@ pub(super) trait RuleSite: Site {
         name: &RepositoryName,
         attachment: &Attachment,
     ) -> Result<Option<Revocation>, Error>;
+    async fn signature_history(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+    ) -> Result<SignatureHistory, Error>;
     async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error>;
     async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error>;
 }
@@ -139,6 +145,14 @@ impl RuleSite for Client {
         attachment: &Attachment,
     ) -> Result<Option<Revocation>, Error> {
         Ok(Client::revocation(self, name, attachment).await?)
+    }
+
+    async fn signature_history(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+    ) -> Result<SignatureHistory, Error> {
+        Ok(Client::signature_history(self, name, tag).await?)
     }
 
     async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {

@@ -10,6 +10,7 @@ use roadstead_proto::{MediaType, Reference, RepositoryName, Tag};
 use super::sites;
 use crate::base::error::RegistryError;
 use crate::base::error::limits::TAGS_PER_PUT_MAX;
+use crate::base::remote_registry::sites::SIGNATURE_HISTORY;
 use crate::config::Action;
 use crate::http::Shared;
 use crate::http::agent;
@@ -154,6 +155,11 @@ pub(crate) async fn get(
     name: &RepositoryName,
     reference: &Reference,
 ) -> Result<HttpResponse, RegistryError> {
+    if let Reference::Tag(tag) = reference
+        && request.headers().contains_key(SIGNATURE_HISTORY)
+    {
+        return Box::pin(sites::signature_history(shared, name, tag)).await;
+    }
     loop {
         let pulled = pull(shared, request, name, reference).await;
         if matches!(

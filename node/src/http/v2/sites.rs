@@ -11,7 +11,7 @@ use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::sites::{
     Attachment, EXPIRED, FORMER, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, REPLACED,
-    RETENTION, REVOKED, STATE, TAG_TIME, TagTimes,
+    RETENTION, REVOKED, SIGNATURE_HISTORY, STATE, TAG_TIME, TagTimes,
 };
 use crate::content::registry::{Provenance, arrivals, replicas, revocations};
 use crate::http::agent;
@@ -150,6 +150,22 @@ pub(super) async fn former_lists(
     Ok(Some(
         response.insert_header((FORMER, digests.join(","))).finish(),
     ))
+}
+
+/// Returns the response to a `GET` that asks for the history of cosign's tag instead of its manifest.
+pub(super) async fn signature_history(
+    shared: &Shared,
+    name: &RepositoryName,
+    tag: &Tag,
+) -> Result<HttpResponse, RegistryError> {
+    shared.registry.check_metadata().await?;
+    let history = shared
+        .registry
+        .read_local(|view| revocations::signature_history(view, name.as_str(), tag.as_str()))?;
+    Ok(HttpResponse::Ok()
+        .insert_header((CACHE_CONTROL, "no-store"))
+        .insert_header((SIGNATURE_HISTORY, "true"))
+        .json(history))
 }
 
 /// Returns the response to a pusher who asks whether this site has replaced the image of a tag.

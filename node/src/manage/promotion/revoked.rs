@@ -1,16 +1,21 @@
 //! Keeps a repeated copy from bringing back a signature that was revoked in its target.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::read;
 use roadstead_proto::digest_tag::{Suffix, subject_of};
-use roadstead_proto::{Digest, RepositoryName};
+use roadstead_proto::{Digest, RepositoryName, Tag};
 
 use super::source::{Image, Part};
-use crate::base::error::OperationError;
-use crate::base::remote_registry::sites::{Attachment, Revocation};
+use crate::base::error::{OperationError, RegistryError};
+use crate::base::image::Signatures;
+use crate::base::remote_registry::sites::{Attachment, OfferedSignature, Revocation};
 use crate::content::registry::{Registry, revocations};
-use crate::supply_chain::signatures::{format_of, signature_tag};
+use crate::supply_chain::signatures::{
+    ENVELOPE_BYTES_MAX, Format, OFFERED_MAX, format_of, signature_tag,
+};
 
 /// Removes those signatures from `image`. Fails if that would leave it unsigned in the target.
 pub(super) fn omit(
@@ -19,20 +24,31 @@ pub(super) fn omit(
     image: &mut Image,
 ) -> Result<(), OperationError> {
     let (root, name) = (image.root().digest.clone(), target.as_str());
-    let (mut is_revoked, mut is_signed) = (false, false);
+    let mut is_signed = false;
+    // The user has named this image, so a clean-up must not prevent its return.
+    let stands = |found: Option<Revocation>| found.is_some_and(|it| it != Revocation::CleanUp);
     for part in image.parts.split_off(image.root + 1) {
-        if let Some(signature) = signature(&part) {
-            let found = registry.read_local(|view| revocations::find(view, name, &signature))?;
-            // The user has named this image, so a clean-up must not prevent its return.
-            if found.is_some_and(|it| it != Revocation::CleanUp) {
-                is_revoked |= signature.subject == root;
+        if let Some((signature, _)) = signature(&part) {
+            let is_of_root = signature.subject == root;
+            if stands(registry.read_local(|view| revocations::find(view, name, &signature))?) {
+                image.omits_signature |= is_of_root;
                 continue;
             }
-            is_signed |= signature.subject == root;
+            let tag = part.tag.as_ref().map_or("", Tag::as_str);
+            let history =
+                registry.read_local(|view| revocations::signature_history(view, name, tag))?;
+            let offered = Signatures::of(&part.document.body);
+            let revoked = offered.select(|fingerprint| stands(history.revocation(fingerprint)));
+            image.omits_signature |= is_of_root && !revoked.is_empty();
+            is_signed |= is_of_root && !revoked.includes(&offered);
+            image.revoked.add(revoked);
         }
         image.parts.push(part);
     }
-    if is_revoked && !is_signed && !registry.read_local(|view| has_signature(view, name, &root))? {
+    if image.omits_signature
+        && !is_signed
+        && !registry.read_local(|view| has_signature(view, name, &root))?
+    {
         return Err(OperationError::Conflict(format!(
             "the signature of {name}@{root} was deleted, which revokes the image there; to undo \
              that, find it with `roadstead trash list {name}` and restore it, or sign that image"
@@ -41,19 +57,49 @@ pub(super) fn omit(
     Ok(())
 }
 
-fn signature(Part { document, tag }: &Part) -> Option<Attachment> {
+/// Returns the signatures of the image itself that the copy brings, unless it brings them all.
+pub(super) async fn remaining(
+    registry: &Registry,
+    source: &RepositoryName,
+    image: &Image,
+) -> Result<Option<Vec<OfferedSignature>>, RegistryError> {
+    if !image.omits_signature {
+        return Ok(None);
+    }
+    let mut remaining = Vec::new();
+    for part in &image.parts {
+        let found = signature(part).filter(|(found, _)| found.subject == image.root().digest);
+        let Some((_, format)) = found else { continue };
+        let copied = Signatures::of(&part.document.body).without(&image.revoked);
+        for layer in copied
+            .into_layers()
+            .into_iter()
+            .take(OFFERED_MAX - remaining.len())
+        {
+            let (content, _) = registry
+                .read_blob(source, &layer.digest, ENVELOPE_BYTES_MAX)
+                .await?;
+            remaining.push(OfferedSignature {
+                is_notation: format == Format::Notation,
+                layer,
+                content: STANDARD.encode(content),
+            });
+        }
+    }
+    Ok(Some(remaining))
+}
+
+fn signature(Part { document, tag }: &Part) -> Option<(Attachment, Format)> {
     if let Some(tag) = tag {
         subject_of(tag.as_str(), &[Suffix::Signatures])?;
-        return Attachment::tag(tag, &document.digest);
+        return Some((Attachment::tag(tag, &document.digest)?, Format::CosignTag));
     }
     let manifest = &document.manifest;
-    format_of(manifest.artifact_type.as_deref()?, |it| {
+    let format = format_of(manifest.artifact_type.as_deref()?, |it| {
         manifest.annotations.get(it)
     })?;
-    Some(Attachment::referrer(
-        &document.digest,
-        &manifest.subject.as_ref()?.digest,
-    ))
+    let subject = &manifest.subject.as_ref()?.digest;
+    Some((Attachment::referrer(&document.digest, subject), format))
 }
 
 fn has_signature(view: &dyn View, repository: &str, image: &Digest) -> Result<bool, Fault> {

@@ -14,7 +14,7 @@ use crate::auth::Principal;
 use crate::base::agent::Agent;
 use crate::base::agent::COPY_AGENT;
 use crate::base::error::{OperationError, RegistryError};
-use crate::base::image::{Role, Step, Walk};
+use crate::base::image::{Role, Signatures, Step, Walk};
 use crate::base::remote_registry::Document;
 use crate::content::gate_rules::describe_attachment;
 use crate::exchange::pull_through::CachedRepository;
@@ -40,6 +40,10 @@ pub(super) struct Image {
     pub(super) missing: Vec<String>,
     /// Whether a dry run has left out children that a cache has yet to fetch.
     pub(super) is_partial: bool,
+    /// The signatures that the target has revoked, in the lists that are still copied.
+    pub(super) revoked: Signatures,
+    /// Whether a signature of the image itself is left out.
+    pub(super) omits_signature: bool,
 }
 
 impl Image {

@@ -34,6 +34,7 @@ pub(super) struct Writer<'a> {
     pub(super) push: Push<'a>,
     pub(super) from: &'a RepositoryName,
     pub(super) name: &'a RepositoryName,
+    pub(super) revoked: &'a Signatures,
     pub(super) is_dry_run: bool,
 }
 
@@ -198,17 +199,14 @@ impl Writer<'_> {
     async fn update(&self, tag: &Tag, incoming: &Document) -> Result<Update, RegistryError> {
         let reference = Reference::Tag(tag.clone());
         let existing = self.registry().manifest(self.name, &reference, u64::MAX);
-        match existing.await {
-            Ok(existing) if existing.body == incoming.body => Ok(Update::Keep),
-            Ok(existing) if lists_signatures(tag.as_str()) => {
-                let update = Update::of(&existing.parse()?, incoming, &Signatures::default());
-                update.map_err(|error| RegistryError::Internal(error.into()))
-            }
-            Ok(_) | Err(RegistryError::ManifestUnknown(_) | RegistryError::NameUnknown(_)) => {
-                Ok(Update::Replace)
-            }
-            Err(error) => Err(error),
-        }
+        let existing = match existing.await {
+            Ok(existing) if existing.body == incoming.body => return Ok(Update::Keep),
+            Ok(existing) if lists_signatures(tag.as_str()) => Some(existing.parse()?),
+            Ok(_) | Err(RegistryError::ManifestUnknown(_) | RegistryError::NameUnknown(_)) => None,
+            Err(error) => return Err(error),
+        };
+        let update = Update::of(existing.as_ref(), incoming, self.revoked);
+        update.map_err(|error| RegistryError::Internal(error.into()))
     }
 
     /// Writes one of cosign's tags. It is read again, in case someone has signed since the check.

@@ -12,19 +12,21 @@ use super::results::Subject;
 use super::{Breach, Decision, Gate, Violation};
 use crate::auth::Principal;
 use crate::base::error::RegistryError;
-use crate::base::remote_registry::sites::Offer;
+use crate::base::remote_registry::sites::{Offer, OfferedSignature};
 use crate::config::Action;
 use crate::content::gate_rules::{Check, Condition, Rule};
 use crate::supply_chain::scan_queue::Updates;
 use crate::supply_chain::signatures::Target;
 
 impl Gate {
-    /// Applies the rules of `target` to an image that is about to be copied from `source`.
+    /// Applies the rules of `target` to an image that is about to be copied from `source`. If the
+    /// copy leaves out some signatures, `remaining` has the others.
     pub(crate) async fn forecast_of_copy(
         &self,
         source: &RepositoryName,
         target: &RepositoryName,
         digest: &Digest,
+        remaining: Option<&[OfferedSignature]>,
     ) -> Result<Decision, RegistryError> {
         let mut violations = Vec::new();
         for rule in self.registry.pull_rules().matching(target.as_str())? {
@@ -37,7 +39,7 @@ impl Gate {
                     let there = self.breaches_in(&rule, source, target, digest).await?;
                     let mut breaches = there.or(here).unwrap_or_default();
                     if breaches.is_empty() {
-                        let lost = self.lost_signature(&rule, source, target, digest);
+                        let lost = self.lost_signature(&rule, source, target, digest, remaining);
                         breaches.extend(Box::pin(lost).await?);
                     }
                     breaches
@@ -47,19 +49,24 @@ impl Gate {
         Ok(Decision::of(violations))
     }
 
-    /// Returns a breach if the image is signed only through an index, which a copy leaves behind.
+    /// Returns a breach if the copy leaves the valid signatures behind, such as that of an index.
     async fn lost_signature(
         &self,
         rule: &Rule,
         source: &RepositoryName,
         target: &RepositoryName,
         digest: &Digest,
+        remaining: Option<&[OfferedSignature]>,
     ) -> Result<Option<Breach>, RegistryError> {
         let Condition::Signatures(signers) = &rule.condition else {
             return Ok(None);
         };
         let alone = Target::new(rule.id, signers, source, digest.as_str()).without_indexes();
-        let Err(rejection) = self.verifier.verify(&alone, &|| Ok(false)).await? else {
+        let verified = match remaining {
+            Some(remaining) => self.verifier.offered(signers, digest, remaining).await?,
+            None => self.verifier.verify(&alone, &|| Ok(false)).await?.map(drop),
+        };
+        let Err(rejection) = verified else {
             return Ok(None);
         };
         // The target may already have a signature or a signed index.

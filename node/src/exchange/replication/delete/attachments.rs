@@ -94,7 +94,8 @@ impl Deletions<'_> {
             rule.target().delete_tag(&pair.target, tag).await?;
         } else {
             let rewritten = remaining.rewrite(&document)?;
-            <dyn Site>::put_signatures(rule.target(), &pair.target, tag, rewritten).await?;
+            <dyn Site>::put_signatures(rule.target(), &pair.target, tag, Some(head), rewritten)
+                .await?;
         }
         Ok(Outcome::Deleted)
     }

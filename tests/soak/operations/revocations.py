@@ -1,0 +1,110 @@
+"""Revoked signatures between two sites. Their repository is outside the ledger."""
+
+import json
+
+from failure import require, until
+from images import Image, signature_tag
+from kit.images import CONFIG, COSIGN_LAYER, INDEX, MANIFEST, descriptor, index_of, manifest_of
+from operations import SKIPPED, operation
+from operations.replication import active
+
+
+class Link:
+    """One repository at both ends of a rule that deletes."""
+
+    def __init__(self, world, flow):
+        self.world = world
+        self.flow = flow
+        self.source = world.registries[flow.source]
+        self.target = world.registries[flow.target]
+        self.repository = f"{flow.prefix}/revoked"
+        self.tag = f"v{len(world.history)}"
+
+    def put(self, site, tag, manifest):
+        for blob in manifest.blobs:
+            response = site.client.upload(self.repository, blob)
+            require(response.ok, f"{site.name} answers an upload with {response}")
+        response = site.client.put(self.repository, tag or manifest.digest, manifest)
+        require(response.ok, f"{site.name} answers a push with {response}")
+        return manifest
+
+    def push(self, tag, note, **fields):
+        """Pushes a manifest without blobs to the source."""
+        body = json.dumps({**index_of([]), "annotations": {self.tag: note}, **fields}).encode()
+        return self.put(self.source, tag, Image(INDEX, body))
+
+    def replicate_until(self, description, condition):
+        def replicate():
+            # The opposite rule comes first, because it could bring an attachment back.
+            opposite = [it for it in self.world.ledger.flows_from(self.flow.target, self.repository) if it.is_active]
+            for rule in [*opposite, self.flow]:
+                self.world.registries[rule.owner].admin("replication", "run", rule.name, allow=(1, 6, 7))
+            return condition()
+
+        until(description, replicate)
+        self.world.ledger.changed.add(f"{self.flow.prefix}/app")
+
+
+def choose_link(world, rng):
+    books = {site.name: book for site in world.sites if (book := world.ledger.books[site.name]).has_trash}
+    flows = [flow for flow in active(world) if flow.deletes and {flow.source, flow.target} <= books.keys()]
+    if not flows or not world.is_at_least(0, 5):
+        return None
+    link = Link(world, rng.choice(flows))
+    sections = ("immutability", "retention")
+    return None if any(book.rules(section, link.repository) for book in books.values() for section in sections) else link
+
+
+@operation("replication")
+def revoke_attachments(world, rng):
+    """Both sites end without the deleted attachments."""
+    if not (link := choose_link(world, rng)):
+        return SKIPPED
+    source, target = link.source, link.target
+
+    def status(site, reference):
+        return site.client.manifest(link.repository, reference).status
+
+    image = link.push(link.tag, "image")
+    revoked, kept = (link.push(None, note, subject=descriptor(INDEX, image.body)) for note in ("revoked", "kept"))
+    references = [revoked.digest, signature_tag(image.digest)]
+    link.push(references[1], "signature")
+    link.replicate_until("the attachments arrive", lambda: all(status(target, it) == 200 for it in references))
+    if rng.random() < 0.5:
+        link.push(link.tag, "newer image")
+    for reference in references:
+        response = source.client.request("DELETE", f"/v2/{link.repository}/manifests/{reference}")
+        require(response.ok, f"{source.name} answers the deletion of an attachment with {response}")
+    world.log(f"  {source.name} revokes the attachments of {link.repository}:{link.tag}")
+    places = [(site, reference) for site in (source, target) for reference in references]
+    link.replicate_until("the revocation arrives", lambda: all(status(*it) == 404 for it in places))
+    require(status(target, kept.digest) == 200, f"{target.name} lost an attachment that was not revoked")
+    return None
+
+
+@operation("replication")
+def revoke_one_signer(world, rng):
+    """The target removes a signature from cosign's tag, and the source then adds to the old list."""
+    link = choose_link(world, rng)
+    if not link or any(world.ledger.books[site.name].has_quota(link.repository) for site in world.sites):
+        return SKIPPED
+    tag = signature_tag(link.push(link.tag, "image").digest)
+    payload = json.dumps({"nonce": rng.random()}).encode()
+
+    def sign(site, *names):
+        layers = [{**descriptor(COSIGN_LAYER, payload), "annotations": {"signer": name}} for name in names]
+        body = json.dumps(manifest_of(descriptor(CONFIG, payload), layers)).encode()
+        link.put(site, tag, Image(MANIFEST, body, [payload]))
+
+    def signers():
+        response = link.target.client.manifest(link.repository, tag)
+        return {layer["annotations"]["signer"] for layer in json.loads(response.body)["layers"]} if response.ok else set()
+
+    sign(link.source, "kept", "revoked")
+    link.replicate_until("the signatures arrive", signers)
+    world.log(f"  {link.target.name} revokes one signer of {link.repository}:{link.tag}")
+    sign(link.target, "kept")
+    sign(link.source, "kept", "revoked", "added")
+    link.replicate_until("the new signature arrives", lambda: "added" in signers())
+    require(signers() == {"kept", "added"}, f"{link.target.name} has the signers {signers()}")
+    return None
