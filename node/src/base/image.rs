@@ -8,7 +8,7 @@ mod walk;
 use serde::Deserialize;
 
 use self::limits::PLATFORM_CHARS_MAX;
-pub(crate) use self::signatures::{Rewritten, Signatures, Update};
+pub(crate) use self::signatures::{Fingerprints, Rewritten, Signatures, Update};
 pub(crate) use self::walk::{Link, Role, Step, TooDeep, Walk};
 
 /// These fields have the same names in an index entry and in an image config.

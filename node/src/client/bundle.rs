@@ -30,6 +30,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 mod uploads;
+mod withdrawn;
 
 use std::fmt::Display;
 use std::fs::File;

@@ -68,6 +68,11 @@ pub(crate) enum Error {
     Retired,
     #[error("the target's signatures changed while they were merged; repeat the copy")]
     ListChanged,
+    #[error(
+        "the source has revoked this attachment, but the target keeps it because it was restored \
+         there; run `roadstead image delete` for it at the target, or restore it at the source"
+    )]
+    Restored,
     /// The failure of a site that is not a registry.
     #[error("{0}")]
     Other(String),
@@ -104,7 +109,9 @@ impl Error {
                     | E::Draining
             ),
             Self::Retired => true,
-            Self::TooDeep(_) | Self::Loop | Self::ListChanged | Self::Other(_) => false,
+            Self::TooDeep(_) | Self::Loop | Self::ListChanged | Self::Restored | Self::Other(_) => {
+                false
+            }
         }
     }
 }

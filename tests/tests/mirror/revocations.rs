@@ -308,18 +308,66 @@ fn an_image_from_the_trash_of_the_target_follows_the_signatures_of_its_source() 
 }
 
 #[test]
-fn a_pull_rule_keeps_a_signature_that_was_restored_by_its_name() {
-    let ([source, target], _) = replicated("pull");
-    let app = source.repository("app");
-    let names = sign_twice(&app, &put(&app, "v1", note("image")));
-    changes(&target);
-    revoke(&app, &names);
-    changes(&target);
-    for name in [format!("app:{}", names[0]), format!("app@{}", names[1])] {
-        run_cli(&target, &["trash", "restore", &name]).expect_exit(0);
+fn a_rule_fails_while_its_target_keeps_a_revoked_signature_that_was_restored() {
+    for direction in ["push", "pull"] {
+        let (sites, owner) = replicated(direction);
+        let [app, copy] = sites.each_ref().map(|site| site.repository("app"));
+        let names = sign_twice(&app, &put(&app, "v1", note("image")));
+        let images = [format!("app:{}", names[0]), format!("app@{}", names[1])];
+        changes(&sites[owner]);
+        revoke(&copy, &names);
+        for image in &images {
+            run_cli(&sites[1], &["trash", "restore", image]).expect_exit(0);
+        }
+        revoke(&app, &names);
+        for (image, name) in images.iter().zip(&names) {
+            let report = run_cli(&sites[owner], &["replication", "run"]).expect_exit(1);
+            assert!(report.stdout.contains("was restored there"), "{report:?}");
+            copy.head_manifest(name).expect(200);
+            run_cli(&sites[1], &["image", "delete", image, "--yes"]).expect_exit(0);
+        }
+        run_cli(&sites[owner], &["replication", "run"]).expect_exit(0);
     }
+}
+
+#[test]
+fn a_chain_passes_on_a_revocation_whose_image_was_deleted_too() {
+    let last = site();
+    let middle = replicating("push", &url(&last), json!({ "delete": true }));
+    let first = replicating("push", &url(&middle), json!({ "delete": true }));
+    let app = first.repository("app");
+    let [revoked, kept] = ["v1", "v2"].map(|tag| sign_twice(&app, &put(&app, tag, note(tag))));
+    caught_up(&first);
+    caught_up(&middle);
+    revoke(&app, &revoked);
+    caught_up(&first);
+    run_cli(&first, &["image", "delete", "app:v1", "app:v2", "--yes"]).expect_exit(0);
+    caught_up(&first);
+    changes(&middle);
+    expect(&last.repository("app"), &revoked, 404);
+    expect(&last.repository("app"), &kept, 200);
+}
+
+#[test]
+fn a_pull_rule_copies_the_new_signatures_of_an_image_whose_tag_has_moved() {
+    let source = site();
+    let (target, app) = (pulling(&source), source.repository("app"));
+    let image = put(&app, "v1", note("image"));
+    let mut signature = attach(&app, &image, 1).manifest;
     changes(&target);
-    expect(&target.repository("app"), &names, 200);
+    put(&app, "v1", note("newer"));
+    for (seed, is_seen_unsigned) in [(2, false), (3, true)] {
+        app.delete_manifest(signature.digest()).expect(202);
+        if is_seen_unsigned {
+            changes(&target);
+        }
+        signature = attach(&app, &image, seed).manifest;
+        changes(&target);
+        target
+            .repository("app")
+            .head_manifest(signature.digest())
+            .expect(200);
+    }
 }
 
 #[test]

@@ -9,15 +9,19 @@ use serde_json::{Value, json};
 use super::profiles::forward;
 use super::revocations::replicated;
 use super::scenario::{
-    changes, connect, note, put, replicating, sign, signature_list, signature_tag, signers, site,
+    attach, changes, connect, note, put, replicating, sign, signature_list, signature_tag, signers,
+    site,
 };
 use super::scripted::{Reply, Scripted};
 use crate::scanning::scenario::cli;
 use crate::signatures::fixture::{key, protected, sign_by_tag};
 
 fn sign_with_cosign(app: &Repository, image: &Document, signers: &[&str]) {
-    let list = signature_list(app, signers);
-    app.request("PUT", &format!("manifests/{}", signature_tag(image)))
+    put_with_cosign(app, &signature_tag(image), &signature_list(app, signers));
+}
+
+fn put_with_cosign(app: &Repository, tag: &str, list: &Document) {
+    app.request("PUT", &format!("manifests/{tag}"))
         .header("content-type", &list.media_type)
         .header("user-agent", "cosign/v3.0.4 (linux; amd64)")
         .body(list.bytes())
@@ -145,6 +149,42 @@ fn a_merge_keeps_a_signature_that_the_target_gets_meanwhile() {
     assert_eq!(signers(&target, &image), ["a", "b", "c"]);
 }
 
+#[test]
+fn cosign_replaces_only_an_attestation_of_the_same_type_on_purpose() {
+    let ([source, target], _) = replicated("pull");
+    let [app, copy] = [&source, &target].map(|site| site.repository("app"));
+    for (second_type, expected) in [("scan", 1), ("provenance", 2)] {
+        let image = put(&app, second_type, note(second_type));
+        let tag = signature_tag(&image).replace(".sig", ".att");
+        for (place, content, predicate_type) in [(&app, "old", "scan"), (&copy, "new", second_type)]
+        {
+            let list: Value =
+                serde_json::from_slice(&signature_list(place, &[content]).bytes()).unwrap();
+            let mut layer = list["layers"][0].clone();
+            layer["annotations"]["predicateType"] = json!(predicate_type);
+            put_with_cosign(place, &tag, &fixture::image(&list["config"], &[layer]));
+            changes(&target);
+        }
+        let list = copy.get_manifest(&tag).expect(200).json();
+        assert_eq!(list["layers"].as_array().unwrap().len(), expected, "{list}");
+    }
+}
+
+#[test]
+fn a_target_that_has_deleted_the_tag_gets_a_list_of_new_signatures() {
+    for direction in ["push", "pull"] {
+        let (sites, owner) = replicated(direction);
+        let [app, copy] = sites.each_ref().map(|site| site.repository("app"));
+        let image = put(&app, "v1", note("image"));
+        sign(&app, &image, &["old"]);
+        changes(&sites[owner]);
+        copy.delete_manifest(signature_tag(&image)).expect(202);
+        sign(&app, &image, &["new"]);
+        changes(&sites[owner]);
+        assert_eq!(signers(&sites[1], &image), ["new"]);
+    }
+}
+
 /// Returns the command that copies `app:v1` to `prod/app:v1`.
 fn copy_command(registry: &Registry, is_bundle: bool, file: &str) -> String {
     if !is_bundle {
@@ -220,4 +260,55 @@ fn neither_a_copy_nor_its_forecast_relies_on_a_revoked_signature() {
         copy.get_manifest("v1").expect(200);
         assert!(!layers(&copy, &image).contains(&revoked[0]));
     }
+}
+
+#[test]
+fn after_a_revocation_and_a_deletion_a_copy_brings_only_new_signatures() {
+    for is_bundle in [false, true] {
+        let (registry, copy, trusted) = protected();
+        let app = registry.repository("app");
+        let image = app.push_image("v1", 1).manifest;
+        sign_by_tag(&app, &image, &trusted);
+        let first = copy_command(&registry, is_bundle, "first") + " --require-pullable";
+        cli(&registry, &first).expect_exit(0);
+        copy.delete_manifest(signature_tag(&image)).expect(202);
+        cli(&registry, "image delete prod/app:v1 --yes").expect_exit(0);
+
+        let output = cli(&registry, &first);
+        let text = output.stdout + &output.stderr;
+        assert!(text.contains("was deleted"), "{text}");
+        copy.get_manifest("v1").expect(404);
+
+        sign_by_tag(&app, &image, &trusted);
+        cli(&registry, &copy_command(&registry, is_bundle, "second")).expect_exit(0);
+        copy.get_manifest("v1").expect(200);
+    }
+}
+
+#[test]
+fn an_import_names_the_signatures_that_the_sender_no_longer_has() {
+    let registry = site();
+    let [app, copy] = ["app", "prod/app"].map(|name| registry.repository(name));
+    let carry = |file: &str, flags: &str| {
+        let command = copy_command(&registry, true, file) + flags;
+        let report = cli(&registry, &command).expect_exit(0).stdout;
+        let (_, remedy) = report.split_once("run `roadstead ")?;
+        Some(format!("{} --yes", remedy.split_once('`')?.0))
+    };
+    let image = put(&app, "v1", note("image"));
+    sign(&app, &image, &["revoked"]);
+    let referrer = attach(&app, &image, 1).manifest;
+    assert_eq!(carry("first", ""), None);
+    sign(&copy, &image, &["revoked", "own"]);
+    attach(&copy, &image, 2);
+    assert_eq!(carry("countersigned", ""), None);
+
+    app.delete_manifest(referrer.digest()).expect(202);
+    cli(&registry, &carry("referrer", "").unwrap()).expect_exit(0);
+    copy.head_manifest(referrer.digest()).expect(404);
+
+    sign(&app, &image, &["new"]);
+    cli(&registry, &carry("list", "").unwrap()).expect_exit(0);
+    assert_eq!(carry("forced", " --force --only app:v1"), None);
+    assert_eq!(layers(&copy, &image), layers(&app, &image));
 }

@@ -15,8 +15,11 @@ use super::{Client, Error};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum SignatureChange {
-    /// It joined the tag at this Unix time in milliseconds.
-    Added(u64),
+    Added {
+        unix_ms: u64,
+        /// Whether a rule or a bundle brought it.
+        is_copy: bool,
+    },
     Revoked(Revocation),
     /// Cosign replaced the tag with a list that it had read before this signature arrived.
     Overwritten,
@@ -31,7 +34,14 @@ pub(crate) struct SignatureHistory(pub(crate) BTreeMap<String, SignatureChange>)
 impl SignatureHistory {
     pub(crate) fn added_unix_ms(&self, fingerprint: &str) -> Option<u64> {
         match self.0.get(fingerprint)? {
-            SignatureChange::Added(unix_ms) => Some(*unix_ms),
+            SignatureChange::Added { unix_ms, .. } => Some(*unix_ms),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_copy(&self, fingerprint: &str) -> Option<bool> {
+        match self.0.get(fingerprint)? {
+            SignatureChange::Added { is_copy, .. } => Some(*is_copy),
             _ => None,
         }
     }

@@ -89,8 +89,6 @@ pub(crate) enum Revocation {
     Local,
     /// A rule deleted it at this Unix time in milliseconds.
     Replicated(u64),
-    /// Like [`Self::Local`], but its image followed at once, as in a script that cleans up.
-    CleanUp,
 }
 
 impl Revocation {
@@ -98,7 +96,7 @@ impl Revocation {
     /// undoes a revocation that was replicated.
     pub(crate) fn excludes(self, stored_unix_ms: Option<u64>) -> bool {
         match self {
-            Self::Local | Self::CleanUp => true,
+            Self::Local => true,
             Self::Replicated(unix_ms) => stored_unix_ms.is_some_and(|stored| stored < unix_ms),
         }
     }

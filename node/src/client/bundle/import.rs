@@ -311,9 +311,22 @@ impl<'a> Importer<'a> {
         };
         if self.options.requires_pullable && row.pull.as_deref().is_some_and(is_refusal) {
             row.status = Status::Failed;
-            row.reason = Some("it is not pullable".to_owned());
+            row.reason = Some(match outcome.reason.as_deref() {
+                Some(REVOKED) => format!("it is not pullable: {REVOKED}"),
+                _ => "it is not pullable".to_owned(),
+            });
         } else if row.status == Status::Failed {
             row.reason = Some(UNSCANNED.to_owned());
+        } else if matches!(row.status, Status::Imported | Status::Unchanged) {
+            let warning = Box::pin(self.withdrawn(image))
+                .await
+                .unwrap_or_else(|error| {
+                    Some(printable(&format!(
+                        "its signatures were not compared: {error}"
+                    )))
+                });
+            let reasons = row.reason.into_iter().chain(warning);
+            row.reason = reasons.reduce(|first, second| format!("{first}; {second}"));
         }
         match self.options.is_dry_run {
             true => row.lacking(&image.absent),
@@ -430,6 +443,7 @@ impl<'a> Importer<'a> {
                 if obstacle.is_some() {
                     return Ok(Outcome {
                         obstacle,
+                        reason: work.reason,
                         ..Status::Failed.into()
                     });
                 }

@@ -13,6 +13,7 @@ use super::import::Importer;
 use super::retention::is_kept_again;
 use super::{Error, Status, unthrottled};
 use crate::base::image::{Signatures, Update};
+use crate::base::remote_registry::signature_history::SignatureHistory;
 use crate::base::remote_registry::sites::{Attachment, Question, TagTimes};
 use crate::base::remote_registry::{Document, Head, optional};
 
@@ -102,16 +103,6 @@ impl<'a> Importer<'a> {
         Ok(unthrottled(ask).await?.is_some())
     }
 
-    /// Returns the signatures in a list that the site has removed from cosign's tag.
-    async fn revoked_signatures(&self, tag: &Tag, list: &Document) -> Result<Signatures, Error> {
-        if self.options.is_forced {
-            return Ok(Signatures::default());
-        }
-        let history = unthrottled(|| self.client.signature_history(&self.name, tag)).await?;
-        Ok(Signatures::of(&list.body)
-            .select(|fingerprint| history.revocation(fingerprint).is_some()))
-    }
-
     /// Merges the bundle's list of signatures with another one that the site has, or has had.
     async fn plan_list(
         &self,
@@ -121,12 +112,18 @@ impl<'a> Importer<'a> {
         times: Option<TagTimes>,
     ) -> Result<Plan, Error> {
         let (reference, document) = (Reference::Tag(tag.clone()), self.document(step)?);
-        let revoked = self.revoked_signatures(tag, document).await?;
+        let history = match self.options.is_forced {
+            true => SignatureHistory::default(),
+            false => unthrottled(|| self.client.signature_history(&self.name, tag)).await?,
+        };
+        let offered = Signatures::of(&document.body);
+        let revoked = offered.select(|fingerprint| history.revocation(fingerprint).is_some());
         let mut plan = Plan {
             is_revoked: !revoked.is_empty(),
             ..Plan::default()
         };
-        if self.is_revoked(Attachment::tag(tag, &step.digest)).await? {
+        let starts_again = head.is_none() && offered.are_all_new(&history);
+        if !starts_again && self.is_revoked(Attachment::tag(tag, &step.digest)).await? {
             // A list that has only grown here is no revocation.
             plan.is_revoked |= head.is_none();
             plan.withheld = Some(Status::Unchanged);

@@ -117,32 +117,27 @@ fn unless_with_image(
     if removal.is_from_restore || pushed_unix_ms.is_some_and(|it| it <= removal.at_unix_ms) {
         return Ok(removal.origin);
     }
-    // The image was deleted too, and may have been pushed again since.
+    // The image was deleted too. If it has been pushed again since, only the audit log has that time.
+    let trashed = trash::removed_manifest(view, repository, subject)?;
+    let mut image_ms = trash::removal_of(view, repository, subject)?.map(|it| it.at_ms);
     let since_unix_ms = removal.at_unix_ms.saturating_sub(trash::TOGETHER_MS);
-    let image_ms = match deletions(view, repository, subject, since_unix_ms)? {
-        (found, true) => found.last().map(|event| event.at_ms),
-        (_, false) => trash::removal_of(view, repository, subject)?.map(|it| it.at_ms),
-    };
-    Ok(
-        match (
-            image_ms.unwrap_or(0).saturating_sub(removal.at_ms),
-            removal.origin,
-        ) {
-            (0, _) => None,
-            (..=trash::TOGETHER_MS, Some(Revocation::Local)) => Some(Revocation::CleanUp),
-            (_, origin) => origin,
-        },
-    )
+    if trashed.is_none_or(|(row, _)| row.pushed_at_unix_ms > removal.at_unix_ms)
+        && let (found, true) = deletions(view, repository, subject, since_unix_ms)?
+    {
+        image_ms = found.last().map(|event| event.at_ms);
+    }
+    Ok(removal.origin.filter(|_| image_ms > Some(removal.at_ms)))
 }
 
-/// Returns the attachments in the trash that were revoked, and whose images are still here.
+/// Returns the revoked attachments in the trash, unless their images have left the trash.
 pub(crate) fn in_trash(
     view: &dyn View,
     repository: &str,
 ) -> Result<Vec<(Attachment, Revocation)>, Fault> {
     let mut revoked = Vec::new();
     for (reference, digest, subject) in trash::attachments(view, repository)? {
-        if read::manifest(view, repository, &subject)?.is_some()
+        if (read::manifest(view, repository, &subject)?.is_some()
+            || trash::removal_of(view, repository, &subject)?.is_some())
             && let (Ok(reference), Ok(digest), Ok(subject)) =
                 (reference.parse(), digest.parse(), subject.parse())
             && let attachment = (Attachment {
@@ -263,16 +258,16 @@ mod tests {
     #[test]
     fn a_revocation_outlasts_a_later_deletion_of_its_image() {
         let local = Some(Revocation::Local);
-        for (delay_ms, kind) in [(2 * MINUTE_MS, local), (5, Some(Revocation::CleanUp))] {
+        for delay_ms in [2 * MINUTE_MS, 5] {
             let (mut state, signatures) = signed();
             expect(&state, &signatures, None);
             delete(&mut state, 1, 2);
             delete(&mut state, 1, 3);
             expect(&state, &signatures, local);
             delete(&mut state, delay_ms, 1);
-            expect(&state, &signatures, kind);
+            expect(&state, &signatures, local);
             state.push("app", 1);
-            expect(&state, &signatures, kind);
+            expect(&state, &signatures, local);
         }
     }
 

@@ -18,7 +18,7 @@ use super::delete::Item;
 use super::rule::Pass;
 use super::site::absent_if_denied;
 use crate::base::error::RegistryError;
-use crate::base::image::Walk;
+use crate::base::image::{Signatures, Walk};
 use crate::base::mutex::lock;
 use crate::base::remote_registry::sites::{Attachment, TagTimes};
 use crate::base::remote_registry::{Document, Head};
@@ -259,6 +259,16 @@ impl<'a> ImageCopy<'a> {
         let Some(revocation) = found.await? else {
             return Ok(false);
         };
+        if let Reference::Tag(tag) = &attachment.reference
+            && let Some(list) = self.document(&attachment.digest).await?
+            && let history = rule
+                .target()
+                .signature_history(&self.pair.target, tag)
+                .await?
+            && Signatures::of(&list.body).are_all_new(&history)
+        {
+            return Ok(false);
+        }
         let source = self.at_source(&attachment.reference).await?;
         let is_revoked = revocation.excludes(source.and_then(|head| head.written_unix_ms()));
         self.has_withheld |= is_revoked;

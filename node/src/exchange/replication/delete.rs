@@ -172,7 +172,10 @@ impl Deletions<'_> {
         };
         match &item.reference {
             _ if is_own => Ok(Outcome::Unchanged),
-            _ if head.state.as_ref().is_some_and(|it| it.is_protected) => Ok(Outcome::Kept),
+            _ if head.state.as_ref().is_some_and(|it| it.is_protected) => {
+                self.check_not_revoked(item, &head).await?;
+                Ok(Outcome::Kept)
+            }
             Reference::Tag(tag) => self.tag(tag, head).await,
             Reference::Digest(_) => self.manifest(item.cause, head).await,
         }

@@ -83,6 +83,16 @@ pub(super) async fn uncompared_referrers(
         })?;
         yield_now().await;
     }
+    // The source may sign an image again after revoking its last signature.
+    metadata.read_local(|view| {
+        for (attachment, _) in revocations::in_trash(view, name)? {
+            let owners = image::owners(view, name, attachment.subject.as_str())?;
+            if !owners.iter().any(is_compared) {
+                found.entry(attachment.subject).or_default();
+            }
+        }
+        Ok(())
+    })?;
     Ok(found)
 }
 

@@ -203,9 +203,9 @@ impl Pass<'_> {
                 let local = self.rule.local.tags(&pair.target).await?;
                 let items = local.difference(&tags).cloned().map(Item::tag).collect();
                 self.delete(&pair, items).await?;
-                self.stale_referrers(&pair, &compared).await
+                self.other_referrers(&pair, &compared).await
             }
-            Direction::Pull => Ok(()),
+            Direction::Pull => self.other_referrers(&pair, &compared).await,
         }
     }
 
@@ -230,9 +230,9 @@ impl Pass<'_> {
         self.delete(pair, items.collect()).await
     }
 
-    /// Deletes the referrers that the source has removed from images to which none of its tags led.
-    /// Deployments may pin their digests.
-    async fn stale_referrers(
+    /// Updates the referrers of the images to which none of the source's tags led. Deployments may pin
+    /// their digests.
+    async fn other_referrers(
         &mut self,
         pair: &Pair,
         compared: &HashSet<Digest>,
@@ -241,9 +241,11 @@ impl Pass<'_> {
         let was_patient = std::mem::replace(&mut self.is_patient, true);
         let referrers = super::local::uncompared_referrers(self.rule, pair, compared).await?;
         for (subject, mut stale) in referrers {
+            let mut missing = Vec::new();
             let result = loop {
                 let listed = self.rule.source().referrers(&pair.source, &subject).await;
                 let result = listed.map(|listed| {
+                    missing.extend(listed.iter().filter(|it| !stale.contains(it)).cloned());
                     stale.retain(|it| !listed.contains(it));
                     Outcome::Unchanged
                 });
@@ -251,7 +253,13 @@ impl Pass<'_> {
                     break result;
                 }
             };
-            if result.is_ok() {
+            if !missing.is_empty() && self.rule.target_has(pair, &subject).await? {
+                for digest in missing {
+                    self.copy(pair, Request::new(&Reference::Digest(digest)))
+                        .await?;
+                }
+            }
+            if result.is_ok() && self.rule.config.deletes {
                 self.delete(pair, stale.into_iter().map(Item::manifest).collect())
                     .await?;
             }

@@ -26,7 +26,8 @@ use crate::content::registry::Transfers;
 use crate::exchange::pull_through::Cache;
 
 const WITHHELD: &str = "a signature or other attachment was deleted at the target, so it is not \
-                        copied; to undo that, run `roadstead trash restore` or attach it there";
+                        copied; to undo that, run `roadstead trash restore` there, attach it there, \
+                        or set `force: true` in the rule";
 
 pub(crate) struct Rule {
     pub(crate) config: ReplicationRule,

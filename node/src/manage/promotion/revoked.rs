@@ -11,7 +11,7 @@ use roadstead_proto::{Digest, RepositoryName, Tag};
 use super::source::{Image, Part};
 use crate::base::error::{OperationError, RegistryError};
 use crate::base::image::Signatures;
-use crate::base::remote_registry::sites::{Attachment, OfferedSignature, Revocation};
+use crate::base::remote_registry::sites::{Attachment, OfferedSignature};
 use crate::content::registry::{Registry, revocations};
 use crate::supply_chain::signatures::{
     ENVELOPE_BYTES_MAX, Format, OFFERED_MAX, format_of, signature_tag,
@@ -25,20 +25,22 @@ pub(super) fn omit(
 ) -> Result<(), OperationError> {
     let (root, name) = (image.root().digest.clone(), target.as_str());
     let mut is_signed = false;
-    // The user has named this image, so a clean-up must not prevent its return.
-    let stands = |found: Option<Revocation>| found.is_some_and(|it| it != Revocation::CleanUp);
     for part in image.parts.split_off(image.root + 1) {
         if let Some((signature, _)) = signature(&part) {
             let is_of_root = signature.subject == root;
-            if stands(registry.read_local(|view| revocations::find(view, name, &signature))?) {
-                image.omits_signature |= is_of_root;
-                continue;
-            }
             let tag = part.tag.as_ref().map_or("", Tag::as_str);
             let history =
                 registry.read_local(|view| revocations::signature_history(view, name, tag))?;
             let offered = Signatures::of(&part.document.body);
-            let revoked = offered.select(|fingerprint| stands(history.revocation(fingerprint)));
+            let found = registry.read_local(|view| revocations::find(view, name, &signature))?;
+            let is_absent = registry
+                .read_local(|view| read::tag(view, name, tag))?
+                .is_none();
+            if found.is_some() && !(is_absent && offered.are_all_new(&history)) {
+                image.omits_signature |= is_of_root;
+                continue;
+            }
+            let revoked = offered.select(|fingerprint| history.revocation(fingerprint).is_some());
             image.omits_signature |= is_of_root && !revoked.is_empty();
             is_signed |= is_of_root && !revoked.includes(&offered);
             image.revoked.add(revoked);
@@ -51,7 +53,8 @@ pub(super) fn omit(
     {
         return Err(OperationError::Conflict(format!(
             "the signature of {name}@{root} was deleted, which revokes the image there; to undo \
-             that, find it with `roadstead trash list {name}` and restore it, or sign that image"
+             that, find it with `roadstead trash list {name}` and restore it, or push the signature \
+             again with `cosign copy` or `oras cp -r`"
         )));
     }
     Ok(())

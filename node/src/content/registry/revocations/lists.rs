@@ -1,6 +1,6 @@
 //! Compares the successive values of cosign's tag, to find the last change of each signature.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use bytes::Bytes;
 use roadstead_cluster::metadata::{Fault, View, trash};
@@ -11,7 +11,7 @@ use roadstead_proto::rpc::state::event::Kind;
 
 use super::{Removal, unless_with_image};
 use crate::base::agent::{Agent, Product};
-use crate::base::image::Signatures;
+use crate::base::image::{Fingerprints, Signatures};
 use crate::base::remote_registry::signature_history::{SignatureChange, SignatureHistory};
 use crate::content::registry::limits::{
     COMPARED_LIST_BYTES_MAX, COMPARED_LISTS_MAX, SIGNING_RACE_MS,
@@ -20,27 +20,41 @@ use crate::content::registry::limits::{
 /// The fingerprints that one change of the tag has added and removed.
 struct Difference {
     event: Event,
-    added: BTreeSet<String>,
-    removed: BTreeSet<String>,
+    added: Fingerprints,
+    removed: Fingerprints,
 }
 
 impl Difference {
-    fn is_by_signer(&self) -> bool {
-        let caller = self.event.caller.as_ref();
-        caller.is_some_and(|caller| Agent::parse(&caller.user_agent).product == Product::Signer)
+    fn agent(&self) -> Agent {
+        Agent::parse(
+            self.event
+                .caller
+                .as_ref()
+                .map_or("", |caller| &caller.user_agent),
+        )
     }
 
-    /// Returns whether this change has probably not seen an earlier one. `cosign sign` reads the tag
-    /// and appends one signature, so it removes another only by accident.
-    fn has_missed(&self, earlier: &Self) -> bool {
-        // `cosign attest --replace` removes an attestation that cosign has just made.
-        let may_replace =
-            earlier.is_by_signer() && subject_of(&self.event.tag, &[Suffix::Signatures]).is_none();
-        self.is_by_signer()
+    /// Returns whether this change has probably not seen a signature that came with `arrival`. Cosign
+    /// reads the tag and appends one signature, so it removes another only by accident.
+    fn has_missed(&self, arrival: &Self, predicate_type: Option<&String>) -> bool {
+        // `cosign attest --replace` removes the attestations of the same type on purpose.
+        let may_replace = subject_of(&self.event.tag, &[Suffix::Signatures]).is_none()
+            && (predicate_type.is_none()
+                || self
+                    .added
+                    .values()
+                    .any(|added| added.as_ref() == predicate_type));
+        self.agent().product == Product::Signer
             && self.added.len() == 1
-            && self.event.at_ms.saturating_sub(earlier.event.at_ms) <= SIGNING_RACE_MS
+            && self.event.at_ms.saturating_sub(arrival.event.at_ms) <= SIGNING_RACE_MS
             && !may_replace
     }
+}
+
+fn without(list: &Fingerprints, other: &Fingerprints) -> Fingerprints {
+    let mut rest = list.clone();
+    rest.retain(|fingerprint, _| !other.contains_key(fingerprint));
+    rest
 }
 
 /// Returns the last change of each signature, as far as the former lists are stored or in the trash.
@@ -56,12 +70,15 @@ pub(crate) fn signature_history(
     let differences = differences(view, repository, tag)?;
     for (position, difference) in differences.iter().enumerate() {
         let event = &difference.event;
-        for fingerprint in &difference.added {
-            let change = SignatureChange::Added(event.at_unix_ms);
+        for fingerprint in difference.added.keys() {
+            let change = SignatureChange::Added {
+                unix_ms: event.at_unix_ms,
+                is_copy: difference.agent().is_copier(),
+            };
             history.0.entry(fingerprint.clone()).or_insert(change);
         }
         let mut removed = difference.removed.clone();
-        removed.retain(|fingerprint| !history.0.contains_key(fingerprint));
+        removed.retain(|fingerprint, _| !history.0.contains_key(fingerprint));
         if removed.is_empty() {
             continue;
         }
@@ -70,10 +87,12 @@ pub(crate) fn signature_history(
             Kind::TagDelete => unless_with_image(view, repository, subject.as_str(), &removal)?,
             _ => removal.origin,
         };
-        for fingerprint in removed {
+        for (fingerprint, predicate_type) in removed {
             let mut earlier = differences.iter().skip(position + 1);
-            let change = match earlier.find(|earlier| earlier.added.contains(&fingerprint)) {
-                Some(arrival) if difference.has_missed(arrival) => SignatureChange::Overwritten,
+            let change = match earlier.find(|earlier| earlier.added.contains_key(&fingerprint)) {
+                Some(arrival) if difference.has_missed(arrival, predicate_type.as_ref()) => {
+                    SignatureChange::Overwritten
+                }
                 _ => revocation.map_or(SignatureChange::Removed, SignatureChange::Revoked),
             };
             history.0.insert(fingerprint, change);
@@ -97,7 +116,7 @@ pub(super) fn was_overwritten(
 
 /// Returns the recent changes of the tag, newest first.
 fn differences(view: &dyn View, repository: &str, tag: &str) -> Result<Vec<Difference>, Fault> {
-    let mut lists = HashMap::from([(String::new(), BTreeSet::new())]);
+    let mut lists = HashMap::from([(String::new(), Fingerprints::new())]);
     let mut differences = Vec::new();
     let mut bytes = 0;
     for event in events::tag_history(view, repository, tag, u64::MAX, COMPARED_LISTS_MAX)? {
@@ -113,9 +132,13 @@ fn differences(view: &dyn View, repository: &str, tag: &str) -> Result<Vec<Diffe
                 lists.insert(digest.to_owned(), Signatures::of(&body).fingerprints());
             }
         }
+        // Without the list that was deleted last, its signatures would seem to be new.
+        if differences.is_empty() && after.is_empty() && lists[before].is_empty() {
+            break;
+        }
         differences.push(Difference {
-            added: &lists[after] - &lists[before],
-            removed: &lists[before] - &lists[after],
+            added: without(&lists[after], &lists[before]),
+            removed: without(&lists[before], &lists[after]),
             event,
         });
         if bytes > COMPARED_LIST_BYTES_MAX {

@@ -1,5 +1,6 @@
 //! Decides whether the source has revoked an attachment, or has only deleted it with its image.
 
+use roadstead_cluster::{read, trash};
 use roadstead_proto::digest_tag::lists_signatures;
 use roadstead_proto::{Digest, Reference, Tag};
 
@@ -7,6 +8,7 @@ use super::{Cause, Deletions, Item};
 use crate::base::image::Signatures;
 use crate::base::remote_registry::Head;
 use crate::base::remote_registry::sites::{Attachment, Revocation};
+use crate::config::Direction;
 use crate::exchange::replication::Error;
 use crate::exchange::replication::copier::{Outcome, site_has};
 use crate::exchange::replication::site::Site;
@@ -31,7 +33,9 @@ impl Deletions<'_> {
         let (rule, pair) = (self.rule, self.pair);
         let stands = |found: Option<Revocation>| found.is_some_and(|it| !is_undone(it, &head));
         match &item.reference {
-            _ if head.state.as_ref().is_some_and(|it| it.is_protected) => {}
+            _ if head.state.as_ref().is_some_and(|it| it.is_protected) => {
+                self.check_not_revoked(item, &head).await?;
+            }
             Reference::Tag(tag) if lists_signatures(tag.as_str()) => {
                 let former = rule.remote.former_lists(&pair.source, tag).await?;
                 if let Some(attachment) = former.first().and_then(|it| Attachment::tag(tag, it))
@@ -53,6 +57,35 @@ impl Deletions<'_> {
             _ => {}
         }
         Ok(Outcome::Unchanged)
+    }
+
+    /// Fails if something that the target protects is an attachment that the source has revoked.
+    pub(super) async fn check_not_revoked(&self, item: &Item, head: &Head) -> Result<(), Error> {
+        let attachment = match &item.reference {
+            Reference::Tag(tag) => Attachment::tag(tag, &head.digest),
+            Reference::Digest(digest) => self.as_referrer(digest)?,
+        };
+        if let Some(attachment) = attachment
+            && let Some(revocation) = self.revocation(&attachment).await?
+            && revocation.excludes(head.written_unix_ms())
+        {
+            return Err(Error::Restored);
+        }
+        Ok(())
+    }
+
+    /// Finds the subject of a manifest at this site, because the other site's gate may refuse a read.
+    fn as_referrer(&self, digest: &Digest) -> Result<Option<Attachment>, Error> {
+        let (source, target) = (self.pair.source.as_str(), self.pair.target.as_str());
+        let metadata = self.rule.local.metadata();
+        let row = metadata.read_local(|view| match self.rule.config.direction {
+            Direction::Pull => read::manifest(view, target, digest.as_str()),
+            Direction::Push => {
+                Ok(trash::removed_manifest(view, source, digest.as_str())?.map(|(row, _)| row))
+            }
+        })?;
+        let subject = row.and_then(|row| row.subject.parse().ok());
+        Ok(subject.map(|subject| Attachment::referrer(digest, &subject)))
     }
 
     async fn revocation(&self, attachment: &Attachment) -> Result<Option<Revocation>, Error> {
