@@ -197,7 +197,7 @@ fn copy_command(registry: &Registry, is_bundle: bool, file: &str) -> String {
 
 fn layers(app: &Repository, image: &Document) -> Vec<Value> {
     let list = app.get_manifest(signature_tag(image)).expect(200).json();
-    list["layers"].as_array().unwrap().clone()
+    list["layers"].as_array().expect("layers").clone()
 }
 
 #[test]
