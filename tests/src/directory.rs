@@ -8,6 +8,8 @@ use std::process::Command;
 
 use roadstead_proto::{Algorithm, Digest};
 
+use crate::wait::{LONG, until};
+
 /// The directory that uploads write to, relative to the store's root.
 const OBJECTS: &str = "roadstead/v1/objects";
 
@@ -24,6 +26,18 @@ pub struct Objects {
     pub finished: usize,
     /// The number of unfinished writes.
     pub partial: usize,
+}
+
+/// Makes the store at `root` look empty while `scenario` runs. Whatever a node writes to it meanwhile
+/// is discarded, as if it were hidden below a mount.
+pub fn while_emptied(root: &Path, scenario: impl FnOnce()) {
+    let (store, away) = (root.join("roadstead/v1"), root.join("away"));
+    fs::rename(&store, &away).expect("the store can be moved");
+    scenario();
+    until("the store is back", LONG, || {
+        let _ = fs::remove_dir_all(&store);
+        fs::rename(&away, &store).ok()
+    });
 }
 
 /// Counts the objects in the store at `root`.

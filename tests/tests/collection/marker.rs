@@ -170,17 +170,15 @@ fn a_missing_marker_is_detected_while_gc_is_idle() {
 fn upload_canceled_during_a_store_outage_is_deleted_afterwards() {
     let gc = "grace: 1s\nreadingdelay: 0s\nsweep: 24h";
     let registry = Registry::start(Setup::default().with("gc", gc));
-    // Wait for the first heartbeat, which would otherwise recreate the directory after it is moved.
+    // Wait for the first heartbeat, so that the node has confirmed its store.
     next_heartbeat(&registry, &[]);
     let repository = registry.repository("marker/away");
     let mut upload = repository.start_upload();
     upload.chunk(0, b"half of it").expect(202);
     assert_eq!(registry.objects().partial, 1);
-    let root = registry.data().join("roadstead/v1");
-    let away = registry.data().join("away");
-    fs::rename(&root, &away).expect("the store can be moved");
-    upload.cancel().expect(204);
-    fs::rename(&away, &root).expect("the store can be moved back");
+    directory::while_emptied(&registry.data(), || {
+        upload.cancel().expect(204);
+    });
     until("its bytes are gone", LONG, || {
         (registry.objects().partial == 0).then_some(())
     });
@@ -198,12 +196,10 @@ fn upload_resumed_during_a_store_outage_continues_afterwards() {
     let last = heartbeats(&registry);
     registry.restart();
     next_heartbeat(&registry, &last);
-    let root = registry.data().join("roadstead/v1");
-    let away = registry.data().join("away");
-    fs::rename(&root, &away).expect("the store can be moved");
-    assert_eq!(upload.offset(), 10);
-    upload.patch(b" and more").expect_any_error(503);
-    fs::rename(&away, &root).expect("the store can be moved back");
+    directory::while_emptied(&registry.data(), || {
+        assert_eq!(upload.offset(), 10);
+        upload.patch(b" and more").expect_any_error(503);
+    });
     wait_for_alarm(&registry, false);
     upload.patch(b" and more").expect(202);
 }

@@ -1,10 +1,8 @@
 //! The scrub finds silent damage, at its own pace, across restarts and leader changes.
 
-use std::fs;
-
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::{self, digest};
-use roadstead_tests::{Group, Registry, Setup};
+use roadstead_tests::{Group, Registry, Setup, directory};
 
 use super::scenario::{corrupt, eventually, findings, metric, wait_for_finding};
 
@@ -61,17 +59,9 @@ fn a_missing_store_marks_nothing() {
     let registry = Registry::start(scrubbing("period: 1s"));
     let app = registry.repository("team/app");
     let image = app.push_image("v1", 1);
-    let (root, away) = (
-        registry.data().join("roadstead/v1"),
-        registry.directory().join("away"),
-    );
-    fs::rename(&root, &away).unwrap();
-    wait_for_finding(&registry, "store", &["error", "marker"]);
-    assert_eq!(findings(&registry, "blobs"), "");
-    // The archiver may have created the directory again.
-    eventually("the store is back", || {
-        let _ = fs::remove_dir_all(&root);
-        fs::rename(&away, &root).is_ok()
+    directory::while_emptied(&registry.data(), || {
+        wait_for_finding(&registry, "store", &["error", "marker"]);
+        assert_eq!(findings(&registry, "blobs"), "");
     });
     app.head_blob(&digest(&image.layers[0])).expect(200);
     let checked = metric(&registry, INTACT);
