@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 
 use crate::auth::fixture as auth;
 use crate::mirror::scenario::{
-    apply_policy, attach, eventually, has, pull, push_index, put, replicating, signature_tag, site,
-    tags, url,
+    apply_policy, attach, eventually, has, pull, push_index, put, replicating, sign, signature_tag,
+    site, tags, url,
 };
 use crate::projects::fixture::{self as projects, admin, admin_json};
 use crate::scanning::scenario::{self as scanning, Lab};
@@ -443,4 +443,44 @@ fn a_repeated_copy_does_not_bring_back_a_revoked_signature() {
 
     sign_by_tag(&prod, &image, &key);
     promote().expect_exit(0);
+}
+
+#[test]
+fn a_repeated_copy_names_what_the_source_has_revoked() {
+    let registry = site();
+    let [staging, prod] = ["staging/app", "prod/app"].map(|name| registry.repository(name));
+    let (index, [platform, _]) = push_index(&staging, "1");
+    let list = signature_tag(&index);
+    let sbom = list.replace(".sig", ".sbom");
+    sign(&staging, &index, &["kept", "revoked"]);
+    staging.push_image(&sbom, 7);
+    let referrer = attach(&staging, &platform.manifest, 1).manifest.digest();
+    let revoked = |options: &str| {
+        copy(&registry, &format!("staging/app:1 prod/app{options}"))["revoked_in_source"].take()
+    };
+    assert_eq!(revoked(""), json!([]));
+    sign(&prod, &index, &["kept", "own", "revoked"]);
+    attach(&prod, &index, 2);
+    staging.push_image(&sbom, 8);
+    assert_eq!(revoked(""), json!([]));
+
+    sign(&staging, &index, &["kept"]);
+    staging.delete_manifest(&referrer).expect(202);
+    staging.delete_manifest(&sbom).expect(202);
+    let names = [
+        format!("prod/app@{referrer}"),
+        format!("prod/app:{list}"),
+        format!("prod/app:{sbom}"),
+    ];
+    for options in [" --dry-run", "", ""] {
+        assert_eq!(revoked(options), json!(names));
+    }
+    let report = try_copy(&registry, "staging/app:1 prod/app").expect_exit(0);
+    for name in &names {
+        let remedy = format!("image delete {name}");
+        assert!(report.stderr.contains(&remedy), "{report:?}");
+        admin(&registry, &format!("{remedy} --yes")).expect_exit(0);
+    }
+    sign(&prod, &index, &["kept", "own"]);
+    assert_eq!(revoked(""), json!([]));
 }

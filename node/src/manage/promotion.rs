@@ -9,6 +9,7 @@ mod names;
 mod revoked;
 mod source;
 mod target;
+mod withdrawn;
 
 use std::fmt;
 
@@ -60,6 +61,9 @@ pub(crate) struct ImageCopy {
     pub(crate) added_manifests: usize,
     /// The manifests that an index lists but the source lacks, where validation allows that.
     pub(crate) missing_manifests: Vec<String>,
+    /// The attachments in the target that the source has revoked, as a whole or in part. A copy
+    /// does not remove them.
+    pub(crate) revoked_in_source: Vec<String>,
     /// What the target's pull gate does now, or would do after the copy.
     pub(crate) pull: Decision,
     /// The platform manifest that `pull` is about, if the gate stops it but serves its index.
@@ -223,6 +227,7 @@ impl Promoter {
                  vulnerabilities scan {source} --wait`"
             )));
         }
+        let revoked_in_source = Box::pin(withdrawn::find(registry, from, name, &image)).await?;
         let writer = target::Writer {
             transfers: &self.transfers,
             push,
@@ -251,6 +256,7 @@ impl Promoter {
             manifests: image.parts.len(),
             added_manifests: written.manifests,
             missing_manifests: image.missing,
+            revoked_in_source,
             stopped_platform: pull.stopped_platform(),
             pull,
             is_dry_run: options.is_dry_run,

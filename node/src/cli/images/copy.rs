@@ -84,5 +84,13 @@ pub(super) async fn run(node: &Node, output: Output, copy: Arguments) -> Result<
             "the pull gate refuses this image; --require-pullable would leave the tag alone",
         );
     }
+    let revoked = document["revoked_in_source"].as_array();
+    for name in revoked.into_iter().flatten().filter_map(Value::as_str) {
+        print_warning(&format!(
+            "the target keeps a signature or attachment that was deleted in {}; to revoke it there \
+             too, run `roadstead image delete {name}`, and then sign or attach again what is still valid",
+            text("source")
+        ));
+    }
     print_either(output, &document, &table.to_string())
 }
