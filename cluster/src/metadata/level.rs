@@ -99,7 +99,8 @@ pub const INVENTORIES: u64 = 5;
 /// A delegated project records which robots, webhooks and settings came from the platform.
 pub const PLATFORM_PARTS: u64 = 5;
 /// A replicated tag or referrer records the pull rules whose sources have had it. For replication, an
-/// attachment from the trash counts as new only if it was restored by itself.
+/// attachment from the trash counts as new only if it was restored by itself, and a copied referrer only
+/// if it undid a revocation.
 pub const PULL_RULES: u64 = 5;
 /// A step ends early if its manifests are large.
 pub(crate) const STEP_BYTES: u64 = 5;

@@ -7,6 +7,7 @@
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{DeleteTag, PutManifest, Response, SetTag};
 use roadstead_proto::rpc::state::event::Kind;
+use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Contents, Event, Manifest, ManifestBody, Presence, Tag};
 
 use super::events::event;
@@ -304,6 +305,16 @@ fn missing_contents<V: View + ?Sized>(
     Ok(missing)
 }
 
+/// Returns whether a referrer is in the trash because a rule deleted it, or without its subject.
+fn undoes_revocation(view: &dyn View, put: &PutManifest) -> Result<bool, Fault> {
+    let Some(removal) = trash::removal_of(view, &put.repository, &put.digest)? else {
+        return Ok(false);
+    };
+    let subject = read::manifest(view, &put.repository, &put.subject)?;
+    Ok(removal.cause() == Cause::Replication
+        || subject.is_some_and(|row| row.pushed_at_unix_ms <= removal.at_unix_ms))
+}
+
 /// Writes the rows of a manifest that is new to the repository, and returns its `Manifest` row.
 pub(super) fn store<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
@@ -329,6 +340,7 @@ pub(super) fn store<V: View + ?Sized>(
         is_counted: usage::is_detailed(transaction, repository)?,
         has_pull_rules,
         pull_rules: Vec::from_iter(transaction.pull_rule.clone().filter(|_| has_pull_rules)),
+        is_first_copy: has_pull_rules && !undoes_revocation(transaction, put)?,
     };
     usage::count_manifest(transaction, repository, &row, u64::saturating_add)?;
     transaction.put(&keys::manifest(repository, digest), &row);

@@ -228,6 +228,15 @@ fn push_times_and_origins_keep_their_encoding() {
 }
 
 #[test]
+fn the_first_copy_of_a_referrer_keeps_its_encoding() {
+    let row = roadstead_proto::rpc::state::Manifest {
+        is_first_copy: true,
+        ..Default::default()
+    };
+    expect!["c02c01"].assert_eq(&encoded(&row));
+}
+
+#[test]
 fn the_pull_rules_of_a_referrer_keep_their_encoding() {
     let row = roadstead_proto::rpc::state::Manifest {
         has_pull_rules: true,

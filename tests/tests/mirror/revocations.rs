@@ -195,17 +195,56 @@ fn each_source_revokes_its_part_of_a_merged_tag() {
     copy.head_manifest(signature_tag(&image)).expect(404);
 }
 
+/// Runs a command at `site` on the bundle in the directory of `sender`.
+fn bundle_of(sender: &Registry, site: &Registry, arguments: &[&str]) -> String {
+    let (file, url) = (
+        sender.directory().join("bundle").display().to_string(),
+        url(site),
+    );
+    let arguments = [&["bundle"], arguments, &[&file, "--registry", &url]].concat();
+    run_cli(site, &arguments).expect_exit(0).stdout
+}
+
+#[test]
+fn a_site_that_imports_an_old_bundle_undoes_no_revocation() {
+    for direction in ["push", "pull"] {
+        let mut sites = [site(), site()];
+        let [early, late] = &sites;
+        let source = replicating("push", &url(early), json!({ "delete": true }));
+        let app = source.repository("app");
+        let names = sign_twice(&app, &put(&app, "v1", note("image")));
+        caught_up(&source);
+        bundle_of(&source, &source, &["create", "app:v1", "--to"]);
+        revoke(&app, &names);
+        caught_up(&source);
+
+        bundle_of(&source, late, &["import"]);
+        // Neither a second import nor the trash makes the signatures any newer.
+        let delete = ["image", "delete", "app:v1", "--yes"];
+        run_cli(late, &delete).expect_exit(0);
+        bundle_of(&source, late, &["import"]);
+        run_cli(late, &delete).expect_exit(0);
+        run_cli(late, &["trash", "restore", "app:v1"]).expect_exit(0);
+        expect(&late.repository("app"), &names, 200);
+        drop(source);
+        let rule = json!({ "delete": true, "manual": direction == "pull" });
+        connect(&mut sites, direction, &rule);
+
+        for at in [1, 0, 1] {
+            changes(&sites[at]);
+            expect(&sites[0].repository("app"), &names, 404);
+        }
+        expect(&sites[1].repository("app"), &names, 404);
+    }
+}
+
 #[test]
 fn a_bundle_brings_back_a_revoked_signature_only_by_force() {
     let source = site();
     let (target, app) = (pulling(&source), source.repository("app"));
     let names = sign_twice(&app, &put(&app, "v1", note("image")));
-    let (file, copy) = (source.directory().join("bundle"), target.repository("app"));
-    let bundle = |site: &Registry, arguments: &[&str]| {
-        let (file, url) = (file.display().to_string(), url(site));
-        let arguments = [&["bundle"], arguments, &[&file, "--registry", &url]].concat();
-        run_cli(site, &arguments).expect_exit(0).stdout
-    };
+    let copy = target.repository("app");
+    let bundle = |site: &Registry, arguments: &[&str]| bundle_of(&source, site, arguments);
     bundle(&source, &["create", "app:v1", "--to"]);
     bundle(&target, &["import"]);
     expect(&copy, &names, 200);

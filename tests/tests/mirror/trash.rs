@@ -112,3 +112,33 @@ fn a_tag_is_not_copied_back_while_its_deletion_is_pending() {
     sites[0].repository("app").get_manifest("v1").expect(404);
     pull(&sites[1].repository("app"), &image);
 }
+
+#[test]
+fn two_pull_rules_do_not_undo_a_deletion_at_the_site_of_the_push() {
+    for deletes in [true, false] {
+        let mut sites = [site(), site()];
+        connect(
+            &mut sites,
+            "pull",
+            &json!({ "delete": deletes, "manual": true }),
+        );
+        let apps = sites.each_ref().map(|site| site.repository("app"));
+        let exchange = |status| {
+            for (site, app) in sites.iter().zip(&apps) {
+                changes(site);
+                app.head_manifest("v1").expect(status);
+            }
+        };
+        let delete = |site| run_cli(site, &["image", "delete", "app:v1", "--yes"]).expect_exit(0);
+        apps[0].push_image("other", 1);
+        apps[0].push_image("v1", 2);
+        exchange(200);
+        delete(&sites[1]);
+        exchange(200);
+        delete(&sites[0]);
+        exchange(if deletes { 404 } else { 200 });
+
+        apps[1].push_image("v1", 2);
+        exchange(200);
+    }
+}

@@ -182,6 +182,7 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
                 true => moment.unix_ms,
                 false => former.pushed_at_unix_ms,
             },
+            is_first_copy: former.is_first_copy && is_part,
             has_pull_rules: former.has_pull_rules,
             pull_rules: former.pull_rules,
             ..manifest::store(transaction, moment, &put, is_replica)?

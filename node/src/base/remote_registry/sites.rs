@@ -194,8 +194,8 @@ pub(crate) struct State {
     pub(crate) pulled: u64,
     /// Pulls until this time may have gone unrecorded, because they followed `pulled` closely.
     pub(crate) pulled_until: u64,
-    /// When the site stored the manifest. Unknown below feature level 5, where the restore of a
-    /// referrer from the trash does not count.
+    /// When the site stored the manifest; 0 for its first copy of a referrer, which can be of any age.
+    /// Unknown below feature level 5, where the restore of a referrer from the trash does not count.
     pub(crate) stored: Option<u64>,
     /// Whether replication wrote it. Unknown for manifests below feature level 3.
     pub(crate) is_replica: Option<bool>,

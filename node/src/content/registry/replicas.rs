@@ -42,6 +42,10 @@ pub(crate) fn head(
     }
     let level = read::feature_level(view)?;
     let (holds, pulled) = (image.holds, image.used.pulled_at_unix_ms);
+    let stored_unix_ms = match manifest.is_replica && manifest.is_first_copy {
+        true => 0,
+        false => manifest.pushed_at_unix_ms,
+    };
     let state = State {
         // A cache knows only when it fetched a tag.
         push_time: tag
@@ -59,7 +63,7 @@ pub(crate) fn head(
             Some(tag) => Some(tag.is_replica),
             None => (level >= level::PUSH_TIMES).then_some(manifest.is_replica),
         },
-        stored: (level >= level::PULL_RULES).then_some(manifest.pushed_at_unix_ms),
+        stored: (level >= level::PULL_RULES).then_some(stored_unix_ms),
         is_needed: holds.by_tag || holds.by_index || holds.by_platform || holds.by_use,
         is_protected: holds.by_use,
         is_immutable: match reference {

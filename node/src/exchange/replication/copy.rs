@@ -233,6 +233,10 @@ impl<'a> ImageCopy<'a> {
                 self.visited.insert(source.digest);
                 return Ok(());
             }
+            None if self.is_copy_of_deleted(tag, &source)? => {
+                self.has_conflict = true;
+                return Ok(());
+            }
             None if self
                 .is_revoked(Attachment::tag(tag, &source.digest))
                 .await? =>
@@ -247,6 +251,23 @@ impl<'a> ImageCopy<'a> {
             self.compared = Some(source.digest);
         }
         self.put(&reference, &document, times).await
+    }
+
+    /// Returns whether the source of a pull rule that deletes has only a copy of a tag that was pushed
+    /// and then deleted here. In two-way replication, that deletion has yet to reach the source.
+    fn is_copy_of_deleted(&self, tag: &Tag, source: &Head) -> Result<bool, Error> {
+        match self.copier.rule_that(Direction::Pull) {
+            Some(rule)
+                if rule.config.deletes
+                    && !rule.config.forces
+                    && is_replica(source) == Some(true)
+                    && cosign_subject(tag.as_str()).is_none() =>
+            {
+                let deleted = rule.own_deletion_unix_ms(&self.pair.target, tag, &source.digest)?;
+                Ok(deleted.is_some_and(|unix_ms| source.tag_time <= Some(unix_ms)))
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Returns whether a rule must not bring back an attachment that the target has revoked.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use roadstead_cluster::{activity, events, image, read};
 use roadstead_proto::rpc::replication::Change;
+use roadstead_proto::rpc::state::Event;
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 use tokio::sync::mpsc;
 
@@ -17,6 +18,7 @@ use super::limits::{HISTORY_MAX, MERGE_REPEATS_MAX, PREFIX_REPEATS_MAX};
 use super::metrics::Counters;
 use super::reconcile::Progress;
 use super::site::{RuleSite, Site, absent_if_denied};
+use crate::base::agent::Agent;
 use crate::base::error::RegistryError;
 use crate::base::image::Signatures;
 use crate::base::live_settings::Version;
@@ -193,6 +195,31 @@ impl Rule {
             changed_at_unix_ms: changes.first().map(|it| it.at_unix_ms),
             digests: Vec::from_iter(digests.collect::<BTreeSet<Digest>>()),
         })
+    }
+
+    /// When a client deleted a local tag, if a client had also pushed it here with this digest.
+    pub(super) fn own_deletion_unix_ms(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+    ) -> Result<Option<u64>, Error> {
+        let changes = self.local.metadata().read_local(|view| {
+            events::tag_history(view, name.as_str(), tag.as_str(), u64::MAX, HISTORY_MAX)
+        })?;
+        let is_own = |event: &Event| {
+            let caller = event.caller.as_ref();
+            caller.is_some_and(|caller| !Agent::parse(&caller.user_agent).is_copier())
+        };
+        let was_pushed = changes
+            .iter()
+            .any(|event| event.digest == digest.as_str() && is_own(event));
+        let deletion = changes
+            .first()
+            .filter(|event| event.digest.is_empty() && is_own(event));
+        Ok(deletion
+            .filter(|_| was_pushed)
+            .map(|event| event.at_unix_ms))
     }
 
     /// The signatures in former values of the source's tag, as far as either site still has those.
