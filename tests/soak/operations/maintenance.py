@@ -95,6 +95,8 @@ def remove_running_node(world: World, rng: random.Random) -> str | None:
         return SKIPPED
     site = world.cluster
     node = victim(rng, site)
+    # The removal is refused while the other nodes recover from an earlier fault.
+    require(ok_to_stop(site, node, "--wait=30s"), f"{node.name} may not stop in a healthy cluster")
     world.log(f"  remove {node.name}")
     with node.exiting(), ThreadPoolExecutor(1) as pool:
         address = text(rng.choice(site.nodes).admin)
