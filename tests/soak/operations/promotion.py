@@ -90,7 +90,10 @@ def copy_image(world, rng):
 
 @operation(FEATURE, weight=0.5)
 def copy_rewritten_signature(world: World, rng: random.Random) -> str | None:
-    """A copy does not duplicate a signature whose descriptor has gained a field. The ledger has neither repository."""
+    """A copy does not duplicate a signature whose descriptor has gained a field, and reports its revocation.
+
+    The ledger has neither repository.
+    """
     if not world.is_at_least(0, 5) or not sites(world):
         return SKIPPED
     site = rng.choice(sites(world))
@@ -116,6 +119,9 @@ def copy_rewritten_signature(world: World, rng: random.Random) -> str | None:
     site.client.pull("signed/copy", tag)
     merged = json.loads(site.client.manifest("signed/copy", tag).body)["layers"]
     require(sorted(it["digest"] for it in merged) == sorted(expected), f"{site.name} must store {expected} once: {merged}")
+    site.admin("image", "delete", f"signed/app:{tag}", "--yes")
+    again = json.loads(site.admin("image", "copy", "signed/app:v1", "signed/copy", "--output", "json").stdout)
+    require(again["revoked_in_source"] == [f"signed/copy:{tag}"], f"{site.name} must report {tag} as revoked: {again}")
     for repository in descriptors:
         site.admin("repository", "delete", repository, "--purge", "--yes")
     site.wait_for_archive()

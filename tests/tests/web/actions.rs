@@ -5,7 +5,7 @@ use roadstead_tests::{Setup, wait};
 use serde_json::json;
 
 use super::fixture::{
-    Forms, api, apply_policy, attribute, basic, column, page, text, user, with_rules,
+    Forms, api, apply_policy, attach, attribute, basic, column, page, text, user, with_rules,
 };
 
 const TAG: (&str, &str) = ("/ui/delete/team/app:1.0", "confirm=team/app:1.0");
@@ -190,4 +190,22 @@ fn quotas_and_backlogs_are_reported() {
         column(&cluster["members"], "node"),
         json!([cluster["leader"]])
     );
+}
+
+#[test]
+fn a_repeated_copy_links_to_what_the_source_has_revoked() {
+    let registry = with_rules(Setup::default());
+    let admin = user(&registry, "admin");
+    let app = admin.repository("team/app");
+    let image = app.push_image("1.0", 1).manifest;
+    let sbom = attach(&app, &image, "application/spdx+json", b"{}").digest();
+    let forms = Forms::new(&admin);
+    let path = format!("/ui/copy/team/app:1.0@{}", image.digest());
+    let copy = || text(&forms.post(&admin, &path, "target=prod/app").expect(200));
+    assert!(!copy().contains("The target keeps"));
+
+    app.delete_manifest(&sbom).expect(202);
+    let html = copy();
+    let link = attribute(&html, "The target keeps <a href=\"");
+    assert!(link.ends_with(&format!("/r/prod/app@{sbom}")), "{link}");
 }
