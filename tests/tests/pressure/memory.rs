@@ -181,8 +181,10 @@ fn uploads_to_a_stalled_disk_use_bounded_memory() {
 #[test]
 fn memory_for_large_manifests_is_released() {
     const CLIENTS: u64 = 8;
-    const KIB_MAX: u64 = 128 << 10;
+    const ADDED_KIB_MAX: u64 = 64 << 10;
     let registry = Registry::start(Setup::default());
+    // Most of this is code, whose size depends on the build.
+    let idle = registry.resident_kib();
     thread::scope(|scope| {
         for client in 0..CLIENTS {
             let repository = registry.repository(&format!("large/{client}"));
@@ -198,6 +200,7 @@ fn memory_for_large_manifests_is_released() {
             });
         }
     });
-    let settled = poll(LONG, || (registry.resident_kib() <= KIB_MAX).then_some(()));
-    assert!(settled.is_some(), "{} KiB stay", registry.resident_kib());
+    let added = || registry.resident_kib().saturating_sub(idle);
+    let settled = poll(LONG, || (added() <= ADDED_KIB_MAX).then_some(()));
+    assert!(settled.is_some(), "{} KiB stay", added());
 }

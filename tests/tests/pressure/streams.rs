@@ -87,8 +87,9 @@ fn connection_is_closed_if_the_client_stops_reading() {
 fn queued_request_bodies_use_bounded_memory() {
     const OPEN: usize = 512;
     const FURTHER: usize = 88;
-    const KIB_MAX: u64 = 400 << 10;
+    const ADDED_KIB_MAX: u64 = 336 << 10;
     let (registry, _) = start();
+    let idle = registry.resident_kib();
     let address = registry.address();
     // Incomplete manifest bodies use up the memory budget, so that other requests must wait.
     let begun = vec![b' '; 64 << 10];
@@ -125,8 +126,8 @@ fn queued_request_bodies_use_bounded_memory() {
         (1..=FURTHER).contains(&rejected_immediately),
         "{rejected_immediately}"
     );
-    let peak = registry.peak_resident_kib();
-    assert!(peak <= KIB_MAX, "{peak} KiB were resident");
+    let added = registry.peak_resident_kib() - idle;
+    assert!(added <= ADDED_KIB_MAX, "{added} KiB were added");
     drop(slow);
     registry.assert_serving();
 }
