@@ -45,6 +45,13 @@ class Link:
         self.world.ledger.changed.add(f"{self.flow.prefix}/app")
 
 
+def signature_blobs(world, site):
+    """The blobs of the signature lists that a site still has. A merged list has its own config."""
+    responses = [site.client.manifest(*name) for name in world.notes.get("signature lists", ())]
+    manifests = [json.loads(it.body) for it in responses if it.ok]
+    return {it["digest"] for manifest in manifests for it in (manifest["config"], *manifest["layers"])}
+
+
 def choose_link(world, rng):
     books = {site.name: book for site in world.sites if (book := world.ledger.books[site.name]).has_trash}
     flows = [flow for flow in active(world) if flow.deletes and {flow.source, flow.target} <= books.keys()]
@@ -94,7 +101,8 @@ def revoke_one_signer(world, rng):
     def sign(site, *names):
         layers = [{**descriptor(COSIGN_LAYER, payload), "annotations": {"signer": name}} for name in names]
         body = json.dumps(manifest_of(descriptor(CONFIG, payload), layers)).encode()
-        link.put(site, tag, Image(MANIFEST, body, [payload]))
+        digest = link.put(site, tag, Image(MANIFEST, body, [payload])).digest
+        world.notes.setdefault("signature lists", set()).update((link.repository, it) for it in (tag, digest))
 
     def signers():
         response = link.target.client.manifest(link.repository, tag)

@@ -14,6 +14,7 @@ from operations import SKIPPED, final_check, operation
 from operations.collection import delete_repository, force
 from operations.in_use import forget_source
 from operations.policies import run_retention
+from operations.revocations import signature_blobs
 from operations.scanning import stored_files
 from servers import NOT_FOUND, PROBLEMS_FOUND, REFUSED
 from world import CACHE_PREFIX
@@ -280,5 +281,6 @@ def surplus(world, site):
     names = site.client.listing("_catalog", "repositories")
     live = [it for it in world.ledger.images.values() if any(exists(site, name, it.digest) for name in names)]
     needed = {sha256(blob) for image in live for blob in image.blobs} | stored_files(world, site, names)
+    needed |= signature_blobs(world, site)
     stored = list(world.bucket.contents(f"{site.root}/roadstead/v1/objects/").values())
     return len(stored) - len(needed & set(map(sha256, stored)))
