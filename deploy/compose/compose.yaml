@@ -5,7 +5,7 @@ include: [scanner.yaml]
 
 services:
   registry:
-    image: ${ROADSTEAD_IMAGE:-localhost/roadstead:0.5.0}
+    image: ${ROADSTEAD_IMAGE:-localhost/roadstead:0.6.0}
     build:
       context: ../..
       dockerfile: deploy/Dockerfile
