@@ -103,6 +103,7 @@ verify: lint ## Check formatting, lints, documentation, layout and dependencies
 	$(cargo) clippy $(volatile) --all-targets -- -D warnings
 	RUSTDOCFLAGS=-Dwarnings $(cargo) doc $(selection) --no-deps --document-private-items
 	$(suite) tidy
+	python3 -B -m unittest discover --start-directory tests/upgrade
 
 deploy-check: ## Lint the Helm chart and test the Prometheus alerts
 	@deploy/setup deploy-check
@@ -255,7 +256,8 @@ deploy-test-install: ## Test `cargo install` of HEAD (ROCKSDB_LIB_DIR=directory 
 	@deploy/setup deploy-test-install
 	tests/deploy/run install
 
-upgrade upgrade-build: FROM ?= 5652213
+previous_release = $(shell cat tests/upgrade/previous-release)
+upgrade upgrade-build: FROM ?= $(previous_release)
 upgrade-build: ## Only build the release that `make upgrade` starts from (FROM=commit of a release)
 	@deploy/setup build
 	tests/upgrade/build-release $(FROM)
@@ -266,6 +268,12 @@ upgrade: ## Upgrade from the previous release and roll back under load (FROM=com
 	previous=$$(tests/upgrade/build-release $(FROM)) && \
 	ROADSTEAD_PREVIOUS_RELEASE=$$previous ROADSTEAD_PREVIOUS_COMMIT=$(FROM) \
 	$(suite) upgrade $(ONLY) $(if $(filter write_fixture,$(ONLY)),--ignored) --test-threads 1
+
+previous-tests: export RUST_TEST_THREADS = $(THREADS)
+previous-tests: ## Run the previous release's black-box tests against this build (THREADS=n)
+	@deploy/setup test
+	$(build_test)
+	$(with_test_binary) tests/upgrade/previous_tests.py $(previous_release) $(ONLY)
 
 integrations: export ROTEL ?= $(cache)/tools/rotel/rotel/rotel-agent
 integrations: export OIDC_PROVIDER ?= $(cache)/tools/oidc-provider/node_modules/oidc-provider
@@ -326,12 +334,14 @@ nightly-collect: ## Run the garbage collection and pressure suites
 	ROADSTEAD_COLLECT_OPERATIONS=500000 ROADSTEAD_COLLECT_KILLS=100 $(MAKE) collect
 	$(MAKE) pressure
 
-nightly-upgrade: ## Upgrade from each earlier release, and move between stores
+nightly-upgrade: ## Upgrade from each earlier release, move between stores, and run the previous release's tests
 	$(MAKE) upgrade
+	$(MAKE) upgrade FROM=5652213
 	$(MAKE) upgrade FROM=f9f67f7
 	$(MAKE) upgrade FROM=2e04c76
 	$(MAKE) upgrade FROM=ffbcb9b
 	$(MAKE) moves
+	$(MAKE) previous-tests
 
 nightly-soak: ## Run the soak test on 100 seeds, and on 20 with all features
 	$(MAKE) soak SEEDS=100 STEPS=60

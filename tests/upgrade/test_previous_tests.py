@@ -1,0 +1,70 @@
+"""Unit tests of the rules of `make previous-tests`."""
+
+import unittest
+
+from previous_tests import FAILED, LIST, Error, expected_failures, select, verdict
+
+TESTS = {"auth::login", "auth::logout", "web::search"}
+ALL_PASS = "\ntest result: ok. 3 passed; 0 failed; 0 ignored\n"
+LOGIN_FAILS = """
+failures:
+
+---- auth::login stdout ----
+assertion failed
+
+failures:
+    auth::login
+
+test result: FAILED. 2 passed; 1 failed; 0 ignored
+"""
+
+
+class Verdict(unittest.TestCase):
+    def test_only_an_unlisted_failure_is_a_break(self) -> None:
+        self.assertEqual(verdict(TESTS, set(), ALL_PASS, 0), [])
+        self.assertEqual(verdict(TESTS, {"auth::login"}, LOGIN_FAILS, FAILED), [])
+        self.assertEqual(verdict(TESTS, set(), LOGIN_FAILS, FAILED), ["break: auth::login"])
+
+    def test_a_listed_test_must_fail_if_it_is_selected(self) -> None:
+        problems = verdict(TESTS, {"web::search", "gate::unselected"}, ALL_PASS, 0)
+        self.assertEqual(problems, [f"web::search passes; remove it from {LIST}"])
+
+    def test_a_summary_in_the_output_of_a_test_is_ignored(self) -> None:
+        self.assertEqual(verdict(TESTS, set(), ALL_PASS + LOGIN_FAILS, FAILED), ["break: auth::login"])
+
+    def test_the_list_does_not_excuse_an_incomplete_run(self) -> None:
+        for output, status in [
+            ("", 0),
+            ("test auth::login ... FAILED\n", FAILED),
+            (LOGIN_FAILS, -9),
+            (LOGIN_FAILS.replace("2 passed", "1 passed"), FAILED),
+            (ALL_PASS, FAILED),
+        ]:
+            with self.subTest(output=output, status=status):
+                [problem] = verdict(TESTS, {"auth::login"}, output, status)
+                self.assertIn("the harness exited", problem)
+
+
+class Input(unittest.TestCase):
+    def test_each_kind_of_reason_is_accepted(self) -> None:
+        text = "# Comment\n\nauth::login corrected: was 500\nauth::logout wording: hint\nweb::search version: 1.0\n"
+        self.assertEqual(expected_failures(text, TESTS), TESTS)
+
+    def test_invalid_entries_are_refused(self) -> None:
+        for text, message in [
+            ("auth::login", ":1: malformed"),
+            ("auth::login corrected: ", ":1: malformed"),
+            ("auth::login redesign: simpler", ":1: malformed"),
+            ("auth::log wording: hint", ":1: the release runs no test"),
+            ("auth::login wording: hint\n" * 2, ":2: auth::login is listed twice"),
+        ]:
+            with self.subTest(text), self.assertRaisesRegex(Error, message):
+                expected_failures(text, TESTS)
+
+    def test_filters_select_by_substring(self) -> None:
+        self.assertEqual(select(TESTS, []), TESTS)
+        self.assertEqual(select(TESTS, ["login", "web::"]), {"auth::login", "web::search"})
+
+    def test_every_filter_must_match(self) -> None:
+        self.assertRaisesRegex(Error, "typo", select, TESTS, ["auth", "typo"])
+        self.assertRaises(Error, select, set(), [])
