@@ -301,16 +301,7 @@ class Operations(Case):
             versions = {release.roadstead(ordinal, "version").split()[1] for ordinal in range(3)}
             self.assertEqual(versions, {name.rpartition(":")[2]})
 
-        def is_fault_of_previous_release(error):
-            """A pod of 0.4.0 refuses an upload that a peer took over without reaching it."""
-            upload = re.search(r"uploads/([0-9a-f-]{36}).*is moving to another node", error)
-            logs = (release.kubectl("logs", f"roadstead-{ordinal}") for ordinal in range(3))
-            is_logged = upload and any(re.search(rf"{upload[1]}.*is moving|is moving.*{upload[1]}", it) for it in logs)
-            if is_logged:
-                report("503 from a pod that was rolled back")
-            return is_logged
-
-        with traffic(client, workers=2, is_expected=is_fault_of_previous_release) as layers:
+        with traffic(client, workers=2) as layers:
             release.upgrade()
             assert_runs(image())
             release.helm("rollback", "roadstead")
