@@ -85,6 +85,11 @@ class Chart(unittest.TestCase):
                 self.assertIn(f'secret: {{secretName: "{secret}"', rendered)
                 self.assertEqual(rendered.count("kind: Certificate"), certificates)
 
+    def test_an_installation_is_checked_after_the_secrets_that_it_needs_exist(self):
+        for setting in ("image.pullSecrets[0].name=pull", "envFrom[0].secretRef.name=keys",
+                        "env[0].name=KEY,env[0].valueFrom.secretKeyRef.name=keys"):
+            self.assertEqual(set(re.findall(r"hook: (\S+)", render(setting))), {"post-install,pre-upgrade,pre-rollback"})
+
     def test_checks_run_unless_they_are_disabled_or_no_registry_will_run(self):
         self.assertIn("helm.sh/hook: pre-upgrade,pre-rollback", render(CLUSTER))
         self.assertEqual(re.findall(r"hook: (\S+)", "".join(objects(render(), "Job"))), ["pre-install,pre-upgrade,pre-rollback"])

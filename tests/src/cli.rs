@@ -1,6 +1,7 @@
 //! Runs CLI commands against a running node and captures their output.
 
-use std::process::Output;
+use std::io::Write;
+use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 
@@ -73,4 +74,21 @@ pub fn run_cli_events(registry: &Registry, arguments: &[&str]) -> Vec<Value> {
     let output = run_cli(registry, &arguments).expect_exit(0);
     let event = |line| serde_json::from_str(line).expect("one document on a line");
     output.stdout.lines().map(event).collect()
+}
+
+/// Runs a CLI command on a terminal in the node's directory, and types one line. Both output streams
+/// are returned as standard output.
+pub fn run_on_terminal(registry: &Registry, arguments: &str, response: &str) -> CliOutput {
+    let line = format!("\"$ROADSTEAD_BINARY\" {arguments}");
+    let mut script = Command::new("script")
+        .args(["--quiet", "--return", "--command", &line, "/dev/null"])
+        .env("ROADSTEAD_BINARY", process::binary())
+        .current_dir(registry.directory())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("util-linux is installed");
+    let mut input = script.stdin.take().expect("a pipe");
+    writeln!(input, "{response}").expect("an open pipe");
+    script.wait_with_output().expect("it ends").into()
 }

@@ -35,7 +35,9 @@ where
         let listed = client.list_endpoints(ListEndpointsRequest {}).await;
         backlogs.endpoints = part(listed).map(|it| it.endpoints);
         let mut client = ReplicationClient::new(channel);
-        let listed = client.list_replication_rules(ListReplicationRulesRequest {});
+        let listed = client.list_replication_rules(ListReplicationRulesRequest {
+            omit_warnings: true,
+        });
         backlogs.rules = part(listed.await).map(|it| it.rules);
     }
     backlogs

@@ -63,7 +63,7 @@ impl Service {
 impl Replication for Service {
     async fn list_replication_rules(
         &self,
-        _request: Request<ListReplicationRulesRequest>,
+        request: Request<ListReplicationRulesRequest>,
     ) -> RpcResult<ListReplicationRulesResponse> {
         let mut rules = self
             .replicator
@@ -71,7 +71,10 @@ impl Replication for Service {
             .await
             .map_err(status::of_metadata)?;
         for entry in &mut rules {
-            entry.warnings = self.replicator.warnings(&entry.name);
+            if !request.get_ref().omit_warnings {
+                let warnings = self.replicator.warnings(entry).await;
+                entry.warnings = warnings.map_err(status::of_metadata)?;
+            }
             for rule in self.replicator.rules(&entry.name) {
                 let obstacle = rule.obstacle().await.map_err(status::of_metadata)?;
                 entry.waiting = obstacle.unwrap_or_default();

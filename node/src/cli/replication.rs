@@ -62,7 +62,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     match command {
         Command::Status => {
             let response = client
-                .list_replication_rules(ListReplicationRulesRequest {})
+                .list_replication_rules(ListReplicationRulesRequest::default())
                 .await;
             let rules = response.map_err(failed)?.into_inner().rules;
             let documents: Vec<_> = rules.iter().map(document).collect();
@@ -137,7 +137,7 @@ async fn print_resumed(node: &Node, output: Output, rules: &[String]) -> Result<
             let mut client = ReplicationClient::new(node.channel.clone());
             // The rules have been resumed, so a failed query does not fail the command.
             let listed = client
-                .list_replication_rules(ListReplicationRulesRequest {})
+                .list_replication_rules(ListReplicationRulesRequest::default())
                 .await;
             for rule in listed.iter().flat_map(|response| &response.get_ref().rules) {
                 if rules.contains(&rule.name) && !rule.waiting.is_empty() {

@@ -181,6 +181,24 @@ impl Resources {
         self.change(principal, request).await
     }
 
+    /// Creates or replaces one resource. Unlike [`Self::apply`], it never skips the document.
+    pub(crate) async fn put_document(
+        &self,
+        principal: &Principal,
+        document: Document,
+        as_team: Vec<String>,
+        is_dry_run: bool,
+    ) -> Result<ResourceResults, ResourceError> {
+        let request = Request {
+            documents: vec![document],
+            is_direct: true,
+            is_dry_run,
+            as_team,
+            ..Request::default()
+        };
+        self.change(principal, request).await
+    }
+
     /// Deletes a resource, with what belongs to it and every membership that names it.
     pub(crate) async fn delete(
         &self,

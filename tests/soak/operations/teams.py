@@ -10,7 +10,7 @@ from browser import Browser
 from failure import require
 from operations import SKIPPED, operation
 from operations.settings import kill_leader
-from servers import REFUSED
+from servers import NOT_FOUND, REFUSED
 from team import ALLOWED, FORBIDDEN, UNKNOWN, Team, basic, has_teams
 from world import CREATOR, DEVELOPER
 
@@ -62,6 +62,23 @@ def raise_delegated_quota(team):
     require(stored["quota"] == "2GiB", f"the quota was not raised: {stored}")
     team.expect("the team's guest", basic(DEVELOPER, credentials.PASSWORD), path, ALLOWED)
     team.push("/app", status=403)
+
+
+@team_operation
+def provision_by_script(team):
+    """Recreates a group through the JSON API, and names it in a new delegated project."""
+    if not team.world.is_at_least(0, 6):
+        return
+    site, group = team.site, f"{team.name}-guests"
+    team.apply_as_administrator({"kind": "Group", "name": group})
+    site.admin("delete", "group", group, allow=(NOT_FOUND,))
+    response = site.client.request("PUT", f"/api/v1/groups/{group}", body=json.dumps({"members": [DEVELOPER]}).encode())
+    require(response.ok, f"{site.name} does not create {group} again: {response}")
+    team.apply_as_administrator(team.project(delegated=True, members=[team.owner, {"group": group, "role": "guest"}]))
+    path = team.push("/app")
+    yield
+    team.expect("a guest of the first document", basic(DEVELOPER, credentials.PASSWORD), path, ALLOWED)
+    site.admin("delete", "group", group, allow=(NOT_FOUND,))
 
 
 @team_operation

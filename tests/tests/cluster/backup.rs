@@ -4,9 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
+use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json, run_on_terminal};
 use roadstead_tests::wait::{LONG, SetOnDrop, until};
-use roadstead_tests::{Group, directory, fixture, process};
+use roadstead_tests::{Group, Registry, Setup, directory, fixture, process};
 
 /// The divergence check interval in milliseconds. A restore watches that long for running nodes.
 const HEARTBEAT: &str = "ROADSTEAD_HEARTBEAT_MS";
@@ -83,8 +83,6 @@ fn restores_a_backup_taken_under_load() {
     refused.expect_failure(1, &["already contains metadata"]);
     let device = run_cli(&group.nodes[0], &["cluster", "backup", "/dev/null"]);
     device.expect_failure(2, &["not a regular file"]);
-    let config = group.nodes[0].config().display().to_string();
-    run_cli(&group.nodes[0], &["backup", &config]).expect_failure(2, &["is not a backup"]);
     lose_all(&mut group);
     let restored = restore(&group, 0, &file).expect_exit(0);
     assert!(
@@ -304,4 +302,22 @@ fn invalid_or_foreign_backup_changes_nothing() {
     group.nodes[0].run();
     let there = group.client(0).repository("a/b");
     there.get_manifest("t").expect(200);
+}
+
+#[test]
+fn a_backup_replaces_a_file_and_only_a_terminal_is_asked() {
+    let registry = Registry::start(Setup::default());
+    let file = registry.directory().join("nightly");
+    let is_replaced = || fs::read(&file).unwrap() != b"encrypted";
+    fs::write(&file, "encrypted").unwrap();
+    run_cli(&registry, &["cluster", "backup", file.to_str().unwrap()]).expect_exit(0);
+    assert!(is_replaced());
+
+    let line = format!("backup nightly --address {}", registry.admin_address());
+    run_on_terminal(&registry, &line, "n").expect_exit(0);
+    fs::write(&file, "encrypted").unwrap();
+    let declined = run_on_terminal(&registry, &line, "n").expect_exit(1);
+    assert!(declined.stdout.contains("is not a backup") && !is_replaced());
+    run_on_terminal(&registry, &line, "y").expect_exit(0);
+    assert!(is_replaced());
 }

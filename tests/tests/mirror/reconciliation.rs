@@ -357,6 +357,9 @@ fn a_rule_that_matches_nothing_warns() {
                 .contains(key)
         );
         target.wait_for_log(&["replication rule matches nothing"]);
+        let status = run_cli(&target, &["replication", "status"]).expect_exit(0);
+        assert!(status.stdout.contains("nothing matches"), "{status:?}");
+        assert_eq!(crate::upkeep::scenario::findings(&target, "backlogs"), "");
     }
 }
 

@@ -413,9 +413,16 @@ fn the_platforms_document_gives_no_access_that_it_cannot_withdraw() {
     assert!(
         created
             .stderr
-            .contains("not applied: guest gus, visibility public"),
+            .contains("part starts with guest gus, visibility public"),
         "{created:?}"
     );
+    assert_eq!(members(&registry), ["gus guest", "olga owner"]);
+    registry
+        .repository("lab/app")
+        .get_manifest("v1")
+        .expect(404);
+    assert_unchanged(&apply(&registry, &document, ""));
+    apply(&registry, &platform("olga"), "").expect_exit(0);
     assert_eq!(members(&registry), ["olga owner"]);
     registry
         .repository("lab/app")
@@ -548,4 +555,38 @@ fn the_json_api_obeys_or_refuses_each_safeguard() {
     let refusal = request.body(body).send().expect(403).json().to_string();
     assert!(refusal.contains("an owner's personal token"), "{refusal}");
     assert_eq!(admin_json(&registry, "get project lab")["quota"], "1GiB");
+}
+
+#[test]
+fn a_put_is_carried_out_or_refused() {
+    let registry = delegated(Setup::default());
+    let root = auth::user(&registry, "root");
+    let put = |path: &str, body: &Value| {
+        root.request("PUT", &format!("/api/v1/{path}"))
+            .body(body.to_string())
+            .send()
+    };
+    for name in ["group shop-devs", "user mia"] {
+        admin(&registry, &format!("delete {name}")).expect_exit(0);
+    }
+    let file = "kind: Group\nname: shop-devs\nmembers: [dev]";
+    assert_skipped(&apply(&registry, file, ""), "was deleted");
+    let group = json!({ "members": ["dev"] });
+    put("groups/shop-devs", &group).expect(201);
+    put("groups/shop-devs", &group).expect(200);
+    assert_eq!(
+        admin_json(&registry, "get group shop-devs")["members"],
+        group["members"]
+    );
+    put("users/mia", &json!({})).expect(201);
+    assert_eq!(admin_json(&registry, "get user mia")["disabled"], true);
+
+    apply(&registry, &robot_document("k8s", ""), "").expect_exit(0);
+    let grants = json!([{ "repository": "lab/app", "actions": ["pull"] }]);
+    put("robots/lab+k8s?as_team=lab", &json!({ "grants": grants })).expect(403);
+    put(
+        "robots/lab+gone",
+        &json!({ "grants": grants, "part": "team" }),
+    )
+    .expect(409);
 }

@@ -1,14 +1,12 @@
 //! Newer state is never discarded silently.
 
 use std::fs;
-use std::io::Write;
-use std::process::{Command, Stdio};
 
 use roadstead_tests::archive::{assert_pulls, wait_until_archived};
-use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
+use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json, run_on_terminal};
 use roadstead_tests::release::back_up;
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Registry, Setup, directory, fixture, process, tree};
+use roadstead_tests::{Registry, Setup, directory, fixture, tree};
 use serde_json::json;
 
 use super::scenario::{lose_metadata, now, offline, offline_json};
@@ -79,18 +77,8 @@ fn sweep_deletes_the_newer_blobs_once_their_restore_points_expire() {
 
 /// Restores `backup` on a pseudo-terminal and types `response`.
 fn restore_on_terminal(registry: &Registry, response: &str) -> CliOutput {
-    let line = "\"$ROADSTEAD_BINARY\" cluster restore backup --take-over --config config.yml";
-    let mut script = Command::new("script")
-        .args(["--quiet", "--return", "--command", line, "/dev/null"])
-        .env("ROADSTEAD_BINARY", process::binary())
-        .current_dir(registry.directory())
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("util-linux is installed");
-    let mut input = script.stdin.take().expect("a pipe");
-    writeln!(input, "{response}").expect("an open pipe");
-    script.wait_with_output().expect("it ends").into()
+    let line = "cluster restore backup --take-over --config config.yml";
+    run_on_terminal(registry, line, response)
 }
 
 #[test]

@@ -13,6 +13,7 @@ use serde_json::json;
 
 use super::certificates::expiry;
 use super::sockets::Running;
+use crate::upkeep::scenario::eventually;
 
 const HOSTS: [&str; 2] = ["one.example.test", "two.example.test"];
 const DAY: u64 = 24 * 60 * 60;
@@ -108,8 +109,16 @@ fn certificates_are_obtained_after_an_outage_and_cached() {
     let cache = stage.registry.directory().join("acme");
     fs::create_dir(&cache).unwrap();
     fs::write(cache.join(HOSTS[0]), "damaged").unwrap();
+    stage.registry.variable("ROADSTEAD_JOB_FAILURE_MS", "100");
     stage.registry.spawn();
     stage.registry.wait_for_log(&["ACME order failed"]);
+    let is_raised = |stage: &Stage, name: &str| {
+        let metrics = stage.registry.debug_client().get("/metrics").body;
+        String::from_utf8_lossy(&metrics).contains(&format!("roadstead_condition{{name=\"{name}\""))
+    };
+    for name in ["job_stuck", "dependency_failing"] {
+        eventually(name, || is_raised(&stage, name));
+    }
     assert_eq!(expiry(&stage.registry), 0);
 
     let pebble = stage.pebble(stage.address().port(), DAY);
@@ -119,6 +128,7 @@ fn certificates_are_obtained_after_an_outage_and_cached() {
             .wait_for_log(&["ACME certificate obtained", host]);
     }
     stage.serves_all_hosts(&pebble.root);
+    eventually("the alert ends", || !is_raised(&stage, "job_stuck"));
     let files = fs::read_dir(cache).unwrap();
     let modes = files.map(|file| file.unwrap().metadata().unwrap().permissions().mode() & 0o777);
     assert_eq!(modes.collect::<Vec<_>>(), [0o600; 3]);

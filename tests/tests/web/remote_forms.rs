@@ -263,7 +263,9 @@ fn a_pull_rule_that_loses_access_is_not_up_to_date() {
             });
         }
     };
-    expect_warning("`in` copies nothing");
+    let status = admin(&registry, "replication status").stdout;
+    assert!(status.contains("`in` copies nothing"), "{status}");
+    assert!(!admin(&registry, "doctor").stdout.contains("`in`"));
     share("extra", "internal");
     for (visibility, state) in [
         ("internal", "Up to date"),

@@ -1,6 +1,8 @@
 {{- if include "roadstead.runsChecks" . }}
 {{- $name := include "roadstead.name" . }}
-{{- $events := "pre-install,pre-upgrade,pre-rollback" }}
+{{- /* A parent chart may create the Secrets without which the Job cannot start or pass. */}}
+{{- $install := ternary "pre-install" "post-install" (empty (or .Values.image.pullSecrets .Values.envFrom (contains "valueFrom" (toJson .Values.env)))) }}
+{{- $events := print $install ",pre-upgrade,pre-rollback" }}
 apiVersion: v1
 kind: Secret
 metadata:

@@ -157,7 +157,7 @@ kinds! {
          It ends when such a call succeeds on that node, or 15 minutes after the last.",
         "resolve the cause that the service reports";
     BLOB_DAMAGED: "blob_damaged", "blobs", Error,
-        "A blob is missing or corrupt, or a node's store lacks one of the newest. \
+        "A blob is missing, corrupt or unreadable, or a node's store lacks one of the newest. \
          A warning if only the trash needs it.",
         "push one of the images again, or delete them all; if the store was copied or reverted, \
          recover its objects first (docs/guides/integrity.md)";
@@ -198,7 +198,7 @@ kinds! {
          `roadstead notifications test NAME`, or discard the oldest event with `roadstead \
          notifications skip NAME`, to which an operator can add `--all`";
     REPLICATION_FAILING: "replication_failing", "backlogs", Warning,
-        "A replication rule fails, is suspended, is more than 15 minutes behind, matches nothing, \
+        "A replication rule fails, is suspended, is more than 15 minutes behind, \
          or no longer sees what it has copied from.",
         "check the remote with `roadstead upstream test NAME`, then run `roadstead replication run`";
     JOB_STUCK: "job_stuck", "backlogs", Warning,

@@ -16,9 +16,9 @@ use uuid::Uuid;
 
 use crate::base::error::with_causes;
 use crate::cli::format::{age, size, time};
-use crate::cli::progress;
 use crate::cli::remote::{CliError, Node, Output, print_either};
 use crate::cli::table::Table;
+use crate::cli::{progress, prompt};
 use crate::config::DataDirectory;
 use crate::maintenance::archive::backup_file::FIRST_LINE;
 use crate::server::bootstrap;
@@ -29,6 +29,7 @@ pub(super) const RETENTION_SOURCE: &str =
 
 /// Streams a backup from a running node into a file.
 pub(super) async fn back_up(mut node: Node, output: Output, path: &Path) -> Result<(), CliError> {
+    check_destination(path)?;
     let response = node.client.backup(BackupRequest {}).await;
     let chunks = response.map_err(|error| node.failed(&error))?.into_inner();
     let chunks = chunks.map(|piece| piece.map_err(|error| node.failed(&error)));
@@ -44,6 +45,7 @@ pub(super) fn salvage(output: Output, path: &Path, config: PathBuf) -> Result<()
         let reason = "`cluster.datadir` is not set, so there is no metadata to back up";
         return Err(CliError::general(reason.to_owned()));
     };
+    check_destination(path)?;
     let group = cluster.group.as_ref();
     let name = group.map_or("roadstead", |group| &group.name);
     let level = bootstrap::feature_level(group.and_then(|group| group.feature_level));
@@ -62,9 +64,6 @@ async fn save(
     output: Output,
     path: &Path,
 ) -> Result<(), CliError> {
-    if let Some(reason) = refusal(path).map_err(|error| file_error(path, &error))? {
-        return Err(CliError::usage(format!("{}: {reason}", path.display())));
-    }
     // The name is unique because another backup may be writing to the same path.
     let mut partial = path.as_os_str().to_owned();
     partial.push(format!(".{}.partial", Uuid::new_v4()));
@@ -97,23 +96,29 @@ async fn save(
     print_either(output, &document, &table.to_string())
 }
 
-/// Returns why a backup must not take this path. It replaces only a backup or an empty file.
-fn refusal(path: &Path) -> io::Result<Option<&'static str>> {
+/// Refuses a path that is no file. On a terminal, asks before replacing a file that is no backup.
+fn check_destination(path: &Path) -> Result<(), CliError> {
+    let refuse = |reason| Err(CliError::usage(format!("{}: {reason}", path.display())));
     if path == Path::new("-") {
-        return Ok(Some("a backup cannot go to standard output; name a file"));
+        return refuse("a backup cannot go to standard output; name a file");
     }
     let Ok(found) = fs::metadata(path) else {
-        return Ok(None);
+        return Ok(());
     };
     if !found.is_file() {
-        return Ok(Some("exists and is not a regular file"));
+        return refuse("exists and is not a regular file");
     }
+    let is_confirmed = !prompt::is_interactive() || is_backup_or_empty(path).unwrap_or(false);
+    let question = format!("{} exists and is not a backup. Replace it?", path.display());
+    prompt::require(is_confirmed, &question)
+}
+
+fn is_backup_or_empty(path: &Path) -> io::Result<bool> {
     let mut start = Vec::new();
     File::open(path)?
         .take(FIRST_LINE.len() as u64)
         .read_to_end(&mut start)?;
-    let reason = "exists and is not a backup; name a new file for the backup";
-    Ok((!FIRST_LINE.starts_with(&start)).then_some(reason))
+    Ok(FIRST_LINE.starts_with(&start))
 }
 
 fn sync_parent_directory(path: &Path) -> io::Result<()> {

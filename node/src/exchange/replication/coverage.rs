@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::{Error, read, unix_ms};
-use roadstead_proto::{Reference, RepositoryGlob, Tag};
+use roadstead_cluster::{Error, read};
+use roadstead_proto::rpc::replication::RuleStatus;
+use roadstead_proto::{RepositoryGlob, Tag};
 use tokio::task::yield_now;
 
 use super::{Replicator, Rule};
 use crate::base::conditions::catalog::REPLICATION_FAILING;
 use crate::base::conditions::content::covered_rule;
 use crate::base::conditions::{CLUSTER, Found, raise_for};
-use crate::base::mutex::lock;
 use crate::config::{Direction, ReplicationRule};
 
 /// Repositories or tags that are read at a time.
@@ -21,9 +21,6 @@ const PAGE: usize = 1_024;
 
 /// The longest that a condition lasts without another reconciliation.
 const CONDITION_TIME_MAX: Duration = Duration::from_hours(24 * 30);
-
-/// How long a former leader still reports that a rule matches nothing.
-const MISMATCH_TIME: Duration = Duration::from_secs(30);
 
 /// Why a reconciliation found nothing to copy.
 #[derive(Clone, Copy)]
@@ -53,64 +50,7 @@ impl Mismatch {
     };
 }
 
-/// What the leader knows about whether a rule matches anything.
-#[derive(Default)]
-pub(super) struct Coverage {
-    mismatch: Option<Mismatch>,
-    /// When the event log last showed a push that the rule selects.
-    matched_unix_ms: u64,
-}
-
 impl Rule {
-    /// Keeps the result of a complete reconciliation, unless a push has outdated it.
-    pub(super) fn record_mismatch(
-        &self,
-        mismatch: Option<Mismatch>,
-        started_unix_ms: u64,
-    ) -> Result<(), Error> {
-        let metadata = self.local.metadata();
-        let first = metadata.read_local(|view| read::repositories(view, None, 1))?;
-        // An empty registry has nothing to push, whatever the patterns are.
-        let is_expected = self.config.direction == Direction::Push && first.items.is_empty();
-        let mut coverage = lock(&self.coverage);
-        let is_current = coverage.matched_unix_ms < started_unix_ms;
-        coverage.mismatch = mismatch.filter(|_| is_current && !is_expected);
-        Ok(())
-    }
-
-    /// Ends a mismatch if the rule selects what was pushed to one of its repositories.
-    pub(super) fn record_push(&self, reference: &Reference) {
-        let is_selected = match reference {
-            Reference::Tag(tag) => self.config.selects(tag),
-            Reference::Digest(_) => !self.config.filters_tags(),
-        };
-        if is_selected {
-            *lock(&self.coverage) = Coverage {
-                mismatch: None,
-                matched_unix_ms: unix_ms(),
-            };
-        }
-    }
-
-    /// Renews or clears the condition that the rule matches nothing.
-    pub(super) fn report_mismatch(&self) {
-        let mismatch = lock(&self.coverage).mismatch;
-        self.raise_mismatch(mismatch);
-    }
-
-    fn raise_mismatch(&self, mismatch: Option<Mismatch>) {
-        let name = &self.config.name;
-        let mut found = Found::default();
-        if let Some(Mismatch { cause, remedy }) = mismatch {
-            let cause = format!("replication rule `{name}` copies nothing: {cause}");
-            let condition = found.add(&REPLICATION_FAILING, CLUSTER, cause);
-            condition.key = format!("{name} unmatched");
-            remedy.clone_into(&mut condition.remedy);
-        }
-        let source = format!("matches of rule {name}");
-        raise_for(self.local.metadata().board(), &source, found, MISMATCH_TIME);
-    }
-
     /// Raises a condition for each pattern of a pull rule that has copies here, and no longer matches
     /// anything in the source's catalog. A catalog silently omits what the account may not read.
     pub(super) async fn check_patterns(&self, catalog: &BTreeSet<String>) -> Result<(), Error> {
@@ -172,13 +112,31 @@ impl Rule {
 impl Drop for Rule {
     fn drop(&mut self) {
         self.raise(Found::default());
-        self.raise_mismatch(None);
     }
 }
 
 impl Replicator {
+    /// Describes why a rule copies less than intended. One that matches nothing raises no condition,
+    /// because a rule may be created before its images.
+    pub(crate) async fn warnings(&self, status: &RuleStatus) -> Result<Vec<String>, Error> {
+        let name = &status.name;
+        let mut warnings = self.conditions(name);
+        let Some(direction) = self.rules(name).pop().map(|rule| rule.config.direction) else {
+            return Ok(warnings);
+        };
+        let has_seen_source = direction == Direction::Push
+            || status.last_success_unix_ms > 0 && status.last_error.is_empty();
+        if has_seen_source && !self.has_content(name).await? {
+            let remedy = Mismatch::of_repositories(direction).remedy;
+            warnings.push(format!(
+                "replication rule `{name}` copies nothing, because nothing matches it yet; {remedy}"
+            ));
+        }
+        Ok(warnings)
+    }
+
     /// Describes the cluster's conditions about what a rule selects.
-    pub(crate) fn warnings(&self, name: &str) -> Vec<String> {
+    fn conditions(&self, name: &str) -> Vec<String> {
         let facts = self.metadata.board().facts();
         let own = facts
             .current

@@ -66,7 +66,6 @@ impl Pass<'_> {
                 .is_some_and(|it| is_rule(&it.user_agent));
             match event.kind() {
                 Kind::ManifestPush => {
-                    self.rule.record_push(&reference);
                     if let Some(earlier) = &pushed.remove(&(repository, name)) {
                         let request = Request {
                             earlier,

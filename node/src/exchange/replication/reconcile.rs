@@ -97,7 +97,6 @@ impl Pass<'_> {
             self.warn(&format!("{cause}; {remedy}")).await;
         }
         if !self.is_dry_run {
-            self.rule.record_mismatch(mismatch, started)?;
             let mut progress = lock(&self.rule.progress);
             progress.retry_after = result.as_ref().err().and_then(Error::retry_after);
             if progress.retry_after.is_some() {

@@ -13,7 +13,6 @@ use tokio::sync::mpsc;
 use super::Error;
 use super::bandwidth::Bandwidth;
 use super::copier::{Memory, Outcome, Pair, site_has};
-use super::coverage::Coverage;
 use super::limits::{HISTORY_MAX, MERGE_REPEATS_MAX, PREFIX_REPEATS_MAX};
 use super::metrics::Counters;
 use super::reconcile::Progress;
@@ -44,7 +43,6 @@ pub(crate) struct Rule {
     /// The image that a rate limit interrupted, and its manifests that are complete.
     pub(super) partial: Mutex<Option<(String, HashSet<Digest>)>>,
     pub(super) progress: Mutex<Progress>,
-    pub(super) coverage: Mutex<Coverage>,
     /// Held from reading a tag to writing it, so that an older value cannot overtake a newer one.
     pub(super) turn: tokio::sync::Mutex<()>,
     /// Set when something failed that the next reconciliation must repair.
@@ -77,7 +75,6 @@ impl Rule {
             memory: Arc::default(),
             partial: Mutex::default(),
             progress: Mutex::default(),
-            coverage: Mutex::default(),
             turn: tokio::sync::Mutex::new(()),
             needs_repair: AtomicBool::new(false),
         }

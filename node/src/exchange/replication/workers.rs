@@ -347,7 +347,6 @@ impl LeaderWorker for Reconciler {
             self.finished = None;
             return Ok(POLL_INTERVAL);
         }
-        self.rule.report_mismatch();
         let (interval, needs_repair) = (self.rule.config.interval, &self.rule.needs_repair);
         let (metadata, name) = (
             self.rule.local.metadata(),

@@ -96,13 +96,10 @@ pub(super) async fn put(
     let mut document = read(fields)?;
     document.version = expected_version(call.request.headers(), document.version)?;
     let dry_run = call.flag("dry_run")?;
-    let request = ApplyResourcesRequest {
-        documents: vec![document],
-        as_team: as_team(call),
-        dry_run,
-        ..ApplyResourcesRequest::default()
-    };
-    let changes = call.web.resources.apply(&call.principal, request).await?;
+    let resources = &call.web.resources;
+    let changes = resources
+        .put_document(&call.principal, document, as_team(call), dry_run)
+        .await?;
     let result = changes.results.first().filter(|_| !dry_run).cloned();
     let reply = report(changes)?;
     Ok(match result {

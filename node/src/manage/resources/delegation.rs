@@ -1,6 +1,6 @@
 //! Turns the document of one party into the part of a delegated project that it sets.
 
-use std::mem::{replace, take};
+use std::mem::replace;
 
 use roadstead_proto::rpc::resources::{Kind, Member, Part, Project, Visibility};
 
@@ -20,21 +20,11 @@ fn split_by_platform(document: &Project) -> Parts {
     Parts::new(platform, team)
 }
 
-/// Creates the parts of a project that has none yet. Only a whole document gives access in the team's
-/// part, because the platform's could not withdraw it again.
+/// Creates the parts of a project that has none yet. The team's part starts with the settings of the
+/// document that are not the platform's.
 pub(super) fn start(context: &Context<'_>, name: &str, project: &mut Project) {
-    let mut parts = split_by_platform(project);
+    let parts = split_by_platform(project);
     let is_platforms = !is_export(project) && !context.is_edit(Kind::Project, name);
-    if is_platforms {
-        let access = Project {
-            members: take(&mut parts.team),
-            visibility: take(&mut project.visibility),
-            ..Project::default()
-        };
-        if let Some(settings) = only_in(&access, &Project::default()) {
-            skip_teams_settings(context, name, &settings);
-        }
-    }
     let for_team = Project {
         members: parts.team.clone(),
         ..project.clone()
@@ -42,6 +32,12 @@ pub(super) fn start(context: &Context<'_>, name: &str, project: &mut Project) {
     parts.store(project);
     if is_platforms {
         seed::record(context, &for_team, project);
+    }
+    let seeded = seed::replaced(&Project::default(), &project.seeded, &for_team);
+    if let Some(settings) = only_in(&seeded, &Project::default()) {
+        context.warn(format!(
+            "{name}: its team's part starts with {settings}; the team's document will replace that"
+        ));
     }
     warn_of_teams_settings(context, name, &for_team, &project.seeded);
 }

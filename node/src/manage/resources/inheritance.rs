@@ -118,13 +118,14 @@ pub(super) fn guard_user(
 }
 
 /// Returns why a document must not create a group. A group cannot be disabled, so the explicit act is
-/// `version: 0`, which no file that is applied routinely can have.
+/// a direct request, or `version: 0`, which no file that is applied routinely can have.
 pub(super) fn objection_to_group(
     context: &Context<'_>,
     name: &str,
 ) -> Result<Option<String>, ResourceError> {
     let kind = Kind::Group;
-    if context.states(kind, name, "version") || predecessor(context, kind, name)?.is_none() {
+    let is_intended = context.request.is_direct || context.states(kind, name, "version");
+    if is_intended || predecessor(context, kind, name)?.is_none() {
         return Ok(None);
     }
     let detail = match context.resources.holdings(context.snapshot, kind, name) {

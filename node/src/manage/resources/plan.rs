@@ -37,6 +37,9 @@ pub(super) struct Request {
     /// Whether the user in `documents` changes their own password.
     pub(super) is_own_password: bool,
     pub(super) prunes_teams: bool,
+    /// Whether the caller addresses one resource by name, instead of applying files. A document that
+    /// cannot be used then fails the request, because there are no others to carry out.
+    pub(super) is_direct: bool,
     /// If not empty, the caller has at most the rights of an owner of these projects.
     pub(super) as_team: Vec<String>,
 }
@@ -136,7 +139,7 @@ impl Plan {
         if current.is_none()
             && let Some(reason) = objection_to_creation(context, &wanted)?
         {
-            if context.is_edit(kind, &name) {
+            if context.is_edit(kind, &name) || context.request.is_direct {
                 return Err(ResourceError::Conflict(reason));
             }
             self.skip_creation(context, kind, name, reason);
@@ -287,7 +290,7 @@ fn prepare(
     } else {
         return prepared;
     };
-    if context.is_edit(kind, &name) {
+    if context.is_edit(kind, &name) || context.request.is_direct && !must_disable {
         return Err(ResourceError::Forbidden(reason));
     }
     context.skip(kind, &name, reason);

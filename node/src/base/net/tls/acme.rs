@@ -35,7 +35,7 @@ use url::Url;
 
 use self::client::Client;
 use super::certificate::Certificate;
-use crate::base::conditions::Dependency;
+use crate::base::conditions::{Dependency, Job};
 use crate::base::error::with_causes;
 use crate::config::Acme;
 
@@ -134,6 +134,7 @@ impl Issuer {
         let summary = format!("ACME orders for {} fail", host.name);
         let remedy = "resolve the cause before the certificate expires; the node retries by itself";
         let orders = Dependency::new(&self.board, summary, remedy).called_every(RETRY_DELAY_MAX);
+        let job = Job::of_node(&self.board, "ACME renewal");
         loop {
             let mut delay = interval;
             if host.certificate.load().as_deref().is_none_or(is_due) {
@@ -143,6 +144,7 @@ impl Issuer {
                     Ok(()) => {
                         failures = 0;
                         orders.succeeded(0);
+                        job.succeeded();
                         tracing::info!(host = host.name, "ACME certificate obtained");
                     }
                     Err(error) => {
@@ -150,6 +152,7 @@ impl Issuer {
                         failures = failures.saturating_add(1);
                         let error = with_causes(&*error);
                         orders.refused(0, &error);
+                        job.failed(format!("{}: {error}", host.name));
                         tracing::error!(host = host.name, error, retry = ?delay, "ACME order failed");
                     }
                 }

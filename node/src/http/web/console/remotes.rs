@@ -34,7 +34,7 @@ impl Console<'_> {
 
     pub(crate) async fn rule_progress(&self) -> Result<Vec<RuleStatus>, WebError> {
         let mut client = ReplicationClient::new(self.admin.clone());
-        let listed = client.list_replication_rules(ListReplicationRulesRequest {});
+        let listed = client.list_replication_rules(ListReplicationRulesRequest::default());
         let mut rules = listed.await?.into_inner().rules;
         for rule in &mut rules {
             rule.last_error = without_quotations(&rule.last_error).to_owned();
