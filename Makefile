@@ -78,6 +78,10 @@ dist: $(if $(BINARY),,build) ## Build a tarball and a .deb in dist/ (DIST=direct
 	@deploy/setup dist
 	deploy/package/build "$(or $(BINARY),$(release_binary))" "$(or $(DIST),dist)"
 
+manual: ## Build the manual as a site with search in dist/manual, and check its links (DIST=directory)
+	@deploy/setup manual
+	deploy/manual/build.py "$(or $(DIST),dist)"
+
 ##@ Checks
 
 test: export RUST_TEST_THREADS = $(THREADS)
@@ -105,9 +109,9 @@ verify: lint ## Check formatting, lints, documentation, layout and dependencies
 	$(suite) tidy
 	python3 -B -m unittest discover --start-directory tests/upgrade
 
-deploy-check: ## Lint the Helm chart and test the Prometheus alerts
+deploy-check: ## Lint the Helm chart, and test the Prometheus alerts and the manual's site
 	@deploy/setup deploy-check
-	tests/deploy/run static
+	tests/deploy/run static manual
 
 docs: ## Regenerate docs/reference from the code
 	@deploy/setup test

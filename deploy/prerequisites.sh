@@ -204,7 +204,29 @@ needs_cluster() {
     needs_build
     need "has haproxy" "HAProxy, the load balancer" haproxy
 }
+needs_manual() {
+    need_python
+    if ! has micromamba; then
+        need has_c "a C compiler and linker, to compile mdBook" g++ gcc
+        need has_certificates "CA certificates, to download dependencies" ca-certificates
+    fi
+    afterwards install_mdbook
+}
+# shellcheck disable=SC2154 # deploy/setup sets the directories.
+install_mdbook() {
+    local version
+    version=$(sed -n 's/^mdbook=//p' "$repository/deploy/tools.txt")
+    [ "$("$tools/bin/mdbook" --version 2>/dev/null)" = "mdbook v$version" ] && return
+    install_tool mdbook && return
+    install_rust has_rust
+    say "compiling mdBook $version into $tools instead; this takes several minutes"
+    (cd "$repository" && env -u CARGO_TARGET_DIR -u CARGO_BUILD_BUILD_DIR \
+        cargo install --locked --quiet --debug --no-default-features --features search \
+        --version "$version" --root "$tools" mdbook) >&2 ||
+        lacks "failed to compile mdBook $version" "see the output above"
+}
 needs_dist() {
+    needs_manual
     need "has g++ objdump strip" "g++ and binutils, to inspect and strip the binary" g++ gcc-c++ gcc
     need "has dpkg-deb" "dpkg-deb, to build the Debian package" dpkg
     need "has patchelf" "patchelf, to bundle shared libraries" patchelf
@@ -217,7 +239,7 @@ needs_release_push() {
     for name in cosign crane kubernetes-helm syft; do need_tool $name; done
 }
 needs_deploy_check() {
-    need_python
+    needs_manual
     need "has promtool" "promtool, to test the alerts" prometheus
     need_tool kubernetes-helm
 }

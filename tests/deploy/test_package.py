@@ -38,6 +38,9 @@ class Packages(unittest.TestCase):
         find = ["find", "docs", "-type", "f", "-readable"]
         installed = docker("exec", "--user=nobody", f"--workdir={prefix}/share/doc/roadstead", self.container, *find)
         self.assertEqual(set(installed.splitlines()), pages)
+        site = docker("exec", "--user=nobody", self.container, "find", f"{prefix}/share/doc/roadstead/manual", "-readable")
+        for name in ("index.html", "guides/installation.html", "images/cluster.svg", "searchindex"):
+            self.assertIn(f"/manual/{name}", site)
 
     def test_tarball(self):
         self.shell("tar -xf /dist/*.tar.gz -C /usr/local --strip-components=1 --no-overwrite-dir")
