@@ -1,7 +1,7 @@
 //! A program written against the public Rust API of the releases. It must keep compiling.
 //!
 //! `embedding` uses the API as an outside program does. The other modules list what 0.2.0
-//! exported, and `v0_3` and `v0_4` what later releases added. Never edit them to make a change
+//! exported, and `v0_3` to `v0_5` what later releases added. Never edit them to make a change
 //! compile: keep the old name in `compat`, or add a new type instead of a field or variant.
 //! Generated protobuf types are not listed, because they may gain fields and variants.
 
@@ -74,3 +74,4 @@ mod proto;
 mod storage;
 mod v0_3;
 mod v0_4;
+mod v0_5;
