@@ -8,7 +8,7 @@ use roadstead_cluster::metadata::invariant;
 use roadstead_cluster::{FEATURE_LEVEL, Metadata, Options};
 
 /// The commits of all releases.
-const RELEASES: [&str; 4] = ["ffbcb9b", "2e04c76", "f9f67f7", "5652213"];
+const RELEASES: [&str; 5] = ["ffbcb9b", "2e04c76", "f9f67f7", "5652213", "0e92c7af"];
 
 async fn check_without(removed: &[&str]) {
     for release in RELEASES {

@@ -3,6 +3,7 @@
 pub mod bundle;
 mod level_3;
 mod level_4;
+mod level_5;
 mod steps;
 
 use std::fs;
@@ -16,6 +17,7 @@ use crate::fixture::{self, CONFIG, Document, LAYER};
 use crate::{Registry, Setup, process};
 pub use level_3::PASSWORD;
 pub use level_4::{IMPORTED_SECRET, ROTATED_SECRETS};
+pub use level_5::{LDAP_TOKEN, RESET_PASSWORD, apply_former_accounts, apply_pull_rule};
 
 /// The bytes of the interrupted upload that were sent before the fixture was saved.
 const UPLOADED: usize = 600;
@@ -40,7 +42,7 @@ pub struct Release {
 }
 
 /// Every release, oldest first.
-pub const RELEASES: [Release; 4] = [
+pub const RELEASES: [Release; 5] = [
     Release {
         commit: "ffbcb9b",
         level: 1,
@@ -56,6 +58,10 @@ pub const RELEASES: [Release; 4] = [
     Release {
         commit: "5652213",
         level: 4,
+    },
+    Release {
+        commit: "0e92c7af",
+        level: 5,
     },
 ];
 
@@ -73,6 +79,9 @@ impl Release {
         let mut registry = Registry::prepare(Setup::default());
         if self.level >= 3 {
             level_3::configure(&mut registry);
+        }
+        if self.level >= 5 {
+            level_5::configure(&mut registry);
         }
         registry
     }
@@ -107,6 +116,9 @@ impl Release {
         if self.level >= 4 {
             files.extend(ROTATED_SECRETS);
         }
+        if self.level >= 5 {
+            files.push(LDAP_TOKEN);
+        }
         if self.has_bundles() {
             files.extend([bundle::BUNDLE, bundle::KEY, bundle::INVENTORY]);
         }
@@ -123,6 +135,9 @@ impl Release {
         }
         if self.level >= 4 {
             level_4::populate(registry);
+        }
+        if self.level >= 5 {
+            level_5::populate(registry);
         }
         populate_images(registry);
         if self.level >= 2 {
@@ -145,6 +160,10 @@ impl Release {
         if self.level >= 4 {
             repositories.splice(..0, ["bank/api", "lab/api"]);
             level_4::check(registry);
+        }
+        if self.level >= 5 {
+            repositories.insert(2, "mill/app");
+            level_5::check(registry);
         }
         let catalog = catalog.send().expect(200).json();
         assert_eq!(catalog["repositories"], json!(repositories));

@@ -1,5 +1,11 @@
 //! Upgrades and rollbacks between the previous release's binary and this build: `make upgrade`.
 
+#[path = "auth/ber.rs"]
+mod ber;
+#[path = "auth/domain_controller.rs"]
+#[expect(dead_code, reason = "the `auth` suite uses the rest")]
+mod domain_controller;
+
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -9,8 +15,12 @@ use roadstead_tests::balancer::Balancer;
 use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
 use roadstead_tests::client::Image;
 use roadstead_tests::release::{CURRENT_LEVEL, RELEASES, Release, bundle};
+use roadstead_tests::visitor::{Visitor, exchange};
 use roadstead_tests::wait::{LONG, SetOnDrop, until};
 use roadstead_tests::{Client, Group, Registry, Setup, archive, fixture, release};
+use serde_json::json;
+
+use self::domain_controller::{BASE, DomainController, dn};
 
 /// Selects this build in [`Registry::use_release`].
 const CURRENT: Option<PathBuf> = None;
@@ -275,12 +285,57 @@ fn the_previous_release_imports_bundles_if_it_has_the_command() {
     }
 }
 
+/// Starts an LDAP server with the user `erin`, and configures the registry's next start for it.
+fn start_ldap(registry: &mut Registry) -> DomainController {
+    let domain = DomainController::start();
+    domain.add_user("registry", "registry@corp.example", release::PASSWORD);
+    domain.add_user("erin", "erin@corp.example", release::PASSWORD);
+    domain.set(&dn("erin"), "objectGUID", "first");
+    let ldap = json!({
+        "url": domain.url(), "starttls": false, "cachettl": "0s",
+        "binddn": dn("registry"), "bindpassword": release::PASSWORD,
+        "userbasedn": BASE, "usernameattribute": "sAMAccountName",
+    });
+    registry.variable("REGISTRY_AUTH_LDAP", &ldap.to_string());
+    registry.variable("REGISTRY_AUTH_PERSONALTOKENLIFETIME", "876000h");
+    domain
+}
+
+/// Saves a personal token of `erin` that outlasts the tests that read the fixture.
+fn write_ldap_token(registry: &Registry) {
+    let seconds = (876_000 * 3_600_u64).to_string();
+    let mut visitor = Visitor::of(registry);
+    visitor.sign_in("erin", release::PASSWORD).expect(303);
+    let file = registry.directory().join(release::LDAP_TOKEN);
+    fs::write(file, visitor.create_token(&seconds)).expect("the file is writable");
+}
+
+#[test]
+fn a_token_stays_tied_to_its_ldap_entry() {
+    for release in RELEASES.into_iter().filter(|it| it.level >= 5) {
+        let mut registry = release.unpack();
+        let domain = start_ldap(&mut registry);
+        registry.run();
+        let token = fs::read_to_string(registry.directory().join(release::LDAP_TOKEN)).unwrap();
+        exchange(&registry, "erin", &token).expect(200);
+        domain.set(&dn("erin"), "objectGUID", "second");
+        exchange(&registry, "erin", &token).expect(401);
+    }
+}
+
 #[test]
 #[ignore = "rewrites the checked-in fixture"]
 fn write_fixture() {
     let mut registry = origin().prepare();
     registry.use_release(previous());
+    let has_ldap = origin().level >= 5;
+    if has_ldap {
+        start_ldap(&mut registry);
+    }
     origin().populate(&mut registry);
+    if has_ldap {
+        write_ldap_token(&registry);
+    }
     origin().check(&registry);
     release::back_up(&registry);
     if origin().has_archive() {

@@ -38,22 +38,49 @@ pub(super) fn trivy_report(finding: &Value) -> Value {
 
 /// Acts as a worker of `scanner` that finishes the scan of `image` with `report`.
 pub(super) fn scan(registry: &Registry, image: &str, scanner: &str, report: &Value) {
-    let call = |method, path: &str, body: &str| {
-        let path = format!("/api/v1/scanner/{path}");
-        let request = registry.client().request(method, &path);
-        let request = request.header("authorization", &format!("Bearer {SCANNER_SECRET}"));
-        request.body(body.to_owned()).send()
+    let scan = Scan {
+        scanner,
+        report,
+        sbom: "",
+        lacks_packages: false,
     };
-    let report = report.to_string();
-    cli(registry, &format!("vulnerabilities scan {image}"));
-    let lease =
-        format!("jobs?scanner={scanner}&database=1767225600000&lease_ms=60000&accepts_retry=true");
-    let job = call("POST", &lease, "").expect(200).json()["job"].take();
-    let [repository, digest] = ["repository", "digest"].map(|it| job[it].as_str().expect("a job"));
-    let finish = format!(
-        "report?repository={repository}&digest={digest}&lease={}&report_bytes={}",
-        job["lease"],
-        report.len()
-    );
-    call("PUT", &finish, &report).expect(204);
+    scan.submit(registry, image);
+}
+
+/// The result of a scan.
+pub(super) struct Scan<'a> {
+    pub(super) scanner: &'a str,
+    pub(super) report: &'a Value,
+    pub(super) sbom: &'a str,
+    pub(super) lacks_packages: bool,
+}
+
+impl Scan<'_> {
+    /// Requests a scan of `image`, and finishes it as a worker.
+    pub(super) fn submit(&self, registry: &Registry, image: &str) {
+        let call = |method, path: &str, body: &str| {
+            let path = format!("/api/v1/scanner/{path}");
+            let request = registry.client().request(method, &path);
+            let request = request.header("authorization", &format!("Bearer {SCANNER_SECRET}"));
+            request.body(body.to_owned()).send()
+        };
+        let scanner = self.scanner;
+        let report = self.report.to_string();
+        cli(registry, &format!("vulnerabilities scan {image}"));
+        let lease = format!(
+            "jobs?scanner={scanner}&database=1767225600000&lease_ms=60000&accepts_retry=true"
+        );
+        let job = call("POST", &lease, "").expect(200).json()["job"].take();
+        let [repository, digest] =
+            ["repository", "digest"].map(|it| job[it].as_str().expect("a job"));
+        let mut finish = format!(
+            "report?repository={repository}&digest={digest}&lease={}&report_bytes={}",
+            job["lease"],
+            report.len()
+        );
+        if self.lacks_packages {
+            finish += "&lacks_packages=true";
+        }
+        call("PUT", &finish, &(report + self.sbom)).expect(204);
+    }
 }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use roadstead_tests::cli::run_cli;
+use roadstead_tests::cli::{run_cli, run_cli_events};
 use roadstead_tests::release::{self, CURRENT_LEVEL, RELEASES, bundle};
 use roadstead_tests::{Registry, Setup, archive};
 
@@ -133,6 +133,43 @@ fn imported_and_overlapping_secrets_stay_valid() {
             let list_tags = |repository| client.repository(repository).tags("");
             list_tags("lab/api").expect(200);
             list_tags("bank/api").expect_error(403, "DENIED");
+        }
+    }
+}
+
+#[test]
+fn an_old_file_restores_no_deleted_account_or_replaced_password() {
+    for release in RELEASES.into_iter().filter(|it| it.level >= 5) {
+        let mut registry = release.unpack();
+        registry.run();
+        release::apply_former_accounts(&registry);
+        for (name, password, status) in [
+            ("carol", release::RESET_PASSWORD, 200),
+            ("carol", release::PASSWORD, 401),
+            ("dave", release::PASSWORD, 401),
+        ] {
+            let client = client(&registry, &basic(name, password));
+            client.get("/v2/").expect(status);
+        }
+        let groups = run_cli(&registry, &["get", "groups", "-o", "yaml"]).expect_exit(0);
+        assert!(!groups.stdout.contains("carol"), "{groups:?}");
+    }
+}
+
+#[test]
+fn only_the_pull_rule_that_copied_a_tag_deletes_it() {
+    for release in RELEASES.into_iter().filter(|it| it.level >= 5) {
+        let source = Registry::start(Setup::default());
+        source.repository("mill/app").push_image("v2", 1);
+        let mut registry = release.unpack();
+        registry.run();
+        for (rule, status) in [("unrelated", 200), ("origin", 404)] {
+            release::apply_pull_rule(&registry, rule, &source.address());
+            run_cli_events(&registry, &["replication", "run", rule]);
+            registry
+                .repository("mill/app")
+                .get_manifest("old")
+                .expect(status);
         }
     }
 }
