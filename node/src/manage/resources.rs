@@ -181,7 +181,8 @@ impl Resources {
         self.change(principal, request).await
     }
 
-    /// Creates or replaces one resource. Unlike [`Self::apply`], it never skips the document.
+    /// Creates or replaces one resource. Unlike [`Self::apply`], it fails if it can make none of
+    /// the requested changes.
     pub(crate) async fn put_document(
         &self,
         principal: &Principal,

@@ -583,10 +583,29 @@ fn a_put_is_carried_out_or_refused() {
 
     apply(&registry, &robot_document("k8s", ""), "").expect_exit(0);
     let grants = json!([{ "repository": "lab/app", "actions": ["pull"] }]);
-    put("robots/lab+k8s?as_team=lab", &json!({ "grants": grants })).expect(403);
+    put("robots/lab+k8s?as_team=lab", &json!({ "grants": grants })).expect(409);
+    put("users/mia", &json!({})).expect(409);
+    put("users/mia", &json!({ "disabled": false })).expect(200);
+    put("projects/lab?as_team=lab", &json!({ "quota": "2GiB" })).expect(409);
     put(
         "robots/lab+gone",
         &json!({ "grants": grants, "part": "team" }),
     )
     .expect(409);
+}
+
+#[test]
+fn the_platforms_description_stays_until_the_team_writes_one() {
+    let registry = start();
+    let document = platform("olga") + "description: Research";
+    apply(&registry, &document, "").expect_exit(0);
+    apply(&registry, &team(&[("gus", "guest")]), "--as-team lab").expect_exit(0);
+    assert_unchanged(&apply(&registry, &document, ""));
+    apply(
+        &registry,
+        &(team(&[]) + "description: Ours"),
+        "--as-team lab",
+    )
+    .expect_exit(0);
+    assert_skipped(&apply(&registry, &document, ""), "the description");
 }

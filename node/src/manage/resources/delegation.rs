@@ -247,6 +247,8 @@ pub(super) fn set_team_part(
     Parts::new(before.platform, team).store(project);
     if is_export {
         project.seeded = seed::after_edit(current, project);
+    } else {
+        seed::keep_description(context, name, current, project);
     }
 }
 

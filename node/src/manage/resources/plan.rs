@@ -37,8 +37,7 @@ pub(super) struct Request {
     /// Whether the user in `documents` changes their own password.
     pub(super) is_own_password: bool,
     pub(super) prunes_teams: bool,
-    /// Whether the caller addresses one resource by name, instead of applying files. A document that
-    /// cannot be used then fails the request, because there are no others to carry out.
+    /// Whether the caller addresses one resource by name, instead of applying files.
     pub(super) is_direct: bool,
     /// If not empty, the caller has at most the rights of an owner of these projects.
     pub(super) as_team: Vec<String>,
@@ -75,6 +74,13 @@ pub(super) fn make(
     plan.check_size(snapshot)?;
     plan.results.is_as_team = !request.as_team.is_empty();
     plan.results.warnings.extend(context.take_warnings());
+    let is_partial = plan.results.results.iter().any(|result| result.is_partial);
+    if request.is_direct && is_partial && plan.changes.is_empty() {
+        let reasons = plan.results.warnings.join(". ");
+        return Err(ResourceError::Conflict(format!(
+            "nothing was changed: {reasons}"
+        )));
+    }
     Ok(plan)
 }
 
@@ -139,7 +145,7 @@ impl Plan {
         if current.is_none()
             && let Some(reason) = objection_to_creation(context, &wanted)?
         {
-            if context.is_edit(kind, &name) || context.request.is_direct {
+            if context.is_edit(kind, &name) {
                 return Err(ResourceError::Conflict(reason));
             }
             self.skip_creation(context, kind, name, reason);
@@ -290,7 +296,7 @@ fn prepare(
     } else {
         return prepared;
     };
-    if context.is_edit(kind, &name) || context.request.is_direct && !must_disable {
+    if context.is_edit(kind, &name) {
         return Err(ResourceError::Forbidden(reason));
     }
     context.skip(kind, &name, reason);

@@ -66,6 +66,21 @@ pub(super) fn after_edit(current: &Project, project: &Project) -> Vec<String> {
     seeded
 }
 
+/// Leaves a seeded description to the platform, unless the team's document has one.
+pub(super) fn keep_description(
+    context: &Context<'_>,
+    name: &str,
+    current: &Project,
+    project: &mut Project,
+) {
+    if context.omits(Kind::Project, name, DESCRIPTION)
+        && current.seeded.iter().any(|key| key == DESCRIPTION)
+    {
+        project.description.clone_from(&current.description);
+        project.seeded = vec![DESCRIPTION.to_owned()];
+    }
+}
+
 /// Returns `project` with the seeded description, visibility and members of `source`.
 pub(super) fn replaced(project: &Project, seeded: &[String], source: &Project) -> Project {
     let is_seeded = |key: &str| seeded.iter().any(|other| other == key);
