@@ -106,7 +106,8 @@ enum Command {
     Context(login::Arguments),
     /// Create or update projects, users, groups and other resources from files.
     ///
-    /// Either every change takes effect or none does. Exits with status 3 if a file is invalid.
+    /// Either all resources change or none does; a Policy document is a separate change.
+    /// Exits with status 3 if a file is invalid.
     Apply(resources::Apply),
     /// List resources, or print them in the format that `apply` reads.
     Get(resources::Get),

@@ -13,31 +13,36 @@ use tonic::Code;
 use super::descriptor;
 use super::remote::{self, ACCESS, Operator, PASSWORD, basic, probe};
 
-const RANKS: [&str; 4] = ["none", "`viewer`", "`operator`", "`admin`"];
+/// The methods that need no role, the viewer role and the operator role.
+const METHODS_BY_RANK: [&str; 3] = [
+    "Check Watch ServerReflectionInfo GetQuorum",
+    "ChangePassword ExplainDigest ExplainProjectAccess GetCacheStatus GetClusterStatus \
+     GetCollectionStatus GetDescription GetDiagnostics GetIdentity GetImage GetImageScans \
+     GetImportStatus GetMoveStatus GetOverview GetPendingGarbage GetPolicy GetResource \
+     GetScanStatus ListAffectedImages ListBackupPrefixes ListDeniedImages ListEndpoints \
+     ListExpiredTags ListImages ListImagesInUse ListReplicationRules ListRepositories \
+     ListResources ListSearchResults ListSources ListTagHistory ListTags ListTrash ListUploads \
+     ListUsage RenewToken SignIn SignOut",
+    "Backup CancelUpload DrainNode ExplainReplicationResume HashState ListAuditEntries \
+     ListDeliveries PauseCollection PauseMove ResumeCollection RunCollection RunReplication \
+     RunRetention ScanAllImages ScanImage SetLogLevel SkipEvents TakeSnapshot TestEndpoint \
+     TransferLeadership Verify WarmCache",
+];
 
-/// Returns the rank of each method that the manual opens to less than the admin role.
-fn documented() -> BTreeMap<String, usize> {
-    let path = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../docs/guides/administration.md"
-    );
-    let manual = fs::read_to_string(path).expect("the manual");
-    let (_, table) = manual.split_once("| Role | Methods |").expect("a table");
+/// Returns the rank of each method that is open to less than the admin role.
+fn expected_ranks() -> BTreeMap<String, usize> {
     let mut ranks = BTreeMap::new();
-    for (rank, name) in RANKS[..3].iter().enumerate() {
-        let start = format!("| {name} |");
-        let row = table.lines().find_map(|line| line.strip_prefix(&start));
-        let methods = row.expect("a row").split('`').skip(1).step_by(2);
-        ranks.extend(methods.map(|method| (method.to_owned(), rank)));
+    for (rank, methods) in METHODS_BY_RANK.iter().enumerate() {
+        ranks.extend(methods.split(' ').map(|method| (method.to_owned(), rank)));
     }
     ranks
 }
 
 #[test]
-fn every_method_needs_its_documented_role() {
+fn every_method_needs_its_role() {
     let ca = Authority::new();
     let registry = remote::start(&ca, "requireauth: true");
-    let (methods, ranks) = (descriptor::methods(), documented());
+    let (methods, ranks) = (descriptor::methods(), expected_ranks());
     for name in ranks.keys() {
         assert!(
             methods.iter().any(|(_, it)| it == name),

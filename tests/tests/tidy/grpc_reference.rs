@@ -19,7 +19,7 @@ Every admin port serves these services, with reflection and the standard health 
 grpcurl -plaintext -d '{"limit": 10}' 127.0.0.1:5055 roadstead.admin.v1.Administration/ListRepositories
 ```
 
-The `.proto` file of each service describes its messages. [Remote administration](../guides/administration.md) covers ports, credentials and the [role](../guides/administration.md#roles) that each method needs.
+The `.proto` file of each service describes its messages. [Remote administration](../guides/administration.md) covers ports, credentials and roles. A refused call names the role that it needs.
 "#;
 
 /// Its services are in the set only because the admin API shares messages with them.

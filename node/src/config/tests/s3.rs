@@ -359,9 +359,7 @@ fn examples_in_the_storage_docs_are_valid() {
     let pages = concat!(
         include_str!("../../../../docs/guides/storage/filesystem.md"),
         include_str!("../../../../docs/guides/storage/s3.md"),
-        include_str!("../../../../docs/guides/storage/gcs.md"),
-        include_str!("../../../../docs/guides/storage/azure.md"),
-        include_str!("../../../../docs/guides/storage/swift.md"),
+        include_str!("../../../../docs/guides/storage/cloud.md"),
         include_str!("../../../../docs/guides/storage/redirects.md"),
     );
     let texts: Vec<_> = pages
