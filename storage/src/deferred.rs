@@ -64,6 +64,10 @@ impl BlobStore for Deferred {
         self.store.get().is_some_and(|store| store.is_local())
     }
 
+    fn keeps_versions(&self) -> bool {
+        self.store.get().is_some_and(|store| store.keeps_versions())
+    }
+
     fn serves_suffix_ranges(&self) -> bool {
         self.store
             .get()

@@ -52,6 +52,15 @@ pub enum Error {
         /// The cause of the failure.
         source: Cause,
     },
+    /// The store keeps failing to read this object while it serves others. The object is damaged
+    /// until it can be read again, and must never be taken for absent.
+    #[error("{subject}: the store serves other objects, but cannot read this one")]
+    Unreadable {
+        /// The operation that failed.
+        subject: String,
+        /// The store's own error.
+        source: Cause,
+    },
     /// Other uploads use the whole memory budget. The writer remains usable.
     #[error(
         "{subject}: upload buffers are full; retry. Unless the store is slow, raise the driver's buffermemory"
@@ -144,7 +153,7 @@ impl Error {
             Self::NotFound { .. } => "not_found",
             Self::AlreadyExists { .. } => "already_exists",
             Self::Busy { .. } => "busy",
-            Self::Unavailable { .. } => "unavailable",
+            Self::Unavailable { .. } | Self::Unreadable { .. } => "unavailable",
             Self::NoMemory { .. } => "no_memory",
             Self::NoSpace { .. } => "no_space",
             Self::PermissionDenied { .. } => "permission_denied",
@@ -162,7 +171,18 @@ impl Error {
     pub fn is_transient(&self) -> bool {
         matches!(
             self,
-            Self::Unavailable { .. } | Self::NoMemory { .. } | Self::Busy { .. }
+            Self::Unavailable { .. }
+                | Self::Unreadable { .. }
+                | Self::NoMemory { .. }
+                | Self::Busy { .. }
+        )
+    }
+
+    /// Returns whether a read failed because its object is missing, corrupt or unreadable.
+    pub fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::NotFound { .. } | Self::Corrupt { .. } | Self::Unreadable { .. }
         )
     }
 

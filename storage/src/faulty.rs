@@ -266,6 +266,10 @@ impl BlobWriter for FaultyWriter {
         self.inner.offset()
     }
 
+    fn is_copied(&self) -> bool {
+        self.inner.is_copied()
+    }
+
     fn is_sealed(&self) -> bool {
         self.inner.is_sealed()
     }

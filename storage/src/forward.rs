@@ -18,6 +18,10 @@ macro_rules! forward_to_inner {
                     self.inner.name()
                 }
 
+                fn keeps_versions(&self) -> bool {
+                    self.inner.keeps_versions()
+                }
+
                 fn serves_suffix_ranges(&self) -> bool {
                     self.inner.serves_suffix_ranges()
                 }

@@ -158,6 +158,24 @@ pub(crate) const STORE_BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// Timeout for receiving the next bytes of a download from an object store.
 pub(crate) const STORE_READ_TIME: Duration = Duration::from_secs(30);
 
+/// Time after which a read that is still being retried has its object tested.
+pub(crate) const UNREADABLE_AFTER: Duration = Duration::from_secs(5);
+
+/// The same for a delete, which garbage collection abandons after five seconds.
+pub(crate) const UNDELETABLE_AFTER: Duration = Duration::from_secs(1);
+
+/// Number of further attempts that must fail before an object counts as unreadable.
+pub(crate) const UNREADABLE_ATTEMPTS: u32 = 3;
+
+/// Number of bytes that each of those attempts waits for.
+pub(crate) const UNREADABLE_TEST_BYTES: u64 = 64 << 10;
+
+/// Time within which a store must serve another object, and after which no further attempt begins.
+pub(crate) const UNREADABLE_TEST_TIME: Duration = Duration::from_secs(3);
+
+/// Maximum number of unreadable objects that a driver remembers. Others only take longer to fail.
+pub(crate) const UNREADABLE_REMEMBERED_MAX: usize = 4_096;
+
 /// Maximum number of times that one interrupted download is resumed.
 pub(crate) const STORE_REREADS_MAX: u32 = 5;
 

@@ -177,6 +177,10 @@ impl BlobStore for Measured {
         self.inner.name()
     }
 
+    fn keeps_versions(&self) -> bool {
+        self.inner.keeps_versions()
+    }
+
     fn serves_suffix_ranges(&self) -> bool {
         self.inner.serves_suffix_ranges()
     }
@@ -307,6 +311,10 @@ impl MeasuredWriter {
 impl BlobWriter for MeasuredWriter {
     fn offset(&self) -> u64 {
         self.inner.offset()
+    }
+
+    fn is_copied(&self) -> bool {
+        self.inner.is_copied()
     }
 
     fn is_sealed(&self) -> bool {

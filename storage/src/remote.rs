@@ -19,8 +19,12 @@ use crate::parts::{Budget, Opener, PartStore};
 use crate::path::ObjectKey;
 use crate::store::{BlobReader, BlobStore, BlobWriter, ObjectInfo};
 
+mod deletion;
 mod read_ahead;
 mod reader;
+mod unreadable;
+
+use unreadable::Reads;
 
 /// The requests of an object storage service, beyond those of uploads.
 #[async_trait]
@@ -32,11 +36,24 @@ pub(crate) trait Backend: PartStore {
         true
     }
 
+    fn keeps_versions(&self) -> bool {
+        false
+    }
+
     /// Describes an action on an object, for errors.
     fn subject(&self, action: &str, name: &str) -> String;
 
     /// Starts a download. `None` if the service rejected or ignored the range.
     async fn download(&self, name: &str, range: Option<&Range<u64>>) -> Result<Option<Download>>;
+
+    /// Like `download`, without retries that take long.
+    async fn download_once(
+        &self,
+        name: &str,
+        range: Option<&Range<u64>>,
+    ) -> Result<Option<Download>> {
+        self.download(name, range).await
+    }
 
     /// One page of the objects and unfinished writes under a prefix.
     async fn entries(&self, prefix: &str, cursor: Cursor) -> Result<Page<ObjectInfo>>;
@@ -115,6 +132,7 @@ pub(crate) fn http_range(range: &Range<u64>) -> String {
 #[derive(Debug)]
 pub(crate) struct Remote {
     backend: Arc<dyn Backend>,
+    reads: Arc<Reads>,
     runtime: Handle,
     opener: Opener,
     budget: Arc<Budget>,
@@ -128,6 +146,7 @@ impl Remote {
         let budget = Budget::new(buffer_bytes);
         let opener = Opener::new(parts, runtime.clone(), Arc::clone(&budget), chunk_bytes);
         Self {
+            reads: Arc::new(Reads::new(Arc::clone(&backend) as Arc<_>)),
             backend,
             runtime,
             opener,
@@ -198,6 +217,10 @@ impl BlobStore for Remote {
         self.backend.serves_suffix_ranges()
     }
 
+    fn keeps_versions(&self) -> bool {
+        self.backend.keeps_versions()
+    }
+
     async fn create(&self, key: &ObjectKey) -> Result<Box<dyn BlobWriter>> {
         self.opener.create(key).await
     }
@@ -220,15 +243,15 @@ impl BlobStore for Remote {
     }
 
     async fn read(&self, key: &ObjectKey, range: Option<Range<u64>>) -> Result<BlobReader> {
-        let (backend, key) = (Arc::clone(&self.backend), key.clone());
+        let (reads, key) = (Arc::clone(&self.reads), key.clone());
         let budget = Arc::clone(&self.budget);
-        let reading = reader::open(backend, key, range, self.runtime.clone(), budget);
+        let reading = reader::open(reads, key, range, self.runtime.clone(), budget);
         self.run("read object", reading).await
     }
 
     async fn size(&self, key: &ObjectKey) -> Result<u64> {
-        let (backend, key) = (Arc::clone(&self.backend), key.clone());
-        let request = async move { backend.size(key.as_str()).await };
+        let (reads, key) = (Arc::clone(&self.reads), key.clone());
+        let request = async move { reads.size(key.as_str()).await };
         self.run("stat object", request).await
     }
 
@@ -282,6 +305,12 @@ impl BlobStore for Remote {
                 &reader.collect(MARKER_BYTES_MAX).await?,
             )?)),
             Err(Error::NotFound { .. }) => Ok(None),
+            Err(Error::Unreadable { subject, source }) => {
+                let remedy =
+                    "if the store cannot recover it, run `roadstead cluster repair-marker`";
+                let source = format!("{source}; {remedy}").into();
+                Err(Error::Unreadable { subject, source })
+            }
             Err(error) => Err(error),
         }
     }
@@ -304,8 +333,8 @@ impl Remote {
             // A dropped writer may still have requests in flight that store data under this key.
             self.opener.settled(key).await;
         }
-        let (backend, given) = (Arc::clone(&self.backend), keys.to_vec());
-        let removing = async move { Ok(backend.delete(given, scope).await) };
+        let (reads, given) = (Arc::clone(&self.reads), keys.to_vec());
+        let removing = async move { Ok(deletion::delete(&reads, given, scope).await) };
         let removed = self.run("delete", removing).await;
         removed.unwrap_or_else(|error| {
             let reason = error.to_string();

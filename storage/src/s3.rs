@@ -35,6 +35,7 @@ mod probe;
 mod quirks;
 mod requests;
 mod signing;
+mod versions;
 
 pub use options::{Credentials, Options};
 

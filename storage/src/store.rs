@@ -31,7 +31,8 @@ use crate::path::ObjectKey;
 ///
 /// Every method may return [`Error::Unavailable`] for a possibly transient failure,
 /// [`Error::PermissionDenied`], and [`Error::InvalidKey`] for a key that the driver cannot store.
-/// Methods that write may also return [`Error::NoSpace`]. Each method lists its additional errors.
+/// Methods that write may also return [`Error::NoSpace`]. Reads may return [`Error::Unreadable`].
+/// Each method lists its additional errors.
 ///
 /// # Cancel safety
 ///
@@ -51,6 +52,12 @@ pub trait BlobStore: fmt::Debug + Send + Sync + 'static {
     /// Returns whether the store's redirect URLs support `Range: bytes=-N`.
     fn serves_suffix_ranges(&self) -> bool {
         true
+    }
+
+    /// Returns whether the store is known to keep deleted objects as old versions, so that a delete
+    /// frees no space. Decorators must forward this method.
+    fn keeps_versions(&self) -> bool {
+        false
     }
 
     /// Opens a writer on a key that has never been used.
@@ -311,6 +318,12 @@ pub trait BlobWriter: fmt::Debug + Send {
     /// A resumed writer also returns `true` if parts that the service cannot skip (Ceph RGW) follow
     /// its checkpoint, because further bytes then need a fresh key too.
     fn is_sealed(&self) -> bool {
+        false
+    }
+
+    /// Returns whether a remote service copied this writer's first bytes during `take_over`. Only
+    /// reading the finished object shows that they are right. Decorators must forward this method.
+    fn is_copied(&self) -> bool {
         false
     }
 

@@ -3,6 +3,7 @@
 import os
 import secrets
 import urllib.parse
+from pathlib import Path
 
 import signed
 from failure import require
@@ -16,6 +17,7 @@ class Bucket:
         )
         self.port = urllib.parse.urlsplit(self.endpoint).port
         self.address = ("127.0.0.1", self.port)
+        self.unreadable = {}
         self.request("PUT", "")
 
     def request(self, method, key, query="", body=b""):
@@ -36,16 +38,29 @@ class Bucket:
         }
         return {"s3": s3}
 
+    def rot(self, key):
+        """Changes an object on MinIO's disk, so that every read fails its checksum."""
+        self.unreadable[key] = self.request("GET", key)
+        directory = Path(os.environ["ROADSTEAD_STORE_DIRECTORY"], "data", self.name, key)
+        # A small object is at the end of its metadata file.
+        with next(directory.glob("*/part.1"), directory / "xl.meta").open("r+b") as file:
+            file.seek(-4, os.SEEK_END)
+            file.write(secrets.token_bytes(4))
+
+    def recover(self, key):
+        """Ends the outage of the part of the store that has an object."""
+        self.request("PUT", key, body=self.unreadable.pop(key))
+
     def copy(self, source, target):
         for key, content in self.contents(source).items():
             self.request("PUT", target + key.removeprefix(source), body=content)
 
     def contents(self, prefix):
-        """The objects below a prefix, by key. An object that is deleted meanwhile is skipped."""
+        """The objects below a prefix, by key. An object that is unreadable, or is deleted meanwhile, is skipped."""
         found = {}
         for key in self.keys(prefix):
             status, content = signed.ask(self, "GET", f"/{self.name}/{key}")
-            if status != 404:
+            if status != 404 and key not in self.unreadable:
                 require(status == 200, f"MinIO answered GET {key} with {status}")
                 found[key] = content
         return found

@@ -128,6 +128,7 @@ class Store:
             "ROADSTEAD_SUITE_STORE": "bucket",
             "CONFORMANCE_STORE": "bucket",
             "ROADSTEAD_STORE_SERVER": self.name,
+            "ROADSTEAD_STORE_DIRECTORY": str(self.directory),
             **{f"ROADSTEAD_STORE_{name.upper()}": getattr(self, name) for name in names},
             # No SDK may fall back to a cloud's metadata service.
             "AWS_EC2_METADATA_DISABLED": "true",

@@ -1,6 +1,7 @@
 //! A node on a mock S3 server. The `stores` suite uses real servers.
 
 mod mock;
+mod unreadable;
 
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::{digest, random};
@@ -86,6 +87,38 @@ fn failed_takeovers_leave_no_multipart_upload_and_are_reported() {
     store.bucket().refuses_copies = false;
     interrupted.finish();
     wait_until_cleared(&interrupted.registry, "dependency_failing");
+}
+
+#[test]
+fn a_bad_copy_is_never_acknowledged_by_this_owner_or_the_next() {
+    for changes_owner in [false, true] {
+        let store = Mock::start();
+        let mut interrupted = Interrupted::on(&store);
+        store.bucket().corrupts_copies = true;
+        let expected = digest(&interrupted.content);
+        if changes_owner {
+            let rest = &interrupted.content[MULTIPART_BYTES..];
+            interrupted.upload.chunk(MULTIPART_BYTES, rest).expect(202);
+            store.bucket().corrupts_copies = false;
+            interrupted.registry.restart();
+            interrupted.upload.put(expected.as_str(), b"").expect(400);
+        } else {
+            interrupted.resume(503);
+        }
+        let app = interrupted.registry.repository("app");
+        app.head_blob(&expected).expect(404);
+
+        store.bucket().reads.clear();
+        app.push_blob(&interrupted.content);
+        assert!(
+            !store
+                .bucket()
+                .reads
+                .iter()
+                .any(|key| key.contains("/objects/"))
+        );
+        assert!(app.get_blob(&expected).expect(200).body == interrupted.content);
+    }
 }
 
 #[test]

@@ -17,6 +17,7 @@ mod mock;
 mod object_lock;
 mod paging;
 mod ranged_reads;
+mod seaweedfs;
 mod seed;
 mod serving;
 mod stage;

@@ -113,11 +113,18 @@ pub(super) fn run(
         is_awaited: true,
     };
     let running = tools.collector.collect(run);
-    events(stopped, move |sender| stream_progress(running, sender))
+    let keeps_versions = tools.verifier.tools.store.keeps_versions();
+    events(stopped, move |sender| {
+        stream_progress(running, keeps_versions, sender)
+    })
 }
 
 /// Streams the progress of a GC cycle until it ends or the client disconnects.
-pub(super) async fn stream_progress(mut running: Running, sender: EventSender<CollectionProgress>) {
+pub(super) async fn stream_progress(
+    mut running: Running,
+    keeps_versions: bool,
+    sender: EventSender<CollectionProgress>,
+) {
     let mut ticks = interval(PROGRESS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let ended = loop {
@@ -125,7 +132,7 @@ pub(super) async fn stream_progress(mut running: Running, sender: EventSender<Co
             ended = &mut running.ended => break ended,
             () = sender.closed() => return,
             _ = ticks.tick() => {
-                if sender.send(Ok(progress(&running, false))).await.is_err() {
+                if sender.send(Ok(progress(&running, keeps_versions, false))).await.is_err() {
                     return;
                 }
             }
@@ -133,17 +140,19 @@ pub(super) async fn stream_progress(mut running: Running, sender: EventSender<Co
     };
     let ended = ended.unwrap_or(Err(RegistryError::Draining));
     // Report the final progress even if the cycle failed.
-    let sent = sender.send(Ok(progress(&running, ended.is_ok()))).await;
+    let last = progress(&running, keeps_versions, ended.is_ok());
+    let sent = sender.send(Ok(last)).await;
     if let (Ok(()), Err(error)) = (sent, ended) {
         // The client may have disconnected.
         let _ = sender.send(Err(status::of(&error))).await;
     }
 }
 
-fn progress(running: &Running, is_finished: bool) -> CollectionProgress {
+fn progress(running: &Running, keeps_versions: bool, is_finished: bool) -> CollectionProgress {
     let progress = &running.progress;
     let (trashed_tags, trashed_manifests) = progress.trashed();
     CollectionProgress {
+        keeps_versions,
         trashed_tags,
         trashed_manifests,
         trashed_in_use: progress.trashed_in_use(),
@@ -259,7 +268,7 @@ mod tests {
             }),
         };
         let (sender, mut sent) = mpsc::channel(16);
-        stream_progress(running, sender).await;
+        stream_progress(running, false, sender).await;
         let mut ends = Vec::new();
         while let Some(event) = sent.recv().await {
             ends.push(event.expect("progress").is_finished);

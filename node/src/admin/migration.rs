@@ -221,10 +221,7 @@ fn import_status(error: Error) -> Status {
 /// Marks a lost blob as damaged, and names the images that need it.
 async fn read_status(guard: StoreGuard, digest: Digest, error: StoreError) -> Status {
     let mut reason = with_causes(&error);
-    if !matches!(
-        error,
-        StoreError::NotFound { .. } | StoreError::Corrupt { .. }
-    ) {
+    if !error.is_damage() {
         return Status::unavailable(reason);
     }
     recheck::suspect(&guard, &digest).await;

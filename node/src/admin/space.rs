@@ -57,10 +57,11 @@ impl Space for Service {
         }
         let running = self.tools.collector.force(request);
         let (running, guard) = running.map_err(|error| status::of(&error))?;
+        let keeps_versions = self.tools.verifier.tools.store.keeps_versions();
         Ok(Response::new(events(
             &self.stopped,
             move |sender| async move {
-                collection::stream_progress(running, sender).await;
+                collection::stream_progress(running, keeps_versions, sender).await;
                 drop(guard);
             },
         )))

@@ -146,7 +146,10 @@ pub enum RegistryError {
     Short(FreeSpace),
     #[error("cannot confirm that the object store belongs to this registry; see the registry log")]
     StoreChanged,
-    #[error("the object store is out of space; {FREE_SPACE_HINT}")]
+    #[error(
+        "the object store is out of space; {FREE_SPACE_HINT}. Use `--dry-run` first, \
+         because that command frees nothing in a bucket that keeps versions"
+    )]
     NoSpace(#[source] Source),
     #[error("the object store denied access; search the registry log for this request ID")]
     StoreRefuses(#[source] Source),

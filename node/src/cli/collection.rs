@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::format::{age, count, size, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::Table;
+use crate::maintenance::space::KEEPS_VERSIONS;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -174,7 +175,7 @@ fn status_table(status: &CollectionStatus) -> String {
     table.field("objects to delete", objects_waiting(&backlog));
     table.field("untagged manifests", up_to(backlog.manifests, &backlog));
     table.field("counted since", "node start");
-    collected_facts(&mut table, &status.collected.unwrap_or_default());
+    collected_facts(&mut table, &status.collected.unwrap_or_default(), false);
     match &status.last_sweep {
         Some(sweep) => sweep_facts(&mut table, sweep),
         None => table.field("sweep", "none yet"),
@@ -232,8 +233,13 @@ fn collected_text(collected: &Collected) -> String {
 }
 
 /// Adds the collected totals of each kind to the table.
-fn collected_facts(table: &mut Table, collected: &Collected) {
-    table.field("freed", collected_text(collected));
+fn collected_facts(table: &mut Table, collected: &Collected, keeps_versions: bool) {
+    if keeps_versions {
+        table.field("deleted", collected_text(collected));
+        table.field("freed", format!("nothing: {KEEPS_VERSIONS}"));
+    } else {
+        table.field("freed", collected_text(collected));
+    }
     let removed = [
         count(collected.links, "link"),
         count(collected.manifests, "manifest"),
@@ -277,6 +283,7 @@ fn progress_json(event: &CollectionProgress) -> Value {
         "phase": event.phase,
         "collected": collected_json(&event.collected.unwrap_or_default()),
         "is_finished": event.is_finished,
+        "keeps_versions": event.keeps_versions,
         "trash": { "tags": event.trashed_tags, "manifests": event.trashed_manifests, "in_use": event.trashed_in_use },
         "sweep": event.sweep.as_ref().map(sweep_json),
     })
@@ -290,7 +297,11 @@ fn run_table(last: &CollectionProgress, is_dry: bool) -> String {
             "nothing was changed; a real run would do the following",
         );
     }
-    collected_facts(&mut table, &last.collected.unwrap_or_default());
+    collected_facts(
+        &mut table,
+        &last.collected.unwrap_or_default(),
+        last.keeps_versions,
+    );
     if last.trashed_tags + last.trashed_manifests > 0 {
         let (tags, manifests) = (
             count(last.trashed_tags, "tag"),

@@ -50,7 +50,7 @@ impl Finished {
         let registry = self.shared.registry.clone();
         actix_rt::spawn(async move {
             let _permit = permit;
-            if let Err(error) = registry.check_stored(&digest, Duration::MAX).await {
+            if let Err(error) = registry.check_content(&digest, Duration::MAX).await {
                 tracing::warn!(%digest, %error, "cannot check whether the blob is damaged");
             }
         });

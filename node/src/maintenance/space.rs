@@ -12,6 +12,10 @@ pub(crate) use self::composition::{Composition, largest_prefixes};
 pub(crate) use self::measure::measure;
 use crate::base::format::{age, count, time};
 
+/// Why a collection frees nothing in a versioned bucket.
+pub(crate) const KEEPS_VERSIONS: &str = "the bucket keeps versions of deleted objects, so space \
+    returns only when the store expires its noncurrent versions";
+
 /// When the space of something that is deleted now returns.
 pub(crate) enum Return {
     After { ms: u64 },

@@ -158,9 +158,13 @@ impl Verifier {
         let mut report = Report::default();
         self.blobs(options, &mut report, events).await?;
         if self.is_owned {
+            let unreadable_blobs = report.unreadable;
             self.objects(&mut report, events).await?;
+            // Those blobs are marked damaged, but a failed listing leaves the comparison incomplete.
+            if report.unreadable == unreadable_blobs {
+                self.confirm(&before).await?;
+            }
         }
-        self.confirm(&report, &before).await?;
         emit(events, Event::Report(report)).await?;
         Ok(report)
     }
@@ -231,12 +235,8 @@ impl Verifier {
     }
 
     /// Records a successful verification, which a restored cluster needs before it deletes
-    /// anything. Records nothing if an object was unreadable or verification became due only during
-    /// the run, because the comparison is then incomplete.
-    async fn confirm(&self, report: &Report, before: &Settings) -> Result<(), VerifyError> {
-        if report.unreadable > 0 || !self.is_owned {
-            return Ok(());
-        }
+    /// anything. Records nothing if verification became due only during the run.
+    async fn confirm(&self, before: &Settings) -> Result<(), VerifyError> {
         let outruns = before.outruns;
         if self.compare_heartbeats().await?.outruns != outruns {
             return Err(VerifyError::Outrun);
@@ -291,6 +291,11 @@ impl Verifier {
         }
     }
 
+    /// Any lasting error is damage, provided that the marker can show that the store serves others.
+    fn is_damage(&self, kind: Kind) -> bool {
+        kind.is_damage() && (self.is_owned || kind != Kind::Unreadable)
+    }
+
     /// Compares one blob with its object.
     async fn check(
         &self,
@@ -300,7 +305,10 @@ impl Verifier {
         limiter: &RateLimiter,
     ) -> Result<Checked, VerifyError> {
         let (mut bytes, mut problem) = self.inspect(&digest, &blob, options, limiter).await;
-        if problem.as_ref().is_some_and(|(kind, _)| kind.is_damage()) {
+        if problem
+            .as_ref()
+            .is_some_and(|(kind, _)| self.is_damage(*kind))
+        {
             // Recheck before marking anything: an unmounted store appears empty, and a disk error
             // may be transient.
             self.check_marker().await?;
@@ -336,8 +344,12 @@ impl Verifier {
         if kind == Kind::Marked && options.hash {
             self.mark(&digest, &blob, true).await?;
         }
+        if kind == Kind::Unreadable {
+            // An outage may have begun since the last check.
+            self.check_marker().await?;
+        }
         let is_marked =
-            kind.is_damage() && !again.damaged && self.mark(&digest, &blob, false).await?;
+            self.is_damage(kind) && !again.damaged && self.mark(&digest, &blob, false).await?;
         Ok(Checked {
             bytes,
             finding: Some(Finding {
@@ -519,14 +531,21 @@ impl Verifier {
     }
 }
 
-/// Classifies a store error for a blob. A transient error does not count as damage.
+/// Classifies a store error for a blob.
 fn problem(error: &StoreError) -> (Kind, String) {
     let kind = match error {
         StoreError::NotFound { .. } => Kind::Missing,
         StoreError::Corrupt { .. } => Kind::WrongSize,
         _ => Kind::Unreadable,
     };
-    (kind, error.to_string())
+    (
+        kind,
+        if kind == Kind::Unreadable {
+            with_causes(error)
+        } else {
+            error.to_string()
+        },
+    )
 }
 
 async fn emit(events: &mpsc::Sender<Event>, event: Event) -> Result<(), VerifyError> {

@@ -82,6 +82,7 @@ pub(super) struct Writer {
     // Whether a previous writer may have started a multipart upload that no checkpoint refers to.
     has_others: bool,
     is_stopped: bool,
+    is_copied: bool,
     // Dropped last. The key is unlocked once all requests have ended.
     lock: KeyLock,
 }
@@ -123,6 +124,7 @@ impl Writer {
             durable: None,
             has_others: false,
             is_stopped: false,
+            is_copied: false,
             context,
             lock,
         }
@@ -171,6 +173,7 @@ impl Writer {
     ) -> Self {
         let mut writer = Self::new(context, lock);
         if let Some((upload, parts, bytes)) = copied {
+            writer.is_copied = true;
             writer.sent = bytes;
             writer.next_number = parts.last().map_or(1, |part| part.number + 1);
             let parts = parts.into_iter().map(|part| (part.number, part.tag));
@@ -512,6 +515,10 @@ impl Drop for Writer {
 impl BlobWriter for Writer {
     fn offset(&self) -> u64 {
         self.offset
+    }
+
+    fn is_copied(&self) -> bool {
+        self.is_copied
     }
 
     fn is_sealed(&self) -> bool {

@@ -14,21 +14,21 @@ use futures::stream::{self, BoxStream};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::{AbortOnDrop, Backend, Download, read_ahead};
+use super::{AbortOnDrop, Download, Reads, read_ahead};
 use crate::backoff::Backoff;
 use crate::error::{Cause, Error, Result};
 use crate::limits::{
     READ_CHUNK_BYTES, READ_PART_BYTES_FIRST, SINGLE_READ_BYTES_MAX, STORE_BACKOFF_FIRST,
-    STORE_BACKOFF_MAX, STORE_READ_TIME, STORE_REREADS_MAX,
+    STORE_BACKOFF_MAX, STORE_READ_TIME, STORE_REREADS_MAX, UNREADABLE_TEST_BYTES,
 };
-use crate::parts::Budget;
+use crate::parts::{Budget, joined};
 use crate::path::ObjectKey;
 use crate::store::{BlobReader, range_within};
 
 /// Opens an object, or a range of it. A long range is downloaded in parts. Without a range, the
 /// size is not known in advance, so the object is read with one request.
 pub(super) async fn open(
-    backend: Arc<dyn Backend>,
+    reads: Arc<Reads>,
     key: ObjectKey,
     range: Option<Range<u64>>,
     runtime: Handle,
@@ -43,7 +43,7 @@ pub(super) async fn open(
     });
     let opened = match &first {
         Some(range) if range.is_empty() => None,
-        range => backend.download(key.as_str(), range.as_ref()).await?,
+        range => reads.download(key.as_str(), range.as_ref()).await?,
     };
     let Some(Download {
         size,
@@ -51,12 +51,12 @@ pub(super) async fn open(
         body,
     }) = opened
     else {
-        let size = backend.size(key.as_str()).await?;
+        let size = reads.size(key.as_str()).await?;
         let range = range_within(range, size)?;
         if !range.is_empty() {
             let reason = "the store rejected a valid byte range";
             return Err(Error::corrupt(
-                backend.subject("read", key.as_str()),
+                reads.backend.subject("read", key.as_str()),
                 reason,
             ));
         }
@@ -64,7 +64,7 @@ pub(super) async fn open(
     };
     let range = range_within(range, size)?;
     let object = Object {
-        backend,
+        reads,
         key,
         runtime,
         size,
@@ -83,7 +83,7 @@ pub(super) async fn open(
 /// An object whose size the store has reported.
 #[derive(Clone)]
 pub(super) struct Object {
-    backend: Arc<dyn Backend>,
+    reads: Arc<Reads>,
     key: ObjectKey,
     pub(super) runtime: Handle,
     size: u64,
@@ -101,8 +101,18 @@ impl Object {
         }
     }
 
+    /// Fails if the store cannot read this range, even as a short response.
+    async fn check(&self, range: Range<u64>) -> Result<()> {
+        let Self { reads, key, .. } = self.clone();
+        let checking = async move { reads.check(key.as_str(), Some(&range)).await };
+        joined(
+            "read object",
+            AbortOnDrop(self.runtime.spawn(checking)).await,
+        )
+    }
+
     pub(super) fn subject(&self) -> String {
-        self.backend.subject("read", self.key.as_str())
+        self.reads.backend.subject("read", self.key.as_str())
     }
 }
 
@@ -177,6 +187,8 @@ impl Reading {
             self.rereads += 1;
             let (key, at) = (&self.object.key, self.rest.start);
             if self.rereads > STORE_REREADS_MAX {
+                let next = at..self.rest.end.min(at + UNREADABLE_TEST_BYTES);
+                self.object.check(next).await?;
                 return Err(Error::Unavailable {
                     subject: self.object.subject(),
                     source: format!("download interrupted at byte {at}: {broken}").into(),
@@ -198,7 +210,7 @@ impl Reading {
                 tokio::time::sleep(wait).await;
             }
             let key = object.key.as_str();
-            object.backend.download(key, Some(&range)).await
+            object.reads.download(key, Some(&range)).await
         });
         match AbortOnDrop(request).await {
             Ok(Ok(Some(Download { size, body, .. }))) if size == self.object.size => {

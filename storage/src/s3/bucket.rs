@@ -7,6 +7,7 @@ use super::failure::{RequestError, mapped};
 use super::options::Options;
 use super::presigner::Presigner;
 use super::quirks::Quirks;
+use super::versions::Versions;
 use super::{client, connector};
 use crate::error::{Error, Result};
 use crate::transport::Transport;
@@ -19,6 +20,7 @@ pub(super) struct Bucket {
     pub(super) presigner: Presigner,
     pub(super) quirks: Quirks,
     pub(super) checksums: Checksums,
+    pub(super) versions: Versions,
     pub(super) options: Options,
     // Ends with a slash unless it is empty.
     root: String,
@@ -38,6 +40,7 @@ impl Bucket {
             presigner,
             quirks: Quirks::of(&options),
             checksums: Checksums::default(),
+            versions: Versions::default(),
             options,
             root,
         })

@@ -58,6 +58,7 @@ async fn exercise(bucket: &mut Bucket) -> Result<()> {
         .send()
         .await;
     let head = head.map_err(|error| explain_sdk_error(bucket, "s3:GetObject", error))?;
+    bucket.versions.note_probe(head.version_id());
     if head.content_length() != i64::try_from(CONTENT.len()).ok() {
         return Err(not_a_store(bucket, "the test object has the wrong size"));
     }

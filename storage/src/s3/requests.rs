@@ -126,6 +126,7 @@ impl Bucket {
         };
         let response = self.checksums.send(&bytes, put).await?;
         let response = response.map_err(|error| self.failed("write", name, error))?;
+        self.versions.note_write(response.version_id());
         // The status alone could come from a gateway's maintenance page.
         response
             .e_tag

@@ -123,7 +123,10 @@ def corrupt_archive(world, rng):
         return SKIPPED
     key = max(world.bucket.keys(f"{site.root}/roadstead/v1/archive/log/"))
     world.log(f"  {site.name}: corrupt {key.rpartition('/')[2]}, then restart")
-    world.bucket.request("PUT", key, body=bytes(byte ^ 1 for byte in world.bucket.request("GET", key)))
+    if rng.random() < 0.5 and world.is_at_least(0, 6):
+        world.bucket.rot(key)
+    else:
+        world.bucket.request("PUT", key, body=bytes(byte ^ 1 for byte in world.bucket.request("GET", key)))
     # Restore points between the damage and the repair are lost, as documented.
     restores.points(world, site)[:] = [point for point in restores.points(world, site) if point.file]
     site.restart()

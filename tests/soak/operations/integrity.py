@@ -22,11 +22,14 @@ CRANE = {"User-Agent": "crane/0.21.6 go-containerregistry/0.21.6"}
 
 
 def damage(world: World, rng: random.Random, site: Site, layer: bytes, loss_share: float = 0.5) -> str:
-    """Deletes or corrupts the object of a layer, and returns its key."""
+    """Makes the object of a layer missing, unreadable or corrupt, and returns its key."""
     key: str = site.json("gc", "explain", sha256(layer))["blob"]["object_key"]
     if rng.random() < loss_share:
         world.log(f"  the store of {site.name} loses {short(sha256(layer))}")
         world.bucket.request("DELETE", f"{site.next_root or site.root}/{key}")
+    elif rng.random() < 0.5 and world.is_at_least(0, 6):
+        world.log(f"  the store of {site.name} cannot read {short(sha256(layer))}")
+        world.bucket.rot(f"{site.next_root or site.root}/{key}")
     else:
         world.log(f"  the store of {site.name} corrupts {short(sha256(layer))}")
         world.bucket.request("PUT", f"{site.next_root or site.root}/{key}", body=layer[::-1])
@@ -57,6 +60,24 @@ def push_over_damage(world: World, rng: random.Random) -> str | None:
     if not world.supports("", "doctor") or not writes.push(world, site, REPOSITORY, image, tag):
         return SKIPPED
     repair_by_push(world, site, image, tag, damage(world, rng, site, image.blobs[-1]))
+    return None
+
+
+@operation("integrity")
+def lose_part_of_store_for_a_while(world: World, rng: random.Random) -> str | None:
+    """The damage must end by itself when the store recovers."""
+    site, image, tag = rng.choice(world.sites), world.ledger.images.image(rng), new_version(world)
+    if not world.is_at_least(0, 6) or not writes.push(world, site, REPOSITORY, image, tag):
+        return SKIPPED
+    layer = image.blobs[-1]
+    key = site.json("gc", "explain", sha256(layer))["blob"]["object_key"]
+    path = f"{site.next_root or site.root}/{key}"
+    world.bucket.rot(path)
+    require_named(world, site, "blob_damaged", sha256(layer), unless=lambda: is_replaced(site, layer, key))
+    if not is_replaced(site, layer, key):
+        world.bucket.recover(path)
+    require_ended(world, site, "blob_damaged", sha256(layer))
+    world.distrust(site)
     return None
 
 

@@ -1,6 +1,6 @@
 //! An in-memory S3 server on loopback that is as strict as Ceph RGW.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -47,6 +47,12 @@ impl Mock {
 
     /// Returns the setup of a node that stores its blobs here.
     pub(super) fn setup(&self) -> Setup {
+        self.stateless()
+            .with("cluster", "datadir: {folder}/metadata")
+    }
+
+    /// Like [`Self::setup`], without a data directory.
+    pub(super) fn stateless(&self) -> Setup {
         let driver = serde_json::json!({
             "regionendpoint": format!("http://{}", self.address),
             "region": "test",
@@ -59,7 +65,7 @@ impl Mock {
         Setup::empty()
             .with("http", "addr: 127.0.0.1:{port}")
             .with_debug()
-            .with("cluster", "datadir: {folder}/metadata")
+            .variable("TMPDIR", "{folder}/tmp")
             .with("storage", &format!("s3: {driver}"))
             .with("storage", "redirect:\n  disable: true")
             .variable("AWS_EC2_METADATA_DISABLED", "true")
@@ -75,6 +81,12 @@ pub(super) struct Bucket {
     /// A larger write exceeds the quota.
     pub(super) write_bytes_max: Option<usize>,
     pub(super) refuses_copies: bool,
+    /// A copy of a part succeeds, but has wrong bytes.
+    pub(super) corrupts_copies: bool,
+    /// A `GET` of these keys fails until they are overwritten, as on MinIO after a checksum error.
+    pub(super) unreadable: BTreeSet<String>,
+    /// The key of every `GET` of an object.
+    pub(super) reads: Vec<String>,
     /// The connection breaks before a larger body of a response.
     pub(super) read_bytes_max: Option<usize>,
     /// The number of requests to copy a part, including those that `refuses_copies` failed.
@@ -83,7 +95,7 @@ pub(super) struct Bucket {
     pub(super) without_length: Vec<String>,
     /// The open multipart uploads by ID.
     pub(super) uploads: BTreeMap<String, Multipart>,
-    objects: BTreeMap<String, Vec<u8>>,
+    pub(super) objects: BTreeMap<String, Vec<u8>>,
     last_upload_id: u32,
 }
 
@@ -112,8 +124,14 @@ impl Bucket {
         let key = key_of(request.url.path()).to_owned();
         match method {
             "GET" if key.is_empty() => self.list(request),
-            "GET" | "HEAD" => self.read(&key, request),
+            "GET" if self.unreadable.contains(&key) => Response::error(503, "SlowDownRead"),
+            "GET" => {
+                self.reads.push(key.clone());
+                self.read(&key, request)
+            }
+            "HEAD" => self.read(&key, request),
             "PUT" => {
+                self.unreadable.remove(&key);
                 self.objects.insert(key, request.body.clone());
                 Response::new(200, "")
             }
@@ -150,9 +168,9 @@ impl Bucket {
                     return Response::error(400, "InvalidRequest");
                 }
                 let range = request.range("x-amz-copy-source-range").expect("a range");
-                upload
-                    .parts
-                    .insert(number, self.objects[key_of(source)][range].to_vec());
+                let mut part = self.objects[key_of(source)][range].to_vec();
+                part[0] ^= u8::from(self.corrupts_copies);
+                upload.parts.insert(number, part);
                 Response::xml("CopyPartResult", tagged("ETag", ETAG))
             }
             "GET" => {

@@ -1,5 +1,7 @@
 //! Objects that were deleted, truncated or extended outside the registry.
 
+mod minio;
+
 use roadstead_proto::Digest;
 use roadstead_tests::fixture::random;
 use roadstead_tests::raw::Raw;

@@ -62,6 +62,29 @@ mod minio {
     }
 
     #[test]
+    fn a_collection_says_that_a_versioned_bucket_frees_nothing() {
+        for (root, is_versioned) in [(lockable("versioned"), true), (BucketRoot::fresh(), false)] {
+            let registry = Registry::start(root.setup());
+            registry.repository("app").push_blob(b"garbage");
+            for flag in ["--dry-run", "--yes"] {
+                let run =
+                    run_cli(&registry, &["gc", "run", "--older-than=0s", flag]).expect_exit(0);
+                assert_eq!(
+                    run.stdout.contains("nothing: the bucket keeps versions"),
+                    is_versioned,
+                    "{run:?}"
+                );
+            }
+            assert!(
+                !run_cli(&registry, &["doctor"])
+                    .expect_exit(0)
+                    .stdout
+                    .contains("keeps versions")
+            );
+        }
+    }
+
+    #[test]
     fn a_registry_runs_on_a_locked_bucket() {
         let bucket_root = lockable("locked");
         lock(&bucket_root);

@@ -13,7 +13,7 @@ use super::stage::BucketRootExt;
 
 const HEAD_INTERVAL: &str = "ROADSTEAD_ARCHIVE_HEAD_MS";
 
-fn setup(bucket_root: &BucketRoot) -> Setup {
+pub(super) fn setup(bucket_root: &BucketRoot) -> Setup {
     Setup::empty()
         .with_blobs_in(bucket_root.clone())
         .with(

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
+use futures::future::{BoxFuture, Shared};
 use roadstead_cluster::{Metadata, read};
 use roadstead_proto::Digest;
 use roadstead_proto::rpc::state::Settings;
@@ -29,7 +30,12 @@ pub struct StoreGuard {
     restored_unix_ms: Arc<OnceLock<u64>>,
     /// The orphans that are the only intact copy of a blob. Each sweep or verification finds them again.
     pub(crate) spares: Arc<Mutex<BTreeMap<Digest, ObjectKey>>>,
+    /// The reads of damaged blobs that are running or have found wrong bytes, by object key.
+    pub(crate) retries: Arc<Mutex<BTreeMap<String, Retry>>>,
 }
+
+/// Whether reading a damaged blob again has cleared its mark.
+pub(crate) type Retry = Shared<BoxFuture<'static, bool>>;
 
 #[derive(Debug, Default)]
 struct Alarm {
@@ -92,6 +98,7 @@ impl StoreGuard {
             store,
             alarm: Arc::default(),
             spares: Arc::default(),
+            retries: Arc::default(),
             restored_unix_ms: Arc::default(),
         }
     }

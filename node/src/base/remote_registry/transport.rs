@@ -254,6 +254,10 @@ impl Client {
         if self.is_refusal(&response) {
             return Box::pin(self.classify_refusal(call, response, sent, started)).await;
         }
+        if response.status() == 503 && response.url().origin() != self.base.origin() {
+            // A store also responds like this for one bad object, which must not pause the others.
+            response.headers_mut().remove("retry-after");
+        }
         successful(response).await
     }
 

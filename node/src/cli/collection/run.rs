@@ -159,7 +159,7 @@ async fn report(
         return print_event(&event);
     }
     let waiting = match pending {
-        Ok(pending) => pending_text(&pending, frees_all),
+        Ok(pending) => pending_text(&pending, !frees_all && !last.keeps_versions),
         Err(status) => format!("Cannot measure the remaining garbage: {}", status.code()),
     };
     print(&format!("{}\n{waiting}", run_table(last, is_dry)))
@@ -179,7 +179,7 @@ fn pending_json(pending: &PendingGarbage) -> Value {
     })
 }
 
-fn pending_text(pending: &PendingGarbage, frees_all: bool) -> String {
+fn pending_text(pending: &PendingGarbage, can_free_more: bool) -> String {
     let space = Space::of(pending);
     let total = size(space.waiting_bytes());
     let mut lines = vec![format!("Waiting to be freed: {total}")];
@@ -195,7 +195,7 @@ fn pending_text(pending: &PendingGarbage, frees_all: bool) -> String {
         ));
     }
     let forced = [pending.held, pending.delayed, pending.trash];
-    if !frees_all && forced.iter().flatten().any(|sum| sum.objects > 0) {
+    if can_free_more && forced.iter().flatten().any(|sum| sum.objects > 0) {
         lines.push(
             "To free space in the store now, run `roadstead gc run --older-than 0s`. It destroys \
              the trash and the blobs that older backups need."

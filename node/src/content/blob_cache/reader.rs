@@ -145,6 +145,7 @@ fn duplicate(error: &Arc<StorageError>) -> StorageError {
             reason: reason.clone(),
         },
         StorageError::PermissionDenied { .. } => StorageError::PermissionDenied { subject, source },
+        StorageError::Unreadable { .. } => StorageError::Unreadable { subject, source },
         _ => StorageError::Unavailable { subject, source },
     }
 }

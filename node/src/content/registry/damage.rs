@@ -12,7 +12,7 @@ use roadstead_proto::digest::Hasher;
 use roadstead_proto::rpc::metadata::MarkDamaged;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_storage::{Error as StorageError, ObjectKey};
-use tokio::time::timeout;
+use tokio::time::Instant;
 
 use super::Registry;
 use super::limits::{DAMAGE_SEARCHED_MAX, STORED_CHECK_TIMEOUT};
@@ -83,10 +83,8 @@ impl Registry {
                 what: "the object store",
                 source,
             },
-            Ok(_) | Err(StorageError::NotFound { .. } | StorageError::Corrupt { .. }) => {
-                self.report_damaged(digest, found, source).await
-            }
-            Err(error) => RegistryError::store(error),
+            Err(error) if !error.is_damage() => RegistryError::store(error),
+            _ => self.report_damaged(digest, found, source).await,
         }
     }
 
@@ -124,7 +122,7 @@ impl Registry {
     /// Checks the stored object of a digest before it is pushed again, because the new bytes are
     /// kept only if the blob is absent or marked damaged.
     pub async fn check_before_push(&self, digest: &Digest) -> Result<(), RegistryError> {
-        self.check_stored(digest, STORED_CHECK_TIMEOUT).await
+        self.check_content(digest, STORED_CHECK_TIMEOUT).await
     }
 
     /// Checks that the stored object of a digest is still readable, and marks the blob damaged if
@@ -137,6 +135,25 @@ impl Registry {
         digest: &Digest,
         limit: Duration,
     ) -> Result<(), RegistryError> {
+        self.check_object(digest, self.has_files().then_some(limit))
+            .await
+    }
+
+    /// Like [`Self::check_stored`], but also hashes the object of a remote store, which may fail
+    /// to read only one block of it.
+    pub(crate) async fn check_content(
+        &self,
+        digest: &Digest,
+        limit: Duration,
+    ) -> Result<(), RegistryError> {
+        self.check_object(digest, Some(limit)).await
+    }
+
+    async fn check_object(
+        &self,
+        digest: &Digest,
+        hash_for: Option<Duration>,
+    ) -> Result<(), RegistryError> {
         let key = keys::blob(digest.as_str());
         let query = |view: &dyn View| view.row(&key);
         let stored = self.metadata.read(query).await;
@@ -145,7 +162,7 @@ impl Registry {
             return Ok(());
         };
         let object = blob.object_key.parse().map_err(RegistryError::store)?;
-        let found = if self.has_files() {
+        let found = if let Some(limit) = hash_for {
             self.read_through(&object, digest, limit).await
         } else {
             self.read_end(&object, blob.size).await
@@ -153,15 +170,13 @@ impl Registry {
         if matches!(found, Ok(size) if size == blob.size) {
             return Ok(());
         }
-        // Check again, with a different request if the store is remote, because it may have been
-        // briefly unavailable.
+        // Check again, because the store may have been briefly unavailable.
+        let limit = hash_for.unwrap_or_default();
         self.guard.recheck().await?;
         let reason = match self.read_through(&object, digest, limit).await {
             Ok(size) if size == blob.size => return Ok(()),
             Ok(size) => format!("the object has {size} bytes, expected {}", blob.size),
-            Err(error @ (StorageError::NotFound { .. } | StorageError::Corrupt { .. })) => {
-                error.to_string()
-            }
+            Err(error) if error.is_damage() => error.to_string(),
             // This counts only for local files. In a remote store, one server may deny a request
             // that another allows.
             Err(error @ StorageError::PermissionDenied { .. }) if self.has_files() => {
@@ -185,8 +200,7 @@ impl Registry {
         Ok(stored)
     }
 
-    /// Hashes a local file, or reads only the first chunk of a remote object. Returns the
-    /// object's size.
+    /// Hashes an object, and returns its size. It counts as intact if it still delivers after `limit`.
     async fn read_through(
         &self,
         object: &ObjectKey,
@@ -196,22 +210,18 @@ impl Registry {
         let reader = self.store.read(object, None).await?;
         let size = reader.size();
         let mut chunks = reader.into_chunks();
-        let reading = async {
-            if !self.has_files() {
-                return chunks.next().await.transpose().map(drop);
+        let mut hasher = Box::new(Hasher::new(digest.algorithm()));
+        let started = Instant::now();
+        while let Some(chunk) = chunks.next().await {
+            hasher.update(&chunk?);
+            if started.elapsed() >= limit {
+                return Ok(size);
             }
-            let mut hasher = Box::new(Hasher::new(digest.algorithm()));
-            while let Some(chunk) = chunks.next().await {
-                hasher.update(&chunk?);
-            }
-            if hasher.finish() == *digest {
-                Ok(())
-            } else {
-                Err(super::recheck::mismatch(digest))
-            }
-        };
-        // On timeout, treat the object as intact, because no error has occurred so far.
-        timeout(limit, reading).await.unwrap_or(Ok(()))?;
-        Ok(size)
+        }
+        if hasher.finish() == *digest {
+            Ok(size)
+        } else {
+            Err(super::recheck::mismatch(digest))
+        }
     }
 }

@@ -15,9 +15,10 @@ use roadstead_cluster::read::{self, LinkedBlob};
 use roadstead_proto::rpc::state::Blob;
 use roadstead_proto::{Digest, RepositoryName};
 use roadstead_storage::{BlobReader, Error as StorageError, ObjectKey};
+use tokio::time::timeout;
 use url::Url;
 
-use super::limits::{READING_DELAY, REDIRECT_VALID_MIN};
+use super::limits::{DAMAGED_RETRY_WAIT, READING_DELAY, REDIRECT_VALID_MIN};
 use super::{Registry, found_or, object, outage, recheck};
 use crate::base::error::RegistryError;
 use crate::config::limits::REDIRECT_LIFETIME;
@@ -61,9 +62,7 @@ fn check_intact(seen: &Seen<LinkedBlob>, digest: &Digest) -> Result<(), Registry
     }
     Err(RegistryError::BlobDamaged {
         digest: digest.clone(),
-        source: "already marked damaged; `roadstead verify --hash` clears the mark if the object \
-                 is intact"
-            .into(),
+        source: "it is marked damaged, and has not been read back intact since".into(),
     })
 }
 
@@ -95,11 +94,11 @@ impl Registry {
         digest: &Digest,
         range: impl Fn(u64) -> Result<Option<Range<u64>>, RegistryError>,
     ) -> Result<OpenBlob, RegistryError> {
-        let (seen, valid_for) = self.blob_to_open(repository, digest).await?;
+        let (mut seen, valid_for) = self.blob_to_open(repository, digest).await?;
         if !client.is_leased {
             self.pull_rules.check_digest(repository, digest)?;
         }
-        check_intact(&seen, digest)?;
+        self.retry_if_damaged(&mut seen, digest).await?;
         let size = seen.found.blob.size;
         // Validate the range before any redirect, because stores treat invalid ranges differently.
         let range = range(size)?;
@@ -116,6 +115,19 @@ impl Registry {
         let opened = self.open_through(&self.blob_cache, repository, digest, seen, range);
         let reader = opened.await?;
         Ok(OpenBlob::Here { size, reader })
+    }
+
+    /// Like [`check_intact`], but tries the object again, because part of the store may have been down.
+    async fn retry_if_damaged(
+        &self,
+        seen: &mut Seen<LinkedBlob>,
+        digest: &Digest,
+    ) -> Result<(), RegistryError> {
+        if seen.found.blob.damaged && !seen.is_local {
+            let retry = recheck::retry(&self.guard, digest, &seen.found.blob);
+            seen.found.blob.damaged = timeout(DAMAGED_RETRY_WAIT, retry).await != Ok(true);
+        }
+        check_intact(seen, digest)
     }
 
     /// Opens the object of a blob that was just looked up, bypassing the blob cache. Marks the blob
@@ -148,7 +160,7 @@ impl Registry {
         range: Option<Range<u64>>,
     ) -> Result<BlobReader, RegistryError> {
         let error = loop {
-            check_intact(&seen, digest)?;
+            self.retry_if_damaged(&mut seen, digest).await?;
             let opened = if cache.is_enabled() {
                 let object = self.cacheable(&seen.found.blob, digest);
                 Box::pin(cache.open(object, range.clone())).await
@@ -170,7 +182,7 @@ impl Registry {
                     }
                     seen = again;
                 }
-                Err(error @ StorageError::Corrupt { .. }) => break error,
+                Err(error) if error.is_damage() => break error,
                 Err(error) => return Err(RegistryError::store(error)),
             }
         };

@@ -120,3 +120,12 @@ pub(super) const COMPARED_LIST_BYTES_MAX: usize = 4 << 20;
 
 /// The longest time that cosign is assumed to take between reading its tag and writing it.
 pub(super) const SIGNING_RACE_MS: u64 = 60_000;
+
+/// Maximum time that a pull waits for a damaged blob to be read again. The read continues afterwards.
+pub(super) const DAMAGED_RETRY_WAIT: Duration = Duration::from_secs(20);
+
+/// Time before an object with wrong bytes is downloaded again to see whether it has recovered.
+pub(super) const WRONG_OBJECT_RETRY: Duration = Duration::from_hours(24);
+
+/// Maximum number of such objects that a node remembers.
+pub(super) const WRONG_OBJECTS_MAX: usize = 4_096;

@@ -1,8 +1,8 @@
-//! Whoever sees a wrong hash reads the object again, and marks the blob damaged.
+//! Reads a blob's object again, to set or to clear its damage mark.
 
 use std::sync::Arc;
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use roadstead_cluster::garbage;
 use roadstead_proto::digest::Hasher;
 use roadstead_proto::rpc::metadata::MarkDamaged;
@@ -10,9 +10,13 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::state::Blob;
 use roadstead_proto::{Algorithm, Digest};
 use roadstead_storage::{BlobReader, BlobStore, Error as StorageError};
+use tokio::sync::oneshot;
+use tokio::time::sleep;
 
+use super::limits::{WRONG_OBJECT_RETRY, WRONG_OBJECTS_MAX};
 use crate::base::error::with_causes;
-use crate::base::integrity::marker::StoreGuard;
+use crate::base::integrity::marker::{Retry, StoreGuard};
+use crate::base::mutex::lock;
 
 /// Returns the digest of an object, or `None` if the store has lost it.
 pub(crate) async fn hash(
@@ -43,6 +47,66 @@ pub(crate) async fn is_intact(
     Ok(hash(store, key, digest.algorithm()).await?.as_ref() == Some(digest))
 }
 
+/// Returns whether an object needs a repair. Unlike [`is_intact`], this also judges an unreadable
+/// object, so it must not be the reason to delete one.
+pub(crate) async fn is_damaged(
+    store: &dyn BlobStore,
+    key: &str,
+    digest: &Digest,
+) -> Result<bool, StorageError> {
+    match is_intact(store, key, digest).await {
+        Err(error) if error.is_damage() => Ok(true),
+        is_intact => Ok(!is_intact?),
+    }
+}
+
+/// Reads a blob that is marked damaged, and clears the mark if it is intact. Returns whether it did.
+/// Concurrent callers share one read, which continues if they stop waiting.
+pub(crate) fn retry(guard: &StoreGuard, digest: &Digest, blob: &Blob) -> Retry {
+    let mut retries = lock(&guard.retries);
+    let key = blob.object_key.clone();
+    let running = retries.entry(key.clone()).or_insert_with(|| {
+        let (done, is_cleared) = oneshot::channel();
+        tokio::spawn(clear_if_intact(guard.clone(), digest.clone(), key, done).boxed());
+        is_cleared.unwrap_or_else(|_stopped| false).boxed().shared()
+    });
+    running.clone()
+}
+
+async fn clear_if_intact(
+    guard: StoreGuard,
+    digest: Digest,
+    key: String,
+    done: oneshot::Sender<bool>,
+) {
+    let found = hash(guard.store(), &key, digest.algorithm())
+        .await
+        .unwrap_or_default();
+    let mark = MarkDamaged {
+        digest: digest.to_string(),
+        object_key: key.clone(),
+        sound: true,
+    };
+    let is_cleared = found.as_ref() == Some(&digest)
+        && guard
+            .metadata()
+            .execute::<()>(Action::MarkDamaged(mark))
+            .await
+            .is_ok();
+    if is_cleared {
+        tracing::info!(%digest, "blob is readable again; damage mark cleared");
+    }
+    // The task must not keep the metadata open while it sleeps.
+    let retries = Arc::clone(&guard.retries);
+    drop(guard);
+    let _ = done.send(is_cleared);
+    let is_wrong = found.is_some_and(|found| found != digest);
+    if is_wrong && lock(&retries).len() <= WRONG_OBJECTS_MAX {
+        sleep(WRONG_OBJECT_RETRY).await;
+    }
+    lock(&retries).remove(&key);
+}
+
 /// Marks a blob damaged, unless its object turns out to be intact: a store can send a wrong response.
 pub(crate) async fn suspect(guard: &StoreGuard, digest: &Digest) {
     let checking = async {
@@ -55,11 +119,11 @@ pub(crate) async fn suspect(guard: &StoreGuard, digest: &Digest) {
             damaged: false,
             ..
         }) = blob
-            && !is_intact(guard.store(), &object_key, digest).await?
+            && is_damaged(guard.store(), &object_key, digest).await?
         {
             // An unmounted store appears empty.
             guard.recheck().await?;
-            tracing::error!(%digest, object = object_key, "object does not match its digest");
+            tracing::error!(%digest, object = object_key, "object does not match its digest, or cannot be read");
             let mark = MarkDamaged {
                 digest: digest.to_string(),
                 object_key,
@@ -96,7 +160,11 @@ pub(crate) fn verified(guard: &StoreGuard, digest: &Digest, reader: BlobReader) 
             let Some((mut chunks, mut hasher, left)) = state else {
                 return Ok(None);
             };
-            let Some(chunk) = chunks.try_next().await? else {
+            let next = chunks.try_next().await;
+            if next.as_ref().is_err_and(StorageError::is_damage) {
+                suspect(&blob.0, &blob.1).await;
+            }
+            let Some(chunk) = next? else {
                 return Ok(None);
             };
             hasher.update(&chunk);

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
 use roadstead_cluster::CommandError;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::metadata::level;
@@ -40,6 +39,7 @@ pub use crate::compat::renamed::upload::Failure;
 mod claim;
 mod claim_slots;
 mod open_sessions;
+mod readback;
 mod release;
 mod relocation;
 mod session;
@@ -98,6 +98,8 @@ pub struct Upload {
     // `None` if the saved hash state could not be restored. The digest is then computed from the
     // object.
     hasher: Option<Hasher>,
+    // Whether the store has copied bytes, so that the finished object must be read back.
+    is_copied: bool,
     // The number of bytes received. Invariant: at least `acknowledged.offset`.
     offset: u64,
     acknowledged: Acknowledged,
@@ -264,6 +266,7 @@ impl Upload {
                 ..Acknowledged::default()
             },
             hasher: Some(hasher),
+            is_copied: false,
             offset: 0,
             _open: tools.metrics.upload_opened(),
         })
@@ -458,7 +461,8 @@ impl Upload {
             Ok(checkpoint) => checkpoint,
             Err(error) => return Err(self.handle_write_error(error).await),
         };
-        let hash_state = self.hasher.as_ref().map(Hasher::save).unwrap_or_default();
+        let hasher = self.hasher.as_ref().filter(|_| !self.is_copied);
+        let hash_state = hasher.map(Hasher::save).unwrap_or_default();
         let at = CheckpointUpload {
             upload: self.id.to_string(),
             epoch: self.epoch,
@@ -505,10 +509,13 @@ impl Upload {
         if let Err(upload_error) = self.finish().await {
             return Err(self.release_after_error(upload_error).await);
         }
-        if hashed.is_none() {
-            let actual = self.read_back(digest.algorithm()).await?;
-            if actual != *digest {
-                return self.refuse_content(digest, actual).await;
+        if hashed.is_none() || self.is_copied {
+            match self.read_back(digest.algorithm()).await {
+                Ok(actual) if actual == *digest => {}
+                Ok(actual) if hashed.is_none() => return self.refuse_content(digest, actual).await,
+                Ok(_) => return self.refuse_object(super::recheck::mismatch(digest)).await,
+                Err(error) if error.is_damage() => return self.refuse_object(error).await,
+                Err(error) => return Err(RegistryError::store(error)),
             }
         }
         // The request may have taken long, and the store may have changed since it began. For
@@ -565,17 +572,6 @@ impl Upload {
                 "upload {id} has {size} bytes, not {offset}"
             ))))
         }
-    }
-
-    /// Computes the digest of the finished object.
-    async fn read_back(&self, algorithm: Algorithm) -> Result<Digest, RegistryError> {
-        let reader = self.tools.store.read(&self.object_key, None).await;
-        let mut chunks = reader.map_err(RegistryError::store)?.into_chunks();
-        let mut hasher = Hasher::new(algorithm);
-        while let Some(chunk) = chunks.next().await {
-            hasher.update(&chunk.map_err(RegistryError::store)?);
-        }
-        Ok(hasher.finish())
     }
 }
 

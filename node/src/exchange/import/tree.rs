@@ -204,7 +204,9 @@ impl<'a> Tree<'a> {
 
     pub(super) fn classify(&self, error: StoreError) -> Error {
         let is_damage = match error {
-            StoreError::Corrupt { .. } | StoreError::InvalidKey { .. } => true,
+            StoreError::Corrupt { .. }
+            | StoreError::Unreadable { .. }
+            | StoreError::InvalidKey { .. } => true,
             // On an object store, the credentials may have expired.
             StoreError::PermissionDenied { .. } => self.store.is_local(),
             _ => false,
@@ -222,7 +224,9 @@ async fn collect(reader: BlobReader, bytes_max: u64) -> Result<Bytes, Error> {
         .collect(bytes_max)
         .await
         .map_err(|error| match error {
-            StoreError::Corrupt { .. } => Error::Damaged(with_causes(&error)),
+            StoreError::Corrupt { .. } | StoreError::Unreadable { .. } => {
+                Error::Damaged(with_causes(&error))
+            }
             error => error.into(),
         })
 }

@@ -145,7 +145,7 @@ async fn sample(store: &dyn BlobStore, bases: &[Base]) -> Result<Vec<Stamp>, Err
 async fn stamps_in(store: &dyn BlobStore, segment: &Segment) -> Result<Vec<Stamp>, Error> {
     let entries = match segment::read(store, segment).await {
         // The replay reports it, if it needs this segment.
-        Err(Error::Damaged(_)) => Vec::new(),
+        Err(Error::Damaged(_) | Error::Unreadable(_)) => Vec::new(),
         entries => entries?,
     };
     let mut stamps = Vec::new();

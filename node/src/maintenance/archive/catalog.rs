@@ -155,6 +155,10 @@ async fn read_head(store: &dyn BlobStore, timeline: Timeline) -> Result<Option<H
     match content.await.map_err(Error::of_read) {
         Ok(content) => Ok(serde_json::from_slice(&content).ok()),
         Err(Error::Damaged(_)) => Ok(None),
+        Err(Error::Unreadable(reason)) => Err(Error::Unreadable(format!(
+            "{reason}. It records where the archive ends; if the store cannot recover it, overwrite \
+             it with an empty object"
+        ))),
         Err(error) => Err(error),
     }
 }

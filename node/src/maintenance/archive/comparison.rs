@@ -11,6 +11,7 @@ use roadstead_storage::{BlobStore, Marker};
 
 use super::catalog::{Catalog, Chain};
 use super::error::timestamp;
+use super::layout::Segment;
 use super::limits::{COMPARED_SEGMENTS_MAX, DATED_ENTRIES_MAX, SEGMENT_BYTES};
 use super::{Error, segment};
 
@@ -63,7 +64,7 @@ pub(super) async fn compare_chain(
         return Ok(());
     }
     let applied = metadata.applied_index()?;
-    let archived = last_entries(store, chain).await?;
+    let archived = last_entries(metadata, store, chain).await?;
     // Every start appends to the log, so an outdated log can be the longer one.
     if chain.end() <= applied && !contradicts_log(metadata, &archived).await? {
         return Ok(());
@@ -83,15 +84,31 @@ pub(super) async fn compare_chain(
     })
 }
 
-/// The entries of the last intact segment.
-async fn last_entries(store: &dyn BlobStore, chain: &Chain) -> Result<Vec<Entry>, Error> {
+/// The entries of the last intact segment. An unreadable one is skipped only if it cannot hide a
+/// contradiction.
+async fn last_entries(
+    metadata: &Metadata,
+    store: &dyn BlobStore,
+    chain: &Chain,
+) -> Result<Vec<Entry>, Error> {
     for segment in chain.segments.iter().rev().take(COMPARED_SEGMENTS_MAX) {
         match segment::read(store, segment).await {
             Err(Error::Damaged(_)) => {}
+            Err(Error::Unreadable(_)) if !may_contradict(metadata, segment).await? => {}
             read => return read,
         }
     }
     Ok(Vec::new())
+}
+
+/// Whether the log has entries in the place of a segment that do not match the checksum in its name.
+async fn may_contradict(metadata: &Metadata, segment: &Segment) -> Result<bool, Error> {
+    let count = segment.last - segment.first + 1;
+    let local = metadata
+        .applied_entries(segment.first, count, SEGMENT_BYTES)
+        .await?;
+    let is_covered = !local.is_empty() && segment.last <= metadata.applied_index()?;
+    Ok(is_covered && !segment::consists_of(segment, &local))
 }
 
 /// Whether the log has another entry in the place of the last archived one. A log that was purged

@@ -3,7 +3,7 @@
 use chrono::{DateTime, SecondsFormat};
 
 use super::comparison::Position;
-use crate::base::error::RegistryError;
+use crate::base::error::{RegistryError, with_causes};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -48,6 +48,9 @@ pub(crate) enum Error {
     TooEarly(u64),
     #[error("{0}")]
     Damaged(String),
+    /// Damage that may pass, so the object must not be taken for absent.
+    #[error("{0}")]
+    Unreadable(String),
     #[error(
         "the metadata archive is incomplete: {reason}. The last restorable point is entry \
          {index}; to accept the loss of later changes, run `roadstead cluster restore \
@@ -78,11 +81,12 @@ impl Error {
         )
     }
 
-    /// Distinguishes a lost or corrupt object from a store that cannot be reached.
+    /// Distinguishes a damaged object from a store that cannot be reached.
     pub(super) fn of_read(error: roadstead_storage::Error) -> Self {
         use roadstead_storage::Error as E;
         match error {
             E::NotFound { .. } | E::Corrupt { .. } => Self::Damaged(error.to_string()),
+            E::Unreadable { .. } => Self::Unreadable(with_causes(&error)),
             error => Self::Store(error),
         }
     }

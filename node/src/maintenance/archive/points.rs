@@ -87,7 +87,7 @@ async fn last_time(store: &dyn BlobStore, chain: &Chain, end: u64) -> Result<u64
     segments.sort_by_key(|segment| segment.last);
     while let Some(last) = segments.pop() {
         let entries = match segment::read(store, &last).await {
-            Err(Error::Damaged(_)) => continue,
+            Err(Error::Damaged(_) | Error::Unreadable(_)) => continue,
             entries => entries?,
         };
         let times = entries.iter().filter_map(|entry| match &entry.payload {

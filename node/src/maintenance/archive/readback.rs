@@ -107,7 +107,7 @@ async fn find_damage(
     };
     match reading.await {
         Ok(()) => Ok(None),
-        Err(Error::Damaged(damage)) => Ok(Some(damage)),
+        Err(Error::Damaged(damage) | Error::Unreadable(damage)) => Ok(Some(damage)),
         Err(error) => Err(error),
     }
 }

@@ -43,6 +43,8 @@ pub(crate) struct Rebuilt {
     pub(crate) position: Position,
     /// Damage that other objects of the archive made up for, and doubt about the requested time.
     pub(crate) warnings: Vec<String>,
+    /// Whether some of that damage may pass, so that another attempt could reach a later state.
+    pub(crate) has_unreadable: bool,
 }
 
 impl Rebuilt {
@@ -73,11 +75,11 @@ struct State {
     clock: WallClock,
     /// The entries before this index precede the requested time, whatever their own times are.
     corrected_at: u64,
-    damage: Vec<String>,
+    damage: Vec<Error>,
 }
 
 impl State {
-    fn new(replay: Replay, base: &Base, damage: Vec<String>) -> io::Result<Self> {
+    fn new(replay: Replay, base: &Base, damage: Vec<Error>) -> io::Result<Self> {
         let now_ms = replay.read(|view| read::now_ms(view))?;
         Ok(Self {
             replay,
@@ -96,7 +98,8 @@ impl State {
                 unix_ms: self.unix_ms,
             },
             replay: self.replay,
-            warnings: self.damage,
+            warnings: describe(&self.damage),
+            has_unreadable: has_unreadable(&self.damage),
         }
     }
 }
@@ -144,9 +147,13 @@ impl Recovery<'_> {
         if let Some(reason) = loss
             && self.includes(state.unix_ms + 1)
         {
-            state.damage.push(reason);
+            let mut reasons = describe(&state.damage);
+            reasons.push(reason);
+            if has_unreadable(&state.damage) {
+                reasons.push("if part of the store is down, try again when it is back".to_owned());
+            }
             return Err(Error::Incomplete {
-                reason: state.damage.join("; "),
+                reason: reasons.join("; "),
                 index: state.replay.index(),
                 unix_ms: state.unix_ms,
             });
@@ -212,16 +219,21 @@ impl Recovery<'_> {
             .await
             {
                 Ok(replay) => return Ok((chain, State::new(replay, base, damage)?)),
-                Err(Error::Damaged(reason)) => damage.push(reason),
+                Err(error @ (Error::Damaged(_) | Error::Unreadable(_))) => damage.push(error),
                 Err(error) => return Err(error),
             }
         }
         Err(match bases.first() {
             None => Error::Empty,
             Some(first) if damage.is_empty() => Error::TooEarly(first.unix_ms),
+            Some(_) if has_unreadable(&damage) => Error::Unreadable(format!(
+                "the metadata archive has no readable snapshot: {}; if the store cannot recover \
+                 one, restore a backup file",
+                describe(&damage).join("; ")
+            )),
             Some(_) => Error::Damaged(format!(
                 "the metadata archive has no restorable point: {}; restore a backup file",
-                damage.join("; ")
+                describe(&damage).join("; ")
             )),
         })
     }
@@ -241,8 +253,8 @@ impl Recovery<'_> {
             let entries = match entries {
                 Ok(entries) => entries,
                 // This leaves a gap, unless another segment has the same entries.
-                Err(Error::Damaged(reason)) => {
-                    state.damage.push(reason);
+                Err(error @ (Error::Damaged(_) | Error::Unreadable(_))) => {
+                    state.damage.push(error);
                     continue;
                 }
                 Err(error) => return Err(error),
@@ -320,7 +332,7 @@ impl Recovery<'_> {
             }
             let entries = match segment::read(self.store, segment).await {
                 // The replay reports it, if it gets this far.
-                Err(Error::Damaged(_)) => continue,
+                Err(Error::Damaged(_) | Error::Unreadable(_)) => continue,
                 entries => entries?,
             };
             for (index, entry) in (segment.first..).zip(entries) {
@@ -361,6 +373,16 @@ impl Recovery<'_> {
             None => (heartbeat > state.replay.settings()?.heartbeat).then_some(UNARCHIVED),
         })
     }
+}
+
+fn describe(damage: &[Error]) -> Vec<String> {
+    damage.iter().map(Error::to_string).collect()
+}
+
+fn has_unreadable(damage: &[Error]) -> bool {
+    damage
+        .iter()
+        .any(|error| matches!(error, Error::Unreadable(_)))
 }
 
 fn missing(first: u64, last: u64) -> End {

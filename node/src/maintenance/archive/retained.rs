@@ -147,6 +147,8 @@ impl Retained {
                 progress: &|_, _| {},
             };
             match Box::pin(recovery.last_state_of(bases)).await {
+                Ok(state) if state.has_unreadable => retained.is_incomplete = true,
+                Err(Error::Unreadable(_)) => retained.is_incomplete = true,
                 Ok(state) => retained.add(&state.replay, metadata).await?,
                 // Without an intact base, the timeline has no restore point.
                 Err(Error::Damaged(_)) => {}

@@ -18,6 +18,20 @@ pub(super) fn checksum(content: &[u8]) -> String {
     Algorithm::Sha256.digest(content).hex()[..32].to_owned()
 }
 
+fn encode(entries: &[Bytes]) -> Vec<u8> {
+    let mut content = FIRST_LINE.to_vec();
+    for entry in entries {
+        encode_varint(entry.len() as u64, &mut content);
+        content.extend_from_slice(entry);
+    }
+    content
+}
+
+/// Whether a segment was written with exactly these encoded entries. It is not read.
+pub(super) fn consists_of(segment: &Segment, entries: &[Bytes]) -> bool {
+    segment.key.as_str().ends_with(&checksum(&encode(entries)))
+}
+
 /// Stores one or more encoded entries, starting at index `first`.
 pub(super) async fn write(
     store: &dyn BlobStore,
@@ -25,11 +39,7 @@ pub(super) async fn write(
     first: u64,
     entries: &[Bytes],
 ) -> Result<Segment, Error> {
-    let mut content = FIRST_LINE.to_vec();
-    for entry in entries {
-        encode_varint(entry.len() as u64, &mut content);
-        content.extend_from_slice(entry);
-    }
+    let content = encode(entries);
     let (last, size) = (first + entries.len() as u64 - 1, content.len() as u64);
     let key = timeline.segment_key(first, last, &checksum(&content))?;
     store.put(&key, content.into()).await?;

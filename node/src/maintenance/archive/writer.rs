@@ -266,7 +266,7 @@ async fn continues(context: &Context, chain: &Chain) -> Result<bool, Error> {
     };
     match segment::read(context.store.as_ref(), last).await {
         Ok(mut archived) => Ok(archived.pop() == Entry::decode(local).ok()),
-        Err(Error::Damaged(_)) => Ok(false),
+        Err(Error::Damaged(_) | Error::Unreadable(_)) => Ok(false),
         Err(error) => Err(error),
     }
 }

@@ -53,7 +53,7 @@ impl Sizes {
                 && let Some(blob) = tools
                     .metadata
                     .read_local(|view| garbage::blob(view, digest.as_str()))?
-                && !recheck::is_intact(store, &blob.object_key, &digest).await?
+                && recheck::is_damaged(store, &blob.object_key, &digest).await?
             {
                 let mut found = lock(&tools.guard.spares);
                 if found.len() >= SPARES_MAX {

@@ -289,9 +289,12 @@ impl Orphans {
                 Some(sizes) => sizes,
                 None => self.sizes.insert(Sizes::load(&tools.metadata).await?),
             };
-            match Box::pin(sizes.needed_by(tools, object)).await? {
-                Some(digest) => self.damaged.push(digest),
-                None => objects.push(object),
+            match Box::pin(sizes.needed_by(tools, object)).await {
+                Ok(Some(digest)) => self.damaged.push(digest),
+                Ok(None) => objects.push(object),
+                // It may become readable again, and be the only intact copy of a blob.
+                Err(CollectionError::Store(StoreError::Unreadable { .. })) => {}
+                Err(error) => return Err(error),
             }
         }
         if self.retained.is_none() && !objects.is_empty() {

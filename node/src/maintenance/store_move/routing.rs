@@ -217,6 +217,10 @@ impl BlobStore for Pair {
         self.all(|store| store.is_local())
     }
 
+    fn keeps_versions(&self) -> bool {
+        !self.all(|store| !store.keeps_versions())
+    }
+
     fn serves_suffix_ranges(&self) -> bool {
         self.all(|store| store.serves_suffix_ranges())
     }

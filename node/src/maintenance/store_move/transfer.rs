@@ -44,7 +44,7 @@ impl Content {
 
 fn unless_damaged<T>(result: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
     match result {
-        Err(StoreError::NotFound { .. } | StoreError::Corrupt { .. }) => Ok(None),
+        Err(error) if error.is_damage() => Ok(None),
         result => result.map(Some),
     }
 }
@@ -128,7 +128,12 @@ impl Transfer {
                 .collect(SMALL_BYTES_MAX)
                 .await
         };
-        match unless_damaged(reading.await).map_err(Error::origin)? {
+        let read = match reading.await {
+            // It must not look absent in the destination.
+            Err(error @ StoreError::Unreadable { .. }) => Err(error),
+            read => unless_damaged(read),
+        };
+        match read.map_err(Error::origin)? {
             Some(bytes) => self.put(key, bytes).await,
             None => Ok(()),
         }

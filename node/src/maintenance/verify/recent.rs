@@ -118,7 +118,7 @@ async fn is_missing(guard: &StoreGuard, recent: &Recent) -> Result<bool, GuardEr
 async fn is_absent(guard: &StoreGuard, key: &ObjectKey) -> Result<bool, StoreError> {
     match guard.store().size(key).await {
         Err(StoreError::NotFound { .. }) => Ok(true),
-        Err(error) if error.is_transient() => Err(error),
+        Err(error) if error.is_transient() && !error.is_damage() => Err(error),
         // The scrub reports objects that are corrupt or unreadable.
         _ => Ok(false),
     }

@@ -22,7 +22,7 @@ use crate::base::error::{RegistryError, with_causes};
 use crate::base::integrity::marker::StoreGuard;
 use crate::base::integrity::ownership;
 use crate::base::mutex::lock;
-use crate::content::registry::Transfers;
+use crate::content::registry::{Transfers, recheck};
 use crate::exchange::pull_through::Cache;
 use crate::exchange::replication::Replicator;
 
@@ -115,14 +115,20 @@ impl Repairer {
         Ok(survey)
     }
 
-    /// Tries to repair each damaged blob once.
+    /// Tries to repair each damaged blob once, unless the leader can read it again.
     async fn round(&self, is_leader: bool) -> Result<(), Error> {
         let (mut scan, mut failed) = (Scan::new(), 0);
         while let Some(damaged) = scan.next(self.metadata()).await? {
+            if is_leader
+                && let Ok(digest) = damaged.digest.parse()
+                && recheck::retry(&self.guard, &digest, &damaged.blob).await
+            {
+                continue;
+            }
             if ownership::check(self.metadata()).await.is_err()
                 || self.transfers.registry.check_push().is_err()
             {
-                break;
+                continue;
             }
             let (digest, images) = (&damaged.digest, damaged.images.join(" "));
             match self.repair(&damaged, is_leader).await {

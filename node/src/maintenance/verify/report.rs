@@ -15,7 +15,7 @@ pub struct Report {
     pub wrong_size: u64,
     /// Blobs whose object has the wrong digest, or data that the disk has lost.
     pub wrong_hash: u64,
-    /// Blobs that could not be checked because of a store error.
+    /// Blobs and directories that the store failed to read.
     pub unreadable: u64,
     /// Blobs that were already marked damaged and remain so, although their object has the right
     /// size. Only hashing clears the mark.
@@ -68,7 +68,10 @@ pub enum Event {
 impl Kind {
     /// Returns whether this is damage that a push of the digest repairs.
     pub(super) fn is_damage(self) -> bool {
-        matches!(self, Self::Missing | Self::WrongSize | Self::WrongHash)
+        matches!(
+            self,
+            Self::Missing | Self::WrongSize | Self::WrongHash | Self::Unreadable
+        )
     }
 }
 

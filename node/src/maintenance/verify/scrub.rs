@@ -5,7 +5,6 @@
 
 pub(crate) mod metrics;
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -20,9 +19,8 @@ use tokio::time::Instant;
 
 use self::metrics::Counters;
 use super::damaged::Damaged;
-use super::limits::{DAMAGED_LISTED_MAX, SCRUB_RECORD_MAX, SCRUB_RECORD_MIN};
+use super::limits::{SCRUB_RECORD_MAX, SCRUB_RECORD_MIN};
 use super::{Kind, RateLimiter, Verifier, VerifyError, VerifyOptions};
-use crate::base::conditions::Job;
 use crate::base::error::Source;
 use crate::base::integrity::ownership;
 use crate::base::mutex::lock;
@@ -63,8 +61,6 @@ impl Scrub {
             limiter: RateLimiter::new(self.settings.bytes_per_second),
             interval: (self.settings.period / 100).clamp(SCRUB_RECORD_MIN, SCRUB_RECORD_MAX),
             is_new_term: true,
-            unreadable: VecDeque::new(),
-            retried_at: Instant::now(),
             recorded_at: Instant::now(),
         })
     }
@@ -110,9 +106,6 @@ pub(crate) struct Worker {
     interval: Duration,
     is_new_term: bool,
     recorded_at: Instant,
-    /// The first few blobs that could not be read, each with the error, and when one was last retried.
-    unreadable: VecDeque<(String, String)>,
-    retried_at: Instant,
 }
 
 impl LeaderWorker for Worker {
@@ -129,7 +122,6 @@ impl LeaderWorker for Worker {
         if ownership::check(&self.scrub.metadata).await.is_err() {
             return Ok(self.interval);
         }
-        Box::pin(self.retry_unreadable()).await?;
         let mut progress = self.resume().await?;
         let delay = Box::pin(self.advance(&mut progress)).await?;
         *lock(&self.scrub.progress) = Some(progress.clone());
@@ -153,28 +145,6 @@ impl Worker {
         // A clock that was set back must not postpone the pass.
         progress.started_unix_ms = progress.started_unix_ms.min(now);
         Ok(own.insert(progress).clone())
-    }
-
-    /// Reports the blobs that the pass has skipped until they can be read or are gone.
-    async fn retry_unreadable(&mut self) -> Result<(), VerifyError> {
-        let job = Job::of_leader(self.scrub.metadata.board(), "scrub of skipped blobs");
-        let Some((digest, error)) = self.unreadable.front().cloned() else {
-            job.succeeded();
-            return Ok(());
-        };
-        job.failed(format!("cannot read {digest}: {error}"));
-        if self.retried_at.elapsed() >= self.interval {
-            self.retried_at = Instant::now();
-            match self
-                .scrub
-                .metadata
-                .read_local(|view| garbage::blob(view, &digest))?
-            {
-                Some(blob) => self.check(&digest, blob).await?,
-                None => drop(self.unreadable.pop_front()),
-            }
-        }
-        Ok(())
     }
 
     /// Checks the next blob or ends the pass. If that is not due yet, returns the time until it is.
@@ -208,35 +178,23 @@ impl Worker {
             hash: true,
             ..VerifyOptions::default()
         };
-        let check = || {
-            self.verifier
-                .check(digest.to_owned(), blob.clone(), options, &self.limiter)
-        };
-        let mut checked = check().await?;
-        if checked.finding.as_ref().map(|it| it.kind) == Some(Kind::Unreadable) {
-            // An outage suspends the pass, but a single unreadable object must not.
-            self.verifier.check_marker().await?;
-            checked = check().await?;
-        }
-        self.unreadable.retain(|(other, _)| other != digest);
+        let checked = self
+            .verifier
+            .check(digest.to_owned(), blob, options, &self.limiter)
+            .await?;
         let counters = &self.scrub.counters;
         counters.bytes.inc_by(checked.bytes);
         match checked.finding {
             Some(finding) if finding.kind.is_damage() => {
-                counters.damaged.inc();
+                match finding.kind {
+                    Kind::Unreadable => counters.unreadable.inc(),
+                    _ => counters.damaged.inc(),
+                };
                 let metadata = &self.scrub.metadata;
                 let damaged = metadata.read_local(|view| Damaged::read(view, digest))?;
                 let images = damaged.map(|it| it.images.join(" ")).unwrap_or_default();
                 let (object, reason) = (finding.object_key, finding.detail);
                 tracing::error!(digest, object, reason, images, "scrub found a damaged blob");
-            }
-            Some(finding) if finding.kind == Kind::Unreadable => {
-                counters.unreadable.inc();
-                let (object, error) = (finding.object_key, finding.detail);
-                tracing::warn!(digest, object, error, "scrub skipped an unreadable blob");
-                if self.unreadable.len() < DAMAGED_LISTED_MAX {
-                    self.unreadable.push_back((digest.to_owned(), error));
-                }
             }
             _ => {
                 counters.intact.inc();

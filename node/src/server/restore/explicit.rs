@@ -87,6 +87,7 @@ pub(crate) async fn from_backup(
     let local = |error| local_error(&directory, error);
     let replay = Replay::open(&directory, pieces, session.feature_level_max()).await;
     let state = Rebuilt {
+        has_unreadable: false,
         replay: replay.map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => OpenError::Backup(error.to_string()).into(),
             _ => local(error),

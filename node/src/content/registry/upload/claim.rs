@@ -65,6 +65,7 @@ impl Upload {
             algorithm,
             writer,
             hasher,
+            is_copied: false,
             offset: row.offset,
             acknowledged: Acknowledged {
                 offset: row.offset,
@@ -74,6 +75,7 @@ impl Upload {
             _open: tools.metrics.upload_opened(),
         };
         if is_taken_over {
+            upload.require_read_back();
             // The checkpoint refers to the former key, so record one for the new key.
             upload.checkpoint().await.map_err(|failure| failure.error)?;
         }

@@ -78,7 +78,9 @@ impl Upload {
         }
         let store = &self.tools.store;
         let taken = store.take_over(&former, checkpoint, &self.object_key).await;
-        self.writer = Some(taken.map_err(store_failed)?);
+        if self.writer.insert(taken.map_err(store_failed)?).is_copied() {
+            self.require_read_back();
+        }
         self.former_key = Some(former);
         Ok(())
     }
