@@ -52,7 +52,7 @@ pub(crate) enum Error {
     Throttled(Duration),
     #[error("cannot authenticate to the remote registry: {0}")]
     Login(String),
-    /// `detail` is empty unless the body was a registry's error document.
+    /// `detail` is empty unless the body was a registry's error document, or came from its store.
     #[error("the remote registry returned {status}{detail}")]
     Status { status: StatusCode, detail: String },
     /// The pull gate of another Roadstead denied the content, or waits for its scan.

@@ -159,7 +159,8 @@ kinds! {
     BLOB_DAMAGED: "blob_damaged", "blobs", Error,
         "A blob is missing, corrupt or unreadable, or a node's store lacks one of the newest. \
          A warning if only the trash needs it.",
-        "push one of the images again, or delete them all; if the store was copied or reverted, \
+        "if part of the store is down, wait for it; otherwise \
+         push one of the images again, or delete them all; if the store was copied or reverted, \
          recover its objects first (docs/guides/integrity.md)";
     IN_USE_TRASHED: "in_use_trashed", "blobs", Warning,
         "A source reports an image that was deleted. It cannot be pulled, and does not expire.",

@@ -17,6 +17,9 @@ pub(super) const HELPER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Retries of one request.
 pub(super) const RETRIES: u32 = 2;
 
+/// Delay before a download is repeated that a registry's store has failed, perhaps by throttling.
+pub(super) const STORE_RETRY_DELAY: Duration = Duration::from_secs(3);
+
 /// Delay before a request is repeated. The first repeat is immediate, because its usual cause is a
 /// connection that the server has closed.
 pub(super) fn retry_delay(retries: u32) -> Duration {

@@ -13,13 +13,17 @@ use url::Url;
 use super::auth::Scheme;
 use super::limits::{
     PAUSE_AWAITED, RECOGNIZED_FOR, REDIRECTS_MAX, RENEWALS_MAX, RESPONSE_TIMEOUT, RETRIES,
-    retry_delay,
+    STORE_RETRY_DELAY, retry_delay,
 };
 use super::response::{is_denial, location, successful};
 use super::tokens::challenge;
 use super::{Client, Error};
 use crate::base::conditions::Dependency;
 use crate::base::mutex::lock;
+
+/// The detail of an error that comes from the target of a blob's redirect.
+const FROM_STORE: &str = ": the store to which it redirects does not serve this blob; if that \
+    registry is Roadstead, run `roadstead verify --hash` there";
 
 /// A request that can be sent repeatedly.
 pub(super) struct Call {
@@ -90,7 +94,11 @@ impl Client {
             if is_final || retries == RETRIES {
                 return Err(error);
             }
-            sleep(retry_delay(retries)).await;
+            let delay = match &error {
+                Error::Status { detail, .. } if detail == FROM_STORE => STORE_RETRY_DELAY,
+                _ => retry_delay(retries),
+            };
+            sleep(delay).await;
             retries += 1;
         }
     }
@@ -254,9 +262,13 @@ impl Client {
         if self.is_refusal(&response) {
             return Box::pin(self.classify_refusal(call, response, sent, started)).await;
         }
-        if response.status() == 503 && response.url().origin() != self.base.origin() {
-            // A store also responds like this for one bad object, which must not pause the others.
-            response.headers_mut().remove("retry-after");
+        let status = response.status();
+        let is_from_store = call.url.path().rsplit('/').nth(1) == Some("blobs")
+            && response.url().origin() != self.base.origin();
+        if is_from_store && matches!(status.as_u16(), 500 | 503) {
+            // One bad object gets the same `Retry-After` as an overload, but must not pause the others.
+            let detail = FROM_STORE.to_owned();
+            return Err(Error::Status { status, detail });
         }
         successful(response).await
     }

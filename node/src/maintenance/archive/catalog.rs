@@ -157,7 +157,8 @@ async fn read_head(store: &dyn BlobStore, timeline: Timeline) -> Result<Option<H
         Err(Error::Damaged(_)) => Ok(None),
         Err(Error::Unreadable(reason)) => Err(Error::Unreadable(format!(
             "{reason}. It records where the archive ends; if the store cannot recover it, overwrite \
-             it with an empty object"
+             it with an empty object. Without a data directory, then run `roadstead cluster restore \
+             --from-store`"
         ))),
         Err(error) => Err(error),
     }

@@ -87,6 +87,7 @@ fn a_redirected_bundle_names_the_image() {
     let created = run_cli(&registry, &["bundle", "create", "app", &url, &to]);
     assert_ne!(created.code, Some(0));
     let text = created.stdout + &created.stderr;
+    assert!(text.contains("verify --hash"), "{text}");
     assert!(
         text.contains("app:bad") && text.contains(digest(&layer).as_str()),
         "{text}"
