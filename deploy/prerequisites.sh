@@ -63,6 +63,7 @@ needs_test() {
     need "has pebble pebble-challtestsrv" "Pebble, an ACME test server" pebble
     need "has haproxy" "HAProxy, the load balancer for cluster tests" haproxy
     need_faketime
+    need_python
 }
 needs_lint() {
     need "has git" "Git, to list source files" git

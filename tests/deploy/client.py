@@ -63,7 +63,7 @@ class Client:
 
 
 @contextlib.contextmanager
-def traffic(client, workers=1, is_expected=lambda error: False):
+def traffic(client, workers=1):
     """Pushes and pulls without retries until the block ends, and then fails if any request did.
 
     Yields the list of the layers that were pushed and pulled.
@@ -90,5 +90,4 @@ def traffic(client, workers=1, is_expected=lambda error: False):
             done.set()
     for worker in running:
         worker.result()
-    errors = [error for error in errors if not is_expected(error)]
     assert not errors, "\n".join([f"{len(errors)} of {len(errors) + len(layers)} pushes and pulls failed:", *errors[:20]])
