@@ -609,3 +609,17 @@ fn the_platforms_description_stays_until_the_team_writes_one() {
     .expect_exit(0);
     assert_skipped(&apply(&registry, &document, ""), "the description");
 }
+
+#[test]
+fn the_platform_describes_a_project_that_has_no_description() {
+    let registry = start();
+    apply(&registry, &platform("olga"), "").expect_exit(0);
+    apply(&registry, &team(&[]), "--as-team lab").expect_exit(0);
+    for description in ["Research", "Development"] {
+        let document = platform("olga") + "description: " + description;
+        let applied = apply(&registry, &document, "").expect_exit(0);
+        assert!(!applied.stdout.contains("not fully"), "{applied:?}");
+        apply(&registry, &team(&[]), "--as-team lab").expect_exit(0);
+        assert_unchanged(&apply(&registry, &document, ""));
+    }
+}

@@ -130,5 +130,13 @@ pub(super) fn follow(
         );
         context.skip(Kind::Project, name, reason);
     }
-    replaced(current, &current.seeded, for_team)
+    let mut project = replaced(current, &current.seeded, for_team);
+    // The platform describes a project for as long as its team does not.
+    if project.description.is_empty() && !for_team.description.is_empty() {
+        project.description.clone_from(&for_team.description);
+        if context.level >= level::PLATFORM_PARTS {
+            project.seeded.insert(0, DESCRIPTION.to_owned());
+        }
+    }
+    project
 }
