@@ -1,6 +1,7 @@
 //! Metadata backups, and restoring a cluster from them.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -310,8 +311,13 @@ fn a_backup_replaces_a_file_and_only_a_terminal_is_asked() {
     let file = registry.directory().join("nightly");
     let is_replaced = || fs::read(&file).unwrap() != b"encrypted";
     fs::write(&file, "encrypted").unwrap();
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
     run_cli(&registry, &["cluster", "backup", file.to_str().unwrap()]).expect_exit(0);
     assert!(is_replaced());
+    assert_eq!(
+        fs::metadata(&file).unwrap().permissions().mode() & 0o777,
+        0o600
+    );
 
     let line = format!("backup nightly --address {}", registry.admin_address());
     run_on_terminal(&registry, &line, "n").expect_exit(0);

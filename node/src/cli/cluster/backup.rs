@@ -68,7 +68,8 @@ async fn save(
     let mut partial = path.as_os_str().to_owned();
     partial.push(format!(".{}.partial", Uuid::new_v4()));
     let partial = PathBuf::from(partial);
-    let written = write(chunks, output, &partial).await;
+    let permissions = fs::metadata(path).ok().map(|found| found.permissions());
+    let written = write(chunks, output, &partial, permissions).await;
     let named = written.and_then(|written| {
         let renamed = fs::rename(&partial, path).and_then(|()| sync_parent_directory(path));
         renamed.map_err(|error| file_error(path, &error))?;
@@ -133,9 +134,16 @@ async fn write(
     mut chunks: impl Stream<Item = Result<BackupPiece, CliError>> + Unpin,
     output: Output,
     path: &Path,
+    permissions: Option<fs::Permissions>,
 ) -> Result<(BackupHead, u64), CliError> {
     let written = |error: io::Error| file_error(path, &error);
     let mut file = File::create(path).map_err(written)?;
+    // A backup has password hashes, so it must be as private as the file that it replaces.
+    if let Some(permissions) = permissions
+        && permissions != file.metadata().map_err(written)?.permissions()
+    {
+        file.set_permissions(permissions).map_err(written)?;
+    }
     file.write_all(FIRST_LINE).map_err(written)?;
     let spinner = progress::spinner(output);
     let mut head = None;
