@@ -30,6 +30,7 @@ pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
     let since = |time_ms| waits.now_ms.saturating_sub(time_ms);
     Ok(CollectionStatus {
         leader: None,
+        keeps_versions: tools.verifier.tools.store.keeps_versions(),
         is_leader: status.is_leader,
         is_paused: waits.is_paused,
         is_read_only: status.is_read_only,

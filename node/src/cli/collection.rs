@@ -175,7 +175,8 @@ fn status_table(status: &CollectionStatus) -> String {
     table.field("objects to delete", objects_waiting(&backlog));
     table.field("untagged manifests", up_to(backlog.manifests, &backlog));
     table.field("counted since", "node start");
-    collected_facts(&mut table, &status.collected.unwrap_or_default(), false);
+    let collected = status.collected.unwrap_or_default();
+    collected_facts(&mut table, &collected, status.keeps_versions);
     match &status.last_sweep {
         Some(sweep) => sweep_facts(&mut table, sweep),
         None => table.field("sweep", "none yet"),

@@ -75,6 +75,8 @@ mod minio {
                     "{run:?}"
                 );
             }
+            let status = run_cli(&registry, &["gc", "status"]).expect_exit(0);
+            assert_eq!(status.stdout.contains("keeps versions"), is_versioned);
             assert!(
                 !run_cli(&registry, &["doctor"])
                     .expect_exit(0)
