@@ -45,6 +45,8 @@ pub use metadata::resources;
 pub use metadata::scans;
 pub use metadata::{FEATURE_LEVEL, activity, events, garbage, in_use, policy, read, trash, usage};
 pub use network::{Connection, Connector, Tls, TlsError, TlsFiles};
+#[doc(hidden)]
+pub use opaque::Opaque;
 pub use outcome::{CommandError, FromOutcome, expect as expect_outcome};
 pub use statistics::{LatencyObserver, Statistics};
 pub use store::directory::create as create_directory;

@@ -1,18 +1,32 @@
 //! A shared pointer that hides its content from the compiler's `Send` and `Sync` checks.
 
 use std::borrow::Borrow;
+use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
 /// Like `Arc<T>`, but `T` is proved to be `Send` and `Sync` once, in [`Opaque::new`].
 ///
 /// The compiler otherwise walks through every field of `T` again for each future that holds one.
-/// For Raft's types, that would take most of the time of compiling the node.
-pub(crate) struct Opaque<T>(Arc<dyn Borrow<T> + Send + Sync>);
+/// For types as large as Raft's or an HTTP client, that would take minutes in the node.
+pub struct Opaque<T>(Arc<dyn Borrow<T> + Send + Sync>);
 
 impl<T: Send + Sync + 'static> Opaque<T> {
-    pub(crate) fn new(value: T) -> Self {
+    /// Moves `value` behind the pointer.
+    pub fn new(value: T) -> Self {
         Self(Arc::new(value))
+    }
+}
+
+impl<T: Send + Sync + 'static> From<Arc<T>> for Opaque<T> {
+    fn from(value: Arc<T>) -> Self {
+        Self(value)
+    }
+}
+
+impl<T: fmt::Debug> fmt::Debug for Opaque<T> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        T::fmt(self, formatter)
     }
 }
 

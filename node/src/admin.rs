@@ -96,6 +96,7 @@ use self::limits::{
 pub(crate) use self::listener::{RemoteListener, STARTING, Waiting};
 use crate::base::net::Bound;
 use crate::base::net::traffic::Traffic;
+use crate::base::task::SpawnBoxed;
 use crate::base::telemetry::{Metrics, logs};
 use crate::content::registry::upload::Uploads;
 use crate::content::registry::{Registry, WriteAccess};
@@ -403,7 +404,7 @@ impl Administration {
             tracing::info!("remote admin API listening on https://{address}");
         }
         let reporter = health.clone();
-        let task = runtime.spawn(async move {
+        let task = runtime.spawn_boxed(async move {
             reporter
                 .set_service_status(SERVICE, ServingStatus::Serving)
                 .await;
@@ -421,7 +422,7 @@ impl Administration {
     /// Fails the health checks, so that load balancers choose another node.
     pub(crate) fn drain(&self) {
         let health = self.health.clone();
-        self.runtime.spawn(async move {
+        self.runtime.spawn_boxed(async move {
             for name in ["", SERVICE] {
                 health
                     .set_service_status(name, ServingStatus::NotServing)

@@ -17,4 +17,5 @@ pub(crate) mod remote_registry;
 pub mod runtime;
 pub(crate) mod secrets;
 pub(crate) mod store;
+pub(crate) mod task;
 pub mod telemetry;

@@ -4,6 +4,9 @@
 //! configuration. Each module below is a layer, and imports only from the layers listed after it.
 //! The modules within a layer form no cycle.
 
+// Proving that a future is `Send` descends through every function that it awaits.
+#![recursion_limit = "256"]
+
 // The blank lines keep rustfmt from sorting the layers by name.
 
 pub mod cli;

@@ -57,6 +57,7 @@ use crate::base::net::ListenSocket;
 use crate::base::runtime::limits::{Capacity, FILE_DESCRIPTORS_MIN};
 use crate::base::secrets::Keyring;
 pub use crate::base::store::open as open_store;
+use crate::base::task::SpawnBoxed;
 use crate::base::telemetry::Metrics;
 use crate::base::telemetry::logs::{self, Logs};
 use crate::base::telemetry::traces;
@@ -179,7 +180,7 @@ async fn serve(
     } = prepared;
     let reloader = Reloader::listen(&board, &loaded, logs.filter());
     let reloader = reloader.map_err(system_error("listen for signals"))?;
-    let resolved = runtime.spawn(stores::resolve(Box::new(loaded.config)));
+    let resolved = runtime.spawn_boxed(stores::resolve(Box::new(loaded.config)));
     let (mut config, former) = resolved.await.map_err(|error| start_error(&error))?;
     let drain = config.cluster.group.as_ref().map(|group| group.drain);
     if let Some(timeout) = drain.and_then(|drain| drain.timeout) {

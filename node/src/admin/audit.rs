@@ -22,6 +22,7 @@ use tonic::{Code, Status};
 
 use super::forward::Via;
 use crate::base::error::with_causes;
+use crate::base::task::spawn;
 use crate::content::audit::{details, field};
 
 /// Name prefixes of the methods that are not recorded.
@@ -108,7 +109,7 @@ where
         let (finish, finished) = oneshot::channel();
         let metadata = self.metadata.clone();
         // A separate task, so that a client cannot avoid the entry by disconnecting.
-        let recorded = tokio::spawn(context.clone().scope(async move {
+        let recorded = spawn(context.clone().scope(async move {
             let error = match finished.await.unwrap_or(Code::Cancelled) {
                 Code::Ok => String::new(),
                 code => format!("{code:?}"),

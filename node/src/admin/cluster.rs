@@ -20,6 +20,7 @@ use super::limits::SNAPSHOT_TIME;
 use super::{Tools, status};
 use crate::base::conditions;
 use crate::base::error::{RegistryError, outcome, with_causes};
+use crate::base::task::spawn_blocking;
 use crate::config::flat_keys::HTPASSWD_HASHES;
 
 pub(super) async fn show(tools: &Tools) -> Result<ClusterStatus, Status> {
@@ -176,7 +177,7 @@ pub(super) fn set_log_level(tools: &Tools, filter: &str) -> Result<(), Status> {
 
 pub(super) async fn hash_state(tools: &Tools) -> Result<StateHash, Status> {
     let metadata = tools.metadata.clone();
-    let hashed = tokio::task::spawn_blocking(move || metadata.hash_state()).await;
+    let hashed = spawn_blocking(move || metadata.hash_state()).await;
     let hashed = hashed.map_err(|error| status::of(&RegistryError::internal(error.to_string())))?;
     let (index, hash) = hashed.map_err(|fault| status::of_metadata(fault.into()))?;
     let hash = hash.to_string();

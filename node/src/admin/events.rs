@@ -8,6 +8,7 @@ use tonic::Status;
 
 use super::limits::EVENTS_BUFFERED;
 use crate::base::error::RegistryError;
+use crate::base::task::spawn;
 
 /// The response stream of a streaming call.
 pub(super) type Events<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -28,7 +29,7 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     let (sender, receiver) = mpsc::channel(EVENTS_BUFFERED);
-    tokio::spawn(work(sender));
+    spawn(work(sender));
     let state = Some((receiver, stopped.clone()));
     Box::pin(stream::unfold(state, |state| async move {
         let (mut receiver, mut stopped) = state?;

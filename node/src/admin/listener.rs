@@ -25,6 +25,7 @@ use super::connections;
 use super::limits::{ADMINISTRATION_CALLS, ADMINISTRATION_IDLE_TIMEOUT, ADMINISTRATION_STOP};
 use crate::base::net::Bound;
 use crate::base::net::tls::Acceptor;
+use crate::base::task::SpawnBoxed;
 
 /// The trailer that marks the status of a node which has not started yet.
 pub(crate) const STARTING: &str = "roadstead-starting";
@@ -90,7 +91,7 @@ impl Waiting {
             let routes = Routes::from(router.fallback_service(NotStarted { board }));
             servers.push(serve(listener, tls, routes, stopped.clone(), runtime)?);
         }
-        let task = runtime.spawn(join_all(servers));
+        let task = runtime.spawn_boxed(join_all(servers));
         Ok(Self { stopping, task })
     }
 

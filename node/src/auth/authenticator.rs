@@ -18,6 +18,7 @@ use super::{
     AuthError, Backend, ClientAddress, Credentials, Intent, Principal, User, replicated, upkeep,
 };
 use crate::base::net::tls::PeerIdentity;
+use crate::base::task::spawn_local;
 use crate::config::sign_in::Namespace;
 use crate::config::{Access, ROBOT_PREFIX, Rules};
 
@@ -78,7 +79,7 @@ impl Authenticator {
             .users()
             .map(|users| Accounts::new(Arc::clone(users), metadata.clone(), local_after));
         if let Some(accounts) = &accounts {
-            actix_rt::spawn(upkeep::run(accounts.clone()));
+            spawn_local(upkeep::run(accounts.clone()));
         }
         Ok(Self {
             accounts,

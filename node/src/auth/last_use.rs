@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 
 use super::cache::Cache;
 use super::limits::{LAST_USE_PRECISION, LAST_USE_RETRY_DELAY, LAST_USES_PENDING_MAX};
+use crate::base::task::spawn;
 
 #[derive(Clone)]
 pub(super) struct Recorder {
@@ -61,7 +62,7 @@ impl Recorder {
             },
             id,
         ) = (self.clone(), id.to_owned());
-        tokio::spawn(async move {
+        spawn(async move {
             if let Err(error) = metadata.propose(action).await {
                 tracing::debug!(%error, "failed to record the use of a credential");
             } else if metadata.read(|_| Ok(())).await.is_ok() {

@@ -20,6 +20,7 @@ use super::lockout::Lockout;
 use super::secret::version;
 use super::{AuthError, ClientAddress, User};
 use crate::base::error::RegistryError;
+use crate::base::task::spawn_blocking;
 
 pub(crate) struct Passwords {
     source: Origin,
@@ -231,7 +232,7 @@ impl Passwords {
             Arc::clone(&self.by_address),
         );
         let hash = hash.map(str::to_owned);
-        let hashed = tokio::task::spawn_blocking(move || {
+        let hashed = spawn_blocking(move || {
             let _permit = permit;
             let user = match hash {
                 Some(hash) => is_match(&password, &hash).then(|| User::named(&name)),

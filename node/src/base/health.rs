@@ -17,6 +17,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::base::mutex::lock;
+use crate::base::task::SpawnBoxed;
 use crate::config::{self, CheckSchedule};
 use check::Check;
 
@@ -54,7 +55,7 @@ impl Health {
         });
         let start = |(name, (check, pace))| {
             let monitor = Monitor::new(name, pace, Arc::clone(&results));
-            runtime.spawn(monitor.run(check)).abort_handle()
+            runtime.spawn_boxed(monitor.run(check)).abort_handle()
         };
         let tasks = named(checks(config, store)).into_iter().map(start);
         Self {

@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use roadstead_cluster::Metadata;
 use roadstead_cluster::resources::{kind_name, project_of};
+use roadstead_cluster::{Metadata, Opaque};
 use roadstead_proto::rpc::resources::{Entry, Kind};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
@@ -21,6 +21,7 @@ use crate::base::conditions::{self, Found, THIS_NODE};
 use crate::base::mutex::lock;
 use crate::base::runtime::polling::next_poll;
 use crate::base::secrets::{self, Keyring, Keys, Owner};
+use crate::base::task::spawn;
 use crate::config::resources::settings::{self, Declared};
 use crate::config::{Login, NodeConfig, Remote};
 
@@ -114,11 +115,11 @@ struct Shared<T> {
 }
 
 /// A set that follows the resources of one kind.
-pub(crate) struct Live<T>(Arc<Shared<T>>);
+pub(crate) struct Live<T>(Opaque<Shared<T>>);
 
 impl<T> Clone for Live<T> {
     fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
+        Self(self.0.clone())
     }
 }
 
@@ -135,7 +136,7 @@ impl<T: Send + Sync + 'static> Live<T> {
         files: Vec<Arc<T>>,
         build: impl Fn(Opened<'_>) -> Result<Option<T>, String> + Send + Sync + 'static,
     ) -> Self {
-        Self(Arc::new(Shared {
+        Self(Opaque::new(Shared {
             set: ArcSwap::from_pointee(Set {
                 basis: None,
                 items: files.clone().into(),
@@ -192,7 +193,7 @@ impl<T: Send + Sync + 'static> Live<T> {
                 }
                 for item in items.iter() {
                     if !running.iter().any(|(it, _)| Arc::ptr_eq(it, item)) {
-                        running.push((Arc::clone(item), tokio::spawn(work(Arc::clone(item)))));
+                        running.push((Arc::clone(item), spawn(work(Arc::clone(item)))));
                     }
                 }
                 known = items;

@@ -142,7 +142,7 @@ pub(crate) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> 
 /// The client for one registry. Clones share its state.
 #[derive(Clone)]
 pub(crate) struct Client {
-    http: reqwest::Client,
+    http: outbound::Client,
     base: Url,
     authorizer: Arc<Authorizer>,
     memory: Arc<Memory>,

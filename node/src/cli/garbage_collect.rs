@@ -28,6 +28,7 @@ use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print};
 use super::write_line;
 use crate::base::error::{CollectionError, with_causes};
 use crate::base::store::location;
+use crate::base::task::spawn_blocking;
 use crate::config::{
     Address, AdminAccess, Auth, DataDirectory, Driver, Group, ImportMode, Level, LoadedConfig,
 };
@@ -276,7 +277,7 @@ async fn with_private_node(
     }
     // Join on another thread, because this one must close the connection that the node is waiting
     // for.
-    match tokio::task::spawn_blocking(|| server.join()).await {
+    match spawn_blocking(|| server.join()).await {
         Ok(Ok(Err(Stopped::Config(reason) | Stopped::Failed(reason)))) => {
             Err(CliError::general(reason))
         }

@@ -18,6 +18,7 @@ use super::audit::or_dash;
 use super::format::{count, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
 use super::table::{Table, left, right};
+use crate::base::task::spawn_blocking;
 use crate::content::in_use::report;
 use crate::manage::browse::present;
 
@@ -107,7 +108,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             allow_empty,
         } => {
             // Reading a slow pipe must not block the connection's keepalive.
-            let parsed = tokio::task::spawn_blocking(move || read(&file)).await;
+            let parsed = spawn_blocking(move || read(&file)).await;
             let request = ReportInUseRequest {
                 source: source.clone(),
                 allow_empty,

@@ -22,6 +22,7 @@ use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::resources::creation::{NewUser, add_user};
 use super::robots;
 use super::table::{Table, left};
+use crate::base::task::spawn_blocking;
 use crate::config::sign_in::Namespace;
 
 #[derive(Debug, Args)]
@@ -99,7 +100,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         }
         Command::Password => {
             // Waiting for input must not block the connection's keepalive.
-            let request = tokio::task::spawn_blocking(read_passwords)
+            let request = spawn_blocking(read_passwords)
                 .await
                 .map_err(|error| CliError::general(error.to_string()))??;
             CredentialsClient::new(node.channel.clone())

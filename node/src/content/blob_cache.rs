@@ -36,6 +36,7 @@ use self::metrics::Counters;
 use crate::base::conditions::Job;
 use crate::base::error::with_causes;
 use crate::base::mutex::lock;
+use crate::base::task::SpawnBoxed;
 
 /// Opens a blob's object in the store, or a range of it.
 pub(crate) type Source = Box<
@@ -112,7 +113,7 @@ impl BlobCache {
         if let Err(error) = cache.adopt_files() {
             cache.report(&error);
         }
-        runtime.spawn(Arc::clone(&cache).keep_up(metadata));
+        runtime.spawn_boxed(Arc::clone(&cache).keep_up(metadata));
         Self(Some(cache))
     }
 

@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use self::limits::{CONCURRENT_BLOBS, MANIFESTS_MAX};
 use crate::base::error::OperationError;
+use crate::base::task::spawn_blocking;
 use crate::content::image_deletion::Target;
 use crate::content::registry::Registry;
 
@@ -49,7 +50,7 @@ impl Warmer {
         let digest = version.resolve(&metadata, &repository).await?;
         let (name, root, wanted) = (repository.to_string(), digest.clone(), platforms.to_vec());
         let query = move |view: &dyn View| blobs_of(view, &name, &root, &wanted);
-        let blobs = tokio::task::spawn_blocking(move || metadata.read_local(query)).await???;
+        let blobs = spawn_blocking(move || metadata.read_local(query)).await???;
         Ok(Image {
             repository,
             digest,

@@ -16,6 +16,7 @@ use roadstead_proto::rpc::state::InUseImage;
 use self::limits::{IMAGES_MAX, TAGS_NAMED_MAX, TAGS_PER_COMMAND};
 pub(crate) use self::reference::{ShortDigest, Target, Version};
 use crate::base::error::{OperationError, RegistryError};
+use crate::base::task::spawn_blocking;
 use crate::content::registry::{WriteAccess, finish_deletion};
 
 /// Returns the ID of a retention run or image deletion that begins now, or 0 if there is no trash.
@@ -91,7 +92,7 @@ impl Plan {
             }
             Ok(Ok(images))
         };
-        let planned = tokio::task::spawn_blocking(move || metadata.read_local(query)).await??;
+        let planned = spawn_blocking(move || metadata.read_local(query)).await??;
         let images = planned.map_err(|obstacle| match obstacle {
             Obstacle::Immutable(refusal) => RegistryError::from(refusal).into(),
             Obstacle::Contained { digest, index } => OperationError::Conflict(format!(

@@ -29,6 +29,7 @@ use self::limits::{
 };
 use crate::auth::Principal;
 use crate::base::error::OperationError;
+use crate::base::task::spawn_blocking;
 use crate::content::registry::WriteAccess;
 
 fn unknown(name: &str) -> OperationError {
@@ -117,7 +118,7 @@ pub(crate) async fn images(
         }
         Ok(images)
     };
-    let images = tokio::task::spawn_blocking(move || reader.read_local(query)).await??;
+    let images = spawn_blocking(move || reader.read_local(query)).await??;
     if images.len() > IN_USE_IMAGES_MAX {
         return Err(OperationError::Conflict(format!(
             "the source uses more than {IN_USE_IMAGES_MAX} stored images; narrow its repositories"
@@ -263,7 +264,7 @@ impl Report {
             Ok((added, removed, unresolved.without_digest, response))
         };
         let (added, removed, unresolved, response) =
-            tokio::task::spawn_blocking(move || reader.read_local(compare)).await??;
+            spawn_blocking(move || reader.read_local(compare)).await??;
         if response.images == 0 && !may_be_empty {
             return Err(empty(
                 "the source's repositories have none of the reported tags",

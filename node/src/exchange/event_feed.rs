@@ -29,6 +29,7 @@ use self::limits::{
 use crate::base::error::Source;
 use crate::base::live_settings::Version;
 use crate::base::runtime::leader::{self, LeaderWorker};
+use crate::base::task::SpawnBoxed;
 
 /// A webhook or a replication rule.
 pub(super) trait Consumer: Send + Sync {
@@ -68,7 +69,7 @@ impl Feed {
             waiters: Vec::new(),
             unsaved_since: None,
         };
-        runtime.spawn(leader::run(metadata.clone(), worker));
+        runtime.spawn_boxed(leader::run(metadata.clone(), worker));
         Self {
             metadata: metadata.clone(),
             waiters,

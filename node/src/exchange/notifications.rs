@@ -39,6 +39,7 @@ use crate::base::integrity::ownership;
 use crate::base::live_settings::{Live, Source};
 use crate::base::net::outbound;
 use crate::base::runtime::quorum::QuorumError;
+use crate::base::task::SpawnBoxed;
 use crate::config;
 use crate::exchange::event_feed::Feed;
 
@@ -180,7 +181,7 @@ impl Notifier {
         };
         let (encoder, feed) = (notifier.encoder.clone(), Feed::start(&metadata, runtime));
         let work = move |it| delivery::run(metadata.clone(), it, encoder.clone(), feed.clone());
-        runtime.spawn(notifier.endpoints.clone().supervise(work));
+        runtime.spawn_boxed(notifier.endpoints.clone().supervise(work));
         notifier
     }
 

@@ -48,6 +48,7 @@ use crate::base::error::{RegistryError, with_causes};
 use crate::base::live_settings::{Live, Source, Version};
 use crate::base::remote_registry::{self, Client};
 use crate::base::runtime::leader;
+use crate::base::task::SpawnBoxed;
 use crate::config::resources::settings;
 use crate::config::{Proxy, Upstream};
 use crate::content::registry::{Registry, Transfers};
@@ -240,7 +241,7 @@ impl Cache {
             }))
         });
         // Upstreams have no tasks, but their conditions must follow changes on an idle node too.
-        runtime.spawn(links.clone().supervise(|_| async {}));
+        runtime.spawn_boxed(links.clone().supervise(|_| async {}));
         let state = Arc::new(State {
             links,
             empty_lists: EmptyLists::new(&directory),
@@ -252,7 +253,9 @@ impl Cache {
         });
         if evicts {
             let metadata = state.transfers.metadata().clone();
-            runtime.spawn(context.scope(leader::run(metadata, Evictor::new(Arc::clone(&state)))));
+            runtime.spawn_boxed(
+                context.scope(leader::run(metadata, Evictor::new(Arc::clone(&state)))),
+            );
         }
         Self(state)
     }

@@ -40,6 +40,7 @@ use crate::base::error::{RegistryError, with_causes};
 use crate::base::image::TooDeep;
 use crate::base::live_settings::{Live, Source};
 use crate::base::remote_registry::{self, Client};
+use crate::base::task::SpawnBoxed;
 use crate::config::resources::settings;
 use crate::config::{Direction, Replication};
 use crate::content::registry::Transfers;
@@ -186,7 +187,7 @@ impl Replicator {
         });
         let feed = Feed::start(&metadata, runtime);
         let work = move |rule| workers::run(rule, feed.clone());
-        runtime.spawn(rules.clone().supervise(work));
+        runtime.spawn_boxed(rules.clone().supervise(work));
         Self { metadata, rules }
     }
 

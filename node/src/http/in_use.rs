@@ -16,6 +16,7 @@ use super::request::Query;
 use super::web::WebError;
 use super::{Shared, api, guard};
 use crate::base::error::{OperationError, RegistryError};
+use crate::base::task::spawn_blocking;
 use crate::content::in_use::limits::REPORT_TIMEOUT;
 use crate::content::in_use::{self, Report};
 
@@ -79,7 +80,7 @@ async fn receive(payload: &mut Payload) -> Result<ReportInUseRequest, OperationE
         chunks,
         chunk: Some(Bytes::new()),
     };
-    let parsed = tokio::task::spawn_blocking(move || in_use::report::parse(body));
+    let parsed = spawn_blocking(move || in_use::report::parse(body));
     while let Ok(next) = timeout(BODY_IDLE, payload.next()).await
         && let Ok(chunk) = next.transpose()
     {

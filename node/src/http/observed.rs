@@ -20,6 +20,7 @@ use super::transport::lane::Sent;
 use super::transport::streams::Stream;
 use super::{Shared, redact};
 use crate::auth::Principal;
+use crate::base::task::spawn_local;
 use crate::base::telemetry::access_log::Entry;
 use crate::base::telemetry::metrics::{Completed, Method as CountedMethod, RequestInFlight};
 
@@ -48,7 +49,7 @@ impl Finished {
             return;
         };
         let registry = self.shared.registry.clone();
-        actix_rt::spawn(async move {
+        spawn_local(async move {
             let _permit = permit;
             if let Err(error) = registry.check_content(&digest, Duration::MAX).await {
                 tracing::warn!(%digest, %error, "cannot check whether the blob is damaged");

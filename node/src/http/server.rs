@@ -15,6 +15,7 @@ use super::transport::accept::{self, Routes};
 use super::{debug, request};
 use crate::base::net::tls::Acceptor;
 use crate::base::net::{Bound, ListenSocket, Listener};
+use crate::base::task::spawn_local;
 use crate::base::telemetry::Metrics;
 use crate::config::Http;
 
@@ -72,7 +73,7 @@ impl Server {
         let builder = accept::listen(builder, listener, offers_http2, routes, traffic)?;
         let mut server = Self::run(builder.run());
         if let Some(tls) = tls {
-            let renewal = actix_rt::spawn(tls.clone().maintain());
+            let renewal = spawn_local(tls.clone().maintain());
             server.renewal = Some(AbortOnDropHandle::new(renewal));
             shared
                 .metrics
@@ -143,7 +144,7 @@ impl Server {
         let handle = server.handle();
         Self {
             handle,
-            ended: actix_rt::spawn(server),
+            ended: spawn_local(server),
             renewal: None,
         }
     }

@@ -24,6 +24,7 @@ use crate::base::error::RegistryError;
 use crate::base::net::traffic::Traffic;
 use crate::base::net::{Bound, Listener};
 use crate::base::runtime::limits::Capacity;
+use crate::base::task::spawn_local;
 
 /// The listener that serves requests until the node has found its cluster.
 #[derive(Debug)]
@@ -82,7 +83,7 @@ impl StartupListener {
         let admin_listener = admin_listener.transpose()?;
         Ok(Self {
             server: Server::run(server.run()),
-            rejector: admin_listener.map(|listener| actix_rt::spawn(reject_connections(listener))),
+            rejector: admin_listener.map(|listener| spawn_local(reject_connections(listener))),
         })
     }
 

@@ -36,9 +36,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::level;
 use roadstead_cluster::resources::{Snapshot, needs_level_4};
+use roadstead_cluster::{Metadata, Opaque};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::resources::{
@@ -61,6 +61,7 @@ pub(crate) use self::queries::Summary;
 pub(crate) use self::seed::seeded_settings;
 pub(crate) use self::settings::SettingsHandler;
 use crate::auth::{Authenticator, Principal};
+use crate::base::task::spawn_blocking;
 use crate::maintenance::repository_policy::Policies;
 
 /// What one kind of resource adds to the common steps of a change.
@@ -98,7 +99,7 @@ pub(crate) trait Handler: Send + Sync {
 #[derive(Clone)]
 pub(crate) struct Resources {
     metadata: Metadata,
-    authenticator: Option<Arc<Authenticator>>,
+    authenticator: Option<Opaque<Authenticator>>,
     policies: Policies,
     handlers: BTreeMap<Kind, Arc<dyn Handler>>,
     /// The repositories and patterns that the configuration names outside its resources.
@@ -123,7 +124,7 @@ impl Resources {
     ) -> Self {
         let resources = Self {
             metadata,
-            authenticator: authenticator.clone(),
+            authenticator: authenticator.clone().map(Opaque::from),
             policies,
             handlers: BTreeMap::new(),
             changing: Arc::default(),
@@ -245,7 +246,7 @@ impl Resources {
             let (revision, is_first) = (snapshot.revision(), snapshot.count() == 0);
             let (this, planned) = (self.clone(), Arc::clone(&request));
             let planning = move || plan::make(&this, &principal, &snapshot, &planned);
-            let Plan { changes, results } = tokio::task::spawn_blocking(planning).await??;
+            let Plan { changes, results } = spawn_blocking(planning).await??;
             let command = ChangeResources { revision, changes };
             if needs_level_4(&command) {
                 Box::pin(self.metadata.require_feature_level(level::TEAMS)).await?;

@@ -7,6 +7,7 @@ use super::Environment;
 use crate::auth::enforcement;
 use crate::base::integrity::marker::StoreGuard;
 use crate::base::runtime::leader;
+use crate::base::task::SpawnBoxed;
 use crate::config::NodeConfig;
 use crate::content::registry::Transfers;
 use crate::exchange::pull_through::Cache;
@@ -27,9 +28,13 @@ pub(super) fn start_scrub(
     let scrub = Scrub::new(metadata.clone(), environment.config.scrub);
     scrub.export_metrics(&environment.metrics);
     if let Some(worker) = scrub.worker(verifier) {
-        environment.runtime.spawn(leader::run(metadata, worker));
+        environment
+            .runtime
+            .spawn_boxed(leader::run(metadata, worker));
     }
-    environment.runtime.spawn(recent::watch(guard.clone()));
+    environment
+        .runtime
+        .spawn_boxed(recent::watch(guard.clone()));
     let repairer = Repairer {
         guard,
         scrub: scrub.clone(),
@@ -37,7 +42,7 @@ pub(super) fn start_scrub(
         upstreams,
         replicator,
     };
-    environment.runtime.spawn(repairer.run());
+    environment.runtime.spawn_boxed(repairer.run());
     scrub
 }
 

@@ -8,6 +8,7 @@ use crate::base::live_settings::Source;
 use crate::base::net::ListenSocket;
 use crate::base::runtime::leader;
 use crate::base::runtime::quorum::with_quorum;
+use crate::base::task::SpawnBoxed;
 use crate::content::audit::Trimmer;
 use crate::exchange::notifications::{Endpoints, Notifier};
 use crate::http::EventSource;
@@ -31,7 +32,7 @@ pub(super) fn start(
 ) -> EventSource {
     let (config, runtime) = (&environment.config, environment.runtime.handle());
     let trimmer = Trimmer::new(metadata.clone(), config.audit);
-    runtime.spawn(leader::run(metadata.clone(), trimmer));
+    runtime.spawn_boxed(leader::run(metadata.clone(), trimmer));
     let source = Source::new(config, metadata, &environment.keyring);
     let endpoints = (environment.webhooks.clone(), source);
     let notifier = Notifier::start(metadata.clone(), endpoints, config, runtime);

@@ -32,6 +32,7 @@ use crate::base::net::tls::Acceptor;
 use crate::base::net::traffic::Route;
 use crate::base::runtime::polling::next_poll;
 use crate::base::secrets::Keyring;
+use crate::base::task::spawn;
 use crate::http::Shared;
 use crate::maintenance::store_move::Pair;
 
@@ -64,7 +65,7 @@ impl Monitor {
                     return;
                 };
                 if let Some(to) = self.update(&shared, &mut sickness, &mut progress) {
-                    tokio::spawn(hand_over(self.guard.metadata().clone(), to));
+                    spawn(hand_over(self.guard.metadata().clone(), to));
                 }
             }
         }

@@ -21,6 +21,7 @@ use crate::base::error::{Source, with_causes};
 use crate::base::integrity::ownership;
 use crate::base::net::{Bound, Listener};
 use crate::base::runtime::quorum::with_quorum;
+use crate::base::task::{SpawnBoxed, spawn};
 use crate::base::telemetry::Metrics;
 use crate::config::limits::PROPOSAL_TIMEOUT;
 use crate::config::{Group, NodeConfig};
@@ -59,7 +60,7 @@ pub(super) async fn find_cluster(
     } else {
         None
     };
-    let mut opening = environment.runtime.spawn(open_or_restore(
+    let mut opening = environment.runtime.spawn_boxed(open_or_restore(
         environment.board.clone(),
         config.clone(),
         environment.directories.metadata.clone(),
@@ -268,7 +269,7 @@ async fn apply_ages(metadata: &Metadata, config: &NodeConfig) -> Result<(), gc::
     if let Some(period) = config.collection.trash
         && !with_quorum(|| gc::sync_trash(metadata, period)).await?
     {
-        tokio::spawn(gc::sync_trash_later(metadata.clone(), period));
+        spawn(gc::sync_trash_later(metadata.clone(), period));
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use super::{Environment, Stopped, start_error};
 use crate::base::error::RegistryError;
 use crate::base::runtime::leader;
 use crate::base::runtime::quorum::with_quorum;
+use crate::base::task::SpawnBoxed;
 use crate::config::{NodeConfig, policy_document};
 use crate::content::registry::{Registry, WriteAccess};
 use crate::exchange::replication::Replicator;
@@ -58,19 +59,19 @@ pub(super) fn start(
         .with_images(registry, replicator);
     policies.export_metrics(&environment.metrics);
     crate::content::in_use::metrics::register(&environment.metrics, metadata.clone());
-    runtime.spawn(leader::run(metadata.clone(), Backfill(metadata.clone())));
+    runtime.spawn_boxed(leader::run(metadata.clone(), Backfill(metadata.clone())));
     if let Some(path) = &config.policies.file {
-        runtime.spawn(file::watch(policies.clone(), path.clone()));
+        runtime.spawn_boxed(file::watch(policies.clone(), path.clone()));
     }
     let access = WriteAccess::check(config.storage.is_read_only).ok();
-    runtime.spawn(crate::content::in_use::trashed::watch(
+    runtime.spawn_boxed(crate::content::in_use::trashed::watch(
         metadata.clone(),
         access,
     ));
     if let Some(access) = access {
         let scheduler =
             Scheduler::new(access, policies.clone(), config.policies.retention_interval);
-        runtime.spawn(leader::run(metadata.clone(), scheduler));
+        runtime.spawn_boxed(leader::run(metadata.clone(), scheduler));
     }
     policies
 }

@@ -11,12 +11,12 @@ use roadstead_cluster::{Metadata, milliseconds};
 use roadstead_proto::rpc::metadata::ChangeSettings;
 use roadstead_proto::rpc::metadata::command::Action;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::task::spawn_blocking;
 
 use crate::base::conditions::catalog::RELOAD_REQUIRED;
 use crate::base::conditions::{self, Found, THIS_NODE};
 use crate::base::error::with_causes;
 use crate::base::runtime::polling::next_poll;
+use crate::base::task::spawn_blocking;
 use crate::base::telemetry::logs::Filter;
 use crate::config::flat_keys::{ACCESS_KEYS, FlatKeys};
 use crate::config::{LoadedConfig, NodeConfig, UnknownKeys};

@@ -3,6 +3,7 @@
 use roadstead_cluster::Metadata;
 
 use super::Environment;
+use crate::base::task::SpawnBoxed;
 use crate::http::Guard;
 use crate::maintenance::repository_policy::Policies;
 use crate::manage::resources::{Resources, SettingsHandler};
@@ -24,7 +25,7 @@ pub(super) fn start(
     }
     environment
         .runtime
-        .spawn(crate::manage::resources::expiry::watch(metadata.clone()));
+        .spawn_boxed(crate::manage::resources::expiry::watch(metadata.clone()));
     let oidc = environment.config.sign_in.oidc.as_ref();
     let resources = resources.with_username_claim(oidc.map(|it| &*it.provider.username_claim));
     let databases = environment.config.scanning.databases.iter();

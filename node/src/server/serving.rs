@@ -26,6 +26,7 @@ use crate::base::integrity::ownership;
 use crate::base::net::traffic::Route;
 use crate::base::runtime::Arbiters;
 use crate::base::runtime::leader;
+use crate::base::task::SpawnBoxed;
 use crate::base::telemetry::limits::LOG_FLUSH_TIMEOUT;
 use crate::base::telemetry::metrics::RaftState;
 use crate::base::telemetry::{self, AccessLog, Metrics};
@@ -96,7 +97,7 @@ impl Serving {
         let space = watch_space(config, directories, &metadata, configured.pair.clone())?;
         // Start the archiver before the workers that wait for it.
         let archiver = start_archiver(environment, &metadata, &store, &space);
-        runtime.spawn(ownership::watch(guard.clone()));
+        runtime.spawn_boxed(ownership::watch(guard.clone()));
         let tools = Tools {
             metadata: metadata.clone(),
             store: Arc::clone(&store),
@@ -121,15 +122,15 @@ impl Serving {
         show_collection(metrics, collector.clone());
         if !config.storage.is_read_only {
             let resumer = DeletionResumer::new(metadata.clone());
-            runtime.spawn(leader::run(metadata.clone(), resumer));
-            runtime.spawn(leader::run(metadata.clone(), Heartbeats(guard.clone())));
+            runtime.spawn_boxed(leader::run(metadata.clone(), resumer));
+            runtime.spawn_boxed(leader::run(metadata.clone(), Heartbeats(guard.clone())));
         }
         let importer = Importer::new(guard.clone(), policy.clone());
-        runtime.spawn(leader::run(
+        runtime.spawn_boxed(leader::run(
             metadata.clone(),
             Resumer::new(importer.clone()),
         ));
-        runtime.spawn(watch_store(guard.clone()));
+        runtime.spawn_boxed(watch_store(guard.clone()));
         let monitor = Monitor {
             guard: guard.clone(),
             pair: configured.pair.clone(),
@@ -142,30 +143,30 @@ impl Serving {
             forwards: config.cluster.forwards,
         };
         if let Some(pair) = &configured.pair {
-            runtime.spawn(Arc::clone(pair).watch());
+            runtime.spawn_boxed(Arc::clone(pair).watch());
         }
         let mover = Mover::new(configured, guard.clone(), importer.clone(), space.clone());
         let mover = Arc::new(mover);
         if !config.storage.is_read_only {
             let worker = store_move::Worker::new(Arc::clone(&mover));
-            runtime.spawn(leader::run(metadata.clone(), worker));
+            runtime.spawn_boxed(leader::run(metadata.clone(), worker));
         }
         if config.archive.is_only_copy {
             let verifier = Verifier::new(collection_tools.clone());
-            runtime.spawn(super::stateless::verify(
+            runtime.spawn_boxed(super::stateless::verify(
                 metadata.clone(),
                 verifier,
                 Arc::clone(metrics),
             ));
         }
-        runtime.spawn(shorten_log(
+        runtime.spawn_boxed(shorten_log(
             metadata.clone(),
             space.clone(),
             directories.metadata.clone(),
         ));
 
         if matches!(config.cluster.data, DataDirectory::At(_)) {
-            runtime.spawn(spare::create_when_possible(directories.metadata.clone()));
+            runtime.spawn_boxed(spare::create_when_possible(directories.metadata.clone()));
         }
 
         let events = super::events::start(environment, &metadata, &listeners.http.socket);
@@ -210,7 +211,7 @@ impl Serving {
             super::policies::start(environment, &metadata, registry.clone(), replicator.clone());
         let resources = super::resources::start(environment, &metadata, &http_guard, &policies);
         let pulls = Arc::clone(registry.pulls());
-        runtime.spawn(Arc::clone(&pulls).run(metadata.clone()));
+        runtime.spawn_boxed(Arc::clone(&pulls).run(metadata.clone()));
         let access_log =
             AccessLog::start(&config.log).map_err(system_error("write the access log"))?;
         metrics.show_dropped("access", access_log.dropped());
@@ -292,10 +293,10 @@ impl Serving {
                 .with_importer(importer),
         );
         super::diagnostics::report_exposure(metadata.board(), config);
-        runtime.spawn(monitor.start(&shared));
+        runtime.spawn_boxed(monitor.start(&shared));
         let admin = administration.services.for_role(Role::Viewer);
         let is_scanning = config.scanning.secret_file.is_some();
-        runtime.spawn(watch_backlogs(metadata.clone(), scrub, admin, is_scanning));
+        runtime.spawn_boxed(watch_backlogs(metadata.clone(), scrub, admin, is_scanning));
         let server = Server::start_on(listeners.http, &config.http, &shared);
         let server = server.map_err(system_error("serve clients"))?;
         let mut operator_servers = Vec::new();
@@ -393,7 +394,7 @@ fn start_archiver(
         let worker = archive::UnarchivedChanges::new(metadata.clone(), Arc::clone(store));
         environment
             .runtime
-            .spawn(leader::run(metadata.clone(), worker));
+            .spawn_boxed(leader::run(metadata.clone(), worker));
     }
     config.is_enabled.then(|| {
         archive::metrics::register(&environment.metrics, metadata.clone());

@@ -7,10 +7,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::limits::{PROBE_INTERVAL, SPARE_BYTES, SPARE_DISK_PARTS, SPARE_FREE_FACTOR};
+use crate::base::task::spawn_blocking;
 
 const FILE: &str = "spare";
 

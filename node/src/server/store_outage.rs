@@ -15,6 +15,7 @@ use super::limits::{STORE_OPEN_RETRY, STORE_OPEN_TIMEOUT};
 use super::open_store;
 use crate::base::error::with_causes;
 use crate::base::integrity::marker::fence_if_superseded;
+use crate::base::task::spawn;
 use crate::config::Driver;
 
 /// A store that was unavailable at startup.
@@ -77,7 +78,7 @@ impl Outage {
         let settings = metadata.settings().await?;
         bootstrap::start_node(metadata, &settings).await?;
         let (outage, metadata, expected) = (self.clone(), metadata.clone(), settings.clone());
-        tokio::spawn(async move {
+        spawn(async move {
             while let Err(error) = outage.connect(&metadata, &expected).await {
                 if let BootstrapError::Metadata(roadstead_cluster::Error::Outdated(reason)) = error
                 {

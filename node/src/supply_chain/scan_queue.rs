@@ -28,6 +28,7 @@ pub(crate) use self::secret::read as read_secrets;
 pub(crate) use self::updates::Updates;
 use crate::base::error::{OperationError, with_causes};
 use crate::base::format::word;
+use crate::base::task::spawn_blocking;
 
 /// Moves an image that has no verdict to the front of the queue, because a client waits for it.
 pub(crate) async fn prioritize(metadata: &Metadata, repository: &str, digest: &str) {
@@ -205,7 +206,7 @@ pub(crate) async fn status(metadata: &Metadata) -> Result<ScanStatus, OperationE
     };
     let failures = match queue.failed {
         0 => Vec::new(),
-        _ => tokio::task::spawn_blocking(move || metadata.read_local(list)).await??,
+        _ => spawn_blocking(move || metadata.read_local(list)).await??,
     };
     Ok(ScanStatus {
         waiting: scans::waiting(&queue),

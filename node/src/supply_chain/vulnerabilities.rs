@@ -25,6 +25,7 @@ pub(crate) use self::report::*;
 pub(crate) use self::sbom::Packages;
 pub(crate) use self::summary::{Recording, summarize};
 use crate::base::error::{RegistryError, with_causes};
+use crate::base::task::spawn_blocking;
 use crate::content::registry::Registry;
 
 /// Why a report cannot be shown.
@@ -88,7 +89,7 @@ async fn load_with<T: Send + 'static>(
     static SLOTS: Semaphore = Semaphore::const_new(CONCURRENT_REPORTS_MAX);
     let slot = SLOTS.acquire().await;
     let bytes = Box::pin(read(registry, repository, referrer)).await?;
-    let parsing = tokio::task::spawn_blocking(move || {
+    let parsing = spawn_blocking(move || {
         let _slot = slot;
         parse(&bytes)
     });

@@ -13,6 +13,17 @@ use crate::store::recent;
 impl StateStore {
     /// Runs a query on a consistent snapshot of the state.
     pub(crate) fn view<T>(&self, query: impl FnOnce(&dyn View) -> T) -> T {
+        let (mut query, mut result) = (Some(query), None);
+        self.with_snapshot(&mut |view| {
+            if let Some(query) = query.take() {
+                result = Some(query(view));
+            }
+        });
+        result.expect("the query has run")
+    }
+
+    /// Not generic, because it would otherwise be compiled again for each of hundreds of queries.
+    fn with_snapshot(&self, query: &mut dyn FnMut(&dyn View)) {
         let generation = self.current();
         let before = generation.version.get();
         let snapshot = generation.database.snapshot();
@@ -21,7 +32,7 @@ impl StateStore {
             snapshot: &snapshot,
             version: before.filter(|_| generation.version.get() == before),
             at: OnceCell::new(),
-        })
+        });
     }
 
     /// Runs a query of the writer. No write can begin until it ends.

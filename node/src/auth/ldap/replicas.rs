@@ -19,6 +19,7 @@ use crate::auth::limits::{LDAP_CONNECT_TIMEOUT, LDAP_HEAD_START};
 use crate::auth::secret;
 use crate::base::error::Source;
 use crate::base::mutex::lock;
+use crate::base::task::spawn;
 use crate::config::sign_in;
 
 /// One server: the position of its URL, and its address.
@@ -109,7 +110,7 @@ impl Replicas {
             .await
             .map_err(|error| format!("cannot connect to {url}: {error}"))?;
         // Ends when the connection is dropped.
-        tokio::spawn(driver.drive());
+        spawn(driver.drive());
         if let Some(account) = &self.bind {
             let bound = account.bind(&mut connection, replica.address).await;
             bound.inspect_err(|_| self.record(replica, false))?;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
-use reqwest::{Client, RequestBuilder};
+use futures::FutureExt;
+use reqwest::RequestBuilder;
 use roadstead_cluster::conditions::Board;
 use serde::Deserialize;
 use serde_json::Value;
@@ -21,7 +22,7 @@ use crate::auth::limits::{
 use crate::auth::token::UNTRUSTED;
 use crate::base::conditions::Dependency;
 use crate::base::error::{RegistryError, Source, with_causes};
-use crate::base::net::outbound;
+use crate::base::net::outbound::{self, Client};
 use crate::config::sign_in::{Provider, is_protected};
 
 /// The discovery document. Issuers of workload tokens publish only the first two fields.
@@ -182,7 +183,7 @@ impl Rejected {
 
 /// Sends a request and reads a JSON response of bounded size.
 pub(super) async fn fetch(request: RequestBuilder) -> Result<Value, Source> {
-    let mut response = request.send().await.map_err(outbound::describe)?;
+    let mut response = request.send().boxed().await.map_err(outbound::describe)?;
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(outbound::describe)? {
         body.extend_from_slice(&chunk);

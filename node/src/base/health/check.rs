@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::redirect::Policy;
-use reqwest::{Client, Method, Request};
+use reqwest::{Method, Request};
 use roadstead_storage::BlobStore;
 use tokio::net::TcpStream;
 use url::Url;
 
 use super::limits::HEALTH_CHECK_TIME;
-use crate::base::net::outbound;
+use crate::base::net::outbound::{self, Client};
 use crate::config::{HttpCheck, TcpCheck};
 
 /// A condition that must hold for the node to be healthy.

@@ -7,9 +7,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use reqwest::ClientBuilder;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::redirect::Policy;
-use reqwest::{Client, ClientBuilder};
+use roadstead_cluster::Opaque;
 use roadstead_tls::ServerVerifier;
 use url::{Host, Url};
 
@@ -26,6 +27,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a pooled connection may stay unused.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A client that [`build`] has created.
+pub(crate) type Client = Opaque<reqwest::Client>;
 
 /// Why a client cannot be created.
 #[derive(Debug, thiserror::Error)]
@@ -70,7 +74,7 @@ pub(crate) fn build(
     protocols: &[&str],
     configure: impl Fn(ClientBuilder) -> ClientBuilder,
 ) -> Result<Client, Error> {
-    let mut builder = Client::builder()
+    let mut builder = reqwest::Client::builder()
         .user_agent(concat!("roadstead/", env!("CARGO_PKG_VERSION")))
         .connect_timeout(CONNECT_TIMEOUT)
         .pool_idle_timeout(IDLE_TIMEOUT)
@@ -80,7 +84,8 @@ pub(crate) fn build(
     if is_loopback(url) {
         builder = builder.no_proxy();
     }
-    configure(builder).build().map_err(Error::Client)
+    let client = configure(builder).build().map_err(Error::Client)?;
+    Ok(Opaque::new(client))
 }
 
 /// Trusts the system's certificates and those in `ca`.

@@ -27,6 +27,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::withdrawal::Withdrawal;
 use crate::base::error::Source;
 use crate::base::mutex::lock;
+use crate::base::task::spawn;
 
 const CLIENT: &str = "roadstead-client";
 
@@ -262,7 +263,7 @@ impl Relay for Traffic {
         let client = client.and_then(|it| it.to_str().ok()?.parse().ok());
         let client = client.ok_or_else(|| Status::invalid_argument("no client address"))?;
         let (reader, writer) = self.enter(client).await?.into_split();
-        let upload = AbortOnDropHandle::new(tokio::spawn(deliver(request.into_inner(), writer)));
+        let upload = AbortOnDropHandle::new(spawn(deliver(request.into_inner(), writer)));
         let responses = chunks(reader).map(move |chunk| {
             // The upload lasts as long as the responses.
             let _upload = &upload;

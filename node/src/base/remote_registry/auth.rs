@@ -15,6 +15,7 @@ use super::limits::TOKENS_MAX;
 use super::tokens::{Token, challenge, endpoint, is_trusted, parameter, untrusted};
 use super::{Client, Error};
 use crate::base::mutex::lock;
+use crate::base::net::outbound;
 use crate::config::{Login, Remote};
 
 #[derive(Clone)]
@@ -53,7 +54,7 @@ pub(super) struct Authorizer {
     /// See [`Client::with_token_path`].
     token_path: Option<&'static str>,
     remote: Remote,
-    http: reqwest::Client,
+    http: outbound::Client,
     credentials: Credentials,
     scheme: Mutex<Scheme>,
     slots: Mutex<LruCache<String, Arc<tokio::sync::Mutex<Slot>>>>,
@@ -71,7 +72,7 @@ impl Client {
 }
 
 impl Authorizer {
-    pub(super) fn new(remote: Remote, http: reqwest::Client) -> Self {
+    pub(super) fn new(remote: Remote, http: outbound::Client) -> Self {
         Self {
             is_direct: false,
             token_path: None,

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use futures::FutureExt;
 use http_auth::{ChallengeParser, ChallengeRef};
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use roadstead_tls::registrable_domain;
@@ -51,7 +52,7 @@ impl Token {
             let is_own = url.origin() == remote.url.origin();
             credentials = credentials.filter(|_| is_own || !is_pinned && is_trusted(remote, &url));
             let headers = HeaderMap::from_iter(credentials.map(|it| (AUTHORIZATION, it.clone())));
-            let response = http.get(url).headers(headers).send().await?;
+            let response = http.get(url).headers(headers).send().boxed().await?;
             if !response.status().is_redirection() {
                 let document = body(successful(response).await?, SMALL_BYTES_MAX).await?;
                 return Self::parse(&document, requested);

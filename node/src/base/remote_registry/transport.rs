@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use roadstead_proto::RepositoryName;
@@ -111,7 +112,7 @@ impl Client {
         } else if !pause.is_zero() {
             sleep(pause).await;
         }
-        let attempt = timeout(limit, Box::pin(self.authenticated(call))).await;
+        let attempt = timeout(limit, self.authenticated(call).boxed()).await;
         let result = attempt.unwrap_or(Err(Error::Timeout));
         self.report(call, result.as_ref().err()).await;
         result.inspect_err(|error| self.note_pause(call, error))
@@ -338,7 +339,7 @@ impl Client {
                     .header(CONTENT_LENGTH, call.body.len())
                     .body(call.body.clone());
             }
-            let mut response = request.send().await?;
+            let mut response = request.send().boxed().await?;
             if is_foreign && is_denial(&response) {
                 response = Box::pin(self.answer_foreign(call, response)).await?;
             }
@@ -370,7 +371,7 @@ impl Client {
                 Ok(None) | Err(_) => return Err(denied()),
             };
             let request = self.request(call, url.clone(), None)?;
-            response = request.header(AUTHORIZATION, token).send().await?;
+            response = request.header(AUTHORIZATION, token).send().boxed().await?;
             if response.status() != StatusCode::UNAUTHORIZED {
                 break;
             }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
+use futures::FutureExt;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE};
@@ -126,7 +127,9 @@ impl Client {
             let request = request
                 .header(CONTENT_TYPE, BINARY)
                 .header(CONTENT_LENGTH, size);
-            successful(request.body(body).send().await?).await.map(drop)
+            successful(request.body(body).send().boxed().await?)
+                .await
+                .map(drop)
         });
         let stalled = async { while timeout(UPLOAD_TIMEOUT, progress.notified()).await.is_ok() {} };
         let result = tokio::select! {

@@ -14,9 +14,9 @@ use roadstead_cluster::{LatencyObserver, Metadata, Statistics};
 use roadstead_proto::rpc::peer::{Authentication, NodeStatus};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use super::metrics::{Metrics, Scrape};
+use crate::base::task::{SpawnBoxed, spawn_blocking};
 
 /// Blob records read in one step of the usage scan.
 const USAGE_PAGE_ROWS: usize = 1_000;
@@ -30,7 +30,7 @@ pub(crate) fn register(metrics: &Metrics, metadata: Metadata, runtime: &Handle) 
     metadata.observe_latency(Arc::<Latencies>::clone(&latencies));
     let (scraped, scrapes) = watch::channel(());
     let (totals, usage) = watch::channel(None);
-    runtime.spawn(track_usage(metadata.clone(), scrapes, totals));
+    runtime.spawn_boxed(track_usage(metadata.clone(), scrapes, totals));
     metrics.set_source("cluster", move |scrape| {
         scraped.send_replace(());
         encode_raft(scrape, metadata.statistics())?;

@@ -7,6 +7,7 @@ use roadstead_proto::rpc::resources::{ApplyResourcesRequest, Kind};
 use serde_json::{Value, json};
 
 use crate::auth::secret;
+use crate::base::task::spawn_blocking;
 use crate::cli::limits::SECRET_BYTES_MAX;
 use crate::cli::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use crate::cli::{htpasswd, print_warning};
@@ -88,7 +89,7 @@ pub(in crate::cli) async fn add_user(
     let password = if password_stdin {
         // Waiting for input must not block the connection's keepalive.
         let read = || io::read_to_string(io::stdin().take(SECRET_BYTES_MAX));
-        let read = tokio::task::spawn_blocking(read).await;
+        let read = spawn_blocking(read).await;
         read.map_err(|it| failed(&it))?.map_err(|it| failed(&it))?
     } else {
         secret::random::<16>().map_err(|it| failed(&it))?

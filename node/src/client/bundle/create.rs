@@ -26,6 +26,7 @@ use super::sent::Selected;
 use super::{Destination, Error, Inventory, Row, Selector, Signer, Status, source, unthrottled};
 use crate::base::remote_registry::Blob;
 use crate::base::remote_registry::{Client, declared_sizes};
+use crate::base::task::spawn_blocking;
 
 const NOT_STORED: &str = "the registry has no intact copy";
 
@@ -339,7 +340,7 @@ impl Creator<'_> {
         let mut download = download.await?;
         let (size, owned) = (download.size.unwrap_or(declared), digest.clone());
         let (sender, mut receiver) = mpsc::channel(CHUNKS_QUEUED);
-        let writer = tokio::task::spawn_blocking(move || {
+        let writer = spawn_blocking(move || {
             let mut chunks = std::iter::from_fn(|| receiver.blocking_recv());
             output.add_blob((&owned, size), &mut chunks)
         });

@@ -13,7 +13,6 @@ use indicatif::ProgressBar;
 use roadstead_proto::{Digest, RepositoryName};
 use serde::Serialize;
 use tokio::sync::{Mutex, OnceCell, Semaphore};
-use tokio::task::spawn_blocking;
 
 use super::files::blob_path;
 use super::limits::{
@@ -23,6 +22,7 @@ use super::limits::{
 use super::{Bundle, Error, Import, selection, unthrottled};
 use crate::base::format::count;
 use crate::base::remote_registry::{self, Blob, Client, optional};
+use crate::base::task::spawn_blocking;
 
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Totals {

@@ -101,7 +101,7 @@ pub(crate) struct Account {
 /// A connection to Harbor as an administrator. Clones share their connections.
 #[derive(Clone)]
 pub(crate) struct Harbor {
-    http: reqwest::Client,
+    http: outbound::Client,
     pub(crate) account: Account,
     /// As Harbor reports it. A build from source may report none.
     pub(crate) version: String,

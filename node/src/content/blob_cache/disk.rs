@@ -16,11 +16,11 @@ use rustix::fs::{
 use rustix::io::Errno;
 use tempfile::NamedTempFile;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::limits::{DISK_TASKS_MAX, DISK_TIMEOUT, HEADROOM_BYTES_MAX};
 use crate::base::mutex::lock;
+use crate::base::task::spawn_blocking;
 use crate::config::blob_cache::BlobCache as Settings;
 
 /// The start of the name of a file that is being filled.

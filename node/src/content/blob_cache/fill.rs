@@ -21,6 +21,7 @@ use super::limits::{RANGE_AHEAD_BYTES_MAX, RANGE_AHEAD_FACTOR, VERIFY_BYTES, WRI
 use super::{Cache, Object};
 use crate::base::download_spool::read_chunk;
 use crate::base::mutex::lock;
+use crate::base::task::SpawnBoxed;
 
 #[derive(Clone)]
 pub(super) enum Progress {
@@ -105,7 +106,7 @@ impl Cache {
         });
         index.begin_fill(&object.name, progress.clone(), is_hot);
         let (cache, object) = (Arc::clone(self), Arc::clone(object));
-        self.runtime.spawn(async move {
+        self.runtime.spawn_boxed(async move {
             let result = match start {
                 Start::Adopt(file) => cache.adopt(&object, file, &sender).await,
                 Start::Verify | Start::Download => cache.fill(&object, &sender).await,

@@ -17,6 +17,7 @@ use super::limits::{WRONG_OBJECT_RETRY, WRONG_OBJECTS_MAX};
 use crate::base::error::with_causes;
 use crate::base::integrity::marker::{Retry, StoreGuard};
 use crate::base::mutex::lock;
+use crate::base::task::spawn;
 
 /// Returns the digest of an object, or `None` if the store has lost it.
 pub(crate) async fn hash(
@@ -67,7 +68,7 @@ pub(crate) fn retry(guard: &StoreGuard, digest: &Digest, blob: &Blob) -> Retry {
     let key = blob.object_key.clone();
     let running = retries.entry(key.clone()).or_insert_with(|| {
         let (done, is_cleared) = oneshot::channel();
-        tokio::spawn(clear_if_intact(guard.clone(), digest.clone(), key, done).boxed());
+        spawn(clear_if_intact(guard.clone(), digest.clone(), key, done));
         is_cleared.unwrap_or_else(|_stopped| false).boxed().shared()
     });
     running.clone()

@@ -16,6 +16,7 @@ use super::Registry;
 use super::upload::{Chunk, Piece, Uploads};
 use crate::base::error::RegistryError;
 use crate::base::runtime::Arbiters;
+use crate::base::task::spawn_local;
 
 /// Maximum number of chunks queued between a download and the store.
 const CHUNKS_WAITING: usize = 4;
@@ -143,7 +144,7 @@ impl Transfers {
         let (done, result) = oneshot::channel();
         let context = RequestContext::current();
         self.arbiters.pick().spawn_fn(move || {
-            actix_rt::spawn(context.scope(async move {
+            spawn_local(context.scope(async move {
                 let _ = done.send(uploads.commit_monolithic(&name, &digest, chunk).await);
             }));
         });

@@ -2,11 +2,11 @@
 
 use std::sync::OnceLock;
 
+use reqwest::StatusCode;
 use reqwest::redirect::{Action, Attempt, Policy};
-use reqwest::{Client, StatusCode};
 
 use crate::base::net::egress::Guard;
-use crate::base::net::outbound;
+use crate::base::net::outbound::{self, Client};
 use crate::config::Webhook;
 
 const REDIRECTS_MAX: usize = 5;

@@ -8,8 +8,9 @@ use aws_lc_rs::hmac;
 use bytes::Bytes;
 use chrono::Utc;
 use data_encoding::HEXLOWER;
+use futures::FutureExt;
+use reqwest::Response;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
-use reqwest::{Client, Response};
 use roadstead_cluster::resources::{PROJECT_SEPARATOR, is_within, project_of};
 use roadstead_cluster::unix_ms;
 use roadstead_proto::RepositoryGlob;
@@ -27,7 +28,7 @@ use crate::base::error::with_causes;
 use crate::base::live_settings::{Opened, Version};
 use crate::base::mutex::lock;
 use crate::base::net::egress::Guard;
-use crate::base::net::outbound;
+use crate::base::net::outbound::{self, Client};
 use crate::base::remote_registry::retry_after;
 use crate::config::resources::settings;
 use crate::config::{Destinations, Webhook, WebhookFormat};
@@ -251,7 +252,7 @@ impl Endpoint {
             }
             request = request.header(SIGNATURE, signature);
         }
-        let response = request.body(body).send().await.map_err(|error| {
+        let response = request.body(body).send().boxed().await.map_err(|error| {
             self.counts().errors += 1;
             outbound::describe(error)
         })?;

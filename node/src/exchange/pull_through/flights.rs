@@ -12,6 +12,7 @@ use super::CacheError;
 use super::limits::FLIGHTS_MAX;
 use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
+use crate::base::task::SpawnBoxed;
 
 /// A fetch in progress, whose state is a `T`.
 #[derive(Clone)]
@@ -86,13 +87,14 @@ impl<T: Clone + Default + Send + Sync + 'static> Flights<T> {
         drop(flights);
         let fetch = Box::pin(fetch(sender.clone()));
         let (flights, slots) = (Arc::clone(&self.flights), Arc::clone(&self.slots));
-        self.runtime.spawn(self.context.clone().scope(async move {
-            let _slot = slots.acquire().await;
-            let last = fetch.await;
-            // First, so that a client's next request cannot join a finished fetch.
-            lock(&flights).remove(&key);
-            sender.send_replace(last);
-        }));
+        self.runtime
+            .spawn_boxed(self.context.clone().scope(async move {
+                let _slot = slots.acquire().await;
+                let last = fetch.await;
+                // First, so that a client's next request cannot join a finished fetch.
+                lock(&flights).remove(&key);
+                sender.send_replace(last);
+            }));
         Ok(flight)
     }
 }

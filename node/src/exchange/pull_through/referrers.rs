@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use roadstead_cluster::scans;
 use roadstead_proto::{Algorithm, Digest, Reference};
-use tokio::task::spawn_blocking;
 
 use super::limits::{EMPTY_LISTS_MAX, REFERRERS_MAX};
 use super::{CacheError, CachedRepository, Lookup, Resolution};
 use crate::base::error::RegistryError;
+use crate::base::task::spawn_blocking;
 
 const FILE_NAME: &str = "empty-referrers";
 const SLOT_BYTES: usize = 32;

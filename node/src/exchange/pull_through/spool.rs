@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use rustix::fs::fstatvfs;
-use tokio::task::spawn_blocking;
 
 use crate::base::download_spool::read_chunk;
 use crate::base::error::RegistryError;
+use crate::base::task::spawn_blocking;
 
 #[derive(Clone)]
 pub(super) struct Spools {

@@ -9,6 +9,7 @@ use super::confirm::Question;
 use super::format::{DigestText, Number, sentence};
 use super::{Visit, WebError};
 use crate::base::error::with_causes;
+use crate::base::task::spawn_local;
 use crate::config::Action;
 use crate::content::image_deletion::Version;
 use crate::content::in_use::visible;
@@ -176,7 +177,7 @@ pub(super) async fn repository(
     }
     let access = visit.shared.registry.policy().write_access()?;
     let deletion = Deletion::begin(access, visit.web.metadata.clone(), name, false).await?;
-    actix_rt::spawn(RequestContext::current().scope(async move {
+    spawn_local(RequestContext::current().scope(async move {
         if let Err(error) = deletion.finish(|_| ()).await {
             tracing::warn!(
                 error = with_causes(&error),

@@ -13,6 +13,7 @@ use crate::base::remote_registry::sites::{
     Attachment, EXPIRED, FORMER, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, REPLACED,
     RETENTION, REVOKED, SIGNATURE_HISTORY, STATE, TAG_TIME, TagTimes,
 };
+use crate::base::task::spawn_blocking;
 use crate::content::registry::{Provenance, arrivals, replicas, revocations};
 use crate::http::agent;
 use crate::http::body::read_manifest;
@@ -293,7 +294,7 @@ pub(super) async fn retention(
     shared.registry.check_metadata().await?;
     let (registry, name) = (shared.registry.clone(), name.clone());
     let read = move || registry.read_local(|view| arrivals::retention_of(view, name.as_str()));
-    let read = tokio::task::spawn_blocking(read).await;
+    let read = spawn_blocking(read).await;
     let retention = read.map_err(|error| RegistryError::Internal(error.into()))??;
     let mut response = HttpResponse::Ok();
     response.insert_header((CACHE_CONTROL, NO_CACHE));

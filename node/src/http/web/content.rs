@@ -7,6 +7,7 @@ use roadstead_proto::rpc::admin::{TrashProgress, TrashedItem};
 use super::WebError;
 use crate::auth::Principal;
 use crate::base::error::OperationError;
+use crate::base::task::spawn_local;
 use crate::config::Action;
 use crate::content::image_deletion::{Plan, Target, Version};
 use crate::http::Shared;
@@ -83,7 +84,7 @@ impl<'a> Editor<'a> {
         );
         // A separate task, so that a proxy's timeout does not stop the restore of a large repository.
         let work = async move { trash::restore(access, &metadata, &target, |_| ()).await };
-        let totals = actix_rt::spawn(RequestContext::current().scope(work)).await;
+        let totals = spawn_local(RequestContext::current().scope(work)).await;
         Ok(totals.map_err(OperationError::from)??)
     }
 }

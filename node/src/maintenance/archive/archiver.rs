@@ -19,6 +19,7 @@ use super::{Context, Error, Writer};
 use crate::base::conditions::Job;
 use crate::base::error::with_causes;
 use crate::base::runtime::polling::next_poll;
+use crate::base::task::{SpawnBoxed, spawn};
 
 /// Archives the metadata whenever this node is the leader.
 #[derive(Debug)]
@@ -50,7 +51,7 @@ impl Archiver {
             checked: 0,
             runs: 0,
         };
-        let task = AbortOnDropHandle::new(runtime.spawn(worker.run(stopped, fenced.clone())));
+        let task = AbortOnDropHandle::new(runtime.spawn_boxed(worker.run(stopped, fenced.clone())));
         Self {
             task,
             stop,
@@ -210,7 +211,7 @@ impl Worker {
         }
         let range = (self.checked, writer.index);
         let task = maintain(self.context.clone(), writer.timeline, range);
-        self.maintenance = Some(AbortOnDropHandle::new(tokio::spawn(task)));
+        self.maintenance = Some(AbortOnDropHandle::new(spawn(task)));
         (self.weight, self.maintenance_due) = (0, Instant::now() + maintenance_interval());
     }
 

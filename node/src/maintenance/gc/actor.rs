@@ -30,6 +30,7 @@ use super::worker::Worker;
 use super::{CollectionError, Counts, Progress, Run, Tools};
 use crate::base::conditions::Job;
 use crate::base::error::with_causes;
+use crate::base::task::SpawnBoxed;
 
 /// Decides when the workers run.
 #[derive(Debug)]
@@ -110,7 +111,7 @@ impl GarbageCollector {
 
     fn measure_backlog(&self) {
         let node = Arc::clone(&self.node);
-        self.runtime.spawn(async move {
+        self.runtime.spawn_boxed(async move {
             if let Ok((snapshot, _settings)) = read_backlog(&node.tools.metadata).await {
                 node.progress.record_backlog(snapshot);
             }

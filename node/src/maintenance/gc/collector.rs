@@ -19,6 +19,7 @@ use super::{
 use crate::base::error::RegistryError;
 use crate::base::runtime::Arbiters;
 use crate::base::runtime::mailbox::{Mailbox, Undelivered};
+use crate::base::task::SpawnBoxed;
 
 /// A handle to this node's garbage collector. Clones refer to the same collector.
 #[derive(Debug, Clone)]
@@ -124,7 +125,7 @@ impl Collector {
         let result = async move { to_registry_result(response.await) };
         Running {
             progress,
-            ended: self.runtime.spawn(result),
+            ended: self.runtime.spawn_boxed(result),
         }
     }
 

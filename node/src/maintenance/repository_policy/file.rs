@@ -6,11 +6,11 @@ use roadstead_cluster::reload::{Changes, poll_interval};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::state::AdminCall;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::{Policies, acting_as, changes};
 use crate::base::error::{RegistryError, with_causes};
+use crate::base::task::spawn_blocking;
 use crate::config::policy_document;
 use crate::content::audit;
 

@@ -23,6 +23,7 @@ use super::{Policies, acting_as, creation, preview};
 use crate::base::error::{RegistryError, Source};
 use crate::base::integrity::ownership;
 use crate::base::runtime::leader::LeaderWorker;
+use crate::base::task::spawn_blocking;
 use crate::content::image_deletion;
 use crate::content::registry::WriteAccess;
 use crate::content::registry::limits::PULLS_FLUSH_INTERVAL;
@@ -234,7 +235,7 @@ impl Pass {
             cluster_ms,
             unix_ms: unix_ms(),
         };
-        let planned = tokio::task::spawn_blocking(move || {
+        let planned = spawn_blocking(move || {
             metadata
                 .read_local(|view| retention::plan_with(view, &document, &repository, now, &facts))
         });

@@ -27,6 +27,7 @@ use super::transfer::{Content, Transfer};
 use super::{Error, Mover};
 use crate::base::integrity::disk_space::Space;
 use crate::base::integrity::marker::GuardError;
+use crate::base::task::spawn;
 use crate::maintenance::verify::damaged::Damaged;
 
 /// An object that the destination must have.
@@ -144,10 +145,10 @@ impl<'a> Pass<'a> {
             .map_ok(move |item| {
                 let (transfer, space) = (Arc::clone(&transfer), space.clone());
                 // Tasks keep copying while results are recorded, and hash in parallel.
-                let task = AbortOnDropHandle::new(tokio::spawn(Box::pin(async move {
+                let task = AbortOnDropHandle::new(spawn(async move {
                     let placed = item.place(&transfer, &space).await;
                     (item, placed)
-                })));
+                }));
                 async move { task.await.map_err(Error::refused) }
             })
             .try_buffer_unordered(COPIES_CONCURRENT)

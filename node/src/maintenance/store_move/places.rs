@@ -10,6 +10,7 @@ use roadstead_storage::path::DISTRIBUTION_PREFIX;
 use roadstead_storage::path::distribution::Layout;
 
 use super::{Error, Mover};
+use crate::base::task::spawn_blocking;
 
 /// The prefix of everything that the registry writes to a store.
 const OWN_PREFIX: &str = "roadstead/v1/";
@@ -46,13 +47,10 @@ impl Mover {
             (device(datadir)? == device(Path::new(&store))?).then(|| datadir.display().to_string())
         };
         // The store may be a mount that hangs.
-        tokio::time::timeout(
-            super::limits::MEMBER_TIMEOUT / 4,
-            tokio::task::spawn_blocking(compare),
-        )
-        .await
-        .ok()?
-        .ok()?
+        tokio::time::timeout(super::limits::MEMBER_TIMEOUT / 4, spawn_blocking(compare))
+            .await
+            .ok()?
+            .ok()?
     }
 }
 

@@ -6,6 +6,7 @@ use tokio::sync::Semaphore;
 
 use super::limits::{QUERIES_MAX, QUEUE_TIMEOUT};
 use crate::base::error::RegistryError;
+use crate::base::task::spawn_blocking;
 
 /// The slots of a node's queries. Clones share them.
 #[derive(Debug, Clone)]
@@ -27,7 +28,7 @@ impl Queries {
         let Ok(Ok(slot)) = tokio::time::timeout(QUEUE_TIMEOUT, slot).await else {
             return Err(RegistryError::TooMany("searches"));
         };
-        let task = tokio::task::spawn_blocking(move || {
+        let task = spawn_blocking(move || {
             let _slot = slot;
             work()
         });

@@ -28,6 +28,7 @@ use super::{Context, Handler, ResourceError, Resources, imported};
 use crate::auth::Principal;
 use crate::auth::limits::ROBOT_LIFETIME;
 use crate::auth::robots::{Secret, is_expired, lacks_secret};
+use crate::base::task::spawn_blocking;
 use crate::config::ROBOT_PREFIX;
 
 pub(super) struct Robots;
@@ -225,7 +226,7 @@ impl Resources {
             });
             Ok(visible.take(limit).collect())
         };
-        tokio::task::spawn_blocking(listing).await?
+        spawn_blocking(listing).await?
     }
 
     async fn issue(

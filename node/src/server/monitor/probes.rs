@@ -10,7 +10,6 @@ use bytes::Bytes;
 use futures::future::join_all;
 use roadstead_cluster::{Metadata, milliseconds, unix_ms};
 use roadstead_storage::ObjectKey;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
@@ -19,6 +18,7 @@ use crate::base::conditions::service::ONLY_WRITES_FAIL;
 use crate::base::error::{Source, with_causes};
 use crate::base::integrity::marker::StoreGuard;
 use crate::base::mutex::lock;
+use crate::base::task::{SpawnBoxed, spawn_blocking};
 use crate::server::Environment;
 use crate::server::limits::{
     FSYNC_TIME_MAX, LOCAL_PROBE_OBJECTS, PROBE_GRACE, PROBE_INTERVAL, SINGLE_PROBE_INTERVAL,
@@ -103,7 +103,7 @@ impl Probe {
         let probe = Self::default();
         environment
             .runtime
-            .spawn(probe.clone().run(delay, interval, limit, attempt));
+            .spawn_boxed(probe.clone().run(delay, interval, limit, attempt));
         probe
     }
 

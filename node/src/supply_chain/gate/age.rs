@@ -11,6 +11,7 @@ use roadstead_proto::rpc::policy::RecordSighting;
 use super::results::{Proof, Subject};
 use super::{Gate, Violation};
 use crate::base::error::RegistryError;
+use crate::base::task::spawn;
 
 impl Gate {
     /// A platform is as old as the oldest index that lists it, because a pull-through cache fetches
@@ -53,7 +54,7 @@ impl Gate {
             digest: subject.digest.to_owned(),
             kept_until_unix_ms: 0,
         });
-        tokio::spawn(async move {
+        spawn(async move {
             if let Err(error) = metadata.propose(action).await {
                 tracing::debug!(%error, "cannot record when a manifest was first seen");
             }

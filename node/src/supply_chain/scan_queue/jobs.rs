@@ -24,6 +24,7 @@ use super::limits::{IDLE_CHECK, IDLE_WAIT, SUBMISSIONS_MAX};
 use super::protocol::{self, Job, Offer};
 use super::{Updates, inventory, referrers, secret};
 use crate::base::error::{OperationError, RegistryError, with_causes};
+use crate::base::task::spawn_blocking;
 use crate::config::Scanning;
 use crate::content::registry::Transfers;
 use crate::supply_chain::vulnerabilities::{self, Recording};
@@ -273,8 +274,7 @@ impl Jobs {
             has_sources: has_inventories,
             lacks_packages: has_inventories && lacks_packages,
         };
-        let summary =
-            tokio::task::spawn_blocking(move || vulnerabilities::summarize(&content, recording));
+        let summary = spawn_blocking(move || vulnerabilities::summarize(&content, recording));
         let summary = match summary.await? {
             Ok(summary) => summary,
             Err(reason) => {

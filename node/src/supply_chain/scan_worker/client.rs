@@ -63,7 +63,7 @@ pub(super) enum Outcome {
 }
 
 pub(super) struct Client {
-    http: reqwest::Client,
+    http: outbound::Client,
     base: Url,
     secret_file: PathBuf,
     scanner: &'static str,

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::limits::{DOWNLOAD_BYTES_MAX, NAME_BYTES_MAX};
 use crate::base::compression;
+use crate::base::task::spawn_blocking;
 
 const JAVA_ARCHIVES: [&str; 4] = [".ear", ".jar", ".par", ".war"];
 
@@ -25,7 +26,7 @@ pub(super) struct Contents {
 pub(super) async fn inspect(layout: PathBuf) -> io::Result<Contents> {
     let stop = CancellationToken::new();
     let _guard = stop.clone().drop_guard();
-    tokio::task::spawn_blocking(move || read_layout(&layout, &stop)).await?
+    spawn_blocking(move || read_layout(&layout, &stop)).await?
 }
 
 fn read_layout(layout: &Path, stop: &CancellationToken) -> io::Result<Contents> {

@@ -17,6 +17,7 @@ use super::inventory::{Inventory, Origin};
 use super::limits::{OUTPUT_BYTES_MAX, VERSION_TIMEOUT};
 use super::workspace::failed;
 use super::{Settings, image, process, reduce, trivy_cache};
+use crate::base::task::spawn_blocking;
 use crate::supply_chain::vulnerabilities::{REPORT_BYTES_MAX, Recording, summarize};
 
 const TRIVY_DATABASE: &str = "application/vnd.aquasec.trivy.db.layer.v1.tar+gzip";
@@ -301,7 +302,7 @@ impl Program {
             scanner: Some(self.kind.name()),
             ..Recording::default()
         };
-        let read = tokio::task::spawn_blocking(move || {
+        let read = spawn_blocking(move || {
             let report = reduce::read(&report)?;
             Ok(Scanned {
                 fingerprint: summarize(&report, recording)?.fingerprint,

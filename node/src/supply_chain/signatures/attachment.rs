@@ -27,6 +27,7 @@ use super::limits::{
 };
 use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
+use crate::base::task::spawn_blocking;
 use crate::content::registry::Registry;
 
 /// Starts the config types of SOCI indexes, whose files are binary tables of a layer's contents.
@@ -225,7 +226,7 @@ async fn is_stored_document(
     } else {
         None
     };
-    tokio::task::spawn_blocking(move || is_document(&content))
+    spawn_blocking(move || is_document(&content))
         .await
         .map_err(|error| RegistryError::Internal(error.into()))
 }

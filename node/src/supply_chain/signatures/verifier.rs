@@ -23,6 +23,7 @@ use super::{cosign, notation};
 use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
 use crate::base::remote_registry::sites::OfferedSignature;
+use crate::base::task::spawn_blocking;
 use crate::config::signatures::Rule;
 use crate::content::registry::Registry;
 
@@ -331,7 +332,7 @@ async fn verify(
     content: impl AsRef<[u8]> + Send + 'static,
 ) -> Attempt<ValidUntil> {
     let (rule, subject, layer) = (Arc::clone(rule), subject.to_owned(), layer.clone());
-    let verifying = tokio::task::spawn_blocking(move || match (format, content.as_ref()) {
+    let verifying = spawn_blocking(move || match (format, content.as_ref()) {
         (Format::Notation, content) => {
             notation::verify(&rule, &subject, &layer, content, Utc::now().timestamp())
         }

@@ -37,6 +37,7 @@ use self::client::Client;
 use super::certificate::Certificate;
 use crate::base::conditions::{Dependency, Job};
 use crate::base::error::with_causes;
+use crate::base::task::spawn_blocking;
 use crate::config::Acme;
 
 /// The ALPN protocol of validation handshakes.
@@ -238,7 +239,7 @@ impl Issuer {
     /// Atomically replaces a cache file with one that only its owner can read.
     async fn save(&self, path: PathBuf, contents: String) -> Result<(), Error> {
         let (cache, target) = (self.settings.cache.clone(), path.clone());
-        let saved = tokio::task::spawn_blocking(move || -> io::Result<()> {
+        let saved = spawn_blocking(move || -> io::Result<()> {
             let mut file = NamedTempFile::new_in(cache)?;
             file.write_all(contents.as_bytes())?;
             file.as_file().sync_all()?;

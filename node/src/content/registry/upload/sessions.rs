@@ -17,6 +17,7 @@ use super::{Chunk, Tools, Upload};
 use crate::base::error::RegistryError;
 use crate::base::runtime::Arbiters;
 use crate::base::runtime::mailbox::Undelivered;
+use crate::base::task::spawn_local;
 use crate::content::registry::WriteAccess;
 use crate::content::registry::limits::{CANCEL_WAIT, CAPACITY_TIMEOUT, CLAIM_TRIES, UPLOAD_YIELDS};
 
@@ -135,7 +136,7 @@ impl Uploads {
     ) -> Result<(), RegistryError> {
         let (uploads, repository, digest) = (self.clone(), repository.clone(), digest.clone());
         let work = async move { uploads.commit_or_cancel(&repository, &digest, chunk).await };
-        let worked = actix_rt::spawn(RequestContext::current().scope(work)).await;
+        let worked = spawn_local(RequestContext::current().scope(work)).await;
         worked.unwrap_or(Err(RegistryError::UploadMoving))
     }
 
@@ -299,7 +300,7 @@ impl Uploads {
             // A takeover may copy gigabytes. Run it in its own task, so that it continues if the
             // client times out and the client's retry benefits from the progress.
             let (uploads, repository) = (self.clone(), repository.clone());
-            let claimed = actix_rt::spawn(async move {
+            let claimed = spawn_local(async move {
                 let claimed = uploads.claim(&repository, id).await;
                 drop(claiming);
                 claimed

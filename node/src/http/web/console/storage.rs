@@ -15,6 +15,7 @@ use utoipa::ToSchema;
 
 use super::{Console, WebError, started};
 use crate::base::error::RegistryError;
+use crate::base::task::spawn;
 use crate::maintenance::space::Space;
 use crate::manage::browse::present;
 
@@ -123,7 +124,7 @@ impl Console<'_> {
         let mut client = SpaceClient::new(self.admin.clone());
         let mut progress = client.free_space(request).await?.into_inner();
         // The collection stops when its stream is dropped, so a task of its own reads it.
-        let ended = tokio::spawn(async move {
+        let ended = spawn(async move {
             while let Some(message) = progress.message().await? {
                 if message.is_finished {
                     return Ok(message);

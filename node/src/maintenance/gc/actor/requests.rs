@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::GarbageCollector;
 use super::slot::Role;
+use crate::base::task::SpawnBoxed;
 use crate::maintenance::gc::deleter::Deleter;
 use crate::maintenance::gc::scanner::Scanner;
 use crate::maintenance::gc::sweeper::Sweeper;
@@ -73,7 +74,7 @@ impl Handler<Collect> for GarbageCollector {
         let Collect { run, progress } = request;
         if run.is_dry {
             let pass = Pass::with_worker(self.prototype.sibling());
-            return respond(self.runtime.spawn(dry_run(pass, run, progress)));
+            return respond(self.runtime.spawn_boxed(dry_run(pass, run, progress)));
         }
         let (pending, response) = Pending::new(progress);
         if self.node.options.is_read_only {
@@ -121,7 +122,7 @@ impl Handler<GetStatus> for GarbageCollector {
 
     fn handle(&mut self, _request: GetStatus, _context: &mut Context<Self>) -> Self::Result {
         let node = Arc::clone(&self.node);
-        respond(self.runtime.spawn(async move {
+        respond(self.runtime.spawn_boxed(async move {
             let status = Status::read(&node.tools, &node.options, &node.progress).await;
             status.map_err(CollectionError::Metadata)
         }))

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use tokio::task::JoinError;
 
 use super::GarbageCollector;
+use crate::base::task::SpawnBoxed;
 use crate::maintenance::gc::Phase;
 use crate::maintenance::gc::deleter::Deleter;
 use crate::maintenance::gc::scanner::Scanner;
@@ -105,7 +106,7 @@ impl GarbageCollector {
         then: impl FnOnce(&mut Self, Result<T, JoinError>, &mut Context<Self>) + 'static,
     ) {
         let job: Job<W> = Box::new(move |mut worker, actor, context| {
-            let task = actor.runtime.spawn(async move {
+            let task = actor.runtime.spawn_boxed(async move {
                 let output = work(&mut worker).await;
                 (worker, output)
             });

@@ -7,7 +7,7 @@ use url::Url;
 
 use crate::base::net::outbound;
 
-pub(super) struct Client(reqwest::Client);
+pub(super) struct Client(outbound::Client);
 
 impl Client {
     pub(super) fn new(directory: &Url) -> Result<Self, outbound::Error> {
