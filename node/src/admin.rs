@@ -108,9 +108,11 @@ use crate::maintenance::gc::Collector;
 use crate::maintenance::repository_policy::Policies;
 use crate::maintenance::verify::Verifier;
 use crate::maintenance::verify::scrub::Scrub;
+use crate::manage::blocking::Blocker;
 use crate::manage::browse::Browser;
 use crate::manage::promotion::Promoter;
 use crate::manage::resources::Resources;
+use crate::supply_chain::gate::Gate;
 use roadstead_proto::rpc::admin::descriptions_server::DescriptionsServer;
 use roadstead_proto::rpc::admin::images_server::ImagesServer;
 use roadstead_proto::rpc::admin::in_use_server::InUseServer;
@@ -283,6 +285,8 @@ impl Administration {
             tools: tools.clone(),
             stopped: stopped.clone(),
         });
+        let gate = policies.registry.as_ref().map(Gate::detached);
+        let blocker = Blocker::new(tools.metadata.clone(), policies.clone());
         let policies = PoliciesServer::new(policies::Service {
             tools: tools.clone(),
             policies,
@@ -294,6 +298,7 @@ impl Administration {
         let images = ImagesServer::new(images::Service {
             tools: tools.clone(),
             promoter,
+            blocker,
             registry_url: registry_url.clone(),
         });
         let in_use = InUseServer::new(in_use::Service(tools.clone()))
@@ -302,6 +307,7 @@ impl Administration {
             tools: tools.clone(),
             queries: (browser.as_ref().map(|it| it.queries.clone())).unwrap_or_default(),
             replicator: replicator.clone(),
+            gate,
             stopped: stopped.clone(),
         });
         let departures = DeparturesServer::new(removal::Service {

@@ -3,6 +3,7 @@
 //!
 //! Every interface calls these use cases, so that they all give the same result.
 
+pub(crate) mod blocking;
 pub(crate) mod browse;
 pub(crate) mod descriptions;
 pub(crate) mod promotion;

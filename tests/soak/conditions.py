@@ -36,6 +36,9 @@ def is_unrepaired(world, site, condition):
     if name == "replication_failing" and "no longer lists" in cause:
         # The only repository of a rule has been deleted at its source.
         return True
+    if name == "replication_failing" and "which was deleted at the source" in cause:
+        # The target's ledger has reported the image as in use.
+        return "in-use" in world.features
     if name == "replication_failing":
         flows = [it for it in world.ledger.flows if f"`{it.name}`" in cause]
         targets = [(world.ledger.books[it.target], f"{it.prefix}/app") for it in flows]

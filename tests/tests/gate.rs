@@ -1,6 +1,7 @@
 //! The pull gate. `tests/clients/test_gate.py` repeats the main cases with real clients.
 
 mod age;
+mod blocking;
 mod blocklist;
 mod clients;
 mod document;

@@ -434,7 +434,13 @@ fn a_repeated_copy_does_not_bring_back_a_revoked_signature() {
     promote().expect_exit(0);
 
     prod.delete_manifest(referrer.digest()).expect(202);
-    promote().expect_exit(0);
+    let report = promote().expect_exit(0);
+    assert!(
+        report
+            .stderr
+            .contains(&format!("prod/app@{} lacks", referrer.digest())),
+        "{report:?}"
+    );
     prod.head_manifest(referrer.digest()).expect(404);
 
     prod.delete_manifest(signature_tag(&image)).expect(202);
@@ -476,7 +482,13 @@ fn a_repeated_copy_names_what_the_source_has_revoked() {
         assert_eq!(revoked(options), json!(names));
     }
     let report = try_copy(&registry, "staging/app:1 prod/app").expect_exit(0);
-    for name in &names {
+    // The list also has valid signatures.
+    assert!(
+        report.stderr.contains("image block")
+            && !report.stderr.contains(&format!("delete {}", names[1]))
+    );
+    prod.delete_manifest(&list).expect(202);
+    for name in [&names[0], &names[2]] {
         let remedy = format!("image delete {name}");
         assert!(report.stderr.contains(&remedy), "{report:?}");
         admin(&registry, &format!("{remedy} --yes")).expect_exit(0);

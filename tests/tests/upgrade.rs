@@ -285,6 +285,57 @@ fn the_previous_release_imports_bundles_if_it_has_the_command() {
     }
 }
 
+/// Sites upgrade at different times. Either one may run the rule.
+#[test]
+fn deleted_signatures_stay_deleted_beside_a_site_of_the_previous_release() {
+    for (direction, old) in [("push", 0), ("push", 1), ("pull", 0), ("pull", 1)] {
+        let owner = usize::from(direction == "pull");
+        let mut sites = [(); 2].map(|()| Registry::prepare(Setup::default()));
+        // Releases before 0.5 did not remember deleted signatures.
+        sites[old].use_release(previous().filter(|_| origin().level >= 5));
+        sites[1 - owner].run();
+        let rules = json!([{
+            "name": "rule", "direction": direction, "url": format!("http://{}", sites[1 - owner].address()),
+            "repositories": ["app"], "delete": true,
+        }]);
+        sites[owner].variable("REGISTRY_REPLICATION_RULES", &rules.to_string());
+        sites[owner].run();
+        let apps = sites.each_ref().map(|site| site.repository("app"));
+        let names = [1, 2].map(|seed| {
+            let image = apps[0].push_image(&format!("v{seed}"), seed).manifest;
+            let tag = format!("sha256-{}.sig", image.digest().hex());
+            apps[0].push_image(&tag, seed + 10);
+            let referrer = apps[0]
+                .push_content(seed + 20)
+                .manifest
+                .with("subject", image.descriptor());
+            apps[0]
+                .put_manifest(referrer.digest(), &referrer)
+                .expect(201);
+            [tag, referrer.digest().to_string()]
+        });
+        let expect = |status| {
+            // The second run must not undo the first.
+            for _ in 0..2 {
+                until("the rule has caught up", LONG, || {
+                    run_cli(&sites[owner], &["replication", "run"]).expect_exit(0);
+                    let mut names = names.iter().flatten();
+                    names
+                        .all(|it| apps[1].head_manifest(it).status == status)
+                        .then_some(())
+                });
+            }
+        };
+        expect(200);
+        for (app, names) in apps.iter().zip(&names) {
+            for name in names {
+                app.delete_manifest(name).expect(202);
+            }
+        }
+        expect(404);
+    }
+}
+
 /// Starts an LDAP server with the user `erin`, and configures the registry's next start for it.
 fn start_ldap(registry: &mut Registry) -> DomainController {
     let domain = DomainController::start();

@@ -72,6 +72,17 @@ pub fn users<V: View + ?Sized>(
     Ok(users)
 }
 
+/// Returns the sources that report this digest, whichever repositories they cover.
+pub fn users_anywhere(view: &dyn View, digest: &str) -> Result<Vec<(String, InUseImage)>, Fault> {
+    let mut users = Vec::new();
+    for key in view.keys(&keys::users(digest), &[], IN_USE_SOURCES_MAX)? {
+        let name = all::last_part(&key);
+        let image = view.row(&keys::image(&name, digest))?.unwrap_or_default();
+        users.push((name, image));
+    }
+    Ok(users)
+}
+
 /// Combines the uses of several parts of an image into one for each source.
 pub(crate) fn by_source(users: Vec<(String, InUseImage)>) -> Vec<(String, InUseImage)> {
     let merge = |known: &mut Vec<String>, added| {

@@ -70,7 +70,7 @@ impl<S> Audited<S> {
     fn caller(&self, request: &Request<Body>) -> Caller {
         let caller: Caller = request.extensions().get().cloned().unwrap_or_default();
         Caller {
-            node_instance: self.metadata.identity().instance.to_string(),
+            node_instance: crate::base::agent::instance_of(&self.metadata),
             ..caller
         }
     }

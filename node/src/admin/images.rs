@@ -5,7 +5,9 @@ use std::sync::Arc;
 use roadstead_cluster::RequestContext;
 use roadstead_proto::rpc::admin::images_server::Images;
 use roadstead_proto::rpc::admin::{
-    CopyImageRequest, CopyImageResponse, DeleteImagesRequest, DeleteImagesResponse, DeletedImage,
+    BlockImageRequest, BlockImageResponse, CopyImageRequest, CopyImageResponse,
+    DeleteImagesRequest, DeleteImagesResponse, DeletedImage, UnblockImageRequest,
+    UnblockImageResponse,
 };
 use serde_json::json;
 use tonic::{Request, Response, Status};
@@ -15,12 +17,14 @@ use super::{RpcResult, Tools, audit, members, status};
 use crate::config::Action;
 use crate::content::image_deletion::{Plan, Target};
 use crate::maintenance::space::Return;
+use crate::manage::blocking::Blocker;
 use crate::manage::promotion::{CopyOptions, Promoter};
 
 #[derive(Debug)]
 pub(super) struct Service {
     pub(super) tools: Tools,
     pub(super) promoter: Option<Arc<Promoter>>,
+    pub(super) blocker: Blocker,
     pub(super) registry_url: String,
 }
 
@@ -76,6 +80,42 @@ impl Images for Service {
         let copied = self.push_context().scope(copy).await?;
         let json = json!(copied).to_string();
         Ok(Response::new(CopyImageResponse { json }))
+    }
+
+    async fn block_image(
+        &self,
+        request: Request<BlockImageRequest>,
+    ) -> RpcResult<BlockImageResponse> {
+        let BlockImageRequest {
+            image,
+            reason,
+            dry_run,
+        } = request.into_inner();
+        audit::arguments(format!("image={image} dry_run={dry_run} reason={reason}"));
+        let access = (!dry_run).then(|| self.tools.write_access()).transpose()?;
+        let blocked = self.blocker.block(access, &image, &reason).await?;
+        let digests = blocked.digests.join(",");
+        audit::arguments(format!(
+            "image={image} dry_run={dry_run} reason={reason} digests={digests}"
+        ));
+        Ok(Response::new(blocked))
+    }
+
+    async fn unblock_image(
+        &self,
+        request: Request<UnblockImageRequest>,
+    ) -> RpcResult<UnblockImageResponse> {
+        let image = request.into_inner().image;
+        audit::arguments(format!("image={image}"));
+        let unblocked = self
+            .blocker
+            .unblock(self.tools.write_access()?, &image)
+            .await?;
+        audit::arguments(format!(
+            "image={image} digests={}",
+            unblocked.digests.join(",")
+        ));
+        Ok(Response::new(unblocked))
     }
 
     async fn delete_images(

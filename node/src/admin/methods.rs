@@ -125,6 +125,8 @@ pub(super) const SERVICES: &[(&str, Methods)] = &[
     ("roadstead.admin.v1.Images", &[
         ("DeleteImages", or_member(ADMIN), Any),
         ("CopyImage", rate_limited(or_member(ADMIN)), Any),
+        ("BlockImage", ADMIN, Leader),
+        ("UnblockImage", ADMIN, Leader),
     ]),
     ("roadstead.admin.v1.InUse", &[
         ("BindSource", ADMIN, Any),

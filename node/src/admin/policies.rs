@@ -15,7 +15,7 @@ use super::{RpcResult, Tools, audit, members, status};
 use crate::base::error::RegistryError;
 use crate::config::policy_document;
 use crate::maintenance::repository_policy::retention::Pass;
-use crate::maintenance::repository_policy::{Policies, changes, usage};
+use crate::maintenance::repository_policy::{Policies, blocks, changes, usage};
 use crate::manage::resources::{Operation, Resources, allows, policy_warnings};
 use crate::supply_chain::gate::Preview;
 
@@ -53,7 +53,7 @@ impl policies_server::Policies for Service {
         request: Request<ApplyPolicyRequest>,
     ) -> RpcResult<ApplyPolicyResponse> {
         let ApplyPolicyRequest { policy, dry_run } = request.into_inner();
-        let document = policy.ok_or_else(|| Status::invalid_argument("policy is missing"))?;
+        let mut document = policy.ok_or_else(|| Status::invalid_argument("policy is missing"))?;
         policy_document::validate(&document).map_err(Status::invalid_argument)?;
         if let (Some(file), false) = (&self.policies.file, dry_run) {
             return Err(Status::failed_precondition(format!(
@@ -61,12 +61,14 @@ impl policies_server::Policies for Service {
                 file.display()
             )));
         }
+        let _turn = self.policies.turn.lock().await;
         let stored = self.current().await?;
         let exceeded = self
             .tools
             .metadata
             .read_local(|view| usage::exceeded(view, &document.quotas));
         let current = stored.policy.unwrap_or_default();
+        let kept = blocks::keep(&current, &mut document);
         let changes = changes::describe(&current, &document);
         let warnings = policy_warnings(&self.tools.metadata, &document);
         let mut response = ApplyPolicyResponse {
@@ -75,6 +77,7 @@ impl policies_server::Policies for Service {
             exceeded: exceeded.map_err(status::of_metadata)?,
             warnings: warnings.map_err(status::of_metadata)?,
         };
+        response.warnings.extend(kept);
         if response.is_changed && !dry_run {
             let replaced = self.policies.replace(document).await;
             response.revision = replaced.map_err(|error| status::of(&error))?;

@@ -18,12 +18,14 @@ use crate::content::image_deletion::Target;
 use crate::exchange::replication::Replicator;
 use crate::manage::browse::{Parameters, Queries, Sort, present};
 use crate::manage::trash::{self, Filter};
+use crate::supply_chain::gate::Gate;
 
 #[derive(Debug)]
 pub(super) struct Service {
     pub(super) tools: Tools,
     pub(super) queries: Queries,
     pub(super) replicator: Replicator,
+    pub(super) gate: Option<Gate>,
     pub(super) stopped: watch::Receiver<bool>,
 }
 
@@ -102,7 +104,7 @@ impl Trash for Service {
         request: Request<RestoreFromTrashRequest>,
     ) -> RpcResult<Events<TrashProgress>> {
         let (access, metadata) = (self.tools.write_access()?, self.tools.metadata.clone());
-        let member = members::member(&request);
+        let (member, gate) = (members::member(&request), self.gate.clone());
         match request.into_inner().selection {
             Some(Selection::Target(target)) => {
                 audit::arguments(format!("target={target}"));
@@ -111,7 +113,7 @@ impl Trash for Service {
                     member.require_restore(&target.repository)?;
                 }
                 Ok(self.stream(|client| async move {
-                    trash::restore(access, &metadata, &target, |it| client.send(it)).await
+                    trash::restore(access, &metadata, gate, &target, |it| client.send(it)).await
                 }))
             }
 
@@ -119,8 +121,10 @@ impl Trash for Service {
                 audit::arguments(format!("run={run}"));
                 Ok(self.stream(|client| async move {
                     let principal = member.map_or(Principal::UNRESTRICTED, |it| it.principal);
-                    trash::restore_run(access, &metadata, &principal, run, |it| client.send(it))
-                        .await
+                    trash::restore_run(access, &metadata, gate, &principal, run, |it| {
+                        client.send(it)
+                    })
+                    .await
                 }))
             }
             None => Err(Status::invalid_argument("specify a target or a run")),

@@ -2,6 +2,8 @@
 //!
 //! A client chooses its user agent, so it grants nothing that the client's account lacks.
 
+use roadstead_cluster::Metadata;
+
 /// How the user agent of replication begins. Its reads are not pulls.
 pub(crate) const REPLICATION_AGENT: &str = "roadstead-replication";
 
@@ -105,4 +107,20 @@ impl Agent {
 /// Returns whether a recorded user agent is that of a replication rule.
 pub(crate) fn is_rule(text: &str) -> bool {
     Agent::parse(text).product == Product::Rule
+}
+
+/// Returns how a node names itself in an event. Since 0.6, the release follows its instance ID.
+pub(crate) fn instance_of(metadata: &Metadata) -> String {
+    let release = env!("CARGO_PKG_VERSION");
+    format!("{}/{release}", metadata.identity().instance)
+}
+
+/// Returns the instance ID in such a name.
+pub(crate) fn instance_id(instance: &str) -> &str {
+    instance.split_once('/').map_or(instance, |(id, _)| id)
+}
+
+/// Returns whether such a name is from a node that ran an earlier release.
+pub(crate) fn is_before_0_6(instance: &str) -> bool {
+    !instance.is_empty() && !instance.contains('/')
 }

@@ -1,6 +1,7 @@
 //! What an image is made of, for everything that copies one: its manifests in the order in which a
 //! registry accepts them, and its signatures.
 
+pub(crate) mod attachments;
 mod limits;
 mod signatures;
 mod walk;
@@ -8,7 +9,7 @@ mod walk;
 use serde::Deserialize;
 
 use self::limits::PLATFORM_CHARS_MAX;
-pub(crate) use self::signatures::{Fingerprints, Rewritten, Signatures, Update};
+pub(crate) use self::signatures::{Rewritten, Signatures, Update};
 pub(crate) use self::walk::{Link, Role, Step, TooDeep, Walk};
 
 /// These fields have the same names in an index entry and in an image config.

@@ -1,5 +1,6 @@
-//! `roadstead image`: lists, inspects, copies and deletes images.
+//! `roadstead image`: lists, inspects, copies, blocks and deletes images.
 
+mod block;
 mod copy;
 
 use std::io;
@@ -47,6 +48,13 @@ enum Command {
     },
     /// Copy an image with its platforms and signatures to another repository or tag.
     Copy(copy::Arguments),
+    /// Refuse all pulls of an image and its platforms, from every repository of this registry.
+    Block(block::Arguments),
+    /// Allow pulls of an image that `image block` has blocked.
+    Unblock {
+        /// REPOSITORY:TAG or REPOSITORY@DIGEST.
+        image: String,
+    },
     /// Move images to the trash, each with all its tags, platforms and attachments.
     Delete {
         /// REPOSITORY:TAG or REPOSITORY@DIGEST, all in one repository.
@@ -73,6 +81,8 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         } => list(&node, output, &which, untagged).await,
         Command::Inspect { image } => inspect(&node, output, image).await,
         Command::Copy(arguments) => copy::run(&node, output, arguments).await,
+        Command::Block(arguments) => block::block(&node, output, arguments).await,
+        Command::Unblock { image } => block::unblock(&node, output, image).await,
         Command::Delete {
             images,
             dry_run,

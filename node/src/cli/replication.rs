@@ -177,7 +177,7 @@ async fn print_changes(
             }
             "copy" | "repair" => format!("({})", size(bytes)),
             "keep" if !error.is_empty() => format!("({error})"),
-            "keep" => "(newer at the target)".to_owned(),
+            "keep" => "(the target has a newer one, or needs it)".to_owned(),
             _ => error.clone(),
         };
         match output {

@@ -261,8 +261,12 @@ async fn restore(
         "manifests": totals.manifests,
         "problems": totals.problems,
         "problem_count": totals.problem_count,
+        "warnings": totals.warnings,
     });
     print_either(output, &document, &lines.join("\n"))?;
+    for warning in &totals.warnings {
+        super::print_warning(warning);
+    }
     if output == Output::Table && totals.tags + totals.manifests > 0 {
         write_line(io::stderr(), HOLD_NOTE);
     }

@@ -3,6 +3,7 @@
 //! Request handlers call `Registry`. Each kind of resource has its own file.
 
 pub(crate) mod arrivals;
+pub(crate) mod attachments;
 mod blob_pulls;
 mod blobs;
 mod compat;
@@ -19,7 +20,6 @@ pub(crate) mod recheck;
 pub(crate) mod replicas;
 pub(crate) mod repositories;
 mod repository_actor;
-pub(crate) mod revocations;
 pub(crate) mod room;
 mod signature_tags;
 mod transfer;

@@ -8,14 +8,20 @@ pub(crate) mod copier;
 mod copy;
 mod coverage;
 mod delete;
+mod differences;
 mod follow;
+mod inventory;
 mod limits;
 mod local;
 pub(crate) mod metrics;
+mod pass;
 mod reconcile;
 mod repair;
 pub(crate) mod resume;
+mod route;
 mod rule;
+#[cfg(test)]
+mod simulation;
 mod site;
 mod usage;
 mod workers;
@@ -33,6 +39,7 @@ use roadstead_proto::rpc::replication::RuleStatus;
 use roadstead_proto::rpc::resources::Kind;
 use tokio::runtime::Handle;
 
+use self::local::{IsUnsigned, Local};
 pub(crate) use self::rule::Rule;
 pub(crate) use self::usage::Windows;
 use crate::base::agent::{REPLICATION_AGENT, is_rule};
@@ -42,7 +49,7 @@ use crate::base::live_settings::{Live, Source};
 use crate::base::remote_registry::{self, Client};
 use crate::base::task::SpawnBoxed;
 use crate::config::resources::settings;
-use crate::config::{Direction, Replication};
+use crate::config::{Direction, Replication, ReplicationRule};
 use crate::content::registry::Transfers;
 use crate::exchange::event_feed::Feed;
 use crate::exchange::pull_through::Cache;
@@ -70,7 +77,7 @@ pub(crate) enum Error {
     #[error("the target's signatures changed while they were merged; repeat the copy")]
     ListChanged,
     #[error(
-        "the source has revoked this attachment, but the target keeps it because it was restored \
+        "the source has deleted this attachment, but the target keeps it because it was restored \
          there; run `roadstead image delete` for it at the target, or restore it at the source"
     )]
     Restored,
@@ -142,6 +149,36 @@ pub(crate) async fn register(
     Ok(())
 }
 
+/// Returns whether a tag was deleted with this digest, and a rule has yet to send that deletion.
+/// Until then, the other site's copy must not bring the tag back.
+fn is_deleting(
+    view: &dyn View,
+    rules: &[&ReplicationRule],
+    repository: &str,
+    tag: &str,
+    digest: &str,
+) -> Result<bool, Fault> {
+    let last = events::tag_history(view, repository, tag, u64::MAX, 1)?.pop();
+    let Some(event) = last.filter(|it| it.digest.is_empty() && it.previous_digest == digest) else {
+        return Ok(false);
+    };
+    for config in rules {
+        if config.deletes
+            && config.follows_events()
+            && config.target_of(repository).is_some()
+            && event
+                .caller
+                .as_ref()
+                .is_none_or(|it| !is_rule(&it.user_agent))
+            && events::cursor(view, &cursor_name(&config.name))?
+                .is_some_and(|it| it.position < event.sequence)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// The handle to this node's replication rules.
 #[derive(Clone)]
 pub(crate) struct Replicator {
@@ -170,20 +207,28 @@ impl Replicator {
         (clients, source): (&[Arc<Client>], Option<Source>),
         cache: Cache,
         transfers: Transfers,
+        is_unsigned: IsUnsigned,
         runtime: &Handle,
     ) -> Self {
         let metadata = transfers.metadata().clone();
-        let files = config.rules.iter().zip(clients).map(|(rule, client)| {
-            Arc::new(Rule::new(rule, &cache, Arc::clone(client), &transfers))
-        });
-        let files = files.collect();
+        let local = Local {
+            transfers,
+            cache,
+            is_unsigned,
+            version: None,
+        };
+        let files = config.rules.iter().zip(clients);
+        let files = files.map(|(rule, client)| Rule::new(rule, local.clone(), Arc::clone(client)));
+        let files = files.map(Arc::new).collect();
         let rules = Live::new(source, Kind::ReplicationRule, files, move |opened| {
             let mut config = settings::rule(opened.name, &opened.json)?;
             opened.lock(&mut config.remote);
             let client = Arc::new(Client::new(&config.remote, REPLICATION_AGENT)?);
-            let mut rule = Rule::new(&config, &cache, client, &transfers);
-            rule.version = Some(opened.version);
-            Ok(Some(rule))
+            let local = Local {
+                version: Some(opened.version),
+                ..local.clone()
+            };
+            Ok(Some(Rule::new(&config, local, client)))
         });
         let feed = Feed::start(&metadata, runtime);
         let work = move |rule| workers::run(rule, feed.clone());
@@ -191,8 +236,7 @@ impl Replicator {
         Self { metadata, rules }
     }
 
-    /// Returns whether a tag was deleted with this digest, and a rule has yet to send that deletion.
-    /// Until then, the other site's copy must not bring the tag back.
+    /// See [`is_deleting`].
     pub(crate) fn is_deleting(
         &self,
         repository: &str,
@@ -200,30 +244,8 @@ impl Replicator {
         digest: &str,
     ) -> Result<bool, roadstead_cluster::Error> {
         let rules = self.rules.get();
-        self.metadata.read_local(|view| {
-            let last = events::tag_history(view, repository, tag, u64::MAX, 1)?.pop();
-            let Some(event) =
-                last.filter(|it| it.digest.is_empty() && it.previous_digest == digest)
-            else {
-                return Ok(false);
-            };
-            for config in rules.iter().map(|rule| &rule.config) {
-                if config.deletes
-                    && !config.is_manual
-                    && config.direction == Direction::Push
-                    && config.target_of(repository).is_some()
-                    && event
-                        .caller
-                        .as_ref()
-                        .is_none_or(|it| !is_rule(&it.user_agent))
-                    && events::cursor(view, &cursor_name(&config.name))?
-                        .is_some_and(|it| it.position < event.sequence)
-                {
-                    return Ok(true);
-                }
-            }
-            Ok(false)
-        })
+        let configs = Vec::from_iter(rules.iter().map(|rule| &rule.config));
+        (self.metadata).read_local(|view| is_deleting(view, &configs, repository, tag, digest))
     }
 
     /// Describes the other sites that may have copies of a repository, one sentence for each rule.

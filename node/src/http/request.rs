@@ -28,7 +28,7 @@ use super::routes::Endpoint;
 use super::transport::idle::Requests;
 use super::transport::lane::{Lane, Sent};
 use super::transport::streams::Streams;
-use super::v2::{base, blobs, cache, lists, manifests, negotiation, ollama, uploads};
+use super::v2::{base, blobs, cache, lists, manifests, negotiation, ollama, questions, uploads};
 use super::{Shared, api, events, guard, scanner, token, trace, ui};
 use crate::base::error::RegistryError;
 use crate::base::error::policy::conceal_quota;
@@ -337,6 +337,9 @@ async fn dispatch(
     endpoint: &Endpoint,
 ) -> Result<HttpResponse, RegistryError> {
     let passed = request.extensions_mut().remove::<Passed>();
+    if let Some(question) = questions::parse(request, endpoint) {
+        return Box::pin(questions::answer(shared, request, payload, question)).await;
+    }
     let cached = match cache::target(shared, request, endpoint).await? {
         Some(cached) => cached,
         None => match (passed.unwrap_or_default())

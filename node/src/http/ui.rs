@@ -8,6 +8,7 @@ mod admin;
 mod artifact;
 mod assets;
 mod audit;
+mod block;
 mod chart;
 mod conditions;
 mod confirm;
@@ -121,6 +122,8 @@ async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
         ("admin", page) => admin::serve(visit, page).await,
         ("projects", "") => Box::pin(projects::serve(visit)).await,
         ("p", name) => Box::pin(project::serve(visit, name.trim_end_matches('/'))).await,
+        ("block", image) => Box::pin(block::block(visit, image)).await,
+        ("unblock", image) => Box::pin(block::unblock(visit, image)).await,
         ("copy", source) => Box::pin(copy::serve(visit, source)).await,
         ("describe", name) => Box::pin(description::edit(visit, &name.parse()?)).await,
         ("delete", target) => match parse_target(target)? {

@@ -10,6 +10,7 @@ pub(super) mod location;
 pub(super) mod manifests;
 pub(super) mod negotiation;
 pub(super) mod ollama;
+pub(super) mod questions;
 mod ranges;
 pub(super) mod sites;
 pub(super) mod uploads;

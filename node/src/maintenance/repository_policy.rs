@@ -2,6 +2,7 @@
 //!
 //! The state machine enforces immutability and quotas.
 
+pub(crate) mod blocks;
 pub(crate) mod changes;
 mod creation;
 pub(crate) mod file;
@@ -35,6 +36,8 @@ pub(crate) struct Policies {
     /// Reads image configs. Without it, no image has a creation time.
     pub(crate) registry: Option<Registry>,
     replicator: Replicator,
+    /// Held from reading the document to replacing it.
+    pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Policies {
@@ -45,6 +48,7 @@ impl Policies {
             file,
             counts: metrics::Counts::default(),
             registry: None,
+            turn: Arc::default(),
         }
     }
 

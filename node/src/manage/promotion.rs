@@ -4,12 +4,11 @@
 //! image through the pull gate, and `target` checks all of it before the first write, so that a
 //! refusal leaves nothing behind. The target's tag is a new push, with the time of the copy.
 
+mod attachments;
 mod limits;
 mod names;
-mod revoked;
 mod source;
 mod target;
-mod withdrawn;
 
 use std::fmt;
 
@@ -61,9 +60,11 @@ pub(crate) struct ImageCopy {
     pub(crate) added_manifests: usize,
     /// The manifests that an index lists but the source lacks, where validation allows that.
     pub(crate) missing_manifests: Vec<String>,
-    /// The attachments in the target that the source has revoked, as a whole or in part. A copy
+    /// The attachments in the target that the source has deleted, as a whole or in part. A copy
     /// does not remove them.
     pub(crate) revoked_in_source: Vec<String>,
+    /// The attachments that were not copied, as a whole or in part, because the target has deleted them.
+    pub(crate) left_out: Vec<String>,
     /// What the target's pull gate does now, or would do after the copy.
     pub(crate) pull: Decision,
     /// The platform manifest that `pull` is about, if the gate stops it but serves its index.
@@ -206,7 +207,8 @@ impl Promoter {
         };
         let reading = source::read(self, principal, from, &reference, options.is_dry_run);
         let mut image = Box::pin(reading).await?.ok_or_else(|| not_found(source))?;
-        revoked::omit(registry, name, &mut image)?;
+        let differences =
+            Box::pin(attachments::compare(registry, [from, name], &mut image)).await?;
         let digest = &image.root().digest;
         // This precedes the forecast, so that a scan that ends in between still counts.
         let must_wait = options.requires_pullable && self.must_wait(from, name, tag, digest)?;
@@ -227,13 +229,12 @@ impl Promoter {
                  vulnerabilities scan {source} --wait`"
             )));
         }
-        let revoked_in_source = Box::pin(withdrawn::find(registry, from, name, &image)).await?;
         let writer = target::Writer {
             transfers: &self.transfers,
             push,
             from,
             name,
-            revoked: &image.revoked,
+            left_out: &image.left_out,
             is_dry_run: options.is_dry_run,
         };
         let written = Box::pin(writer.write(&image, tag)).await?;
@@ -256,7 +257,8 @@ impl Promoter {
             manifests: image.parts.len(),
             added_manifests: written.manifests,
             missing_manifests: image.missing,
-            revoked_in_source,
+            revoked_in_source: differences.kept,
+            left_out: differences.left_out,
             stopped_platform: pull.stopped_platform(),
             pull,
             is_dry_run: options.is_dry_run,
@@ -288,7 +290,7 @@ impl Promoter {
         image: &source::Image,
     ) -> Result<Decision, RegistryError> {
         let digest = &image.root().digest;
-        let copied = revoked::remaining(self.registry(), from, image).await?;
+        let copied = attachments::remaining(self.registry(), from, image).await?;
         let mut forecast = self
             .gate
             .forecast_of_copy(from, name, digest, copied.as_deref())

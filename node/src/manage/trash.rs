@@ -3,6 +3,7 @@
 mod limits;
 mod listing;
 mod purge;
+mod refusal;
 mod restore;
 
 use roadstead_cluster::metadata::View;

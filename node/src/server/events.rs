@@ -45,6 +45,6 @@ pub(super) fn start(
     EventSource {
         notifier,
         address,
-        instance: metadata.identity().instance.to_string(),
+        instance: crate::base::agent::instance_of(metadata),
     }
 }

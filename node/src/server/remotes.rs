@@ -87,6 +87,7 @@ pub(super) fn start(
         (&remotes.rules, source),
         cache.clone(),
         transfers,
+        crate::supply_chain::gate::is_unsigned,
         runtime.handle(),
     );
     replicator.export_metrics(metrics);

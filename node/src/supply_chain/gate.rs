@@ -20,7 +20,7 @@ use roadstead_cluster::unix_ms;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 use tokio::sync::Semaphore;
 
-pub(crate) use self::decision::{Admission, Breach, Decision};
+pub(crate) use self::decision::{Admission, Breach, Decision, is_unsigned};
 pub(crate) use self::exemptions::Pull;
 pub(crate) use self::image::missing_platforms;
 use self::limits::SIGHTINGS_IN_FLIGHT_MAX;
@@ -93,6 +93,11 @@ impl Gate {
         let counters = registry.pull_rules().counters.clone();
         counters.register(metrics);
         Self::with(registry, &counters)
+    }
+
+    /// Returns a gate that only answers questions, and counts nothing in the metrics.
+    pub(crate) fn detached(registry: &Registry) -> Self {
+        Self::with(registry.clone(), &Counters::default())
     }
 
     fn with(registry: Registry, counters: &Counters) -> Self {

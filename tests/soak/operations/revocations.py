@@ -1,4 +1,4 @@
-"""Revoked signatures between two sites. Their repository is outside the ledger."""
+"""Deleted signatures and clean-ups between two sites. Their repository is outside the ledger."""
 
 import json
 
@@ -19,6 +19,7 @@ class Link:
         self.target = world.registries[flow.target]
         self.repository = f"{flow.prefix}/revoked"
         self.tag = f"v{len(world.history)}"
+        self.is_one_way = not any(it.is_active for it in world.ledger.flows_from(flow.target, self.repository))
 
     def put(self, site, tag, manifest):
         for blob in manifest.blobs:
@@ -32,6 +33,13 @@ class Link:
         """Pushes a manifest without blobs to the source."""
         body = json.dumps({**index_of([]), "annotations": {self.tag: note}, **fields}).encode()
         return self.put(self.source, tag, Image(INDEX, body))
+
+    def delete(self, site, reference):
+        response = site.client.request("DELETE", f"/v2/{self.repository}/manifests/{reference}")
+        require(response.ok, f"{site.name} answers the deletion of {reference} with {response}")
+
+    def has(self, site, references):
+        return all(site.client.manifest(self.repository, it).ok for it in references)
 
     def replicate_until(self, description, condition):
         def replicate():
@@ -80,8 +88,7 @@ def revoke_attachments(world, rng):
     if rng.random() < 0.5:
         link.push(link.tag, "newer image")
     for reference in references:
-        response = source.client.request("DELETE", f"/v2/{link.repository}/manifests/{reference}")
-        require(response.ok, f"{source.name} answers the deletion of an attachment with {response}")
+        link.delete(source, reference)
     world.log(f"  {source.name} revokes the attachments of {link.repository}:{link.tag}")
     places = [(site, reference) for site in (source, target) for reference in references]
     link.replicate_until("the revocation arrives", lambda: all(status(*it) == 404 for it in places))
@@ -91,7 +98,7 @@ def revoke_attachments(world, rng):
 
 @operation("replication")
 def revoke_one_signer(world, rng):
-    """The target removes a signature from cosign's tag, and the source then adds to the old list."""
+    """The target deletes cosign's tag and signs again, and the source then adds to the old list."""
     link = choose_link(world, rng)
     if not link or any(world.ledger.books[site.name].has_quota(link.repository) for site in world.sites):
         return SKIPPED
@@ -108,11 +115,63 @@ def revoke_one_signer(world, rng):
         response = link.target.client.manifest(link.repository, tag)
         return {layer["annotations"]["signer"] for layer in json.loads(response.body)["layers"]} if response.ok else set()
 
-    sign(link.source, "kept", "revoked")
+    sign(link.source, "revoked")
     link.replicate_until("the signatures arrive", signers)
     world.log(f"  {link.target.name} revokes one signer of {link.repository}:{link.tag}")
+    if world.is_at_least(0, 6):
+        link.delete(link.target, tag)
     sign(link.target, "kept")
-    sign(link.source, "kept", "revoked", "added")
+    sign(link.source, "revoked", "added")
     link.replicate_until("the new signature arrives", lambda: "added" in signers())
     require(signers() == {"kept", "added"}, f"{link.target.name} has the signers {signers()}")
+    return None
+
+
+def signed_image(link):
+    """Returns the digest of a new image, and the names of its signatures in both forms, once the target has them."""
+    image = link.push(link.tag, "image")
+    signatures = [link.push(None, "signature", subject=descriptor(INDEX, image.body)).digest, signature_tag(image.digest)]
+    link.push(signatures[1], "list")
+    link.replicate_until("the image arrives", lambda: link.has(link.target, [link.tag, *signatures]))
+    return image.digest, signatures
+
+
+@operation("replication")
+def clean_up_while_running(world, rng):
+    """The source deletes an image that the target runs, in any order. It stays signed until it is blocked."""
+    if not (link := choose_link(world, rng)) or not world.is_at_least(0, 6):
+        return SKIPPED
+    target, (digest, signatures) = link.target, signed_image(link)
+    name, report = f"{link.repository}@{digest}", world.directory / "report"
+    report.write_text(name)
+    target.admin("in-use", "bind", "cleaned", "--repository", link.repository)
+    target.admin("in-use", "report", "--source", "cleaned", report)
+    script = [rng.choice([link.tag, digest]), *signatures]
+    rng.shuffle(script)
+    world.log(f"  {link.source.name} cleans up {name}: {' '.join(it[:12] for it in script)}")
+    for reference in script:
+        # In two-way replication, the image can return before the script has ended.
+        link.delete(link.source, reference)
+        if link.is_one_way and rng.random() < 0.5:
+            link.replicate_until("the rule runs", lambda: True)
+    if link.is_one_way:
+        link.replicate_until("the image is signed", lambda: link.has(target, [link.tag, *signatures]))
+    require(target.json("image", "block", name, "--reason", "cleaned up")["used_by"], f"{target.name} names no workload")
+    require(target.client.manifest(link.repository, digest).status == 403, f"{target.name} serves the blocked {name}")
+    target.admin("image", "unblock", name)
+    target.admin("in-use", "forget", "cleaned")
+    link.replicate_until("the image is served", lambda: link.has(target, [digest]))
+    return None
+
+
+@operation("replication")
+def clean_up_at_the_target(world, rng):
+    """An image that the target has deleted returns with its signatures, whichever went first."""
+    if not (link := choose_link(world, rng)) or not world.is_at_least(0, 6) or not link.is_one_way:
+        return SKIPPED
+    digest, signatures = signed_image(link)
+    world.log(f"  {link.target.name} cleans up {link.repository}:{link.tag}")
+    for reference in [*signatures, rng.choice([link.tag, digest])]:
+        link.delete(link.target, reference)
+    link.replicate_until("the image returns signed", lambda: link.has(link.target, [link.tag, *signatures]))
     return None

@@ -212,7 +212,14 @@ fn a_pull_rule_keeps_what_its_source_lost_in_a_restore() {
         .repository("app")
         .delete_manifest("deleted")
         .expect(202);
-    assert_eq!(changes(&target), ["delete app:deleted"]);
+    let kept = format!("keep app@{}", signature.manifest.digest());
+    let expected = [
+        &*kept,
+        "delete app:deleted",
+        "keep app:new",
+        "keep app:reused",
+    ];
+    assert_eq!(changes(&target), expected);
     pull(&target.repository("app"), &new);
     pull(&target.repository("app"), &signature);
 }

@@ -116,7 +116,7 @@ fn a_faulty_source_neither_corrupts_nor_deletes() {
             Reply::status(404)
         }
     });
-    assert!(run(&target, &[]).is_empty());
+    assert_eq!(run(&target, &[]), ["keep app:v1"]);
     assert_eq!(tags(&target.repository("app")), json!(["v1"]));
     assert!(source.requests("HEAD /v2/app/blobs/").is_empty());
     assert!(source.requests("GET /v2/_catalog").is_empty());

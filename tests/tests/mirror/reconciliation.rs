@@ -140,18 +140,15 @@ fn a_pull_rule_keeps_the_signatures_that_another_site_pushed() {
 
 #[test]
 fn a_pull_rule_without_history_replaces_only_the_signatures_of_its_source() {
-    for (level, is_roadstead) in [("4", true), ("4", false), ("5", true), ("5", false)] {
-        let records_rule = level == "5";
+    for is_roadstead in [true, false] {
         let vendor = site();
         let other_product = as_other_product(&vendor);
         let source = match is_roadstead {
             true => url(&vendor),
             false => other_product.url(),
         };
-        let setup = Setup::default()
-            .variable("ROADSTEAD_FEATURE_LEVEL", level)
-            .variable(RULES, &rules("pull", &source, json!({ "manual": true })));
-        let mut target = Registry::start(setup);
+        let rule = json!({ "manual": true, "delete": true });
+        let mut target = replicating("pull", &source, rule);
         let signing = replicating("push", &url(&target), json!({}));
         let countersigned = put(&signing.repository("app"), "v1", note("one"));
         sign(&signing.repository("app"), &countersigned, &["us"]);
@@ -162,11 +159,9 @@ fn a_pull_rule_without_history_replaces_only_the_signatures_of_its_source() {
         changes(&target);
         expire_history(&mut target, &mirrored);
 
-        if records_rule || !is_roadstead {
-            let list = app.head_manifest(signature_tag(&mirrored)).expect(200);
-            app.delete_manifest(list.header("docker-content-digest"))
-                .expect(202);
-        }
+        let list = app.head_manifest(signature_tag(&mirrored)).expect(200);
+        app.delete_manifest(list.header("docker-content-digest"))
+            .expect(202);
         put(&app, "v1", countersigned.clone());
         sign(&app, &countersigned, &["vendor"]);
         sign(&app, &mirrored, &["vendor"]);

@@ -1,4 +1,4 @@
-//! A deleted signature disappears at every site, and no copy brings it back.
+//! The deleted signature of an image that stays disappears at every site, and no copy brings it back.
 
 use std::sync::Once;
 
@@ -154,7 +154,7 @@ fn an_image_that_the_target_deleted_is_copied_again_with_its_signatures() {
 }
 
 #[test]
-fn a_signature_that_was_revoked_before_its_image_was_deleted_stays_in_the_trash() {
+fn signatures_return_from_the_trash_of_the_target_whichever_the_source_deleted_first() {
     let source = site();
     let (target, app) = (pulling(&source), source.repository("app"));
     put(&app, "other", note("other"));
@@ -167,7 +167,7 @@ fn a_signature_that_was_revoked_before_its_image_was_deleted_stays_in_the_trash(
     for name in ["app:v1", "app:v2"] {
         run_cli(&target, &["trash", "restore", name]).expect_exit(0);
     }
-    expect(&target.repository("app"), &revoked, 404);
+    expect(&target.repository("app"), &revoked, 200);
     expect(&target.repository("app"), &kept, 200);
 }
 
@@ -287,12 +287,11 @@ fn a_longer_list_does_not_bring_back_a_revoked_signature() {
             report.stdout.contains("deleted at the target"),
             "{report:?}"
         );
-        copy.head_manifest(signature_tag(&image)).expect(404);
+        assert_eq!(signers(&sites[1], &image), ["another"]);
 
         run_cli(&sites[1], &["image", "delete", "app:v1", "--yes"]).expect_exit(0);
         changes(&sites[owner]);
-        copy.head_manifest("v1").expect(200);
-        copy.head_manifest(signature_tag(&image)).expect(404);
+        assert_eq!(signers(&sites[1], &image), ["revoked", "another"]);
     }
 }
 
@@ -370,7 +369,7 @@ fn a_rule_fails_while_its_target_keeps_a_revoked_signature_that_was_restored() {
 }
 
 #[test]
-fn a_chain_passes_on_a_revocation_whose_image_was_deleted_too() {
+fn the_end_of_a_chain_keeps_a_cleaned_up_image_signed() {
     let last = site();
     let middle = replicating("push", &url(&last), json!({ "delete": true }));
     let first = replicating("push", &url(&middle), json!({ "delete": true }));
@@ -380,10 +379,12 @@ fn a_chain_passes_on_a_revocation_whose_image_was_deleted_too() {
     caught_up(&middle);
     revoke(&app, &revoked);
     caught_up(&first);
+    caught_up(&middle);
+    expect(&last.repository("app"), &revoked, 404);
     run_cli(&first, &["image", "delete", "app:v1", "app:v2", "--yes"]).expect_exit(0);
     caught_up(&first);
-    changes(&middle);
-    expect(&last.repository("app"), &revoked, 404);
+    caught_up(&middle);
+    expect(&last.repository("app"), &revoked, 200);
     expect(&last.repository("app"), &kept, 200);
 }
 

@@ -1,4 +1,4 @@
-//! In cosign's tag, a signature that was removed stays out, and one that was lost in a race returns.
+//! In cosign's tag, signatures add up. Only the site where one was first pushed can omit it.
 
 use std::sync::Once;
 
@@ -10,7 +10,7 @@ use super::profiles::forward;
 use super::revocations::replicated;
 use super::scenario::{
     attach, changes, connect, note, put, replicating, sign, signature_list, signature_tag, signers,
-    site,
+    site, url,
 };
 use super::scripted::{Reply, Scripted};
 use crate::scanning::scenario::cli;
@@ -29,12 +29,17 @@ fn put_with_cosign(app: &Repository, tag: &str, list: &Document) {
         .expect(201);
 }
 
-/// Lets two sites change a list of `a` and `b` before either sees the other's change. Both must end
-/// with `expected`, whatever the direction of their rules and whichever runs first.
+/// Lets two sites change a list of `a` and `b`, which was pushed to the second one, before either sees the other's change. Both must end
+/// with `expected`, whichever rule runs first. A manual push rule cannot delete.
 fn converge(change: impl Fn(&[Repository; 2], &Document), expected: &[&str]) {
-    for direction in ["push", "pull"] {
+    let deletes = !expected.starts_with(&["a", "b"]);
+    for direction in ["push", "pull"].into_iter().skip(deletes.into()) {
         let mut sites = [site(), site()];
-        connect(&mut sites, direction, &json!({ "manual": true }));
+        connect(
+            &mut sites,
+            direction,
+            &json!({ "manual": true, "delete": deletes }),
+        );
         let apps = sites.each_ref().map(|site| site.repository("app"));
         for (tag, order) in [("v1", [0, 1, 0, 1]), ("v2", [1, 0, 1, 0])] {
             let exchange = || order.map(|at| changes(&sites[at]));
@@ -53,7 +58,7 @@ fn converge(change: impl Fn(&[Repository; 2], &Document), expected: &[&str]) {
 
 #[test]
 fn a_site_that_adds_to_the_old_list_does_not_bring_back_a_signature() {
-    let change = |[own, other]: &[Repository; 2], image: &Document| {
+    let change = |[other, own]: &[Repository; 2], image: &Document| {
         sign(own, image, &["a"]);
         sign_with_cosign(other, image, &["a", "b", "c"]);
     };
@@ -70,12 +75,12 @@ fn signing_again_after_a_deletion_does_not_bring_back_the_old_signatures() {
 }
 
 #[test]
-fn two_sites_can_each_remove_a_signature() {
+fn a_push_deletes_only_a_signature_that_was_first_pushed_at_its_site() {
     let change = |[own, other]: &[Repository; 2], image: &Document| {
         sign(own, image, &["a"]);
         sign(other, image, &["b"]);
     };
-    converge(change, &[]);
+    converge(change, &["b"]);
 }
 
 #[test]
@@ -89,30 +94,23 @@ fn a_signature_that_cosign_overwrites_in_a_race_returns() {
 #[test]
 fn cosign_can_copy_a_shorter_list() {
     converge(
-        |[own, _], image| sign_with_cosign(own, image, &["a"]),
+        |[_, own], image| sign_with_cosign(own, image, &["a"]),
         &["a"],
     );
 }
 
 #[test]
-fn a_removed_signature_does_not_return_with_its_deleted_image() {
-    for direction in ["push", "pull"] {
-        let (sites, owner) = replicated(direction);
-        let [app, copy] = sites.each_ref().map(|site| site.repository("app"));
-        let image = put(&app, "v1", note("image"));
-        sign(&app, &image, &["a", "b"]);
-        changes(&sites[owner]);
-        sign(&copy, &image, &["a"]);
-        let report = cli(&sites[owner], "replication run").expect_exit(0);
-        assert!(
-            report.stdout.contains("deleted at the target"),
-            "{report:?}"
-        );
-
-        cli(&sites[1], "image delete app:v1 --yes").expect_exit(0);
-        changes(&sites[owner]);
-        assert_eq!(signers(&sites[1], &image), ["a"]);
+fn a_rule_without_delete_only_adds_signatures() {
+    let (source, image) = (site(), note("image"));
+    let target = replicating("pull", &url(&source), json!({ "manual": true }));
+    let app = source.repository("app");
+    put(&app, "v1", image.clone());
+    for signer in ["a", "b"] {
+        sign(&app, &image, &[signer]);
+        changes(&target);
     }
+    assert_eq!(signers(&target, &image), ["a", "b"]);
+    assert_eq!(changes(&target), [""; 0]);
 }
 
 #[test]
@@ -150,10 +148,10 @@ fn a_merge_keeps_a_signature_that_the_target_gets_meanwhile() {
 }
 
 #[test]
-fn cosign_replaces_only_an_attestation_of_the_same_type_on_purpose() {
+fn an_attestation_that_a_copy_brought_returns_after_its_replacement() {
     let ([source, target], _) = replicated("pull");
     let [app, copy] = [&source, &target].map(|site| site.repository("app"));
-    for (second_type, expected) in [("scan", 1), ("provenance", 2)] {
+    for (second_type, expected) in [("scan", 2), ("provenance", 2)] {
         let image = put(&app, second_type, note(second_type));
         let tag = signature_tag(&image).replace(".sig", ".att");
         for (place, content, predicate_type) in [(&app, "old", "scan"), (&copy, "new", second_type)]
@@ -227,6 +225,7 @@ fn neither_a_copy_nor_its_forecast_relies_on_a_revoked_signature() {
         cli(&registry, &first).expect_exit(0);
         copy.delete_manifest(signature_tag(&image)).expect(202);
         sign_by_tag(&copy, &image, &key());
+        put(&copy, "stays", image.clone());
         copy.delete_manifest("v1").expect(202);
 
         let is_refused = |command: &str| {
@@ -263,29 +262,6 @@ fn neither_a_copy_nor_its_forecast_relies_on_a_revoked_signature() {
 }
 
 #[test]
-fn after_a_revocation_and_a_deletion_a_copy_brings_only_new_signatures() {
-    for is_bundle in [false, true] {
-        let (registry, copy, trusted) = protected();
-        let app = registry.repository("app");
-        let image = app.push_image("v1", 1).manifest;
-        sign_by_tag(&app, &image, &trusted);
-        let first = copy_command(&registry, is_bundle, "first") + " --require-pullable";
-        cli(&registry, &first).expect_exit(0);
-        copy.delete_manifest(signature_tag(&image)).expect(202);
-        cli(&registry, "image delete prod/app:v1 --yes").expect_exit(0);
-
-        let output = cli(&registry, &first);
-        let text = output.stdout + &output.stderr;
-        assert!(text.contains("was deleted"), "{text}");
-        copy.get_manifest("v1").expect(404);
-
-        sign_by_tag(&app, &image, &trusted);
-        cli(&registry, &copy_command(&registry, is_bundle, "second")).expect_exit(0);
-        copy.get_manifest("v1").expect(200);
-    }
-}
-
-#[test]
 fn an_import_names_the_signatures_that_the_sender_no_longer_has() {
     let registry = site();
     let [app, copy] = ["app", "prod/app"].map(|name| registry.repository(name));
@@ -293,7 +269,7 @@ fn an_import_names_the_signatures_that_the_sender_no_longer_has() {
         let command = copy_command(&registry, true, file) + flags;
         let report = cli(&registry, &command).expect_exit(0).stdout;
         let (_, remedy) = report.split_once("run `roadstead ")?;
-        Some(format!("{} --yes", remedy.split_once('`')?.0))
+        Some(remedy.split_once('`')?.0.to_owned())
     };
     let image = put(&app, "v1", note("image"));
     sign(&app, &image, &["revoked"]);
@@ -303,12 +279,16 @@ fn an_import_names_the_signatures_that_the_sender_no_longer_has() {
     attach(&copy, &image, 2);
     assert_eq!(carry("countersigned", ""), None);
 
+    let block = Some(format!(
+        "image block prod/app@{} --reason TEXT",
+        image.digest()
+    ));
     app.delete_manifest(referrer.digest()).expect(202);
-    cli(&registry, &carry("referrer", "").unwrap()).expect_exit(0);
-    copy.head_manifest(referrer.digest()).expect(404);
+    assert_eq!(carry("referrer", ""), block);
+    copy.delete_manifest(referrer.digest()).expect(202);
+    assert_eq!(carry("deleted", ""), None);
 
     sign(&app, &image, &["new"]);
-    cli(&registry, &carry("list", "").unwrap()).expect_exit(0);
-    assert_eq!(carry("forced", " --force --only app:v1"), None);
-    assert_eq!(layers(&copy, &image), layers(&app, &image));
+    assert_eq!(carry("list", ""), block);
+    assert_eq!(layers(&copy, &image).len(), 3);
 }

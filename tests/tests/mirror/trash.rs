@@ -9,7 +9,7 @@ use super::scenario::{
     replicating, rules, settle, signature_tag, site, tags, url,
 };
 
-fn report(registry: &Registry, references: &str) {
+pub(super) fn report(registry: &Registry, references: &str) {
     let file = registry.directory().join("running.txt");
     std::fs::write(&file, references).expect("a writable directory");
     run_cli(

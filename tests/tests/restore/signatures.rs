@@ -104,15 +104,16 @@ fn a_revoked_signature_goes_to_the_trash_unless_everything_is_rewound() {
 #[test]
 fn a_signature_returns_if_its_image_was_deleted_or_signed_again() {
     let (mut registry, app, key) = protected();
-    let images: [_; 4] = images(&app);
+    let images: [_; 5] = images(&app);
     for image in &images {
         sign_by_tag(&app, image, &key);
     }
-    let [deleted_later, pushed_again, signed_again, _] = &images;
+    let [deleted_later, pushed_again, signed_again, _, untagged] = &images;
     back_up(&registry);
-    for image in &images[..3] {
+    for image in [deleted_later, pushed_again, signed_again, untagged] {
         app.delete_manifest(signature_tag(image)).expect(202);
     }
+    app.delete_manifest("v4").expect(202);
     sign_by_referrer(&app, signed_again, &key);
     for image in [deleted_later, pushed_again] {
         app.delete_manifest(image.digest()).expect(202);
@@ -122,8 +123,7 @@ fn a_signature_returns_if_its_image_was_deleted_or_signed_again() {
 
     let report = restore(&mut registry, "backup", 0);
     assert_names(&lines(&report, "carried"), &[]);
-    let doubtful = [deleted_later, pushed_again, signed_again];
-    assert_names(&lines(&report, "widened"), &doubtful);
+    assert_names(&lines(&report, "widened"), &[signed_again]);
     for image in &images {
         app.get_manifest(image.digest()).expect(200);
     }

@@ -209,3 +209,33 @@ fn a_repeated_copy_links_to_what_the_source_has_revoked() {
     let link = attribute(&html, "The target keeps <a href=\"");
     assert!(link.ends_with(&format!("/r/prod/app@{sbom}")), "{link}");
 }
+
+#[test]
+fn an_administrator_blocks_and_unblocks_an_image_from_its_page() {
+    let registry = with_rules(Setup::default());
+    let admin = user(&registry, "admin");
+    let app = admin.repository("team/app");
+    let name = format!("team/app@{}", app.push_image("1.0", 1).manifest.digest());
+    let [block, unblock] = ["block", "unblock"].map(|action| format!("/ui/{action}/{name}"));
+    let forms = Forms::new(&admin);
+    assert!(page(&admin, "/ui/r/team/app:1.0").contains(&format!("/block/{name}")));
+    assert!(page(&admin, &block).contains("Reason"));
+
+    let other = user(&registry, "owner");
+    assert!(!page(&other, "/ui/r/team/app:1.0").contains("Block image"));
+    forms.post(&other, &block, "reason=x").expect(403);
+    assert!(text(&forms.post(&admin, &block, "reason=").expect(400)).contains("Give a reason"));
+    app.get_manifest("1.0").expect(200);
+
+    forms.post(&admin, &block, "reason=%3Cb%3Eleak").expect(303);
+    app.get_manifest("1.0").expect(403);
+    let html = page(&admin, "/ui/r/team/app:1.0");
+    assert!(
+        html.contains("Unblock image") && !html.contains("<b>leak"),
+        "{html}"
+    );
+    forms
+        .post(&admin, &unblock, &format!("confirm={name}"))
+        .expect(303);
+    app.get_manifest("1.0").expect(200);
+}

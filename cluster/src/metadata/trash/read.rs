@@ -114,6 +114,26 @@ pub fn attachments(
     Ok(found)
 }
 
+/// Returns the digests of the tags in the trash of a repository, other than cosign's.
+pub fn tagged_images(view: &dyn View, repository: &str) -> Result<BTreeSet<String>, Fault> {
+    let mut digests = BTreeSet::new();
+    for key in view.keys(&keys::tags(repository, ""), &[], usize::MAX)? {
+        if let Some([_, _, tag, digest]) = live::split(&key)
+            && cosign_subject(tag).is_none()
+        {
+            digests.insert(digest.to_owned());
+        }
+    }
+    Ok(digests)
+}
+
+/// Returns the indexes in the trash that list a manifest.
+pub fn indexes_of(view: &dyn View, repository: &str, digest: &str) -> Result<Vec<String>, Fault> {
+    let holders = view.keys(&keys::holders(repository, digest), &[], ROWS_PER_SCAN)?;
+    let names = holders.iter().map(|key| live::last_part(key));
+    Ok(names.filter(|name| name.contains(':')).collect())
+}
+
 /// The parts of an image that are in the trash.
 #[derive(Default)]
 pub(super) struct Unit {
@@ -352,6 +372,13 @@ pub fn unlinked_blobs(view: &dyn View, entry: &TrashEntry) -> Result<Vec<(Blob, 
         }
     }
     Ok(blobs)
+}
+
+/// Returns whether the trash of a repository pins a blob.
+pub fn pins(view: &dyn View, repository: &str, blob: &str) -> Result<bool, Fault> {
+    let found = view.keys(&keys::pins(blob), &keys::pins(blob).at(repository), 1)?;
+    let parts = found.first().and_then(|key| live::split(key));
+    Ok(parts.is_some_and(|[_, _, holder, _]| holder == repository))
 }
 
 /// Returns at most `limit` repositories whose trash pins a blob.

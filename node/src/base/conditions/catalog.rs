@@ -200,7 +200,8 @@ kinds! {
          notifications skip NAME`, to which an operator can add `--all`";
     REPLICATION_FAILING: "replication_failing", "backlogs", Warning,
         "A replication rule fails, is suspended, is more than 15 minutes behind, \
-         or no longer sees what it has copied from.",
+         or no longer sees what it has copied from. Or its target runs an image that was deleted at \
+         the source, or refuses one whose signature was deleted at the target.",
         "check the remote with `roadstead upstream test NAME`, then run `roadstead replication run`";
     JOB_STUCK: "job_stuck", "backlogs", Warning,
         "A background job has failed for a minute, hangs, or waits for a silent scan worker or \

@@ -190,7 +190,7 @@ fn webhook(endpoint: &Endpoint, found: &mut Found) {
     }
 }
 
-/// Returns the rule if a condition is about what it selects, which only the leader can tell. The key
+/// Returns the rule if a condition is about what it selects or copies, which only the leader can tell. The key
 /// of such a condition has a second word.
 pub(crate) fn covered_rule(condition: &Condition) -> Option<&str> {
     let (rule, _) = condition.key.split_once(' ')?;

@@ -29,8 +29,9 @@ pub(crate) fn immutable(details: &[String]) -> RegistryError {
 pub(super) fn immutable_signature(details: &[String]) -> RegistryError {
     match details.first() {
         Some(tag) => RegistryError::Denied(format!(
-            "this would remove a signature of `{tag}`, which is immutable; an operator can revoke \
-             the signature with `roadstead image delete`"
+            "this would remove a signature of `{tag}`, which is immutable; an operator can \
+             withdraw the image with `roadstead image block`, or if none of these signatures is \
+             valid, remove them with `roadstead image delete`"
         )),
         None => immutable(details),
     }

@@ -3,22 +3,18 @@
 //! Cosign keeps all signatures of an image as the layers of one manifest. If two sites sign the same
 //! image, replacing one manifest with the other would lose a signature.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use roadstead_proto::{Algorithm, Descriptor, Digest};
 use serde_json::{Value, json};
 
-use crate::base::remote_registry::signature_history::SignatureHistory;
 use crate::base::remote_registry::{Document, Error};
 
 /// The layers of a manifest, by what identifies a signature: the digest of its payload, and its
 /// annotations. Tools differ in the other fields that they write back.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Signatures(BTreeMap<String, Value>);
-
-/// See [`Signatures::fingerprints`].
-pub(crate) type Fingerprints = BTreeMap<String, Option<String>>;
 
 /// What a copy does with a tag that has another manifest at its target.
 #[derive(Debug)]
@@ -76,14 +72,9 @@ impl Signatures {
         Self(rest)
     }
 
-    /// Returns the short names by which sites refer to these signatures, each with its predicate type
-    /// if it is an attestation.
-    pub(crate) fn fingerprints(&self) -> Fingerprints {
-        let entries = self.0.iter().map(|(identity, layer)| {
-            let predicate_type = layer["annotations"]["predicateType"].as_str();
-            (fingerprint(identity), predicate_type.map(str::to_owned))
-        });
-        entries.collect()
+    /// Returns the short names by which sites refer to these signatures.
+    pub(crate) fn fingerprints(&self) -> BTreeSet<String> {
+        self.0.keys().map(|it| fingerprint(it)).collect()
     }
 
     /// Returns the signatures whose fingerprints match.
@@ -93,20 +84,13 @@ impl Signatures {
         Self(selected)
     }
 
-    /// Returns whether this list starts again after a site's revocation, instead of extending the
-    /// revoked list.
-    pub(crate) fn are_all_new(&self, history: &SignatureHistory) -> bool {
-        let known = self.select(|fingerprint| history.0.contains_key(fingerprint));
-        !history.0.is_empty() && known.is_empty()
-    }
-
     pub(crate) fn into_layers(self) -> Vec<Descriptor> {
         let layers = self.0.into_values().map(serde_json::from_value);
         layers.filter_map(Result::ok).collect()
     }
 
     /// Returns `base` with these signatures. The config lists them, as cosign's does.
-    pub(crate) fn rewrite(self, base: &Document) -> Result<Rewritten, Error> {
+    fn rewrite(self, base: &Document) -> Result<Rewritten, Error> {
         let digests = Vec::from_iter(self.0.values().map(|layer| &layer["digest"]));
         let rootfs = json!({ "type": "layers", "diff_ids": digests });
         let config = json!({ "architecture": "", "os": "", "config": {}, "rootfs": rootfs });

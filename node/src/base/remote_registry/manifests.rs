@@ -12,8 +12,8 @@ use uuid::Uuid;
 
 use super::response::{body, header};
 use super::sites::{
-    Attachment, EXPIRED, FORMER, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, REPLACED,
-    REVOKED, Revocation, STATE, State, TAG_TIME, TagTimes,
+    EXPIRED, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, REPLACED, STATE, State, TAG_TIME,
+    TagTimes,
 };
 use super::transport::Call;
 use super::{Client, Error, optional};
@@ -44,9 +44,11 @@ impl Head {
         }
     }
 
-    /// When the tag was pushed, or the manifest was stored.
-    pub(crate) fn written_unix_ms(&self) -> Option<u64> {
-        self.tag_time.or_else(|| self.state.as_ref()?.stored)
+    /// Whether the site reports that replication wrote it.
+    pub(crate) fn is_replica(&self) -> bool {
+        self.state
+            .as_ref()
+            .is_some_and(|it| it.is_replica == Some(true))
     }
 
     /// Whether the site knows that it has lost a blob of the image.
@@ -191,10 +193,15 @@ impl Client {
     }
 
     async fn answer_to(&self, call: &Call) -> Result<Option<String>, Error> {
+        let response = self.ask(call).await?;
+        Ok(response.and_then(|it| header(&it, GATE).map(str::to_owned)))
+    }
+
+    /// Sends a question. Returns `None` if the registry refuses it, as one does that does not know it.
+    pub(super) async fn ask(&self, call: &Call) -> Result<Option<Response>, Error> {
         match self.send(call).await {
-            Ok(response) => Ok(header(&response, GATE).map(str::to_owned)),
-            Err(error) if error.is_transient() => Err(error),
-            Err(_) => Ok(None),
+            Err(error) if error.is_transient() || error.is_outage() => Err(error),
+            response => Ok(response.ok()),
         }
     }
 
@@ -260,45 +267,6 @@ impl Client {
         }
     }
 
-    /// Returns how a Roadstead site has revoked an attachment, if it has.
-    pub(crate) async fn revocation(
-        &self,
-        name: &RepositoryName,
-        attachment: &Attachment,
-    ) -> Result<Option<Revocation>, Error> {
-        let mut call = self.manifest_call(Method::HEAD, name, &attachment.reference);
-        let value = match attachment.reference {
-            Reference::Tag(_) => &attachment.digest,
-            Reference::Digest(_) => &attachment.subject,
-        };
-        call.headers.push((REVOKED, value.to_string()));
-        match self.send(&call).await {
-            Ok(response) => {
-                Ok(header(&response, REVOKED).and_then(|it| serde_json::from_str(it).ok()))
-            }
-            Err(error) if error.is_outage() => Err(error),
-            Err(_) => Ok(None),
-        }
-    }
-
-    /// Returns the digests that cosign's tag has recently lost at a Roadstead site.
-    pub(crate) async fn former_lists(
-        &self,
-        name: &RepositoryName,
-        tag: &Tag,
-    ) -> Result<Vec<Digest>, Error> {
-        let mut call = self.manifest_call(Method::HEAD, name, &Reference::Tag(tag.clone()));
-        call.headers.push((FORMER, "true".to_owned()));
-        match self.send(&call).await {
-            Ok(response) => {
-                let digests = header(&response, FORMER).unwrap_or_default().split(',');
-                Ok(digests.filter_map(|it| it.parse().ok()).collect())
-            }
-            Err(error) if error.is_outage() => Err(error),
-            Err(_) => Ok(Vec::new()),
-        }
-    }
-
     pub(crate) async fn manifest(
         &self,
         name: &RepositoryName,
@@ -328,8 +296,8 @@ impl Client {
     }
 
     /// Whether the registry itself reports a manifest as unknown. A bare 404 is not enough to
-    /// delete a copy: a gateway returns that when it has lost its backend. A restored Roadstead does
-    /// so if it may have lost a tag that was pushed at `copy_unix_ms`.
+    /// delete a copy: a gateway returns that when it has lost its backend. Roadstead does so unless
+    /// it has a record of a deletion after `copy_unix_ms`.
     pub(crate) async fn confirms_absence(
         &self,
         name: &RepositoryName,

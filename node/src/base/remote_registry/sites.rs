@@ -1,7 +1,6 @@
 //! The headers with which Roadstead sites coordinate replication and caching. Other registries ignore them.
 
-use roadstead_proto::digest_tag::cosign_subject;
-use roadstead_proto::{Descriptor, Digest, Reference, Tag};
+use roadstead_proto::Descriptor;
 use serde::{Deserialize, Serialize};
 
 /// The time that resolves conflicts over a tag, in Unix milliseconds. Roadstead returns this header
@@ -22,17 +21,16 @@ pub(crate) const PULLED: &str = "roadstead-pulled";
 /// the same header if it did, or if a deletion of the tag has yet to be replicated.
 pub(crate) const EXPIRED: &str = "roadstead-expired";
 
-/// In a `HEAD`, asks whether an [`Attachment`] was deleted without its image. The value is the digest
-/// of a tag, or the subject of a referrer. If it was, the response has this header with a [`Revocation`] as
-/// JSON.
+/// In a `GET` for an attachment, names its subject and asks for its [`super::history::History`]
+/// instead. Release 0.5 sends and returns the value `true`, with a document in its own format.
+pub(crate) const HISTORY: &str = "roadstead-signature-history";
+
+/// In a `HEAD`, asks release 0.5's question whether an attachment was deleted without its image. The
+/// value is the digest of a tag, or the subject of a referrer.
 pub(crate) const REVOKED: &str = "roadstead-revoked";
 
-/// In a `HEAD` for cosign's tag, asks for the digests that it has recently lost. The response has them
-/// in this header, separated by commas.
+/// In a `HEAD` for cosign's tag, release 0.5 asks for the digests that it has recently lost.
 pub(crate) const FORMER: &str = "roadstead-former";
-
-/// In a `GET` for cosign's tag, asks for its [`super::signature_history::SignatureHistory`] instead.
-pub(crate) const SIGNATURE_HISTORY: &str = "roadstead-signature-history";
 
 /// In a pusher's `HEAD`, asks whether the site itself has moved the tag away from this digest. The
 /// response has the header [`GATE`] if it has.
@@ -55,53 +53,6 @@ pub(crate) const OFFER: &str = "roadstead-offer";
 /// In a pusher's `GET` of the tag list, asks for the repository's [`super::Retention`] instead.
 pub(crate) const RETENTION: &str = "roadstead-retention";
 
-/// A referrer, or one value of cosign's tags.
-#[derive(Debug)]
-pub(crate) struct Attachment {
-    pub(crate) reference: Reference,
-    pub(crate) digest: Digest,
-    pub(crate) subject: Digest,
-}
-
-impl Attachment {
-    /// Returns `None` for any other tag.
-    pub(crate) fn tag(tag: &Tag, digest: &Digest) -> Option<Self> {
-        Some(Self {
-            reference: Reference::Tag(tag.clone()),
-            digest: digest.clone(),
-            subject: cosign_subject(tag.as_str())?,
-        })
-    }
-
-    pub(crate) fn referrer(digest: &Digest, subject: &Digest) -> Self {
-        Self {
-            reference: Reference::Digest(digest.clone()),
-            digest: digest.clone(),
-            subject: subject.clone(),
-        }
-    }
-}
-
-/// How an attachment was revoked at a site.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Revocation {
-    Local,
-    /// A rule deleted it at this Unix time in milliseconds.
-    Replicated(u64),
-}
-
-impl Revocation {
-    /// Returns whether a rule must leave out a copy that its source stored at this time. A later copy
-    /// undoes a revocation that was replicated.
-    pub(crate) fn excludes(self, stored_unix_ms: Option<u64>) -> bool {
-        match self {
-            Self::Local => true,
-            Self::Replicated(unix_ms) => stored_unix_ms.is_some_and(|stored| stored < unix_ms),
-        }
-    }
-}
-
 /// What the pull gate needs to know of an image that it has not seen.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Offer {
@@ -119,7 +70,7 @@ pub(crate) struct OfferedSignature {
     pub(crate) content: String,
 }
 
-/// What an import asks the pull gate about a repository and a digest, which need not be stored.
+/// What a copy asks the pull gate about a repository and a digest, which need not be stored.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Question {
     /// Does the repository have an enforced rule?
@@ -138,10 +89,12 @@ pub(crate) enum Question {
     Quotas,
     /// Does a source report that it runs this manifest?
     InUse,
+    /// Does the gate refuse this image because it lacks a trusted signature?
+    Unsigned,
 }
 
 impl Question {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Rules,
         Self::Blocked,
         Self::Stopped,
@@ -150,6 +103,7 @@ impl Question {
         Self::Databases,
         Self::Quotas,
         Self::InUse,
+        Self::Unsigned,
     ];
 
     pub(crate) fn as_str(self) -> &'static str {
@@ -162,6 +116,7 @@ impl Question {
             Self::Databases => "databases",
             Self::Quotas => "quotas",
             Self::InUse => "in-use",
+            Self::Unsigned => "unsigned",
         }
     }
 }

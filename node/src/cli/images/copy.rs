@@ -1,6 +1,7 @@
 //! `roadstead image copy`: copies an image to another repository or tag.
 
 use clap::Args;
+use roadstead_proto::digest_tag::lists_signatures;
 use roadstead_proto::rpc::admin::images_client::ImagesClient;
 use roadstead_proto::rpc::admin::{CheckedTarget, CopyImageRequest};
 use serde_json::Value;
@@ -84,11 +85,33 @@ pub(super) async fn run(node: &Node, output: Output, copy: Arguments) -> Result<
             "the pull gate refuses this image; --require-pullable would leave the tag alone",
         );
     }
-    let revoked = document["revoked_in_source"].as_array();
-    for name in revoked.into_iter().flatten().filter_map(Value::as_str) {
+    let names = |field: &str| {
+        document[field]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .flat_map(Value::as_str)
+    };
+    for name in names("left_out") {
         print_warning(&format!(
-            "the target keeps a signature or attachment that was deleted in {}; to revoke it there \
-             too, run `roadstead image delete {name}`, and then sign or attach again what is still valid",
+            "{name} lacks what was deleted there, because a copy does not put that back"
+        ));
+    }
+    for name in names("revoked_in_source") {
+        // A list may also have valid signatures.
+        let remedy = match name
+            .rsplit_once(':')
+            .is_some_and(|(_, tag)| lists_signatures(tag))
+        {
+            true => format!(
+                "to withdraw the image, run `roadstead image block {}@{} --reason TEXT`",
+                text("repository"),
+                text("digest")
+            ),
+            false => format!("to delete it there too, run `roadstead image delete {name}`"),
+        };
+        print_warning(&format!(
+            "{name} keeps a signature or attachment that was deleted in {}; {remedy}",
             text("source")
         ));
     }

@@ -27,7 +27,7 @@ use crate::base::remote_registry::{Blob, Client, Error as RemoteError};
 const SHORT_LIVED: &str = "retention will remove it at its next run; copy it to another tag with \
                            `roadstead image copy`, or add it to `keep.tags`";
 
-const REVOKED: &str = "a signature or other attachment that was deleted here is left out; \
+const LEFT_OUT: &str = "a signature or other attachment that was deleted here is left out; \
                        --force --only imports it";
 
 const UNSCANNED: &str = "its tag is set only after its scan; run the import again then";
@@ -312,7 +312,7 @@ impl<'a> Importer<'a> {
         if self.options.requires_pullable && row.pull.as_deref().is_some_and(is_refusal) {
             row.status = Status::Failed;
             row.reason = Some(match outcome.reason.as_deref() {
-                Some(REVOKED) => format!("it is not pullable: {REVOKED}"),
+                Some(LEFT_OUT) => format!("it is not pullable: {LEFT_OUT}"),
                 _ => "it is not pullable".to_owned(),
             });
         } else if row.status == Status::Failed {
@@ -349,7 +349,7 @@ impl<'a> Importer<'a> {
             && !self.is_protected(&image.root).await?;
         let fate = if may_expire { fate } else { Fate::Kept };
         if let Some(status) = withheld.filter(|it| *it != Status::Kept) {
-            let reason = plan.is_revoked.then(|| REVOKED.to_owned());
+            let reason = plan.is_left_out.then(|| LEFT_OUT.to_owned());
             return Ok(Err(Outcome {
                 reason,
                 ..status.into()
@@ -372,8 +372,8 @@ impl<'a> Importer<'a> {
         let (mut steps, mut blobs, mut reason) = (Vec::new(), BTreeMap::new(), None);
         for step in &image.steps {
             let plan = self.plan(step).await?;
-            if plan.is_revoked && withheld.is_none() {
-                reason = Some(REVOKED.to_owned());
+            if plan.is_left_out && withheld.is_none() {
+                reason = Some(LEFT_OUT.to_owned());
             }
             if plan.put.is_some() || plan.is_damaged {
                 for (digest, blob) in self.document(step)?.blobs() {

@@ -12,9 +12,10 @@ use super::images::Image;
 use super::import::Importer;
 use super::retention::is_kept_again;
 use super::{Error, Status, unthrottled};
-use crate::base::image::{Signatures, Update};
-use crate::base::remote_registry::signature_history::SignatureHistory;
-use crate::base::remote_registry::sites::{Attachment, Question, TagTimes};
+use crate::base::image::Update;
+use crate::base::image::attachments::{self, Action, Powers, Side};
+use crate::base::remote_registry::history::{Attachment, History};
+use crate::base::remote_registry::sites::{Question, TagTimes};
 use crate::base::remote_registry::{Document, Head, optional};
 
 /// What one step has to do.
@@ -31,8 +32,8 @@ pub(super) struct Plan {
     pub(super) moves_tag: bool,
     /// Why the tag is not set.
     pub(super) withheld: Option<Status>,
-    /// Whether it is an attachment that the site has revoked, as a whole or in part.
-    pub(super) is_revoked: bool,
+    /// Whether it is an attachment that the site has deleted, as a whole or in part.
+    pub(super) is_left_out: bool,
 }
 
 fn check_movable(tag: &Tag, head: &Head) -> Result<(), Error> {
@@ -94,46 +95,63 @@ impl<'a> Importer<'a> {
         Ok(!is_kept_again(&self.arrivals.retention, step) && !self.is_protected(step).await?)
     }
 
-    /// Returns whether the site has deleted an attachment without its image.
-    async fn is_revoked(&self, attachment: Option<Attachment>) -> Result<bool, Error> {
-        let Some(attachment) = attachment.filter(|_| !self.options.is_forced) else {
+    /// Compares an attachment of the bundle with the site's. Returns the site's list too.
+    pub(super) async fn compare(
+        &self,
+        attachment: &Attachment,
+        offered: Option<&Document>,
+        head: Option<&Head>,
+    ) -> Result<(attachments::Plan, Side, Option<Document>), Error> {
+        let (client, name, mut list) = (self.client, &self.name, None);
+        if head.is_some() && attachment.is_list() {
+            list = Some(unthrottled(|| client.manifest(name, &attachment.reference)).await?);
+        }
+        let value = offered.map(|it| &it.digest);
+        let history = unthrottled(|| client.history(name, attachment, value)).await?;
+        let target = Side::new(head, list.as_ref(), history);
+        // A bundle can be of any age, so it undoes no deletion.
+        let old = value.map(|digest| Head::new(digest.clone(), "", Some(0)));
+        let offered = offered.filter(|_| attachment.is_list());
+        let source = Side::new(old.as_ref(), offered, History::default());
+        let may = Powers {
+            deletes: false,
+            forces: self.options.is_forced,
+        };
+        Ok((attachments::Plan::of(&source, &target, may), target, list))
+    }
+
+    /// Returns whether the site has deleted an attachment that is not a list.
+    async fn leaves_out(
+        &self,
+        step: &Entry,
+        attachment: Option<Attachment>,
+    ) -> Result<bool, Error> {
+        let Some(attachment) = attachment else {
             return Ok(false);
         };
-        let ask = || self.client.revocation(&self.name, &attachment);
-        Ok(unthrottled(ask).await?.is_some())
+        let (plan, ..) = self
+            .compare(&attachment, Some(self.document(step)?), None)
+            .await?;
+        Ok(plan.has(Action::LeaveOut))
     }
 
     /// Merges the bundle's list of signatures with another one that the site has, or has had.
     async fn plan_list(
         &self,
         step: &Entry,
-        tag: &Tag,
+        (tag, attachment): (&Tag, Attachment),
         head: Option<&Head>,
         times: Option<TagTimes>,
     ) -> Result<Plan, Error> {
-        let (reference, document) = (Reference::Tag(tag.clone()), self.document(step)?);
-        let history = match self.options.is_forced {
-            true => SignatureHistory::default(),
-            false => unthrottled(|| self.client.signature_history(&self.name, tag)).await?,
-        };
-        let offered = Signatures::of(&document.body);
-        let revoked = offered.select(|fingerprint| history.revocation(fingerprint).is_some());
+        let document = self.document(step)?;
+        let (actions, _, existing) = self.compare(&attachment, Some(document), head).await?;
+        let (reference, is_left_out) = (attachment.reference, actions.has(Action::LeaveOut));
         let mut plan = Plan {
-            is_revoked: !revoked.is_empty(),
+            is_left_out,
+            withheld: (is_left_out && !actions.has(Action::Copy)).then_some(Status::Unchanged),
             ..Plan::default()
         };
-        let starts_again = head.is_none() && offered.are_all_new(&history);
-        if !starts_again && self.is_revoked(Attachment::tag(tag, &step.digest)).await? {
-            // A list that has only grown here is no revocation.
-            plan.is_revoked |= head.is_none();
-            plan.withheld = Some(Status::Unchanged);
-            return Ok(plan);
-        }
-        let existing = match head {
-            Some(_) => Some(unthrottled(|| self.client.manifest(&self.name, &reference)).await?),
-            None => None,
-        };
-        plan.put = Some(match Update::of(existing.as_ref(), document, &revoked)? {
+        plan.put = Some(match actions.update(existing.as_ref(), document)? {
             Update::Either | Update::Keep => return Ok(plan),
             Update::Replace => (
                 reference,
@@ -162,7 +180,7 @@ impl<'a> Importer<'a> {
                 .is_some_and(|tag| lists_signatures(tag.as_str()));
             if document.is_some_and(|document| is_list || document.manifest.subject.is_some()) {
                 let plan = self.plan(step).await?;
-                if plan.is_revoked || plan.withheld.is_some() {
+                if plan.is_left_out || plan.withheld.is_some() {
                     let document = plan.put.map(|(_, document, _)| document);
                     substitutes.insert(step.digest.clone(), document);
                 }
@@ -176,9 +194,9 @@ impl<'a> Importer<'a> {
         let head = self.resolve(&reference).await?;
         let subject = document.manifest.subject.as_ref();
         let referrer = subject.map(|it| Attachment::referrer(&step.digest, &it.digest));
-        if head.is_none() && Box::pin(self.is_revoked(referrer)).await? {
+        if head.is_none() && Box::pin(self.leaves_out(step, referrer)).await? {
             return Ok(Plan {
-                is_revoked: true,
+                is_left_out: true,
                 ..Plan::default()
             });
         }
@@ -212,12 +230,13 @@ impl<'a> Importer<'a> {
         let is_new = head.is_none();
         let follows_history = times.is_some() && !is_forced && !is_cosign;
         let is_present = head.as_ref().is_some_and(|it| it.digest == step.digest);
-        if !is_present && lists_signatures(tag.as_str()) {
-            return Box::pin(self.plan_list(step, tag, head.as_ref(), times)).await;
+        let mut attachment = Attachment::tag(tag).filter(|_| !is_present);
+        if let Some(list) = attachment.take_if(|it| it.is_list()) {
+            return Box::pin(self.plan_list(step, (tag, list), head.as_ref(), times)).await;
         }
-        if !is_present && Box::pin(self.is_revoked(Attachment::tag(tag, &step.digest))).await? {
+        if Box::pin(self.leaves_out(step, attachment)).await? {
             return Ok(Plan {
-                is_revoked: is_new,
+                is_left_out: true,
                 ..withhold(Status::Unchanged)
             });
         }

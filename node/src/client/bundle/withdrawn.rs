@@ -1,22 +1,16 @@
 //! Finds the attachments that reached the registry as copies, and that the sender no longer has.
 //!
-//! An import deletes nothing, so it names them. One may be a signature that the sender has revoked.
+//! A bundle has no record of deletions, so an import only says so.
 
-use roadstead_proto::digest_tag::{cosign_tags, lists_signatures};
-use roadstead_proto::{Reference, Tag};
+use roadstead_proto::digest_tag::cosign_tags;
 
 use super::digest_tags::is_attachment;
 use super::images::Image;
 use super::import::Importer;
 use super::{Error, unthrottled};
-use crate::base::image::Signatures;
+use crate::base::image::attachments::Action;
 use crate::base::remote_registry::Head;
-
-fn is_replica(head: &Head) -> bool {
-    head.state
-        .as_ref()
-        .is_some_and(|state| state.is_replica == Some(true))
-}
+use crate::base::remote_registry::history::{Attachment, Trace};
 
 impl Importer<'_> {
     /// Returns a warning if the image has such attachments.
@@ -25,48 +19,38 @@ impl Importer<'_> {
         if self.bundle.contents.is_none() || is_attachment(&image.root) {
             return Ok(None);
         }
-        let (name, subject) = (&self.name, &image.root.digest);
-        let mut names = Vec::new();
+        let (name, subject, mut is_lacking) = (&self.name, &image.root.digest, false);
         for tag in cosign_tags(subject.as_str()) {
-            if lists_signatures(tag.as_str()) && self.lists_withdrawn(image, &tag).await? {
-                names.push(format!("{name}:{tag}"));
+            let step = image.steps.iter().find(|it| it.tag.as_ref() == Some(&tag));
+            if let Some(list) = Attachment::tag(&tag).filter(Attachment::is_list)
+                && let Some(head) = self.resolve(&list.reference).await?
+                && step.is_none_or(|step| step.digest != head.digest)
+            {
+                let offered = step.map(|it| self.document(it)).transpose()?;
+                let (plan, site, _) = self
+                    .compare(&list, offered.map(|it| &**it), Some(&head))
+                    .await?;
+                is_lacking |= site.history.traces.iter().any(|(key, trace)| {
+                    matches!(trace, Trace::Present { is_copy: true, .. })
+                        && plan.action(key) != Some(Action::Leave)
+                });
             }
         }
         for digest in unthrottled(|| self.client.referrers(name, subject)).await? {
-            if image.steps.iter().all(|step| step.digest != digest)
-                && let Some(head) = self.resolve(&Reference::Digest(digest)).await?
-                && is_replica(&head)
-            {
-                names.push(format!("{name}@{}", head.digest));
+            if image.steps.iter().all(|step| step.digest != digest) {
+                let referrer = Attachment::referrer(&digest, subject);
+                is_lacking |= self
+                    .resolve(&referrer.reference)
+                    .await?
+                    .as_ref()
+                    .is_some_and(Head::is_replica);
             }
         }
-        Ok(names.first().map(|first| {
+        Ok(is_lacking.then(|| {
             format!(
                 "the bundle lacks a signature or attachment of an earlier copy; if the sender has \
-                 revoked it, run `roadstead image delete {first}`, and import again with --force --only"
+                 withdrawn the image, run `roadstead image block {name}@{subject} --reason TEXT`"
             )
         }))
-    }
-
-    async fn lists_withdrawn(&self, image: &Image, tag: &Tag) -> Result<bool, Error> {
-        let reference = Reference::Tag(tag.clone());
-        let step = image
-            .steps
-            .iter()
-            .find(|step| step.tag.as_ref() == Some(tag));
-        let head = self.resolve(&reference).await?;
-        let Some(head) = head.filter(|head| step.is_none_or(|step| step.digest != head.digest))
-        else {
-            return Ok(false);
-        };
-        let stored = unthrottled(|| self.client.manifest(&self.name, &reference)).await?;
-        let mut others = Signatures::of(&stored.body);
-        if let Some(step) = step {
-            others = others.without(&Signatures::of(&self.document(step)?.body));
-        }
-        let history = unthrottled(|| self.client.signature_history(&self.name, tag)).await?;
-        let copies =
-            others.select(|fingerprint| history.is_copy(fingerprint).unwrap_or(is_replica(&head)));
-        Ok(!copies.is_empty())
     }
 }

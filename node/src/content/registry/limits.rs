@@ -94,7 +94,7 @@ pub(crate) const PULLS_PER_COMMAND: usize = 512;
 /// Maximum number of an image's manifests and blobs that are searched for damaged blobs.
 pub(super) const DAMAGE_SEARCHED_MAX: usize = 4_096;
 
-/// Changes of a repository's tags that are searched for those that retention has removed.
+/// Changes of a repository's tags that are searched for the removal of a tag.
 pub(super) const TAG_CHANGES_SEARCHED_MAX: usize = 20_000;
 
 /// Changes of one tag that are searched for an image that this site has replaced.
@@ -103,23 +103,17 @@ pub(super) const REPLACEMENTS_SEARCHED_MAX: usize = 32;
 /// Links that are searched for a blob that an upload beyond its quota may repeat.
 pub(super) const REPEATED_LINKS_MAX: usize = 5_000;
 
-/// Changes of cosign's tag that are searched for a revoked signature.
+/// Changes of cosign's tag that are searched for a deleted signature.
 pub(super) const ATTACHMENT_HISTORY_MAX: usize = 256;
 
 /// Events in one read of the search for a deleted manifest.
 pub(super) const EVENTS_PER_SEARCH_STEP: u64 = 64;
 
-/// Former values of cosign's tag that another site can query. They must fit in a header.
-pub(super) const FORMER_LISTS_MAX: usize = 16;
-
-/// Changes of cosign's tag whose lists are compared, signature by signature.
-pub(super) const COMPARED_LISTS_MAX: usize = 32;
-
-/// The size of those lists after which the comparison ends.
+/// The size of the former lists after which that search ends.
 pub(super) const COMPARED_LIST_BYTES_MAX: usize = 4 << 20;
 
-/// The longest time that cosign is assumed to take between reading its tag and writing it.
-pub(super) const SIGNING_RACE_MS: u64 = 60_000;
+/// Indexes and subjects that are read to find out whether a manifest was dropped with them.
+pub(super) const OWNERS_SEARCHED_MAX: usize = 64;
 
 /// Maximum time that a pull waits for a damaged blob to be read again. The read continues afterwards.
 pub(super) const DAMAGED_RETRY_WAIT: Duration = Duration::from_secs(20);

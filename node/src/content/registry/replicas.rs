@@ -1,15 +1,14 @@
 //! The queries that replication makes about this site's images.
 
 use roadstead_cluster::metadata::level;
-use roadstead_cluster::metadata::limits::REMOVED_EVENTS_SEARCHED;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::retention;
 use roadstead_cluster::{activity, events, image, policy, read, scans};
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::{Algorithm, Digest, Reference, RepositoryName, Tag};
 
-use super::Registry;
 use super::damage::damaged_blobs;
+use super::{Registry, attachments};
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::Head;
 use crate::base::remote_registry::sites::State;
@@ -84,34 +83,25 @@ pub(crate) fn head(
     Ok(Some(head))
 }
 
-/// Returns whether this registry can confirm that an absent tag or manifest was deleted. After a
-/// restore it may have been lost instead, so that another site has the only copy. A deletion that
-/// precedes the time of that copy proves nothing.
+/// Returns whether this registry has a record that it deleted an absent tag or manifest after the time
+/// of another site's copy. Without one it may have lost it, or never have had it.
 pub(crate) fn confirms_absence(
     view: &dyn View,
     repository: &str,
     reference: &Reference,
     copy_unix_ms: u64,
 ) -> Result<bool, Fault> {
-    // Each restore raises the incarnation.
-    if read::settings(view)?.unwrap_or_default().incarnation <= 1 {
-        return Ok(true);
-    }
-    Ok(match reference {
+    let deleted_unix_ms = match reference {
         Reference::Tag(tag) => events::tag_history(view, repository, tag.as_str(), u64::MAX, 1)?
-            .iter()
-            .any(|event| event.kind() == Kind::TagDelete && event.at_unix_ms >= copy_unix_ms),
+            .pop()
+            .filter(|event| event.kind() == Kind::TagDelete)
+            .map(|event| event.at_unix_ms),
         Reference::Digest(digest) => {
-            let last = events::bounds(view)?.last;
-            let position = last.saturating_sub(REMOVED_EVENTS_SEARCHED as u64);
-            let recent = events::after(view, position, REMOVED_EVENTS_SEARCHED)?;
-            recent.iter().any(|event| {
-                event.kind() == Kind::ManifestDelete
-                    && event.repository == repository
-                    && event.digest == digest.as_str()
-            })
+            attachments::last_removal(view, repository, digest.as_str(), copy_unix_ms)?
+                .map(|removal| removal.at_unix_ms)
         }
-    })
+    };
+    Ok(deleted_unix_ms >= Some(copy_unix_ms))
 }
 
 impl Registry {

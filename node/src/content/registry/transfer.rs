@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use roadstead_cluster::metadata::REPAIR_CREDENTIAL;
-use roadstead_cluster::{Metadata, RequestContext, Seen, read};
+use roadstead_cluster::{Metadata, RequestContext, Seen, garbage, read, trash};
 use roadstead_proto::rpc::state::Caller;
 use roadstead_proto::{Digest, RepositoryName};
 use roadstead_storage::{BlobReader, ObjectKey};
@@ -14,6 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::Registry;
 use super::upload::{Chunk, Piece, Uploads};
+use crate::base::agent::instance_of;
 use crate::base::error::RegistryError;
 use crate::base::runtime::Arbiters;
 use crate::base::task::spawn_local;
@@ -43,7 +44,7 @@ impl Transfers {
         let caller = Caller {
             credential,
             user_agent: agent.to_owned(),
-            node_instance: self.metadata().identity().instance.to_string(),
+            node_instance: instance_of(self.metadata()),
             ..Caller::default()
         };
         RequestContext {
@@ -57,15 +58,26 @@ impl Transfers {
         self.context_with("roadstead-repair", REPAIR_CREDENTIAL.to_owned())
     }
 
-    /// Opens a blob without redirecting to the store.
+    /// Opens a blob without redirecting to the store. It may belong to a manifest in the trash.
     pub(crate) async fn read(
         &self,
         name: &RepositoryName,
         digest: &Digest,
     ) -> Result<BlobReader, RegistryError> {
-        let found = self
-            .metadata()
-            .read(|view| read::blob(view, name.as_str(), digest.as_str()));
+        let found = self.metadata().read(|view| {
+            let (name, digest) = (name.as_str(), digest.as_str());
+            match read::blob(view, name, digest)? {
+                None if trash::pins(view, name, digest)? => {
+                    let hold_until_ms = None;
+                    let linked = |blob| read::LinkedBlob {
+                        blob,
+                        hold_until_ms,
+                    };
+                    Ok(garbage::blob(view, digest)?.map(linked))
+                }
+                found => Ok(found),
+            }
+        });
         let found = found.await.map_err(RegistryError::metadata)?;
         let found = found.ok_or_else(|| RegistryError::BlobUnknown(digest.clone()))?;
         let is_local = false;

@@ -99,7 +99,7 @@ pub(super) fn body(event: &Event, references: Vec<Value>) -> Bytes {
         "actor": omit_empty(json!({ "name": caller.user })),
         "source": omit_empty(json!({
             "addr": caller.node_address,
-            "instanceID": caller.node_instance,
+            "instanceID": crate::base::agent::instance_id(&caller.node_instance),
         })),
     });
     if let Some(details) = details(event) {

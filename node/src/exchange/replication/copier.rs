@@ -10,12 +10,13 @@ use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 pub(crate) use super::Error;
 use super::copy::{ImageCopy, Request};
 use super::limits::LOCATIONS_MAX;
-use super::rule::Rule;
+use super::route::Route;
 use super::site::absent_if_denied;
 pub(crate) use super::site::{Chunks, LazyBlob, Site};
 use crate::config::Direction;
 
 /// A source repository and its counterpart.
+#[derive(Clone)]
 pub(crate) struct Pair {
     pub(crate) source: RepositoryName,
     pub(crate) target: RepositoryName,
@@ -24,6 +25,15 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
+    pub(super) fn new(source: RepositoryName, target: RepositoryName) -> Self {
+        let tags = None;
+        Self {
+            source,
+            target,
+            tags,
+        }
+    }
+
     pub(crate) fn describe(&self, reference: &Reference) -> String {
         match reference {
             Reference::Tag(tag) => format!("{}:{tag}", self.target),
@@ -43,10 +53,9 @@ pub(crate) enum Outcome {
         bytes: u64,
     },
     Deleted,
-    /// The target's tag is newer, or the target still needs what the source deleted.
-    Kept,
-    /// An attachment was not copied, because the target has revoked it.
-    Withheld,
+    /// The target's tag is newer, or the target still needs what the source deleted. Other reasons
+    /// have a text.
+    Kept(&'static str),
 }
 
 /// What happens to a tag that has another digest at the target.
@@ -87,7 +96,7 @@ pub(crate) struct Copier<'a> {
     pub(super) checks_blobs: bool,
     pub(super) memory: Arc<Memory>,
     /// Adds what only a rule does: filters, deletion, repair of the source, limits and metrics.
-    pub(super) rule: Option<&'a Rule>,
+    pub(super) rule: Option<&'a Route>,
 }
 
 impl<'a> Copier<'a> {
@@ -103,7 +112,7 @@ impl<'a> Copier<'a> {
         }
     }
 
-    pub(super) fn of_rule(rule: &'a Rule, is_dry_run: bool) -> Self {
+    pub(super) fn of_rule(rule: &'a Route, is_dry_run: bool) -> Self {
         let conflict = if rule.config.forces {
             Conflict::Replace
         } else {
@@ -142,7 +151,7 @@ impl<'a> Copier<'a> {
     }
 
     /// The rule, if it copies in this direction.
-    pub(super) fn rule_that(&self, direction: Direction) -> Option<&'a Rule> {
+    pub(super) fn rule_that(&self, direction: Direction) -> Option<&'a Route> {
         self.rule.filter(|it| it.config.direction == direction)
     }
 }

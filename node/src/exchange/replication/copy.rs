@@ -2,9 +2,8 @@
 //!
 //! The tag is written last, so it never names an image that is incomplete or not yet signed.
 
+mod attachments;
 mod content;
-mod losses;
-mod merge;
 
 use std::collections::HashSet;
 
@@ -15,12 +14,13 @@ use roadstead_proto::{Digest, Reference, Tag};
 use super::Error;
 use super::copier::{Conflict, Copier, Outcome, Pair, site_has};
 use super::delete::Item;
-use super::rule::Pass;
+use super::pass::Pass;
 use super::site::absent_if_denied;
 use crate::base::error::RegistryError;
-use crate::base::image::{Signatures, Walk};
+use crate::base::image::Walk;
 use crate::base::mutex::lock;
-use crate::base::remote_registry::sites::{Attachment, TagTimes};
+use crate::base::remote_registry::history::Attachment;
+use crate::base::remote_registry::sites::TagTimes;
 use crate::base::remote_registry::{Document, Head};
 use crate::config::Direction;
 
@@ -53,8 +53,8 @@ impl Pass<'_> {
     ) -> Result<Option<Digest>, Error> {
         let image = pair.describe(request.reference);
         let copier = Copier::of_rule(self.rule, self.is_dry_run);
-        let (result, stale, compared) = loop {
-            self.rule.check_current()?;
+        let (result, stale, left_out, compared) = loop {
+            self.rule.local.check_current()?;
             let mut copy = ImageCopy::new(&copier, pair, request.is_thorough);
             // One image can take more requests than a rate limit allows at a time.
             let partial = lock(&self.rule.partial).take_if(|(name, _)| *name == image);
@@ -69,18 +69,17 @@ impl Pass<'_> {
                 *lock(&self.rule.partial) = Some((image.clone(), copy.completed));
             }
             if !self.repeats(&result).await {
-                break (result, copy.stale, copy.compared);
+                break (result, copy.stale, copy.left_out, copy.compared);
             }
         };
         self.note(image, result).await?;
+        for attachment in left_out {
+            self.note_left_out(pair, attachment).await?;
+        }
         self.delete(pair, stale.into_iter().map(Item::manifest).collect())
             .await?;
         Ok(compared)
     }
-}
-
-fn is_replica(head: &Head) -> Option<bool> {
-    head.state.as_ref()?.is_replica
 }
 
 pub(super) struct ImageCopy<'a> {
@@ -98,8 +97,8 @@ pub(super) struct ImageCopy<'a> {
     bytes: u64,
     has_changes: bool,
     has_conflict: bool,
-    /// Whether the target has revoked an attachment.
-    has_withheld: bool,
+    /// The attachments that the target has deleted, as a whole or in part.
+    left_out: Vec<Attachment>,
     /// Whether a damaged blob was replaced, at either site.
     has_repairs: bool,
 }
@@ -118,7 +117,7 @@ impl<'a> ImageCopy<'a> {
             bytes: 0,
             has_changes: false,
             has_conflict: false,
-            has_withheld: false,
+            left_out: Vec::new(),
             has_repairs: false,
         }
     }
@@ -146,8 +145,7 @@ impl<'a> ImageCopy<'a> {
         Ok(match (self.has_changes, self.has_conflict) {
             (true, _) => Outcome::Copied { bytes: self.bytes },
             _ if self.has_repairs => Outcome::Repaired { bytes: self.bytes },
-            (false, true) => Outcome::Kept,
-            _ if self.has_withheld => Outcome::Withheld,
+            (false, true) => Outcome::Kept(""),
             (false, false) => Outcome::Unchanged,
         })
     }
@@ -210,25 +208,6 @@ impl<'a> ImageCopy<'a> {
                     return self.record_rule(&reference, &target.digest, times).await;
                 }
             }
-            Some(target) => {
-                let is_newer = (target.tag_time, &target.digest)
-                    > (Some(times.tag), &source.digest)
-                    || conflict == Conflict::KeepPushed && is_replica(&target) != Some(true);
-                if self
-                    .merge(tag, &source, Some(&target), is_newer, depth)
-                    .boxed()
-                    .await?
-                {
-                    return Ok(());
-                } else if is_newer {
-                    self.has_conflict = true;
-                    // Deployments may pin the digest that lost.
-                    if self.copier.rule_that(Direction::Pull).is_none() {
-                        self.manifest(&source.digest, depth).await?;
-                    }
-                    return Ok(());
-                }
-            }
             None if depth == 0 && self.is_unwanted(tag, &source, times).await? => {
                 self.visited.insert(source.digest);
                 return Ok(());
@@ -237,14 +216,35 @@ impl<'a> ImageCopy<'a> {
                 self.has_conflict = true;
                 return Ok(());
             }
-            None if self
-                .is_revoked(Attachment::tag(tag, &source.digest))
-                .await? =>
-            {
-                return Ok(());
+            target => {
+                let is_newer = target.as_ref().is_some_and(|target| {
+                    (target.tag_time, &target.digest) > (Some(times.tag), &source.digest)
+                        || conflict == Conflict::KeepPushed && !target.is_replica()
+                });
+                // A forced copy, and an import over its own earlier copy, replace cosign's tags too.
+                let replaces =
+                    conflict == Conflict::Replace || conflict == Conflict::KeepPushed && !is_newer;
+                if let Some(attachment) = Attachment::tag(tag).filter(|_| !replaces) {
+                    let merged = self.merge(
+                        attachment,
+                        &source,
+                        target.as_ref(),
+                        (times, is_newer),
+                        depth,
+                    );
+                    if merged.boxed().await? {
+                        return Ok(());
+                    }
+                }
+                if is_newer {
+                    self.has_conflict = true;
+                    // Deployments may pin the digest that lost.
+                    if self.copier.rule_that(Direction::Pull).is_none() {
+                        self.manifest(&source.digest, depth).await?;
+                    }
+                    return Ok(());
+                }
             }
-            None if self.merge(tag, &source, None, false, depth).boxed().await? => return Ok(()),
-            None => {}
         }
         let document = self.required(&source.digest, depth).await?;
         if depth == 0 {
@@ -260,7 +260,7 @@ impl<'a> ImageCopy<'a> {
             Some(rule)
                 if rule.config.deletes
                     && !rule.config.forces
-                    && is_replica(source) == Some(true)
+                    && source.is_replica()
                     && cosign_subject(tag.as_str()).is_none() =>
             {
                 let deleted = rule.own_deletion_unix_ms(&self.pair.target, tag, &source.digest)?;
@@ -268,32 +268,6 @@ impl<'a> ImageCopy<'a> {
             }
             _ => Ok(false),
         }
-    }
-
-    /// Returns whether a rule must not bring back an attachment that the target has revoked.
-    async fn is_revoked(&mut self, attachment: Option<Attachment>) -> Result<bool, Error> {
-        let rule = self.copier.rule.filter(|it| !it.config.forces);
-        let (Some(rule), Some(attachment)) = (rule, attachment) else {
-            return Ok(false);
-        };
-        let found = rule.target().revocation(&self.pair.target, &attachment);
-        let Some(revocation) = found.await? else {
-            return Ok(false);
-        };
-        if let Reference::Tag(tag) = &attachment.reference
-            && let Some(list) = self.document(&attachment.digest).await?
-            && let history = rule
-                .target()
-                .signature_history(&self.pair.target, tag)
-                .await?
-            && Signatures::of(&list.body).are_all_new(&history)
-        {
-            return Ok(false);
-        }
-        let source = self.at_source(&attachment.reference).await?;
-        let is_revoked = revocation.excludes(source.and_then(|head| head.written_unix_ms()));
-        self.has_withheld |= is_revoked;
-        Ok(is_revoked)
     }
 
     /// Records that a pull rule's source has a tag or referrer that arrived in another way, as in a
@@ -366,13 +340,7 @@ impl<'a> ImageCopy<'a> {
             return Ok(false);
         };
         let is_same = !ours.members.is_empty() && ours.members == theirs.members;
-        let is_recorded = match self.copier.rule_that(Direction::Pull) {
-            Some(rule) if is_same && rule.config.deletes => {
-                !rule.has_unseen_referrer(&self.pair.target, &target.digest)?
-            }
-            _ => true,
-        };
-        if is_same && is_recorded && !target.is_damaged() && !self.copier.checks_blobs {
+        if is_same && !target.is_damaged() && !self.copier.checks_blobs {
             self.visited.insert(source.digest.clone());
         } else {
             self.required(&source.digest, depth).await?;

@@ -10,10 +10,11 @@ use roadstead_proto::rpc::replication::RuleStatus;
 use roadstead_proto::{RepositoryGlob, Tag};
 use tokio::task::yield_now;
 
+use super::route::Route;
 use super::{Replicator, Rule};
 use crate::base::conditions::catalog::REPLICATION_FAILING;
 use crate::base::conditions::content::covered_rule;
-use crate::base::conditions::{CLUSTER, Found, raise_for};
+use crate::base::conditions::{CLUSTER, Found};
 use crate::config::{Direction, ReplicationRule};
 
 /// Repositories or tags that are read at a time.
@@ -50,7 +51,7 @@ impl Mismatch {
     };
 }
 
-impl Rule {
+impl Route {
     /// Raises a condition for each pattern of a pull rule that has copies here, and no longer matches
     /// anything in the source's catalog. A catalog silently omits what the account may not read.
     pub(super) async fn check_patterns(&self, catalog: &BTreeSet<String>) -> Result<(), Error> {
@@ -69,41 +70,40 @@ impl Rule {
                     "give the rule's account access again, or remove the pattern".to_owned();
             }
         }
-        self.raise(found);
+        self.raise("patterns", found);
         Ok(())
     }
 
     /// The conditions end by themselves if this node stops running the rule.
-    fn raise(&self, found: Found) {
-        let (board, rule) = (self.local.metadata().board(), &self.config);
-        let source = format!("patterns of rule {}", rule.name);
-        raise_for(
-            board,
-            &source,
-            found,
-            rule.interval.saturating_mul(2).min(CONDITION_TIME_MAX),
-        );
+    pub(super) fn raise(&self, topic: &str, found: Found) {
+        let source = format!("{topic} of rule {}", self.config.name);
+        let time = self.config.interval.saturating_mul(2);
+        self.local
+            .raise(&source, found, time.min(CONDITION_TIME_MAX));
     }
 
     async fn has_copies(&self, glob: &RepositoryGlob) -> Result<bool, Error> {
-        let (metadata, mut last) = (self.local.metadata(), None::<String>);
+        let mut last = None::<String>;
         loop {
             let after = last.as_deref();
-            let page = metadata.read_local(|view| read::repositories(view, after, PAGE))?;
-            for name in &page.items {
+            let names = self
+                .local
+                .read(|view| Ok(read::repositories(view, after, PAGE)?.items))?;
+            for name in &names {
                 let source = self.config.source_of(name);
                 if source.is_some_and(|source| glob.matches(&source)) {
-                    let tags =
-                        metadata.read_local(|view| view.rows(&keys::tags(name), &[], PAGE))?;
+                    let tags = self
+                        .local
+                        .read(|view| view.rows(&keys::tags(name), &[], PAGE))?;
                     if tags.iter().any(|(_, tag)| tag.is_replica) {
                         return Ok(true);
                     }
                 }
             }
-            if !page.has_more {
+            if names.is_empty() {
                 return Ok(false);
             }
-            last = page.items.last().cloned();
+            last = names.last().cloned();
             yield_now().await;
         }
     }
@@ -111,7 +111,9 @@ impl Rule {
 
 impl Drop for Rule {
     fn drop(&mut self) {
-        self.raise(Found::default());
+        for topic in ["patterns", "differences"] {
+            self.route.raise(topic, Found::default());
+        }
     }
 }
 
@@ -157,7 +159,7 @@ impl Replicator {
             let page = (self.metadata).read_local(|view| read::repositories(view, after, PAGE))?;
             for repository in &page.items {
                 let is_selected = match rule.config.direction {
-                    Direction::Push => matches!(rule.pair(repository), Ok(Some(_))),
+                    Direction::Push => matches!(rule.route.pair(repository), Ok(Some(_))),
                     Direction::Pull => rule.config.source_of(repository).is_some(),
                 };
                 if is_selected && self.has_selected_tag(&rule.config, repository).await? {

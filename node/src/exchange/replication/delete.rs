@@ -8,17 +8,17 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use futures::FutureExt;
 use roadstead_cluster::metadata::untagged_age_ms;
 use roadstead_cluster::{read, unix_ms};
-use roadstead_proto::digest_tag::{cosign_subject, cosign_tags};
+use roadstead_proto::digest_tag::cosign_tags;
 use roadstead_proto::{Digest, Reference, Tag};
 
-use self::attachments::is_undone;
 use super::Error;
 use super::copier::{Outcome, Pair};
-use super::rule::{Pass, Rule};
+use super::pass::Pass;
+use super::route::Route;
 use crate::base::error::RegistryError;
-use crate::base::remote_registry::sites::{Attachment, Revocation};
 use crate::base::remote_registry::{Document, Head};
-use crate::config::Direction;
+
+const NO_RECORD: &str = "the source lacks it, but has no record of deleting it";
 
 /// Why something may have to be deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,8 +27,8 @@ pub(super) enum Cause {
     Deleted,
     /// `gc.untagged` removed it at the source, which did not know of the target's pulls.
     Expired,
-    /// It is an attachment whose deletion was sent before, and may have been refused.
-    Revoked(Revocation),
+    /// A rule has deleted it at the source, or it is in the trash. Only an attachment follows.
+    Relayed,
     /// A deleted tag or index pointed to it.
     Part,
     /// Its subject was deleted.
@@ -54,12 +54,9 @@ impl Item {
         Self::because(Cause::Deleted, digest)
     }
 
-    /// Whether a pull rule deletes it as an attachment of an image that stays.
-    fn is_attachment(&self) -> bool {
-        match &self.reference {
-            Reference::Tag(tag) => cosign_subject(tag.as_str()).is_some(),
-            Reference::Digest(_) => self.cause == Cause::Deleted,
-        }
+    pub(super) fn relayed(reference: Reference) -> Self {
+        let cause = Cause::Relayed;
+        Self { reference, cause }
     }
 
     fn because(cause: Cause, digest: Digest) -> Self {
@@ -79,11 +76,13 @@ struct Tagged {
 
 /// The deletions in one repository.
 struct Deletions<'a> {
-    rule: &'a Rule,
+    rule: &'a Route,
     pair: &'a Pair,
     is_dry_run: bool,
     pending: VecDeque<Item>,
     tagged: Option<Tagged>,
+    /// The images that the target protects.
+    protected: Vec<Digest>,
 }
 
 impl Pass<'_> {
@@ -96,11 +95,12 @@ impl Pass<'_> {
             is_dry_run: self.is_dry_run,
             pending: items.into(),
             tagged: None,
+            protected: Vec::new(),
         };
         let (mut kept, mut has_progressed) = (Vec::new(), false);
         while let Some(item) = deletions.pending.pop_front() {
             let result = loop {
-                self.rule.check_current()?;
+                self.rule.local.check_current()?;
                 let result = deletions.step(&item).boxed().await;
                 if !self.repeats(&result).await {
                     break result;
@@ -108,27 +108,27 @@ impl Pass<'_> {
             };
             has_progressed |= matches!(result, Ok(Outcome::Deleted));
             match result {
-                // An immutable tag is kept on purpose, and would fail in every reconciliation. A
-                // revoked signature must fail until an administrator removes it.
-                Err(Error::Local(RegistryError::Denied(_))) if !item.is_attachment() => {
-                    kept.push(item)
-                }
-                Ok(Outcome::Kept) => kept.push(item),
+                Ok(Outcome::Kept(reason)) => kept.push((item, reason)),
                 // The parts of an image are not reported on their own.
                 Ok(_) if matches!(item.cause, Cause::Part | Cause::Referrer) => {}
                 result => self.note(pair.describe(&item.reference), result).await?,
             }
             // What was needed may no longer be.
             if deletions.pending.is_empty() && std::mem::take(&mut has_progressed) {
-                deletions.pending.extend(kept.drain(..));
+                deletions
+                    .pending
+                    .extend(kept.drain(..).map(|(item, _)| item));
             }
         }
-        // A pull rule would report the same items in every reconciliation.
-        if self.rule.config.direction == Direction::Push {
-            for item in kept.iter().filter(|item| item.cause == Cause::Deleted) {
-                self.note(pair.describe(&item.reference), Ok(Outcome::Kept))
-                    .await?;
+        for (item, reason) in kept {
+            // A pull rule would report the same images in every reconciliation.
+            if !reason.is_empty() || item.cause == Cause::Deleted && self.rule.is_push() {
+                let name = pair.describe(&item.reference);
+                self.note(name, Ok(Outcome::Kept(reason))).await?;
             }
+        }
+        for image in deletions.protected {
+            self.note_kept(pair, &image);
         }
         Ok(())
     }
@@ -136,57 +136,76 @@ impl Pass<'_> {
 
 impl Deletions<'_> {
     async fn step(&mut self, item: &Item) -> Result<Outcome, Error> {
+        let _turn = self.rule.turn.lock().await;
+        if let Some(attachment) = self.as_attachment(item).await? {
+            // If the target refuses, the rule fails until an administrator removes the signature.
+            return self.attachment(&attachment).boxed().await;
+        }
+        match self.image(item).await {
+            // An immutable tag is kept on purpose, and would fail in every reconciliation.
+            Err(Error::Local(RegistryError::Denied(_))) => Ok(Outcome::Kept("")),
+            result => result,
+        }
+    }
+
+    async fn image(&mut self, Item { reference, cause }: &Item) -> Result<Outcome, Error> {
         let (rule, pair) = (self.rule, self.pair);
-        let _turn = rule.turn.lock().await;
-        if let Reference::Tag(tag) = &item.reference
-            && !rule.config.selects(tag)
-            && cosign_subject(tag.as_str()).is_none()
+        let is_selected = !matches!(reference, Reference::Tag(tag) if !rule.config.selects(tag));
+        // Ask this site first, because requests to the other one may be rate limited.
+        if !is_selected
+            || *cause == Cause::Relayed
+            || rule.is_push() && !self.source_lacks(reference, None).await?
         {
             return Ok(Outcome::Unchanged);
         }
-        // Ask this site first, because requests to the other one may be rate limited.
-        let is_push = rule.config.direction == Direction::Push;
-        if is_push && !self.source_lacks(&item.reference, None).await? {
-            return Ok(Outcome::Unchanged);
-        }
-        let head = rule.target().resolve(&pair.target, &item.reference).await?;
-        if is_push && let Reference::Tag(tag) = &item.reference {
-            self.queue_former_images(tag, head.as_ref())?;
-        }
+        let head = rule.target().resolve(&pair.target, reference).await?;
+        self.queue_former_images(reference, head.as_ref())?;
         let Some(head) = head else {
             return Ok(Outcome::Unchanged);
         };
-        let is_replica = head.state.as_ref().and_then(|it| it.is_replica);
-        let is_own = if is_push {
-            match item.cause {
-                Cause::Referrer | Cause::Expired => is_replica == Some(false),
-                Cause::Revoked(revocation) => is_undone(revocation, &head),
-                Cause::Deleted | Cause::Part => false,
-            }
-        } else if rule.is_imported(&pair.target, &head.digest)? {
+        let is_own = if rule.is_push() {
+            let is_replica = head.state.as_ref().and_then(|it| it.is_replica);
+            matches!(cause, Cause::Referrer | Cause::Expired) && is_replica == Some(false)
+        } else if !head.is_replica() || rule.is_imported(&pair.target, &head.digest)? {
             true
-        } else if self.is_from_source(item, is_replica == Some(true))? {
-            !self.source_lacks(&item.reference, head.tag_time).await?
+        } else if *cause == Cause::Referrer {
+            // The referrers of a deleted image go with it, wherever they came from.
+            rule.source()
+                .resolve(&pair.source, reference)
+                .await?
+                .is_some()
+        } else if !rule.is_from_source(&pair.target, reference, &head)? {
+            true
+        } else if !self.source_lacks(reference, head.tag_time).await? {
+            let is_listed_as_absent = matches!(reference, Reference::Tag(_));
+            return Ok(match is_listed_as_absent {
+                true => Outcome::Kept(NO_RECORD),
+                false => Outcome::Unchanged,
+            });
         } else {
-            return self.revoke_foreign(item, head).await;
+            false
         };
-        match &item.reference {
+        match reference {
             _ if is_own => Ok(Outcome::Unchanged),
             _ if head.state.as_ref().is_some_and(|it| it.is_protected) => {
-                self.check_not_revoked(item, &head).await?;
-                Ok(Outcome::Kept)
+                self.protected.push(head.digest);
+                Ok(Outcome::Kept(""))
             }
             Reference::Tag(tag) => self.tag(tag, head).await,
-            Reference::Digest(_) => self.manifest(item.cause, head).await,
+            Reference::Digest(_) => self.manifest(*cause, head).await,
         }
     }
 
     /// Queues the images that a tag of a deleted repository has had, because they may have no events
     /// of their own. The one that has the tag at the target goes only with that tag.
-    fn queue_former_images(&mut self, tag: &Tag, target: Option<&Head>) -> Result<(), Error> {
-        let (metadata, source) = (self.rule.local.metadata(), &self.pair.source);
-        let row = metadata.read_local(|view| read::repository(view, source.as_str()))?;
-        if row.is_none() && !self.is_dry_run {
+    fn queue_former_images(&mut self, tag: &Reference, target: Option<&Head>) -> Result<(), Error> {
+        let (rule, source) = (self.rule, &self.pair.source);
+        if let (Reference::Tag(tag), true, false) = (tag, rule.is_push(), self.is_dry_run)
+            && rule
+                .local
+                .read(|view| read::repository(view, source.as_str()))?
+                .is_none()
+        {
             for digest in self.rule.history(source, tag)?.digests {
                 if target.is_none_or(|head| head.digest != digest) {
                     self.pending.push_back(Item::because(Cause::Part, digest));
@@ -194,18 +213,6 @@ impl Deletions<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Whether a pull rule's source has had this, unlike what came from a bundle or another rule.
-    fn is_from_source(&self, item: &Item, is_replica: bool) -> Result<bool, Error> {
-        let has_seen = self.rule.has_seen(&self.pair.target, &item.reference)?;
-        Ok(match (has_seen, &item.reference) {
-            // The referrers of a deleted image go with it, wherever they came from.
-            (Some(false), _) if item.cause != Cause::Referrer => false,
-            // A tag from the trash is no replica, but the source can still revoke a signature.
-            (Some(true), Reference::Tag(tag)) if cosign_subject(tag.as_str()).is_some() => true,
-            _ => is_replica,
-        })
     }
 
     async fn source_lacks(
@@ -224,13 +231,7 @@ impl Deletions<'_> {
         if head.is_fallback_index(tag) {
             return Ok(Outcome::Unchanged);
         }
-        let attachment = Attachment::tag(tag, &head.digest);
-        if let Some(attachment) = &attachment
-            && self.outlives_source(attachment).await?
-        {
-            return Ok(Outcome::Kept);
-        }
-        if rule.config.direction == Direction::Push {
+        if rule.is_push() {
             let history = rule.history(&pair.source, tag)?;
             let Some(deleted_at) = history.changed_at_unix_ms else {
                 return Ok(Outcome::Unchanged);
@@ -243,21 +244,19 @@ impl Deletions<'_> {
                 return Ok(Outcome::Unchanged);
             }
             let is_ours = history.digests.contains(&head.digest);
-            if let Some(attachment) = attachment.filter(|_| !rule.config.forces && !is_ours) {
-                // The target's own signatures stay, as its own referrers do. The image may return.
-                if !rule.target_has(pair, &attachment.subject).await?
-                    && !self.is_revoked(&attachment).await?
-                {
-                    return Ok(Outcome::Unchanged);
-                }
-                return self.withdraw(tag, &head, &history.digests).await;
-            }
             if !rule.config.forces && (head.tag_time > Some(deleted_at) || !is_ours) {
-                return Ok(Outcome::Kept);
+                return Ok(Outcome::Kept(""));
             }
         }
+        self.remove_tag(tag, head).await
+    }
+
+    async fn remove_tag(&mut self, tag: &Tag, head: Head) -> Result<Outcome, Error> {
         if !self.is_dry_run {
-            rule.target().delete_tag(&pair.target, tag).await?;
+            self.rule
+                .target()
+                .delete_tag(&self.pair.target, tag)
+                .await?;
             match &mut self.tagged {
                 Some(tagged) if head.is_image => drop(tagged.tags.remove(tag)),
                 tagged => *tagged = None,
@@ -276,7 +275,7 @@ impl Deletions<'_> {
             None => self.is_tagged(digest).await?,
         };
         if is_needed {
-            return Ok(Outcome::Kept);
+            return Ok(Outcome::Kept(""));
         }
         let document = match target.manifest(name, digest).await {
             Ok(None) => return Ok(Outcome::Unchanged),
@@ -284,31 +283,10 @@ impl Deletions<'_> {
             Err(Error::Remote(error)) if error.is_forbidden() && head.state.is_some() => None,
             document => document?,
         };
-        if let Some(subject) = document
-            .as_ref()
-            .and_then(|it| it.manifest.subject.as_ref())
-            && self
-                .outlives_source(&Attachment::referrer(digest, &subject.digest))
-                .await?
-        {
-            return Ok(Outcome::Kept);
-        }
         if self.is_dry_run {
             return Ok(Outcome::Deleted);
         }
         let referrers = target.referrers(name, digest).await?;
-        // In the trash, a revoked signature must precede its image, or it would return with it. The
-        // events of a push rule already have that order.
-        if self.rule.config.direction == Direction::Pull {
-            for referrer in &referrers {
-                if self
-                    .is_revoked(&Attachment::referrer(referrer, digest))
-                    .await?
-                {
-                    target.delete_manifest(name, referrer).await?;
-                }
-            }
-        }
         target.delete_manifest(name, digest).await?;
         let part = |child: &Digest| Item::because(Cause::Part, child.clone());
         self.pending
@@ -319,7 +297,7 @@ impl Deletions<'_> {
                 .map(|it| Item::because(Cause::Referrer, it)),
         );
         // A pull rule has already compared all tags.
-        if self.rule.config.direction == Direction::Push {
+        if self.rule.is_push() {
             for tag in cosign_tags(digest.as_str()) {
                 let history = self.rule.history(&self.pair.source, &tag)?;
                 if history.changed_at_unix_ms.is_some() {
@@ -332,8 +310,7 @@ impl Deletions<'_> {
 
     /// Whether a pull at this time would have kept an untagged manifest here.
     fn is_recent(&self, pulled_unix_ms: u64) -> Result<bool, Error> {
-        let metadata = self.rule.local.metadata();
-        let settings = metadata.read_local(|view| read::settings(view))?;
+        let settings = self.rule.local.read(|view| read::settings(view))?;
         let age_ms = untagged_age_ms(&settings.unwrap_or_default());
         Ok(age_ms.is_some_and(|age_ms| unix_ms().saturating_sub(pulled_unix_ms) < age_ms))
     }

@@ -1,15 +1,17 @@
 //! Pushes the changes in a batch of events.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use roadstead_proto::rpc::state::Event;
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::{Digest, Reference};
 
+use super::copier::Pair;
 use super::copy::Request;
 use super::delete::{Cause, Item};
-use super::rule::{Pass, Rule};
-use super::{Error, cursor_name, is_rule};
+use super::pass::Pass;
+use super::rule::Rule;
+use super::{Error, cursor_name, inventory, is_rule};
 use crate::base::live_settings::Version;
 use crate::exchange::event_feed::Consumer;
 
@@ -50,7 +52,7 @@ impl Pass<'_> {
             let digests = pushed.entry(subject(event)).or_default();
             digests.extend(event.digest.parse::<Digest>());
         }
-        let mut deleted = BTreeMap::<&str, Vec<Item>>::new();
+        let mut deleted = BTreeMap::<&str, (Vec<Item>, Vec<Digest>)>::new();
         for event in events {
             let (repository, name) = subject(event);
             let (Ok(Some(pair)), Ok(reference)) =
@@ -74,26 +76,52 @@ impl Pass<'_> {
                         self.copy(&pair, request).await?;
                     }
                 }
-                Kind::TagDelete | Kind::ManifestDelete
-                    if self.rule.config.deletes && !is_replicated =>
-                {
+                Kind::TagDelete | Kind::ManifestDelete if self.rule.config.deletes => {
                     let cause = match event.caller {
+                        Some(_) if is_replicated => Cause::Relayed,
                         Some(_) => Cause::Deleted,
                         None => Cause::Expired,
                     };
-                    let items = deleted.entry(repository).or_default();
+                    let (items, images) = deleted.entry(repository).or_default();
                     items.push(Item { reference, cause });
+                    images.extend(
+                        [&event.digest, &event.previous_digest]
+                            .into_iter()
+                            .flat_map(|it| it.parse()),
+                    );
                 }
                 _ => {}
             }
         }
         // Last, because the events for a manifest's tags follow its own.
-        for (repository, items) in deleted {
+        for (repository, (items, images)) in deleted {
             if let Some(pair) = self.rule.pair(repository)? {
                 self.delete(&pair, items).await?;
+                self.revisit_attachments(&pair, images).await?;
             }
         }
-        Ok(())
+        self.settle_differences(false).await
+    }
+
+    /// Compares the attachments that were deleted before these images, or before their platforms.
+    async fn revisit_attachments(
+        &mut self,
+        pair: &Pair,
+        mut images: Vec<Digest>,
+    ) -> Result<(), Error> {
+        let mut subjects = HashSet::new();
+        while let Some(digest) = images.pop() {
+            let document = self.rule.stored(pair, &digest)?;
+            if subjects.insert(digest) {
+                images.extend(document.iter().flat_map(|it| it.children()).cloned());
+            }
+        }
+        let found = inventory::deleted_attachments(self.rule, pair, |it| subjects.contains(it));
+        let items = found
+            .await?
+            .into_iter()
+            .map(|it| Item::relayed(it.reference));
+        self.delete(pair, items.collect()).await
     }
 }
 

@@ -50,3 +50,6 @@ pub(super) const UPLOAD_ATTEMPTS_MAX: u32 = 4;
 
 /// Times that a merge is repeated immediately, because the target's list has changed meanwhile.
 pub(super) const MERGE_REPEATS_MAX: u32 = 3;
+
+/// Images that have a condition, because the target runs or refuses them.
+pub(super) const DIFFERENCES_MAX: usize = 100;

@@ -1,27 +1,44 @@
 //! This registry as one end of a rule.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::slice;
+use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
-use roadstead_cluster::image;
-use roadstead_cluster::metadata::keys;
-use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::{Metadata, RequestContext, image};
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 use tokio::task::yield_now;
 
 use super::Error;
-use super::copier::Pair;
 use super::limits::PAGE_ROWS;
-use super::rule::Rule;
-use super::site::{Chunks, LazyBlob, RuleSite, Site};
+use super::site::{Chunks, Home, LazyBlob, Query, RuleSite, Site};
+use crate::base::conditions::{Found, raise_for};
 use crate::base::error::RegistryError;
-use crate::base::remote_registry::signature_history::SignatureHistory;
-use crate::base::remote_registry::sites::{Attachment, Revocation, TagTimes};
+use crate::base::live_settings::Version;
+use crate::base::remote_registry::history::{Attachment, History};
+use crate::base::remote_registry::sites::{Question, TagTimes};
 use crate::base::remote_registry::{Document, Head};
-use crate::content::registry::{Provenance, Transfers, replicas, revocations};
+use crate::content::registry::{Provenance, Registry, Transfers, attachments, replicas};
+use crate::exchange::pull_through::Cache;
+
+/// Returns whether the pull gate refuses an image for want of a signature.
+pub(crate) type IsUnsigned = for<'a> fn(
+    &'a Registry,
+    &'a RepositoryName,
+    &'a Digest,
+) -> BoxFuture<'a, Result<bool, RegistryError>>;
+
+#[derive(Clone)]
+pub(super) struct Local {
+    pub(super) transfers: Transfers,
+    pub(super) cache: Cache,
+    pub(super) is_unsigned: IsUnsigned,
+    /// That of the rule's resource, if it is one.
+    pub(super) version: Option<Version>,
+}
 
 fn optional<T>(result: Result<T, RegistryError>) -> Result<Option<T>, Error> {
     use RegistryError as E;
@@ -33,90 +50,54 @@ fn optional<T>(result: Result<T, RegistryError>) -> Result<Option<T>, Error> {
     }
 }
 
-/// One page of the source's untagged images that arrived since a time, and the manifest after
-/// which the next page begins.
-pub(super) fn untagged(
-    rule: &Rule,
-    pair: &Pair,
-    after: &str,
-    since_unix_ms: u64,
-) -> Result<(Vec<Digest>, Option<String>), Error> {
-    let prefix = keys::manifests(pair.source.as_str());
-    let metadata = rule.local.metadata();
-    let rows =
-        metadata.read_local(|view| view.rows(&prefix, &prefix.start_after(after), PAGE_ROWS))?;
-    // Referrers are copied with their subject.
-    let digests = rows
-        .iter()
-        .filter(|(_, row)| row.unheld_since_ms.is_some() && row.subject.is_empty())
-        .filter(|(_, row)| !row.is_cached && row.pushed_at_unix_ms >= since_unix_ms)
-        .filter_map(|(key, _)| keys::last_part(key).parse().ok());
-    let last = rows.last().map(|(key, _)| keys::last_part(key));
-    Ok((digests.collect(), last))
-}
-
-/// Returns the referrers at a pull rule's target, by subject. It omits those of the images in
-/// `compared`, and of their platforms and attachments.
-pub(super) async fn uncompared_referrers(
-    rule: &Rule,
-    pair: &Pair,
-    compared: &HashSet<Digest>,
-) -> Result<BTreeMap<Digest, Vec<Digest>>, Error> {
-    let (metadata, name) = (rule.local.metadata(), pair.target.as_str());
-    let is_compared = |owner: &String| owner.parse().is_ok_and(|it: Digest| compared.contains(&it));
-    let (prefix, mut found) = (keys::manifests(name), BTreeMap::<_, Vec<_>>::new());
-    let mut from = Some(Vec::new());
-    while let Some(start) = from {
-        from = metadata.read_local(|view| {
-            let rows = view.rows(&prefix, &start, PAGE_ROWS)?;
-            for (key, row) in rows.iter().filter(|(_, row)| row.is_replica) {
-                if let (Ok(subject), Ok(digest)) =
-                    (row.subject.parse(), keys::last_part(key).parse())
-                    && !image::owners(view, name, &row.subject)?
-                        .iter()
-                        .any(is_compared)
-                {
-                    found.entry(subject).or_default().push(digest);
-                }
-            }
-            Ok(rows.last().map(|(key, _)| keys::after(key)))
-        })?;
-        yield_now().await;
+impl Local {
+    fn registry(&self) -> &Registry {
+        &self.transfers.registry
     }
-    // The source may sign an image again after revoking its last signature.
-    metadata.read_local(|view| {
-        for (attachment, _) in revocations::in_trash(view, name)? {
-            let owners = image::owners(view, name, attachment.subject.as_str())?;
-            if !owners.iter().any(is_compared) {
-                found.entry(attachment.subject).or_default();
-            }
-        }
-        Ok(())
-    })?;
-    Ok(found)
+
+    fn metadata(&self) -> &Metadata {
+        self.transfers.metadata()
+    }
+
+    async fn delete(&self, name: &RepositoryName, reference: Reference) -> Result<(), Error> {
+        let deleted = (self.registry()).delete_copy(name, &reference, Cause::Replication);
+        optional(deleted.await).map(drop)
+    }
 }
 
-async fn delete(
-    local: &Transfers,
-    name: &RepositoryName,
-    reference: Reference,
-) -> Result<(), Error> {
-    optional(
-        local
-            .registry
-            .delete_copy(name, &reference, Cause::Replication)
-            .await,
-    )
-    .map(drop)
+impl Home for Local {
+    fn view(&self, query: Query<'_>) -> Result<(), roadstead_cluster::Error> {
+        self.metadata().read_local(query)
+    }
+
+    fn raise(&self, source: &str, found: Found, time: Duration) {
+        raise_for(self.metadata().board(), source, found, time);
+    }
+
+    fn is_cache(&self, repository: &str) -> bool {
+        self.cache.covers(repository)
+    }
+
+    fn check_current(&self) -> Result<(), Error> {
+        match &self.version {
+            Some(version) if !version.is_current(self.metadata()) => Err(Error::Retired),
+            _ => Ok(()),
+        }
+    }
+
+    fn repair_context(&self) -> Option<RequestContext> {
+        let accepts_uploads = self.registry().check_push().is_ok();
+        accepts_uploads.then(|| self.transfers.repair_context())
+    }
 }
 
 #[async_trait]
-impl RuleSite for Transfers {
+impl RuleSite for Local {
     async fn repositories(&self) -> Result<Vec<String>, Error> {
         let mut names: Vec<String> = Vec::new();
         loop {
             let page = self
-                .registry
+                .registry()
                 .catalog(names.last().map(String::as_str), PAGE_ROWS)
                 .await?;
             names.extend(page.items);
@@ -131,7 +112,7 @@ impl RuleSite for Transfers {
         let mut tags = BTreeSet::<Tag>::new();
         loop {
             let page = self
-                .registry
+                .registry()
                 .tags(name, tags.last().map(Tag::as_str), PAGE_ROWS)
                 .await;
             let Some(page) = optional(page)? else {
@@ -151,42 +132,49 @@ impl RuleSite for Transfers {
         reference: &Reference,
         _copy_unix_ms: Option<u64>,
     ) -> Result<bool, Error> {
+        // A push rule asks only about what its own log shows as deleted.
         Ok(self.resolve(name, reference).await?.is_none())
     }
 
-    async fn revocation(
+    async fn history(
         &self,
         name: &RepositoryName,
         attachment: &Attachment,
-    ) -> Result<Option<Revocation>, Error> {
-        let found = self
-            .metadata()
-            .read(|view| revocations::find(view, name.as_str(), attachment));
-        Ok(found.await?)
-    }
-
-    async fn signature_history(
-        &self,
-        name: &RepositoryName,
-        tag: &Tag,
-    ) -> Result<SignatureHistory, Error> {
-        let history = self
-            .metadata()
-            .read(|view| revocations::signature_history(view, name.as_str(), tag.as_str()));
+        _value: Option<&Digest>,
+    ) -> Result<History, Error> {
+        let metadata = self.metadata();
+        let history = metadata.read(|view| attachments::history(view, name.as_str(), attachment));
         Ok(history.await?)
     }
 
+    async fn confirms(
+        &self,
+        question: Question,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<bool, Error> {
+        let registry = self.registry();
+        Ok(match question {
+            Question::Blocked => registry.pull_rules().is_blocked(name, digest)?,
+            Question::Unsigned => (self.is_unsigned)(registry, name, digest).await?,
+            Question::InUse => !registry
+                .read_local(|view| image::users(view, name.as_str(), digest.as_str()))?
+                .is_empty(),
+            _ => false,
+        })
+    }
+
     async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
-        delete(self, name, Reference::Tag(tag.clone())).await
+        self.delete(name, Reference::Tag(tag.clone())).await
     }
 
     async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error> {
-        delete(self, name, Reference::Digest(digest.clone())).await
+        self.delete(name, Reference::Digest(digest.clone())).await
     }
 }
 
 #[async_trait]
-impl Site for Transfers {
+impl Site for Local {
     async fn resolve(
         &self,
         name: &RepositoryName,
@@ -204,7 +192,7 @@ impl Site for Transfers {
         digest: &Digest,
     ) -> Result<Option<Document>, Error> {
         let reference = Reference::Digest(digest.clone());
-        let stored = optional(self.registry.manifest(name, &reference, u64::MAX).await)?;
+        let stored = optional(self.registry().manifest(name, &reference, u64::MAX).await)?;
         Ok(stored.map(|stored| stored.parse()).transpose()?)
     }
 
@@ -216,7 +204,7 @@ impl Site for Transfers {
         let (mut digests, mut last) = (Vec::new(), None::<String>);
         loop {
             let page = self
-                .registry
+                .registry()
                 .referrers(name, subject, last.as_deref(), PAGE_ROWS)
                 .await?;
             last = page.items.last().map(|it| it.digest.clone());
@@ -233,7 +221,7 @@ impl Site for Transfers {
     }
 
     async fn has_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, Error> {
-        Ok(optional(self.registry.stat_blob(name, digest).await)?.is_some())
+        Ok(optional(self.registry().stat_blob(name, digest).await)?.is_some())
     }
 
     async fn read_blob(
@@ -242,7 +230,7 @@ impl Site for Transfers {
         digest: &Digest,
         _declared: u64,
     ) -> Result<(u64, Chunks), Error> {
-        let reader = self.read(name, digest).await?;
+        let reader = self.transfers.read(name, digest).await?;
         Ok((
             reader.size(),
             reader
@@ -259,12 +247,12 @@ impl Site for Transfers {
         from: Option<&RepositoryName>,
         content: LazyBlob<'_>,
     ) -> Result<u64, Error> {
-        let push = self.registry.push_copy()?;
+        let push = self.registry().push_copy()?;
         if from.is_some() && push.mount_blob(name, digest, from).await? {
             return Ok(0);
         }
         let (size, chunks) = content.await?;
-        self.write(name, digest, size, chunks).await?;
+        self.transfers.write(name, digest, size, chunks).await?;
         Ok(size)
     }
 
@@ -275,7 +263,7 @@ impl Site for Transfers {
         document: &Document,
         times: Option<TagTimes>,
     ) -> Result<(), Error> {
-        let push = self.registry.push_copy()?;
+        let push = self.registry().push_copy()?;
         let tags = match reference {
             Reference::Tag(tag) => slice::from_ref(tag),
             Reference::Digest(_) => &[],
@@ -306,7 +294,7 @@ impl Site for Transfers {
         push_time: Option<u64>,
     ) -> Result<bool, Error> {
         Ok(self
-            .registry
+            .registry()
             .has_expired(name, tag, digest, push_time)
             .await?)
     }

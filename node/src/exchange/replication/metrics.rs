@@ -40,7 +40,7 @@ impl Replicator {
             let rules = this.rules.get();
             let counters: Vec<_> = rules
                 .iter()
-                .map(|it| (it.config.name.as_str(), &it.counters))
+                .map(|it| (it.config.name.as_str(), &it.route.counters))
                 .collect();
             encode(scrape, &status, &counters)
         });

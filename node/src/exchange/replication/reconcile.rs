@@ -3,21 +3,21 @@
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
-use roadstead_cluster::{read, retention, unix_ms};
+use roadstead_cluster::{read, retention, trash, unix_ms};
 use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::{Digest, Reference, Tag};
 
-use super::Error;
 use super::copier::{Outcome, Pair};
 use super::copy::Request;
 use super::coverage::Mismatch;
-use super::delete::{Cause, Item};
+use super::delete::Item;
 use super::limits::{THOROUGH_MIN, THOROUGH_SHARE};
-use super::rule::Pass;
-use super::site::RuleSite;
+use super::pass::Pass;
+use super::{Error, inventory};
+use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
+use crate::base::remote_registry::history::Attachment;
 use crate::config::Direction;
-use crate::content::registry::revocations;
 
 /// A repository, and the tag that is being copied from it. Tags are ordered by time, and attached
 /// tags come last.
@@ -88,6 +88,9 @@ impl Pass<'_> {
         if result.is_ok() && is_resumed && is_requested {
             (sweep.position, sweep.end) = (Position::default(), Some(start));
             result = self.sweep(&mut sweep).await;
+        }
+        if result.is_ok() {
+            result = self.settle_differences(true).await;
         }
         let is_complete = result.is_ok() && !is_resumed && self.error.is_none();
         let mismatch = sweep
@@ -194,38 +197,41 @@ impl Pass<'_> {
                 compared.extend(self.copy(&pair, request).await?);
             }
         }
-        self.repeat_revocations(&pair).await?;
-        match self.rule.config.direction {
-            Direction::Push if self.rule.config.filters_tags() => Ok(()),
+        let rule = self.rule;
+        // The preview of a resume already lists the deletions in the backlog.
+        let deletes = rule.config.deletes && !rule.awaits_resume()?;
+        let is_wanted = |_: &Digest| deletes || !rule.is_push();
+        let deleted = inventory::deleted_attachments(rule, &pair, is_wanted).await?;
+        if deletes {
+            self.compare_deletions(&pair, &tags, &deleted).await?;
+        }
+        match rule.config.direction {
+            Direction::Push if rule.config.filters_tags() => Ok(()),
             Direction::Push => self.untagged(&pair, sweep.untagged_since_unix_ms).await,
-            Direction::Pull if self.rule.config.deletes => {
-                let local = self.rule.local.tags(&pair.target).await?;
-                let items = local.difference(&tags).cloned().map(Item::tag).collect();
-                self.delete(&pair, items).await?;
-                self.other_referrers(&pair, &compared).await
-            }
-            Direction::Pull => self.other_referrers(&pair, &compared).await,
+            Direction::Pull => self.other_referrers(&pair, &compared, &deleted).await,
         }
     }
 
-    /// Sends the recent revocations of a push rule's source again, so that the rule keeps failing while
-    /// the target refuses one. This also passes on those that came from another site.
-    async fn repeat_revocations(&mut self, pair: &Pair) -> Result<(), Error> {
-        let rule = self.rule;
-        // The preview of a resume already lists the deletions in the backlog.
-        if rule.config.direction == Direction::Pull
-            || !rule.config.deletes
-            || rule.awaits_resume()?
-        {
-            return Ok(());
+    /// A pull rule finds the deleted tags here, and a push rule the images that its target has kept.
+    /// Both compare the attachments in this site's trash again, because their images may have gone.
+    async fn compare_deletions(
+        &mut self,
+        pair: &Pair,
+        tags: &BTreeSet<Tag>,
+        deleted: &[Attachment],
+    ) -> Result<(), Error> {
+        let (rule, mut items) = (self.rule, Vec::new());
+        if rule.is_push() {
+            let name = pair.source.as_str();
+            for image in rule.local.read(|view| trash::tagged_images(view, name))? {
+                self.note_kept(pair, &image.parse().map_err(RegistryError::from)?);
+            }
+        } else {
+            let local = rule.local.tags(&pair.target).await?;
+            items.extend(local.difference(tags).cloned().map(Item::tag));
         }
-        let metadata = rule.local.metadata();
-        let revoked =
-            metadata.read_local(|view| revocations::in_trash(view, pair.source.as_str()))?;
-        let items = revoked.into_iter().map(|(attachment, revocation)| Item {
-            reference: attachment.reference,
-            cause: Cause::Revoked(revocation),
-        });
+        self.delete(pair, items).await?;
+        let items = deleted.iter().map(|it| Item::relayed(it.reference.clone()));
         self.delete(pair, items.collect()).await
     }
 
@@ -235,10 +241,11 @@ impl Pass<'_> {
         &mut self,
         pair: &Pair,
         compared: &HashSet<Digest>,
+        deleted: &[Attachment],
     ) -> Result<(), Error> {
         // These have no position to continue from.
         let was_patient = std::mem::replace(&mut self.is_patient, true);
-        let referrers = super::local::uncompared_referrers(self.rule, pair, compared).await?;
+        let referrers = inventory::uncompared_referrers(self.rule, pair, compared, deleted).await?;
         for (subject, mut stale) in referrers {
             let mut missing = Vec::new();
             let result = loop {
@@ -275,8 +282,10 @@ impl Pass<'_> {
         if self.rule.config.direction == Direction::Pull {
             return Ok(0);
         }
-        let metadata = self.rule.local.metadata();
-        let row = metadata.read_rows(|view| read::tag(view, pair.source.as_str(), tag.as_str()))?;
+        let row = self
+            .rule
+            .local
+            .read(|view| read::tag(view, pair.source.as_str(), tag.as_str()))?;
         let row = row.unwrap_or_default();
         Ok(retention::push_time(&row).unwrap_or(row.updated_at_unix_ms))
     }
@@ -287,7 +296,7 @@ impl Pass<'_> {
         let mut last = Some(String::new());
         while let Some(after) = last {
             let digests;
-            (digests, last) = super::local::untagged(self.rule, pair, &after, since_unix_ms)?;
+            (digests, last) = inventory::untagged(self.rule, pair, &after, since_unix_ms)?;
             for digest in digests {
                 self.copy(pair, Request::new(&Reference::Digest(digest)))
                     .await?;

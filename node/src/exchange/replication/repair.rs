@@ -3,19 +3,19 @@
 use roadstead_cluster::garbage;
 use roadstead_proto::{Digest, RepositoryName};
 
-use super::rule::Rule;
-use super::site::Site;
+use super::route::Route;
 use super::{Error, Replicator};
 use crate::base::error::RegistryError;
 use crate::config::Direction;
 
-impl Rule {
+impl Route {
     /// Returns the size that the metadata has for a damaged blob.
-    pub(super) fn recorded_size(&self, digest: &Digest) -> Result<u64, RegistryError> {
-        let registry = &self.local.registry;
-        let blob = registry.read_rows(|view| garbage::blob(view, digest.as_str()))?;
+    pub(super) fn recorded_size(&self, digest: &Digest) -> Result<u64, Error> {
+        let blob = self
+            .local
+            .read(|view| garbage::blob(view, digest.as_str()))?;
         let size = blob.map(|it| it.size);
-        size.ok_or_else(|| RegistryError::BlobUnknown(digest.clone()))
+        Ok(size.ok_or_else(|| RegistryError::BlobUnknown(digest.clone()))?)
     }
 
     /// Downloads a blob from the repository `remote` into `local`. Returns its size.
@@ -30,7 +30,8 @@ impl Rule {
         if let Some(bandwidth) = self.bandwidth.clone() {
             chunks = bandwidth.limit(chunks);
         }
-        Box::pin(self.local.write(local, digest, size, chunks)).await?;
+        let content = Box::pin(async move { Ok((size, chunks)) });
+        self.local.put_blob(local, digest, None, content).await?;
         self.counters.bytes.inc_by(size);
         Ok(size)
     }
@@ -53,7 +54,7 @@ impl Replicator {
             let Some(remote) = remote.and_then(|it| it.parse().ok()) else {
                 continue;
             };
-            match rule.restore_blob(name, &remote, digest).await {
+            match rule.route.restore_blob(name, &remote, digest).await {
                 Ok(_) => return Ok(()),
                 Err(error) => failures.push(format!("rule `{}`: {error}", rule.config.name)),
             }

@@ -21,6 +21,7 @@ use roadstead_proto::rpc::state::{Cursor, Event, Reconciliation};
 use tokio::sync::mpsc;
 
 use super::limits::BATCH_EVENTS;
+use super::route::Route;
 use super::rule::Rule;
 use super::{Error, cursor_name, is_rule};
 use crate::base::error::Source;
@@ -109,6 +110,14 @@ async fn set_error(
     Ok(())
 }
 
+impl Route {
+    pub(super) fn awaits_resume(&self) -> Result<bool, roadstead_cluster::Error> {
+        let name = cursor_name(&self.config.name);
+        let cursor = self.local.read(|view| events::cursor(view, &name))?;
+        Ok(self.is_push() && cursor.as_ref().is_some_and(is_held))
+    }
+}
+
 impl Rule {
     pub(crate) fn name(&self) -> &str {
         &self.config.name
@@ -116,10 +125,7 @@ impl Rule {
 
     /// Whether the rule waits for `replication resume`, according to the local state.
     pub(crate) fn awaits_resume(&self) -> Result<bool, roadstead_cluster::Error> {
-        let name = cursor_name(&self.config.name);
-        let metadata = self.local.metadata();
-        let cursor = metadata.read_local(|view| events::cursor(view, &name))?;
-        Ok(self.config.direction == Direction::Push && cursor.as_ref().is_some_and(is_held))
+        self.route.awaits_resume()
     }
 
     /// Why the rule must not change either site now.
@@ -148,7 +154,7 @@ impl Rule {
         let (name, tag) = target.split_once(':')?;
         let reference = Reference::Tag(tag.parse().ok()?);
         let name = name.parse().ok()?;
-        let head = self.target().resolve(&name, &reference).await;
+        let head = self.route.target().resolve(&name, &reference).await;
         Some(head.ok()??.digest.to_string())
     }
 
@@ -193,14 +199,22 @@ impl Rule {
         };
         let caller = event.caller.as_ref();
         let (Ok(Some(pair)), Ok(reference), false) = (
-            self.pair(&event.repository),
+            self.route.pair(&event.repository),
             name.parse::<Reference>(),
             caller.is_some_and(|it| is_rule(&it.user_agent)),
         ) else {
             return Ok(None);
         };
-        let at_source = self.source().resolve(&pair.source, &reference).await?;
-        let at_target = self.target().resolve(&pair.target, &reference).await?;
+        let at_source = self
+            .route
+            .source()
+            .resolve(&pair.source, &reference)
+            .await?;
+        let at_target = self
+            .route
+            .target()
+            .resolve(&pair.target, &reference)
+            .await?;
         Ok((at_source.is_none() && at_target.is_some()).then(|| pair.describe(&reference)))
     }
 }

@@ -1,17 +1,21 @@
 //! One end of a copy, such as this registry or a remote one.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
+use roadstead_cluster::RequestContext;
+use roadstead_cluster::metadata::{Fault, View};
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
 use super::Error;
-use crate::base::remote_registry::signature_history::SignatureHistory;
-use crate::base::remote_registry::sites::{Attachment, Revocation, TagTimes};
+use crate::base::conditions::Found;
+use crate::base::remote_registry::history::{Attachment, History};
+use crate::base::remote_registry::sites::{Question, TagTimes};
 use crate::base::remote_registry::{Client, Document, Head, optional};
 
 pub(crate) type Chunks = BoxStream<'static, Result<Bytes, Error>>;
@@ -105,19 +109,69 @@ pub(super) trait RuleSite: Site {
         copy_unix_ms: Option<u64>,
     ) -> Result<bool, Error>;
 
-    /// How an attachment was deleted without its image, if it was.
-    async fn revocation(
+    /// See [`Client::history`].
+    async fn history(
         &self,
         name: &RepositoryName,
         attachment: &Attachment,
-    ) -> Result<Option<Revocation>, Error>;
-    async fn signature_history(
+        value: Option<&Digest>,
+    ) -> Result<History, Error>;
+
+    /// Whether the site answers yes to [`Question::Blocked`], [`Question::InUse`] or
+    /// [`Question::Unsigned`].
+    async fn confirms(
         &self,
+        question: Question,
         name: &RepositoryName,
-        tag: &Tag,
-    ) -> Result<SignatureHistory, Error>;
+        digest: &Digest,
+    ) -> Result<bool, Error>;
     async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error>;
     async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error>;
+
+    /// Makes the site count a tag as pulled.
+    async fn report_pull(&self, _name: &RepositoryName, _tag: &Tag) -> Result<(), Error> {
+        Ok(())
+    }
+
+    async fn is_reachable(&self) -> bool {
+        true
+    }
+}
+
+pub(super) type Query<'a> = &'a mut dyn FnMut(&dyn View) -> Result<(), Fault>;
+
+/// The site that runs a rule.
+pub(super) trait Home: RuleSite {
+    /// Reads the metadata without a barrier.
+    fn view(&self, query: Query<'_>) -> Result<(), roadstead_cluster::Error>;
+
+    /// Replaces the conditions of `source`. They end after `time`.
+    fn raise(&self, source: &str, found: Found, time: Duration);
+
+    fn is_cache(&self, _repository: &str) -> bool {
+        false
+    }
+
+    /// Fails once the rule's resource has been changed or deleted.
+    fn check_current(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Returns the context in which damaged blobs are replaced, if the site accepts uploads.
+    fn repair_context(&self) -> Option<RequestContext> {
+        None
+    }
+}
+
+impl dyn Home {
+    pub(super) fn read<T: Default>(
+        &self,
+        query: impl Fn(&dyn View) -> Result<T, Fault>,
+    ) -> Result<T, roadstead_cluster::Error> {
+        let mut result = T::default();
+        self.view(&mut |view| query(view).map(|found| result = found))?;
+        Ok(result)
+    }
 }
 
 #[async_trait]
@@ -139,20 +193,30 @@ impl RuleSite for Client {
         Ok(self.confirms_absence(name, reference, copy_unix_ms).await?)
     }
 
-    async fn revocation(
+    async fn history(
         &self,
         name: &RepositoryName,
         attachment: &Attachment,
-    ) -> Result<Option<Revocation>, Error> {
-        Ok(Client::revocation(self, name, attachment).await?)
+        value: Option<&Digest>,
+    ) -> Result<History, Error> {
+        Ok(Client::history(self, name, attachment, value).await?)
     }
 
-    async fn signature_history(
+    async fn confirms(
         &self,
+        question: Question,
         name: &RepositoryName,
-        tag: &Tag,
-    ) -> Result<SignatureHistory, Error> {
-        Ok(Client::signature_history(self, name, tag).await?)
+        digest: &Digest,
+    ) -> Result<bool, Error> {
+        Ok(self.ask_gate(question, name, digest).await?.is_some())
+    }
+
+    async fn report_pull(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
+        Ok(Client::report_pull(self, name, tag).await?)
+    }
+
+    async fn is_reachable(&self) -> bool {
+        Client::is_reachable(self).await
     }
 
     async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {

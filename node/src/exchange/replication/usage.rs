@@ -7,7 +7,6 @@ use roadstead_cluster::unix_ms;
 use roadstead_proto::{Reference, RepositoryName};
 
 use super::Replicator;
-use super::site::Site;
 use crate::base::remote_registry::Head;
 use crate::config::Direction;
 
@@ -56,7 +55,7 @@ impl Replicator {
                     continue;
                 };
                 if !has_failed {
-                    match Site::resolve(&*rule.remote, &name, &Reference::Tag(tag)).await {
+                    match rule.route.remote.resolve(&name, &Reference::Tag(tag)).await {
                         Ok(Some(head))
                             if head.digest.as_str() == expiry.digest && windows.keep(&head) => {}
                         Ok(_) => continue,

@@ -22,7 +22,8 @@ use tokio::time::{Instant, sleep};
 
 use super::follow::keep_deletions_whole;
 use super::limits::{BATCH_EVENTS, EVENT_ATTEMPTS, POLL_INTERVAL, RETRY_MIN, SKIP_INTERVAL};
-use super::rule::{Pass, Rule};
+use super::pass::Pass;
+use super::rule::Rule;
 use super::{Error, REPLICATION_AGENT, cursor_name};
 use crate::base::error::{Source, outcome};
 use crate::base::mutex::lock;
@@ -53,7 +54,7 @@ impl Rule {
         let mut pass = Pass {
             is_dry_run,
             listener,
-            ..Pass::new(self)
+            ..Pass::new(&self.route)
         };
         let result = if is_dry_run {
             pass.reconcile().boxed().await
@@ -237,7 +238,7 @@ impl Follower {
     /// Counts an attempt, and returns whether the batch must be repeated. While no transfer
     /// succeeds, the target's storage may be down, and skipped events would be lost.
     fn must_retry(&mut self, failed: Vec<String>) -> bool {
-        let bytes = self.rule.counters.bytes.get();
+        let bytes = self.rule.route.counters.bytes.get();
         let earlier = std::mem::take(&mut self.failures);
         for image in failed {
             let (attempts, before) = earlier.get(&image).copied().unwrap_or((0, bytes));
@@ -282,7 +283,7 @@ impl LeaderWorker for Follower {
         // Repeating the batch would spend each allowance on the same events.
         let mut pass = Pass {
             is_patient: true,
-            ..Pass::new(rule)
+            ..Pass::new(&rule.route)
         };
         let result = rule.while_leading(pass.follow(&batch).boxed()).await?;
         if let Err(error) = result {
@@ -357,7 +358,7 @@ impl LeaderWorker for Reconciler {
         if self.rule.follows_events() && std::mem::replace(&mut self.dropped, dropped) < dropped {
             needs_repair.store(true, Ordering::Relaxed);
         }
-        let retry_after = lock(&self.rule.progress).retry_after;
+        let retry_after = lock(&self.rule.route.progress).retry_after;
         let delay = if let Some(delay) = retry_after {
             delay
         } else if needs_repair.load(Ordering::Relaxed) {

@@ -93,6 +93,9 @@ struct Trashed {
 struct Restored {
     tags: u64,
     manifests: u64,
+    /// The first few restored images that the pull gate refuses, each with the reason.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 /// Returns the description of a repository.
@@ -227,7 +230,11 @@ pub(super) async fn restore(call: &Call<'_>, editor: &Editor<'_>) -> Result<Repl
         }];
         return Ok(Reply::json(&Problems { errors })?.with_status(StatusCode::CONFLICT));
     }
-    Reply::json(&Restored { tags, manifests })
+    Reply::json(&Restored {
+        tags,
+        manifests,
+        warnings: totals.warnings,
+    })
 }
 
 fn target(call: &Call<'_>, reference: Option<&str>) -> Result<Target, WebError> {

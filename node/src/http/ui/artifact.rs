@@ -32,6 +32,8 @@ struct ArtifactPage<'a> {
     /// The sources that run the image.
     users: Vec<(String, InUseImage)>,
     may_copy: bool,
+    /// `None` if the visitor may not block images.
+    is_blocked: Option<bool>,
     may_delete: bool,
 }
 
@@ -57,9 +59,11 @@ pub(super) async fn show(
         manifest: None,
         chart_file: None,
         users: Vec::new(),
+        is_blocked: None,
         may_copy: super::copy::is_offered(visit),
         may_delete: delete::authorize(visit, Action::Delete, name).is_ok(),
     };
+    page.is_blocked = super::block::state(visit, &page.artifact.summary.digest)?;
     page.users = browser
         .users(principal, name, &page.artifact.summary.digest)
         .await?;

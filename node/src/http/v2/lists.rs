@@ -84,9 +84,6 @@ pub(crate) async fn tags(
     request: &HttpRequest,
     name: &RepositoryName,
 ) -> Result<HttpResponse, RegistryError> {
-    if let Some(response) = Box::pin(super::sites::retention(shared, request, name)).await? {
-        return Ok(response);
-    }
     let query = Query::of(request);
     let max = shared.registry.policy().tags_max;
     let last = query.get("last").map(str::to_owned);

@@ -10,7 +10,6 @@ use roadstead_proto::{MediaType, Reference, RepositoryName, Tag};
 use super::sites;
 use crate::base::error::RegistryError;
 use crate::base::error::limits::TAGS_PER_PUT_MAX;
-use crate::base::remote_registry::sites::SIGNATURE_HISTORY;
 use crate::config::Action;
 use crate::http::Shared;
 use crate::http::agent;
@@ -109,18 +108,6 @@ pub(crate) async fn head(
     name: &RepositoryName,
     reference: &Reference,
 ) -> Result<HttpResponse, RegistryError> {
-    if let Some(response) = sites::expiry(shared, request, name, reference).await? {
-        return Ok(response);
-    }
-    if let Some(response) = sites::revocation(shared, request, name, reference).await? {
-        return Ok(response);
-    }
-    if let Some(response) = sites::former_lists(shared, request, name, reference).await? {
-        return Ok(response);
-    }
-    if let Some(response) = sites::gate_answer(shared, request, name, reference).await? {
-        return Ok(response);
-    }
     let pulled = match pull(shared, request, name, reference).await {
         Ok(pulled) => pulled,
         Err(error) => return refuse(shared, request, (name, reference), error),
@@ -155,11 +142,6 @@ pub(crate) async fn get(
     name: &RepositoryName,
     reference: &Reference,
 ) -> Result<HttpResponse, RegistryError> {
-    if let Reference::Tag(tag) = reference
-        && request.headers().contains_key(SIGNATURE_HISTORY)
-    {
-        return Box::pin(sites::signature_history(shared, name, tag)).await;
-    }
     loop {
         let pulled = pull(shared, request, name, reference).await;
         if matches!(
@@ -198,10 +180,6 @@ pub(crate) async fn put(
     name: &RepositoryName,
     reference: &Reference,
 ) -> Result<HttpResponse, RegistryError> {
-    let offer = sites::offer_answer(shared, request, payload, (name, reference));
-    if let Some(response) = Box::pin(offer).await? {
-        return Ok(response);
-    }
     let principal = guard::principal(request)?;
     let push = shared.registry.push_as(&principal)?;
     let query = Query::of(request);

@@ -83,7 +83,8 @@ impl<'a> Editor<'a> {
             registry.metadata().clone(),
         );
         // A separate task, so that a proxy's timeout does not stop the restore of a large repository.
-        let work = async move { trash::restore(access, &metadata, &target, |_| ()).await };
+        let gate = Some(self.shared.gate.clone());
+        let work = async move { trash::restore(access, &metadata, gate, &target, |_| ()).await };
         let totals = spawn_local(RequestContext::current().scope(work)).await;
         Ok(totals.map_err(OperationError::from)??)
     }

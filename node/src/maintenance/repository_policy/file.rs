@@ -8,7 +8,7 @@ use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::state::AdminCall;
 use tokio::time::sleep;
 
-use super::{Policies, acting_as, changes};
+use super::{Policies, acting_as, blocks, changes};
 use crate::base::error::{RegistryError, with_causes};
 use crate::base::task::spawn_blocking;
 use crate::config::policy_document;
@@ -19,11 +19,15 @@ impl Policies {
     pub(crate) async fn apply_file(
         &self,
         path: &Path,
-        document: Policy,
+        mut document: Policy,
     ) -> Result<(), RegistryError> {
+        let _turn = self.turn.lock().await;
         let current = self.current().await?.policy.unwrap_or_default();
+        let kept = blocks::keep(&current, &mut document);
         if current == document {
             return Ok(());
+        } else if let Some(kept) = kept {
+            tracing::warn!("{kept}");
         }
         let changes = changes::describe(&current, &document);
         let revision = self.replace(document).await?;

@@ -40,8 +40,8 @@ pub(super) struct Image {
     pub(super) missing: Vec<String>,
     /// Whether a dry run has left out children that a cache has yet to fetch.
     pub(super) is_partial: bool,
-    /// The signatures that the target has revoked, in the lists that are still copied.
-    pub(super) revoked: Signatures,
+    /// The signatures that the target has deleted, in the lists that are still copied.
+    pub(super) left_out: Signatures,
     /// Whether a signature of the image itself is left out.
     pub(super) omits_signature: bool,
 }

@@ -34,7 +34,7 @@ pub(super) struct Writer<'a> {
     pub(super) push: Push<'a>,
     pub(super) from: &'a RepositoryName,
     pub(super) name: &'a RepositoryName,
-    pub(super) revoked: &'a Signatures,
+    pub(super) left_out: &'a Signatures,
     pub(super) is_dry_run: bool,
 }
 
@@ -205,7 +205,7 @@ impl Writer<'_> {
             Ok(_) | Err(RegistryError::ManifestUnknown(_) | RegistryError::NameUnknown(_)) => None,
             Err(error) => return Err(error),
         };
-        let update = Update::of(existing.as_ref(), incoming, self.revoked);
+        let update = Update::of(existing.as_ref(), incoming, self.left_out);
         update.map_err(|error| RegistryError::Internal(error.into()))
     }
 

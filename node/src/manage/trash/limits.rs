@@ -20,3 +20,6 @@ pub(super) const PASSES_MAX: usize = 1_000;
 
 /// Entries that it reads in that way. With more, it searches the queue to its end.
 pub(super) const ENTRIES_READ_MAX: usize = 50_000;
+
+/// Restored manifests that are checked against the pull gate.
+pub(super) const JUDGED_MAX: usize = 1_000;

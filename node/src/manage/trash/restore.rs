@@ -1,6 +1,6 @@
 //! Restores a repository, a tag, an image or a whole run.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::View;
@@ -12,18 +12,20 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{RestoreTrash, TrashItem, TrashProblem};
 
-use super::limits::PROBLEMS_MAX;
-use super::{expand, finished, not_found, propose_all, target_not_found};
+use super::limits::{JUDGED_MAX, PROBLEMS_MAX};
+use super::{expand, finished, not_found, propose_all, refusal, target_not_found};
 use crate::auth::Principal;
 use crate::base::error::{OperationError, RegistryError};
 use crate::content::image_deletion::{Target, Version};
 use crate::content::registry::WriteAccess;
 use crate::maintenance::verify::images::lacking;
+use crate::supply_chain::gate::Gate;
 
 /// Restores a target, and reports the totals after each command.
 pub(crate) async fn restore(
     _: WriteAccess,
     metadata: &Metadata,
+    gate: Option<Gate>,
     target: &Target,
     progress: impl Fn(&TrashProgress),
 ) -> Result<TrashProgress, OperationError> {
@@ -66,13 +68,17 @@ pub(crate) async fn restore(
             restorer.propose(name, &[record]).await?;
         }
     }
-    restorer.finish().ok_or_else(|| target_not_found(target))
+    restorer
+        .finish(gate)
+        .await
+        .ok_or_else(|| target_not_found(target))
 }
 
 /// Restores what a retention run or an image deletion removed, where the principal may.
 pub(crate) async fn restore_run(
     _: WriteAccess,
     metadata: &Metadata,
+    gate: Option<Gate>,
     principal: &Principal,
     run: u64,
     progress: impl Fn(&TrashProgress),
@@ -85,7 +91,8 @@ pub(crate) async fn restore_run(
             .await?;
     }
     restorer
-        .finish()
+        .finish(gate)
+        .await
         .ok_or_else(|| not_found(&format!("run {run}")))
 }
 
@@ -97,6 +104,8 @@ struct Restorer<'a, P> {
     /// Whether an image could not be restored, as opposed to a tag whose name is taken.
     is_incomplete: bool,
     failed: HashSet<String>,
+    /// The first items, by repository and digest, each with a tag if it has one.
+    restored: BTreeMap<(String, String), String>,
 }
 
 impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
@@ -108,6 +117,7 @@ impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
             has_items: false,
             is_incomplete: false,
             failed: HashSet::new(),
+            restored: BTreeMap::new(),
         }
     }
 
@@ -139,6 +149,18 @@ impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
         items: &[TrashItem],
     ) -> Result<(), OperationError> {
         self.has_items = true;
+        for item in items
+            .iter()
+            .take(JUDGED_MAX.saturating_sub(self.restored.len()))
+        {
+            let tag = self
+                .restored
+                .entry((repository.to_owned(), item.digest.clone()))
+                .or_default();
+            if tag.is_empty() {
+                tag.clone_from(&item.tag);
+            }
+        }
         let command = |items| {
             let repository = repository.to_owned();
             Action::RestoreTrash(RestoreTrash { repository, items })
@@ -203,7 +225,23 @@ impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
     }
 
     /// Returns the totals, or `None` if there was nothing to restore.
-    fn finish(self) -> Option<TrashProgress> {
+    async fn finish(mut self, gate: Option<Gate>) -> Option<TrashProgress> {
+        for ((repository, digest), tag) in &self.restored {
+            let Some(gate) = gate
+                .as_ref()
+                .filter(|_| self.totals.warnings.len() < PROBLEMS_MAX)
+            else {
+                break;
+            };
+            let name = name(repository, tag, digest);
+            // The restore has succeeded even if this fails.
+            let warning =
+                match Box::pin(refusal::explain(self.metadata, gate, repository, digest)).await {
+                    Ok(reason) => reason.map(|it| format!("the pull gate refuses {name}: {it}")),
+                    Err(error) => Some(format!("the pull gate may refuse {name}: {error}")),
+                };
+            self.totals.warnings.extend(warning);
+        }
         self.has_items.then(|| finished(self.totals))
     }
 }

@@ -14,6 +14,7 @@ use super::removals::{Removal, Removals, is_signature};
 use super::signatures::trash_name;
 use crate::base::format::count;
 use crate::base::image::Signatures;
+use crate::content::registry::attachments;
 
 /// A referrer or a value of cosign's tag, with a signature that was deleted without its image.
 pub(super) struct Absent {
@@ -52,8 +53,8 @@ impl Absent {
                 Reference::Digest(_) => self.name(),
             };
             format!(
-                "other sites may still have a deleted signature in {name}; if it was revoked, \
-                 delete it there"
+                "other sites may still have a deleted signature in {name}; to withdraw its image, \
+                 run `roadstead image block` there"
             )
         })
     }
@@ -110,10 +111,10 @@ impl States<'_> {
                 None if removal.is_from_restore => String::new(),
                 None => continue,
             };
-            let is_revoked = read::manifest(self.later, repository, &subject)?.is_some();
-            if !is_revoked && !removals.was_alone(repository, name, &subject) {
+            if removals.holds(self.later, repository, (name, &subject))? != Some(true) {
                 continue;
             }
+            let is_revoked = read::manifest(self.later, repository, &subject)?.is_some();
             let [own, later, latest] = self.values(repository, &reference)?;
             let is_kept =
                 own.is_some_and(|it| !revoked.contains(&trash_name(repository, &reference, &it)));
@@ -207,11 +208,8 @@ impl States<'_> {
     /// Reads a manifest from any of the states, or from its trash.
     fn manifest(self, repository: &str, digest: &str) -> Result<Option<(Manifest, Bytes)>, Fault> {
         for view in self.all() {
-            if let Some(row) = read::manifest(view, repository, digest)? {
-                return Ok(Some((row, read::manifest_body(view, repository, digest)?)));
-            }
-            if let Some((row, stored)) = trash::removed_manifest(view, repository, digest)? {
-                return Ok(Some((row, stored.body)));
+            if let Some(found) = attachments::stored(view, repository, digest)? {
+                return Ok(Some(found));
             }
         }
         Ok(None)

@@ -10,6 +10,8 @@ use roadstead_proto::rpc::state::event::Kind;
 
 use super::history::each_event;
 use crate::base::agent::CACHE_AGENT;
+use crate::base::remote_registry::history::Trace;
+use crate::content::registry::attachments;
 use crate::supply_chain::signatures::format_of;
 
 /// The key is a repository with a digest or cosign's tag, or with an empty name for the repository.
@@ -20,6 +22,7 @@ pub(super) struct Removal {
     /// The cluster time of the last removal, other than in a restore.
     at_ms: Option<u64>,
     at_unix_ms: u64,
+    last: attachments::Removal,
     /// Whether a restore made the last removal. A restore removes only signatures.
     pub(super) is_from_restore: bool,
     /// The manifests that the name has lost, other than in a cache.
@@ -33,7 +36,7 @@ impl Removals {
             let moves_list = !event.previous_digest.is_empty()
                 && subject_of(&event.tag, &[Suffix::Signatures]).is_some();
             let is_from_restore = carry::is_from_restore(&event);
-            let caller = event.caller.as_ref();
+            let (caller, last) = (event.caller.as_ref(), attachments::Removal::from(&event));
             let is_cached =
                 caller.is_some_and(|it| it.user_agent == CACHE_AGENT && it.address.is_empty());
             let (name, digest) = match event.kind() {
@@ -45,7 +48,7 @@ impl Removals {
                 _ => return,
             };
             let removal = removals.entry((event.repository, name)).or_default();
-            removal.is_from_restore = is_from_restore;
+            (removal.is_from_restore, removal.last) = (is_from_restore, last);
             removal.digests.extend(digest.filter(|_| !is_cached));
             if !is_from_restore {
                 (removal.at_ms, removal.at_unix_ms) = (Some(event.at_ms), event.at_unix_ms);
@@ -94,12 +97,18 @@ impl Removals {
         time(name).into_iter().chain(time("")).min()
     }
 
-    /// Returns whether a signature was removed separately from its image, which is gone too.
-    pub(super) fn was_alone(&self, repository: &str, signature: &str, subject: &str) -> bool {
-        let removal = self.get(repository, signature);
-        let removed_ms = self.time_of(repository, signature);
-        removal.is_some_and(|removal| removal.is_from_restore)
-            || removed_ms.is_some() && removed_ms < self.time_of(repository, subject)
+    /// Returns whether the deletion of a signature holds in `later`. `None` if it has no record of one.
+    pub(super) fn holds(
+        &self,
+        later: &dyn View,
+        repository: &str,
+        (signature, subject): (&str, &str),
+    ) -> Result<Option<bool>, Fault> {
+        let Some(removal) = self.get(repository, signature) else {
+            return Ok(None);
+        };
+        let trace = attachments::trace(later, repository, subject, &removal.last)?;
+        Ok(trace.map(|trace| matches!(trace, Trace::Deleted { .. })))
     }
 }
 

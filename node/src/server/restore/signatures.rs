@@ -11,6 +11,7 @@ use roadstead_proto::digest_tag::{Suffix, subject_of};
 
 use super::removals::{Removals, is_signature};
 use crate::base::image::Signatures;
+use crate::content::registry::attachments::is_dropped;
 use crate::supply_chain::signatures::signature_tag;
 
 /// A signature of the restored state that a later state has deleted without its image.
@@ -19,8 +20,8 @@ pub(super) struct Deleted {
     subject: String,
     reference: Reference,
     digest: String,
-    /// Whether the deletion certainly withdrew trust. It need not have if the image was then deleted,
-    /// pushed or signed again, or if a cache evicted the signature.
+    /// Whether the deletion certainly withdrew trust. It need not have if the image was then signed
+    /// again, or if a cache evicted the signature.
     pub(super) is_revoked: bool,
     /// Whether the image is in the trash, from where it would bring the signature back.
     is_image_in_trash: bool,
@@ -35,7 +36,7 @@ impl Deleted {
     /// Describes the return of the signature, for review.
     pub(super) fn describe_return(&self) -> String {
         format!(
-            "a deleted signature of {}@{} comes back; if it was revoked, delete it again",
+            "a deleted signature of {}@{} comes back; to withdraw the image, run `roadstead image block`",
             self.repository, self.subject
         )
     }
@@ -112,10 +113,13 @@ pub(super) fn deleted(later: &dyn View, restored: &dyn View) -> Result<Vec<Delet
                 let was_known = fork_unix_ms.is_none_or(|fork| signature.stored_unix_ms <= fork)
                     || withdrawn_unix_ms.is_some_and(|time| signature.stored_unix_ms <= *time);
                 let removed_ms = removals.time_of(&repository, &signature.reference);
+                let holds = removals.holds(later, &repository, (&signature.reference, &subject))?;
                 let is_deleted = match (own.pushed_at_unix_ms, other.pushed_at_unix_ms) {
+                    (_, None) => holds == Some(true),
+                    _ if holds == Some(false) => false,
+                    _ if holds.is_none() && is_dropped(later, &repository, &subject)? => false,
                     (None, Some(_)) => removed_ms.is_some(),
                     (Some(_), Some(_)) => was_known || removed_ms.is_some(),
-                    (_, None) => removals.was_alone(&repository, &signature.reference, &subject),
                 };
                 // A list that has only shrunk may have lost a signature that `restored` lacks too.
                 let is_certain = was_known || removed_ms.is_some() && other.tagged.is_none();
@@ -152,7 +156,7 @@ pub(super) fn lost(latest: &dyn View, restored: &dyn View) -> Result<Vec<String>
             if own.pushed_at_unix_ms.is_some() && lost.iter().any(|it| !it.is_cached) {
                 lines.push(format!(
                     "{repository}@{subject} loses a signature. Other sites keep their copies of it, \
-                     so to revoke the image later, delete its signatures at each site"
+                     so to withdraw the image later, block it at each site"
                 ));
             }
         }

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use roadstead_cluster::read;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Serialize;
@@ -18,6 +19,7 @@ use crate::base::error::RegistryError;
 use crate::base::format::word;
 use crate::content::gate_rules::metrics::Outcome;
 use crate::content::gate_rules::{Check, Condition, Rule};
+use crate::content::registry::Registry;
 
 /// What the pull gate does when a client without an exemption pulls a manifest.
 #[derive(Debug, Serialize, ToSchema)]
@@ -196,6 +198,23 @@ impl Gate {
         Ok(decision.why_stopped())
     }
 
+    /// Returns whether an enforced rule refuses a stored image for want of a trusted signature.
+    pub(crate) async fn is_unsigned(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<bool, RegistryError> {
+        let mut rules = self.registry.pull_rules().matching(repository.as_str())?;
+        rules.retain(|rule| rule.check() == Check::Signatures);
+        let subject = Subject::new(repository, digest.as_str());
+        let reference = Reference::Digest(digest.clone());
+        Ok(self.is_stored(repository, digest)?
+            && self
+                .decision_under(&rules, &subject, &reference)
+                .await?
+                .stops())
+    }
+
     pub(crate) fn is_stored(
         &self,
         repository: &RepositoryName,
@@ -306,6 +325,19 @@ impl Gate {
         let violation = self.decide(rule, subject, reference).await?.err();
         Ok(violation.map(|violation| Breach::of(rule, &violation)))
     }
+}
+
+/// [`Gate::is_unsigned`], for the layers below the gate.
+pub(crate) fn is_unsigned<'a>(
+    registry: &'a Registry,
+    repository: &'a RepositoryName,
+    digest: &'a Digest,
+) -> BoxFuture<'a, Result<bool, RegistryError>> {
+    Box::pin(async move {
+        Gate::detached(registry)
+            .is_unsigned(repository, digest)
+            .await
+    })
 }
 
 impl Breach {

@@ -12,14 +12,15 @@ use super::ImageCopy;
 use crate::base::error::RegistryError;
 use crate::base::image::{Role, Step, Walk};
 use crate::base::mutex::lock;
-use crate::base::remote_registry::sites::{Attachment, TagTimes};
+use crate::base::remote_registry::history::Attachment;
+use crate::base::remote_registry::sites::TagTimes;
 use crate::base::remote_registry::{Blob, Document, Head};
 use crate::config::Direction;
 use crate::content::registry::damage::damaged_blobs;
 use crate::exchange::replication::Error;
 use crate::exchange::replication::copier::Pair;
 use crate::exchange::replication::limits::{TRANSFERS_MAX, UPLOAD_ATTEMPTS_MAX};
-use crate::exchange::replication::site::{Site, absent_if_denied};
+use crate::exchange::replication::site::absent_if_denied;
 
 impl ImageCopy<'_> {
     /// Prefers the local copy, because downloads count against rate limits.
@@ -85,7 +86,7 @@ impl ImageCopy<'_> {
         let target = self.at_target(&reference).await?;
         if let (None, Some(subject)) = (&target, &document.manifest.subject) {
             let referrer = Attachment::referrer(&document.digest, &subject.digest);
-            if self.is_revoked(Some(referrer)).await? {
+            if self.leaves_out(referrer).boxed().await? {
                 return Ok(());
             }
         }
@@ -118,11 +119,11 @@ impl ImageCopy<'_> {
         let Some(rule) = self.copier.rule_that(Direction::Push) else {
             return Ok(());
         };
-        let (registry, pair) = (&rule.local.registry, self.pair);
-        if !source.is_damaged() || registry.check_push().is_err() {
+        let context = source.is_damaged().then(|| rule.local.repair_context());
+        let (Some(Some(context)), pair) = (context, self.pair) else {
             return Ok(());
-        }
-        let damaged = registry.read_local(|view| {
+        };
+        let damaged = rule.local.read(|view| {
             let name = pair.source.as_str();
             let image = image::find(view, name, source.digest.as_str())?;
             damaged_blobs(view, name, &image.map(|it| it.members).unwrap_or_default())
@@ -136,7 +137,7 @@ impl ImageCopy<'_> {
             let size = rule.recorded_size(&digest)?;
             if !self.is_dry_run {
                 let restored = Box::pin(rule.restore_blob(&pair.source, &pair.target, &digest));
-                rule.local.repair_context().scope(restored).await?;
+                context.clone().scope(restored).await?;
             }
             self.bytes = self.bytes.saturating_add(size);
             self.has_repairs = true;

@@ -1,135 +1,92 @@
-//! Decides whether the source has revoked an attachment, or has only deleted it with its image.
+//! Passes on the deletion of an attachment, or undoes one that has turned out to begin a clean-up.
 
-use roadstead_cluster::{read, trash};
-use roadstead_proto::digest_tag::lists_signatures;
-use roadstead_proto::{Digest, Reference, Tag};
+use roadstead_proto::Reference;
 
-use super::{Cause, Deletions, Item};
-use crate::base::image::Signatures;
+use super::{Cause, Deletions, Item, NO_RECORD};
+use crate::base::image::attachments::{Action, Reason};
 use crate::base::remote_registry::Head;
-use crate::base::remote_registry::sites::{Attachment, Revocation};
-use crate::config::Direction;
+use crate::base::remote_registry::history::Attachment;
 use crate::exchange::replication::Error;
-use crate::exchange::replication::copier::{Outcome, site_has};
-use crate::exchange::replication::site::Site;
+use crate::exchange::replication::copier::{Copier, Outcome};
+use crate::exchange::replication::copy::ImageCopy;
+use crate::exchange::replication::site::absent_if_denied;
 
-/// Returns whether the target's attachment is newer than a revocation that the source only relays.
-/// The site where it began has then undone it. A merged tag is newer for another reason.
-pub(super) fn is_undone(revocation: Revocation, target: &Head) -> bool {
-    let is_replica = target.state.as_ref().and_then(|it| it.is_replica);
-    let may_be_merged = target.tag_time.is_some() && is_replica != Some(true);
-    let is_newer = |unix_ms| target.written_unix_ms() > Some(unix_ms);
-    !may_be_merged && matches!(revocation, Revocation::Replicated(unix_ms) if is_newer(unix_ms))
-}
+const NEWER: &str = "it was attached or restored at the target after the source deleted it";
 
 impl Deletions<'_> {
-    /// Applies the revocations of a pull rule's source to an attachment that arrived in another way,
-    /// or that has the merged signatures of several sites.
-    pub(super) async fn revoke_foreign(
-        &mut self,
-        item: &Item,
-        head: Head,
-    ) -> Result<Outcome, Error> {
+    /// Returns `None` for an image.
+    pub(super) async fn as_attachment(&self, item: &Item) -> Result<Option<Attachment>, Error> {
         let (rule, pair) = (self.rule, self.pair);
-        let stands = |found: Option<Revocation>| found.is_some_and(|it| !is_undone(it, &head));
-        match &item.reference {
-            _ if head.state.as_ref().is_some_and(|it| it.is_protected) => {
-                self.check_not_revoked(item, &head).await?;
-            }
-            Reference::Tag(tag) if lists_signatures(tag.as_str()) => {
-                let former = rule.remote.former_lists(&pair.source, tag).await?;
-                if let Some(attachment) = former.first().and_then(|it| Attachment::tag(tag, it))
-                    && stands(self.revocation(&attachment).await?)
-                    && self.source_lacks(&item.reference, None).await?
-                {
-                    return self.withdraw(tag, &head, &former).await;
-                }
-            }
-            Reference::Digest(digest) if item.cause == Cause::Deleted => {
-                if let Some(document) = rule.target().manifest(&pair.target, digest).await?
-                    && let Some(subject) = &document.manifest.subject
-                    && let attachment = Attachment::referrer(digest, &subject.digest)
-                    && stands(self.revocation(&attachment).await?)
-                {
-                    return self.manifest(item.cause, head).await;
-                }
-            }
-            _ => {}
-        }
-        Ok(Outcome::Unchanged)
-    }
-
-    /// Fails if something that the target protects is an attachment that the source has revoked.
-    pub(super) async fn check_not_revoked(&self, item: &Item, head: &Head) -> Result<(), Error> {
-        let attachment = match &item.reference {
-            Reference::Tag(tag) => Attachment::tag(tag, &head.digest),
-            Reference::Digest(digest) => self.as_referrer(digest)?,
+        let digest = match &item.reference {
+            Reference::Tag(tag) => return Ok(Attachment::tag(tag)),
+            Reference::Digest(_) if item.cause == Cause::Referrer => return Ok(None),
+            Reference::Digest(digest) => digest,
         };
-        if let Some(attachment) = attachment
-            && let Some(revocation) = self.revocation(&attachment).await?
-            && revocation.excludes(head.written_unix_ms())
+        // The other site's gate may refuse a read.
+        let document = match rule.stored(pair, digest)? {
+            None => absent_if_denied(rule.target().manifest(&pair.target, digest).await)?,
+            document => document,
+        };
+        let subject = document.and_then(|it| it.manifest.subject);
+        Ok(subject.map(|it| Attachment::referrer(digest, &it.digest)))
+    }
+
+    pub(super) async fn attachment(&mut self, attachment: &Attachment) -> Result<Outcome, Error> {
+        let (rule, pair, reference) = (self.rule, self.pair, &attachment.reference);
+        if rule
+            .source()
+            .resolve(&pair.source, reference)
+            .await?
+            .is_some()
         {
-            return Err(Error::Restored);
+            return Ok(Outcome::Unchanged);
         }
-        Ok(())
-    }
-
-    /// Finds the subject of a manifest at this site, because the other site's gate may refuse a read.
-    fn as_referrer(&self, digest: &Digest) -> Result<Option<Attachment>, Error> {
-        let (source, target) = (self.pair.source.as_str(), self.pair.target.as_str());
-        let metadata = self.rule.local.metadata();
-        let row = metadata.read_local(|view| match self.rule.config.direction {
-            Direction::Pull => read::manifest(view, target, digest.as_str()),
-            Direction::Push => {
-                Ok(trash::removed_manifest(view, source, digest.as_str())?.map(|(row, _)| row))
-            }
-        })?;
-        let subject = row.and_then(|row| row.subject.parse().ok());
-        Ok(subject.map(|subject| Attachment::referrer(digest, &subject)))
-    }
-
-    async fn revocation(&self, attachment: &Attachment) -> Result<Option<Revocation>, Error> {
-        let source = self.rule.source();
-        source.revocation(&self.pair.source, attachment).await
-    }
-
-    pub(super) async fn is_revoked(&self, attachment: &Attachment) -> Result<bool, Error> {
-        Ok(self.revocation(attachment).await?.is_some())
-    }
-
-    /// Whether an attachment went with its image at the source, while the target keeps that image.
-    /// If the source keeps the image too, the attachment was removed on purpose.
-    pub(super) async fn outlives_source(&self, attachment: &Attachment) -> Result<bool, Error> {
-        let (rule, pair, subject) = (self.rule, self.pair, &attachment.subject);
-        Ok(rule.target_has(pair, subject).await?
-            && !site_has(rule.source(), &pair.source, subject).await?
-            && !self.is_revoked(attachment).await?)
-    }
-
-    /// Removes the source's former signatures from a tag that also holds the target's own.
-    pub(super) async fn withdraw(
-        &self,
-        tag: &Tag,
-        head: &Head,
-        former: &[Digest],
-    ) -> Result<Outcome, Error> {
-        let (rule, pair) = (self.rule, self.pair);
-        let Some(document) = rule.target().manifest(&pair.target, &head.digest).await? else {
+        let head = rule.target().resolve(&pair.target, reference).await?;
+        self.queue_former_images(reference, head.as_ref())?;
+        let copier = Copier::of_rule(rule, self.is_dry_run);
+        let mut copy = ImageCopy::new(&copier, pair, true);
+        let comparison = copy.compare(attachment, None, head.as_ref()).await?;
+        let plan = &comparison.plan;
+        if plan.has(Action::Restore)
+            && copy
+                .restore(rule, attachment, head.as_ref(), &comparison)
+                .await?
+        {
+            return Ok(Outcome::Copied { bytes: 0 });
+        }
+        let Some(head) = head else {
             return Ok(Outcome::Unchanged);
         };
-        let present = Signatures::of(&document.body);
-        let remaining = present.without(&rule.former_signatures(pair, former).await?);
-        if remaining.includes(&present) {
-            return Ok(Outcome::Kept);
-        } else if self.is_dry_run {
+        let keeps = |reason| plan.has(Action::Keep(reason));
+        if !plan.has(Action::Delete) {
+            let is_copy = !rule.is_push() && rule.is_from_source(&pair.target, reference, &head)?;
+            return Ok(match () {
+                () if keeps(Reason::Newer) => Outcome::Kept(NEWER),
+                () if keeps(Reason::ImageStays) => Outcome::Kept(""),
+                () if keeps(Reason::NoRecord) && is_copy => Outcome::Kept(NO_RECORD),
+                () => Outcome::Unchanged,
+            });
+        } else if !plan.leaves_nothing() && !rule.config.forces {
+            copy.shorten(attachment, &head, &comparison).await?;
             return Ok(Outcome::Deleted);
-        } else if remaining.is_empty() {
-            rule.target().delete_tag(&pair.target, tag).await?;
-        } else {
-            let rewritten = remaining.rewrite(&document)?;
-            <dyn Site>::put_signatures(rule.target(), &pair.target, tag, Some(head), rewritten)
-                .await?;
         }
-        Ok(Outcome::Deleted)
+        self.remove_attachment(attachment, head).await
+    }
+
+    async fn remove_attachment(
+        &mut self,
+        attachment: &Attachment,
+        head: Head,
+    ) -> Result<Outcome, Error> {
+        if head.state.as_ref().is_some_and(|it| it.is_protected) {
+            return match self.rule.target_has(self.pair, &attachment.subject).await? {
+                true => Err(Error::Restored),
+                false => Ok(Outcome::Kept("")),
+            };
+        }
+        match &attachment.reference {
+            Reference::Tag(tag) => self.remove_tag(tag, head).await,
+            Reference::Digest(_) => self.manifest(Cause::Deleted, head).await,
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! The registry's policy.
 
+use roadstead_proto::rpc::admin::images_client::ImagesClient;
+use roadstead_proto::rpc::admin::{BlockImageRequest, BlockImageResponse, UnblockImageRequest};
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
 use roadstead_proto::rpc::policy::{ApplyPolicyRequest, GetPolicyRequest, Policy};
 
@@ -11,6 +13,22 @@ impl Console<'_> {
         let mut client = PoliciesClient::new(self.admin.clone());
         let stored = client.get_policy(GetPolicyRequest {}).await?.into_inner();
         Ok((stored.policy.unwrap_or_default(), stored.revision))
+    }
+
+    pub(crate) async fn block(
+        &self,
+        request: BlockImageRequest,
+    ) -> Result<BlockImageResponse, WebError> {
+        let mut client = ImagesClient::new(self.admin.clone());
+        Ok(client.block_image(request).await?.into_inner())
+    }
+
+    pub(crate) async fn unblock(&self, image: String) -> Result<(), WebError> {
+        let mut client = ImagesClient::new(self.admin.clone());
+        Ok(client
+            .unblock_image(UnblockImageRequest { image })
+            .await
+            .map(drop)?)
     }
 
     /// Replaces the policy, and returns the warnings.

@@ -1,0 +1,210 @@
+//! What a site remembers of one attachment, and how another site asks for that.
+
+use std::collections::BTreeMap;
+
+use reqwest::Method;
+use roadstead_proto::digest_tag::{cosign_subject, lists_signatures};
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
+use serde::{Deserialize, Serialize};
+
+use super::limits::LIST_BYTES_MAX;
+use super::response::{body, header};
+use super::sites::{HISTORY, REVOKED};
+use super::{Client, Error};
+
+/// A referrer, or one of cosign's tags.
+#[derive(Debug, Clone)]
+pub(crate) struct Attachment {
+    pub(crate) reference: Reference,
+    pub(crate) subject: Digest,
+}
+
+impl Attachment {
+    /// Returns `None` for any other tag.
+    pub(crate) fn tag(tag: &Tag) -> Option<Self> {
+        Some(Self {
+            reference: Reference::Tag(tag.clone()),
+            subject: cosign_subject(tag.as_str())?,
+        })
+    }
+
+    /// The history of an image as its own referrer describes only that image.
+    pub(crate) fn referrer(digest: &Digest, subject: &Digest) -> Self {
+        Self {
+            reference: Reference::Digest(digest.clone()),
+            subject: subject.clone(),
+        }
+    }
+
+    /// Returns whether each of its layers is a signature or an attestation of its own.
+    pub(crate) fn is_list(&self) -> bool {
+        matches!(&self.reference, Reference::Tag(tag) if lists_signatures(tag.as_str()))
+    }
+}
+
+/// The last change of a signature in a list, or of any other attachment. Times are Unix milliseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Trace {
+    Present {
+        /// When it was attached, or brought back after a deletion. It is 0 for any other copy, which
+        /// may come from an old bundle. Other products do not report it.
+        since: Option<u64>,
+        is_copy: bool,
+    },
+    /// It was deleted, and its image has not been dropped since. Copies must not put it back.
+    Deleted {
+        at: u64,
+        by_rule: bool,
+        /// That of the deleted copy, as in [`Self::Present`].
+        since: Option<u64>,
+    },
+    /// It was removed with its image, or by the registry itself.
+    Removed {
+        at: u64,
+        /// Whether it was deleted first, so that a rule may have passed that on.
+        is_clean_up: bool,
+    },
+    /// A push omitted it from a list, but a copy had brought it.
+    Omitted,
+}
+
+impl Trace {
+    /// Adds to a deletion what was known of the attachment before.
+    pub(crate) fn after(mut self, earlier: Self) -> Self {
+        if let (Self::Deleted { since, .. }, Self::Present { since: known, .. }) =
+            (&mut self, earlier)
+        {
+            *since = known;
+        }
+        self
+    }
+}
+
+/// What has become of an image at a site.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Standing {
+    #[default]
+    Absent,
+    /// The manifest is stored, but a deletion has removed its last tag and nothing runs it.
+    Dropped,
+    Kept,
+}
+
+/// What a site remembers of an attachment.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct History {
+    /// By the fingerprint of a signature in a list, and otherwise by the digest of the manifest.
+    pub(crate) traces: BTreeMap<String, Trace>,
+    /// The deletion of a list whose signatures are no longer known.
+    pub(crate) unread: Option<Trace>,
+    /// Reported only if there are traces, or if the image itself was asked for.
+    pub(crate) image: Standing,
+    /// Whether it is dropped, even if it is in use. No deletion of an attachment holds then.
+    pub(crate) is_dropped: bool,
+    pub(crate) is_dropped_by_client: bool,
+    /// False for other products, and for releases that report less.
+    pub(crate) is_complete: bool,
+}
+
+/// [`Trace::Deleted`], as release 0.5 writes it.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Revocation {
+    Local,
+    Replicated(u64),
+}
+
+/// A [`Trace`], as release 0.5 writes it.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum SignatureChange {
+    Added { unix_ms: u64, is_copy: bool },
+    Revoked(Revocation),
+    Overwritten,
+    Removed,
+}
+
+impl From<Trace> for SignatureChange {
+    fn from(trace: Trace) -> Self {
+        match trace {
+            Trace::Present { since, is_copy } => Self::Added {
+                unix_ms: since.unwrap_or(0),
+                is_copy,
+            },
+            Trace::Deleted {
+                at, by_rule: true, ..
+            } => Self::Revoked(Revocation::Replicated(at)),
+            Trace::Deleted { .. } => Self::Revoked(Revocation::Local),
+            Trace::Removed { .. } => Self::Removed,
+            Trace::Omitted => Self::Overwritten,
+        }
+    }
+}
+
+impl From<SignatureChange> for Trace {
+    fn from(change: SignatureChange) -> Self {
+        let deleted = |at, by_rule| Self::Deleted {
+            at,
+            by_rule,
+            since: None,
+        };
+        match change {
+            SignatureChange::Added { unix_ms, is_copy } => Self::Present {
+                since: Some(unix_ms),
+                is_copy,
+            },
+            SignatureChange::Revoked(Revocation::Replicated(at)) => deleted(at, true),
+            SignatureChange::Revoked(Revocation::Local) => deleted(u64::MAX, false),
+            SignatureChange::Removed => Self::Removed {
+                at: u64::MAX,
+                is_clean_up: false,
+            },
+            SignatureChange::Overwritten => Self::Omitted,
+        }
+    }
+}
+
+impl Client {
+    /// `value` is the manifest that the other site has under the attachment's name.
+    pub(crate) async fn history(
+        &self,
+        name: &RepositoryName,
+        attachment: &Attachment,
+        value: Option<&Digest>,
+    ) -> Result<History, Error> {
+        let mut call = self.manifest_call(Method::GET, name, &attachment.reference);
+        call.headers.push((HISTORY, attachment.subject.to_string()));
+        let mut history = History::default();
+        if let Some(response) = self.ask(&call).await?
+            && let Some(format) = header(&response, HISTORY)
+        {
+            let is_complete = format == attachment.subject.as_str();
+            let document = body(response, LIST_BYTES_MAX).await?;
+            if is_complete {
+                return serde_json::from_slice(&document).map_err(Error::invalid);
+            }
+            let changes: BTreeMap<String, SignatureChange> =
+                serde_json::from_slice(&document).map_err(Error::invalid)?;
+            history.traces = changes.into_iter().map(|it| (it.0, it.1.into())).collect();
+        }
+        // Release 0.5 has another question for a whole manifest.
+        let (asked, key) = match &attachment.reference {
+            Reference::Tag(_) => (value, value),
+            Reference::Digest(digest) => (Some(&attachment.subject), Some(digest)),
+        };
+        if let (Some(asked), Some(key), true) = (asked, key, history.traces.is_empty()) {
+            let mut call = self.manifest_call(Method::HEAD, name, &attachment.reference);
+            call.headers.push((REVOKED, asked.to_string()));
+            let response = self.ask(&call).await?;
+            let answer = response.as_ref().and_then(|it| header(it, REVOKED));
+            if let Some(revocation) = answer.and_then(|it| serde_json::from_str(it).ok()) {
+                let trace = SignatureChange::Revoked(revocation).into();
+                history.traces.insert(key.to_string(), trace);
+            }
+        }
+        Ok(history)
+    }
+}

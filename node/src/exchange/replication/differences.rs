@@ -1,0 +1,157 @@
+//! Raises a condition for each image whose state at the target may surprise an operator.
+
+use std::collections::BTreeMap;
+
+use roadstead_proto::rpc::replication::Change;
+use roadstead_proto::{Digest, Reference};
+
+use super::Error;
+use super::copier::{Copier, Outcome, Pair};
+use super::copy::ImageCopy;
+use super::limits::DIFFERENCES_MAX;
+use super::pass::Pass;
+use crate::base::conditions::catalog::REPLICATION_FAILING;
+use crate::base::conditions::{CLUSTER, Found};
+use crate::base::image::attachments::Action;
+use crate::base::mutex::lock;
+use crate::base::remote_registry::history::{Attachment, Standing};
+use crate::base::remote_registry::sites::Question;
+
+const LEFT_OUT: &str = "a signature or other attachment was deleted at the target, so it is not \
+                        copied; to undo that, run `roadstead trash restore` there, attach it there, \
+                        or set `force: true` in the rule";
+
+/// An attachment that was left out, or an image that the target has kept, as its own referrer.
+#[derive(Clone)]
+pub(super) struct Difference {
+    pair: Pair,
+    attachment: Attachment,
+    /// The cause and the remedy of its condition, once it has been confirmed.
+    condition: Option<(String, String)>,
+}
+
+/// By the name at the target.
+pub(super) type Differences = BTreeMap<String, Difference>;
+
+impl Pass<'_> {
+    /// Returns `false` if this pass has already found it.
+    fn suspect(&mut self, pair: &Pair, attachment: Attachment) -> bool {
+        let name = pair.describe(&attachment.reference);
+        let difference = Difference {
+            pair: Pair::new(pair.source.clone(), pair.target.clone()),
+            attachment,
+            condition: None,
+        };
+        self.differences.insert(name, difference).is_none()
+    }
+
+    /// Notes an image that the source has deleted, and that the target may still run.
+    pub(super) fn note_kept(&mut self, pair: &Pair, image: &Digest) {
+        self.suspect(pair, Attachment::referrer(image, image));
+    }
+
+    pub(super) async fn note_left_out(
+        &mut self,
+        pair: &Pair,
+        attachment: Attachment,
+    ) -> Result<(), Error> {
+        let name = pair.describe(&attachment.reference);
+        match self.suspect(pair, attachment) {
+            true => self.note(name, Ok(Outcome::Kept(LEFT_OUT))).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Checks what this pass has found, and after a reconciliation what earlier ones have found.
+    pub(super) async fn settle_differences(&mut self, rechecks_all: bool) -> Result<(), Error> {
+        let mut suspects = std::mem::take(&mut self.differences);
+        if rechecks_all {
+            suspects.extend(lock(&self.rule.differences).clone());
+        } else if suspects.is_empty() {
+            return Ok(());
+        }
+        for (name, mut difference) in suspects {
+            difference.condition = match self.explain(&difference).await {
+                Ok(condition) => condition,
+                Err(error) => {
+                    self.note(name, Err(error)).await?;
+                    continue;
+                }
+            };
+            if let Some((cause, remedy)) = &difference.condition {
+                let change = Change {
+                    target: name.clone(),
+                    error: format!("{cause}; {remedy}"),
+                    ..Change::default()
+                };
+                self.report("warn", change).await;
+            }
+            let mut known = lock(&self.rule.differences);
+            match difference.condition {
+                _ if self.is_dry_run => {}
+                None => drop(known.remove(&name)),
+                Some(_) if known.len() < DIFFERENCES_MAX => drop(known.insert(name, difference)),
+                Some(_) => {}
+            }
+        }
+        let mut found = Found::default();
+        for Difference {
+            pair,
+            attachment,
+            condition,
+        } in lock(&self.rule.differences).values()
+        {
+            let (cause, remedy) = condition.clone().unwrap_or_default();
+            let condition = found.add(&REPLICATION_FAILING, CLUSTER, cause);
+            condition.key = format!(
+                "{} {}@{}",
+                self.rule.config.name, pair.target, attachment.subject
+            );
+            condition.remedy = remedy;
+        }
+        self.rule.raise("differences", found);
+        Ok(())
+    }
+
+    async fn explain(&self, difference: &Difference) -> Result<Option<(String, String)>, Error> {
+        let Difference {
+            pair, attachment, ..
+        } = difference;
+        let (rule, subject) = (self.rule, &attachment.subject);
+        let is_image = attachment.reference == Reference::Digest(subject.clone());
+        let target = |question| rule.target().confirms(question, &pair.target, subject);
+        let question = if is_image {
+            Question::InUse
+        } else {
+            Question::Unsigned
+        };
+        if !target(question).await? || target(Question::Blocked).await? {
+            return Ok(None);
+        }
+        let (name, image) = (&rule.config.name, format!("{}@{subject}", pair.target));
+        let block = format!("run `roadstead image block {image} --reason TEXT` at the target");
+        if is_image {
+            let source = rule
+                .source()
+                .history(&pair.source, attachment, None)
+                .await?;
+            let is_deleted = source.is_dropped_by_client && source.image != Standing::Kept;
+            return Ok((is_deleted && rule.target_has(pair, subject).await?).then(|| {
+                (
+                    format!("the target of replication rule `{name}` runs {image}, which was deleted at the source"),
+                    format!("replace it in the workloads, or to withdraw it now, {block}"),
+                )
+            }));
+        }
+        let copier = Copier::of_rule(rule, true);
+        let comparison = ImageCopy::new(&copier, pair, true)
+            .compare_now(attachment)
+            .await?;
+        Ok(comparison.plan.has(Action::LeaveOut).then(|| {
+            (
+                format!("the target of replication rule `{name}` refuses {image}, because its signature was deleted there"),
+                format!("restore the signature from the trash there, or sign the image again; if it must stay refused, {block}"),
+            )
+        }))
+    }
+}

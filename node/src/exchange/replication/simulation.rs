@@ -1,0 +1,313 @@
+//! Runs the passes of rules between three sites, each with the real state machine in memory.
+//!
+//! Clients act at random, and [`book`] checks the six rules of the replication guide from what each
+//! command has changed. A seed reproduces a run: set `SIMULATION_SEED` and `SIMULATION_SEEDS`.
+
+mod book;
+mod clients;
+mod site;
+mod world;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+
+use futures::FutureExt;
+use roadstead_cluster::events;
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::{AdvanceCursor, OpenCursor};
+use roadstead_proto::rpc::replication::Change;
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use self::clients::Clients;
+use self::site::Handle;
+use self::world::{Edge, Flaw, SITES, Who, World};
+use super::follow::keep_deletions_whole;
+use super::pass::Pass;
+use super::route::Route;
+use super::{Error, cursor_name};
+use crate::base::mutex::lock;
+use crate::config::resources::settings;
+
+const STEPS: usize = 40;
+const ROUNDS_MAX: usize = 12;
+
+/// The source, the target and the direction of each rule.
+const TOPOLOGIES: &[&[(usize, usize, &str)]] = &[
+    &[(0, 1, "push")],
+    &[(0, 1, "pull")],
+    &[(0, 1, "push"), (1, 0, "push")],
+    &[(0, 1, "pull"), (1, 0, "pull")],
+    &[(0, 1, "push"), (1, 0, "pull")],
+    &[(0, 1, "push"), (1, 2, "push")],
+    &[(0, 1, "pull"), (1, 2, "pull")],
+    &[(0, 1, "push"), (1, 2, "pull")],
+    &[(0, 1, "pull"), (2, 1, "push")],
+    &[
+        (0, 1, "push"),
+        (1, 0, "push"),
+        (1, 2, "push"),
+        (2, 1, "push"),
+    ],
+];
+
+/// SplitMix64, so that a seed means the same with every version of the dependencies.
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, bound: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((mixed ^ (mixed >> 31)) % bound as u64) as usize
+    }
+
+    fn pick<T>(&mut self, items: impl IntoIterator<Item = T>) -> Option<T> {
+        let mut items = Vec::from_iter(items);
+        (!items.is_empty()).then(|| items.swap_remove(self.below(items.len())))
+    }
+}
+
+struct Simulation {
+    world: Arc<Mutex<World>>,
+    routes: Vec<Route>,
+    random: Random,
+}
+
+/// Polls a future that waits for nothing but its own yields.
+fn complete<T>(future: impl Future<Output = T>) -> T {
+    let mut future = Box::pin(future);
+    loop {
+        if let Some(result) = future.as_mut().now_or_never() {
+            return result;
+        }
+    }
+}
+
+impl Simulation {
+    fn new(seed: u64, flaw: Option<Flaw>) -> Self {
+        let (mut random, mut world) = (Random(seed), World::new(flaw));
+        for (number, (source, target, direction)) in TOPOLOGIES[random.below(TOPOLOGIES.len())]
+            .iter()
+            .enumerate()
+        {
+            let mut keys = json!({
+                "direction": direction, "url": "https://site.example.com", "repositories": ["app"],
+                "delete": random.below(5) > 0,
+            });
+            if random.below(3) == 0 {
+                keys["tags"] = json!(["v*"]);
+            }
+            let config = settings::rule(&format!("rule{number}"), &keys.to_string()).unwrap();
+            world.log(format!("rule{number}: {source} to {target}, {keys}"));
+            let edge = Edge {
+                source: *source,
+                target: *target,
+                config,
+            };
+            let name = cursor_name(&edge.config.name);
+            world
+                .apply(
+                    edge.owner(),
+                    Who::Operator,
+                    Action::OpenCursor(OpenCursor { name }),
+                )
+                .unwrap();
+            world.edges.push(edge);
+        }
+        let (rules, world) = (world.edges.len(), Arc::new(Mutex::new(world)));
+        let routes = Vec::from_iter((0..rules).map(|rule| Self::route(&world, rule)));
+        Self {
+            world,
+            routes,
+            random,
+        }
+    }
+
+    fn route(world: &Arc<Mutex<World>>, rule: usize) -> Route {
+        let edge = lock(world).edges[rule].clone();
+        let handle = |site| Handle {
+            world: Arc::clone(world),
+            site,
+            rule,
+        };
+        let remote = edge.source + edge.target - edge.owner();
+        Route::new(
+            &edge.config,
+            Box::new(handle(edge.owner())),
+            Arc::new(handle(remote)),
+        )
+    }
+
+    /// Runs a pass, and returns what it has reported. An outage ends it early.
+    fn pass(
+        &self,
+        rule: usize,
+        work: impl AsyncFnOnce(&mut Pass<'_>) -> Result<(), Error>,
+    ) -> Option<Vec<Change>> {
+        let (sender, mut receiver) = mpsc::channel(10_000);
+        let mut pass = Pass {
+            listener: Some(sender),
+            ..Pass::new(&self.routes[rule])
+        };
+        let result = complete(work(&mut pass));
+        let changes = Vec::from_iter(std::iter::from_fn(|| receiver.try_recv().ok()));
+        for change in changes.iter().filter(|it| it.action == "fail") {
+            lock(&self.world).log(format!("  failed: {} {}", change.target, change.error));
+        }
+        result.ok().map(|()| changes)
+    }
+
+    /// Sends up to `limit` events. After a failover, the next leader sends them again.
+    fn follow(&self, rule: usize, limit: usize, is_repeated: bool) {
+        let mut world = lock(&self.world);
+        let (edge, name) = (
+            world.edges[rule].clone(),
+            cursor_name(&self.routes[rule].config.name),
+        );
+        let rows = &world.sites[edge.source].rows;
+        let Some(cursor) = events::cursor(rows, &name)
+            .unwrap()
+            .filter(|_| edge.is_push())
+        else {
+            return;
+        };
+        let mut batch = events::after(rows, cursor.position, limit).unwrap();
+        if batch.len() == limit {
+            keep_deletions_whole(&mut batch);
+        }
+        let Some(position) = batch.last().map(|it| it.sequence) else {
+            return;
+        };
+        world.log(format!("rule{rule} follows {} events", batch.len()));
+        drop(world);
+        if self
+            .pass(rule, async |pass| pass.follow(&batch).await)
+            .is_some()
+            && !is_repeated
+        {
+            let advance = AdvanceCursor {
+                name,
+                position,
+                ..AdvanceCursor::default()
+            };
+            lock(&self.world)
+                .apply(edge.source, Who::Operator, Action::AdvanceCursor(advance))
+                .unwrap();
+        }
+    }
+
+    fn reconcile(&self, rule: usize) -> Option<Vec<Change>> {
+        lock(&self.world).log(format!("rule{rule} reconciles"));
+        self.pass(rule, async |pass| pass.reconcile().await)
+    }
+
+    fn replicate(&mut self) {
+        let rule = self.random.below(self.routes.len());
+        if self.random.below(5) == 0 {
+            lock(&self.world).requests_left = Some(self.random.below(12));
+        }
+        let (is_failover, limit) = (self.random.below(8) == 0, 6 + self.random.below(30));
+        match self.routes[rule].is_push() && self.random.below(4) > 0 {
+            true => self.follow(rule, limit, is_failover),
+            false => drop(self.reconcile(rule)),
+        }
+        if is_failover {
+            self.routes[rule] = Self::route(&self.world, rule);
+        }
+        lock(&self.world).requests_left = None;
+    }
+
+    /// Runs all rules until they change nothing, and returns the reports of their last runs.
+    fn settle(&self) -> Option<Vec<Vec<Change>>> {
+        for _ in 0..ROUNDS_MAX {
+            let before = lock(&self.world).events();
+            let rules = 0..self.routes.len();
+            for rule in rules.clone() {
+                self.follow(rule, usize::MAX, false);
+            }
+            let reports = Vec::from_iter(rules.map(|rule| self.reconcile(rule).unwrap()));
+            if lock(&self.world).events() == before {
+                return Some(reports);
+            }
+        }
+        None
+    }
+
+    fn run(mut self) -> World {
+        let mut clients = Clients::new(&lock(&self.world));
+        for _ in 0..STEPS {
+            clients.act(&mut lock(&self.world), &mut self.random);
+            for _ in 0..self.random.below(3) {
+                self.replicate();
+            }
+        }
+        for site in 0..SITES {
+            lock(&self.world).end_protection(site);
+        }
+        match self.settle() {
+            Some(reports) => book::check_quiet(&mut lock(&self.world), &reports),
+            None => lock(&self.world).fail("quiet", "the rules never stop".to_owned()),
+        }
+        drop(self.routes);
+        Arc::into_inner(self.world).unwrap().into_inner().unwrap()
+    }
+}
+
+fn number(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |text| text.parse().unwrap())
+}
+
+#[test]
+fn quiet_sites_follow_the_six_rules() {
+    let first = number("SIMULATION_SEED", 0);
+    let (mut failed, mut log) = (Vec::new(), None);
+    for seed in first..first + number("SIMULATION_SEEDS", 100) {
+        let world = Simulation::new(seed, None).run();
+        if let Some((rule, text)) = world.violations.first() {
+            failed.push(format!("seed {seed}: {rule}: {text}"));
+            log.get_or_insert_with(|| world.lines.join("\n"));
+        }
+    }
+    assert!(
+        failed.is_empty(),
+        "{}\n\n{}",
+        log.unwrap(),
+        failed.join("\n")
+    );
+}
+
+#[test]
+fn a_seed_reproduces_its_run() {
+    let [first, second] = [(); 2].map(|()| Simulation::new(7, None).run());
+    assert_eq!(first.lines, second.lines);
+    assert!(
+        first
+            .sites
+            .iter()
+            .zip(&second.sites)
+            .all(|(a, b)| a.rows == b.rows)
+    );
+}
+
+#[test]
+fn the_faults_of_release_0_5_are_found() {
+    for (flaw, expected) in [
+        (
+            Flaw::OrderDecides,
+            &["rule 1", "rule 1 in a bundle", "rule 5"][..],
+        ),
+        (Flaw::AbsenceCounts, &["rule 4"]),
+    ] {
+        let mut missing = BTreeSet::from_iter(expected);
+        for seed in 0..1_000 {
+            for (rule, _) in Simulation::new(seed, Some(flaw)).run().violations {
+                missing.remove(&rule);
+            }
+            if missing.is_empty() {
+                break;
+            }
+        }
+        assert!(missing.is_empty(), "{flaw:?} does not violate {missing:?}");
+    }
+}
