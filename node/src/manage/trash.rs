@@ -3,8 +3,8 @@
 mod limits;
 mod listing;
 mod purge;
-mod refusal;
 mod restore;
+mod warnings;
 
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{Metadata, trash};

@@ -136,7 +136,7 @@ def signed_image(link):
     return image.digest, signatures
 
 
-@operation("replication")
+@operation("replication", weight=3)
 def clean_up_while_running(world, rng):
     """The source deletes an image that the target runs, in any order. It stays signed until it is blocked."""
     if not (link := choose_link(world, rng)) or not world.is_at_least(0, 6):
@@ -164,7 +164,7 @@ def clean_up_while_running(world, rng):
     return None
 
 
-@operation("replication")
+@operation("replication", weight=3)
 def clean_up_at_the_target(world, rng):
     """An image that the target has deleted returns with its signatures, whichever went first."""
     if not (link := choose_link(world, rng)) or not world.is_at_least(0, 6) or not link.is_one_way:

@@ -291,3 +291,60 @@ fn a_restore_from_the_trash_warns_of_a_refusal_and_names_the_signature() {
         app.get_manifest(&tag).expect(200);
     }
 }
+
+#[test]
+fn a_restore_names_the_signature_that_it_leaves_behind_also_without_a_gate() {
+    let registry = site();
+    let app = registry.repository("app");
+    let (tag, image, names) = signed_images(&app, &key()).remove(0);
+    for name in names {
+        app.delete_manifest(name).expect(202);
+    }
+    let restored = run_cli_json(&registry, &["trash", "restore", &format!("app:{tag}")]);
+    let command = format!("`roadstead trash restore app:{}@", signature_tag(&image));
+    assert!(
+        restored["warnings"][0].as_str().unwrap().contains(&command),
+        "{restored}"
+    );
+}
+
+#[test]
+fn a_condition_names_a_running_image_whose_signature_the_source_has_deleted() {
+    for (direction, owner) in [("push", 0), ("pull", 1)] {
+        let (sites, key, synchronize) = sites(direction);
+        let app = sites[0].repository("prod/app");
+        let [running, idle] = [1, 2].map(|seed| app.push_image(&format!("v{seed}"), seed).manifest);
+        for image in [&running, &idle] {
+            sign_by_tag(&app, image, &key);
+        }
+        synchronize(&sites);
+        let name = format!("prod/app@{}", running.digest());
+        report(&sites[1], &name);
+        for image in [&running, &idle] {
+            app.delete_manifest(signature_tag(image)).expect(202);
+        }
+        synchronize(&sites);
+        wait_for_finding(&sites[owner], "backlogs", &[&name, "runs but refuses"]);
+        assert_eq!(findings(&sites[owner], "backlogs").lines().count(), 1);
+    }
+}
+
+#[test]
+fn a_signature_that_was_put_back_leaves_with_its_image() {
+    let (sites, key, synchronize) = sites("pull");
+    let [app, copy] = sites.each_ref().map(|site| site.repository("prod/app"));
+    let (_, image, names) = signed_images(&app, &key).remove(0);
+    let other = app.push_image("other", 99).manifest;
+    synchronize(&sites);
+    report(&sites[1], &format!("prod/app@{}", image.digest()));
+    for name in &names {
+        app.delete_manifest(name).expect(202);
+        synchronize(&sites);
+    }
+    copy.head_manifest(&names[0]).expect(200);
+    report(&sites[1], &format!("prod/app@{}", other.digest()));
+    synchronize(&sites);
+    for name in &names {
+        copy.head_manifest(name).expect(404);
+    }
+}

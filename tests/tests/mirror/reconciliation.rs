@@ -147,7 +147,8 @@ fn a_pull_rule_without_history_replaces_only_the_signatures_of_its_source() {
             true => url(&vendor),
             false => other_product.url(),
         };
-        let rule = json!({ "manual": true, "delete": true });
+        // Another product does not say whether it has replaced or deleted its list.
+        let rule = json!({ "manual": true, "delete": is_roadstead });
         let mut target = replicating("pull", &source, rule);
         let signing = replicating("push", &url(&target), json!({}));
         let countersigned = put(&signing.repository("app"), "v1", note("one"));

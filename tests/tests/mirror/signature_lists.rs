@@ -31,8 +31,7 @@ fn put_with_cosign(app: &Repository, tag: &str, list: &Document) {
 
 /// Lets two sites change a list of `a` and `b`, which was pushed to the second one, before either sees the other's change. Both must end
 /// with `expected`, whichever rule runs first. A manual push rule cannot delete.
-fn converge(change: impl Fn(&[Repository; 2], &Document), expected: &[&str]) {
-    let deletes = !expected.starts_with(&["a", "b"]);
+fn converge(deletes: bool, change: impl Fn(&[Repository; 2], &Document), expected: &[&str]) {
     for direction in ["push", "pull"].into_iter().skip(deletes.into()) {
         let mut sites = [site(), site()];
         connect(
@@ -62,7 +61,7 @@ fn a_site_that_adds_to_the_old_list_does_not_bring_back_a_signature() {
         sign(own, image, &["a"]);
         sign_with_cosign(other, image, &["a", "b", "c"]);
     };
-    converge(change, &["a", "c"]);
+    converge(false, change, &["a", "c"]);
 }
 
 #[test]
@@ -71,7 +70,7 @@ fn signing_again_after_a_deletion_does_not_bring_back_the_old_signatures() {
         own.delete_manifest(signature_tag(image)).expect(202);
         sign_with_cosign(own, image, &["c"]);
     };
-    converge(change, &["c"]);
+    converge(true, change, &["c"]);
 }
 
 #[test]
@@ -80,12 +79,13 @@ fn a_push_deletes_only_a_signature_that_was_first_pushed_at_its_site() {
         sign(own, image, &["a"]);
         sign(other, image, &["b"]);
     };
-    converge(change, &["b"]);
+    converge(false, change, &["b"]);
 }
 
 #[test]
 fn a_signature_that_cosign_overwrites_in_a_race_returns() {
     converge(
+        false,
         |[own, _], image| sign_with_cosign(own, image, &["c"]),
         &["a", "b", "c"],
     );
@@ -94,13 +94,14 @@ fn a_signature_that_cosign_overwrites_in_a_race_returns() {
 #[test]
 fn cosign_can_copy_a_shorter_list() {
     converge(
+        false,
         |[_, own], image| sign_with_cosign(own, image, &["a"]),
         &["a"],
     );
 }
 
 #[test]
-fn a_rule_without_delete_only_adds_signatures() {
+fn a_rule_without_delete_copies_a_replacement_but_no_deletion() {
     let (source, image) = (site(), note("image"));
     let target = replicating("pull", &url(&source), json!({ "manual": true }));
     let app = source.repository("app");
@@ -109,7 +110,12 @@ fn a_rule_without_delete_only_adds_signatures() {
         sign(&app, &image, &[signer]);
         changes(&target);
     }
-    assert_eq!(signers(&target, &image), ["a", "b"]);
+    assert_eq!(signers(&target, &image), ["b"]);
+
+    app.delete_manifest(signature_tag(&image)).expect(202);
+    sign(&app, &image, &["c"]);
+    changes(&target);
+    assert_eq!(signers(&target, &image), ["b", "c"]);
     assert_eq!(changes(&target), [""; 0]);
 }
 

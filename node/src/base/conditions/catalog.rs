@@ -201,7 +201,7 @@ kinds! {
     REPLICATION_FAILING: "replication_failing", "backlogs", Warning,
         "A replication rule fails, is suspended, is more than 15 minutes behind, \
          or no longer sees what it has copied from. Or its target runs an image that was deleted at \
-         the source, or refuses one whose signature was deleted at the target.",
+         the source, or refuses one whose signature was deleted.",
         "check the remote with `roadstead upstream test NAME`, then run `roadstead replication run`";
     JOB_STUCK: "job_stuck", "backlogs", Warning,
         "A background job has failed for a minute, hangs, or waits for a silent scan worker or \

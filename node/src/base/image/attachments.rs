@@ -61,6 +61,7 @@ impl Side {
             _ => Trace::Deleted {
                 at,
                 by_rule: false,
+                is_replaced: self.digest.is_some(),
                 since: None,
             },
         };
@@ -82,6 +83,8 @@ impl Side {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Powers {
     pub(crate) deletes: bool,
+    /// Whether it removes from a list what a push has omitted at the source.
+    pub(crate) replaces: bool,
     pub(crate) forces: bool,
 }
 
@@ -120,7 +123,7 @@ pub(crate) enum Reason {
 struct Image {
     /// Whether clients may still pull it, so that it needs its attachments.
     is_kept: bool,
-    is_dropped: bool,
+    dropped_at: Option<u64>,
 }
 
 fn decide(source: Option<Trace>, target: Option<Trace>, image: Image, may: Powers) -> Action {
@@ -142,12 +145,23 @@ fn decide(source: Option<Trace>, target: Option<Trace>, image: Image, may: Power
             Some(gone @ (Deleted { at, .. } | Removed { at, .. })),
             Some(Present { since, is_copy }),
         ) => {
-            // No copy undoes a client's deletion, unless repeating that would not hold either.
-            let is_firm = matches!(gone, Deleted { by_rule: false, .. }) && !image.is_dropped;
-            let may_undo = !is_copy || !is_firm;
-            match may_undo && since > Some(at) && !may.forces {
+            let is_newer = since > Some(at)
+                && match image.dropped_at {
+                    _ if !is_copy => true,
+                    // A deletion would not hold, so a copy that has arrived since would only return.
+                    Some(dropped_at) => since > Some(dropped_at),
+                    None => matches!(gone, Deleted { by_rule: true, .. }),
+                };
+            let is_replaced = matches!(
+                gone,
+                Deleted {
+                    is_replaced: true,
+                    ..
+                }
+            );
+            match is_newer && !may.forces {
                 true => Action::Keep(Reason::Newer),
-                false if may.deletes => Action::Delete,
+                false if may.deletes || may.replaces && is_replaced => Action::Delete,
                 false => Action::Keep(Reason::MayNotDelete),
             }
         }
@@ -173,10 +187,10 @@ impl Plan {
             (source.history.image, target.history.image),
             (_, Standing::Kept) | (Standing::Absent, Standing::Dropped)
         );
-        let is_dropped = target.history.is_dropped;
+        let dropped_at = target.history.dropped_at;
         let image = Image {
             is_kept,
-            is_dropped,
+            dropped_at,
         };
         let keys = (source.history.traces.keys()).chain(target.history.traces.keys());
         let actions = keys.map(|key| {

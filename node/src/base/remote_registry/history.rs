@@ -56,6 +56,8 @@ pub(crate) enum Trace {
     Deleted {
         at: u64,
         by_rule: bool,
+        /// Whether a push has omitted it from a list, which rules copy like a moved tag.
+        is_replaced: bool,
         /// That of the deleted copy, as in [`Self::Present`].
         since: Option<u64>,
     },
@@ -102,8 +104,8 @@ pub(crate) struct History {
     pub(crate) unread: Option<Trace>,
     /// Reported only if there are traces, or if the image itself was asked for.
     pub(crate) image: Standing,
-    /// Whether it is dropped, even if it is in use. No deletion of an attachment holds then.
-    pub(crate) is_dropped: bool,
+    /// When it was dropped, even if it is in use; 0 if that time is unknown.
+    pub(crate) dropped_at: Option<u64>,
     pub(crate) is_dropped_by_client: bool,
     /// False for other products, and for releases that report less.
     pub(crate) is_complete: bool,
@@ -149,6 +151,7 @@ impl From<SignatureChange> for Trace {
         let deleted = |at, by_rule| Self::Deleted {
             at,
             by_rule,
+            is_replaced: true,
             since: None,
         };
         match change {

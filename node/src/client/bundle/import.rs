@@ -28,7 +28,7 @@ const SHORT_LIVED: &str = "retention will remove it at its next run; copy it to 
                            `roadstead image copy`, or add it to `keep.tags`";
 
 const LEFT_OUT: &str = "a signature or other attachment that was deleted here is left out; \
-                       --force --only imports it";
+                       --force --only NAME:TAG imports it";
 
 const UNSCANNED: &str = "its tag is set only after its scan; run the import again then";
 

@@ -114,8 +114,8 @@ impl<'a> Importer<'a> {
         let offered = offered.filter(|_| attachment.is_list());
         let source = Side::new(old.as_ref(), offered, History::default());
         let may = Powers {
-            deletes: false,
             forces: self.options.is_forced,
+            ..Powers::default()
         };
         Ok((attachments::Plan::of(&source, &target, may), target, list))
     }

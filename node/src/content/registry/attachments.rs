@@ -47,7 +47,7 @@ pub(crate) fn history(
         }
     }
     let dropped = drops::since(view, repository, subject, &Removal::NOW)?;
-    history.is_dropped = dropped.is_some();
+    history.dropped_at = dropped.map(|it| it.at_unix_ms);
     history.is_dropped_by_client = dropped.is_some_and(|it| it.actor == Actor::Client);
     history.image = match (read::manifest(view, repository, subject)?, dropped) {
         (None, _) => Standing::Absent,
@@ -226,9 +226,13 @@ fn replay(
         let mut trace = removal.trace(view, repository, subject, dropped)?;
         // Replacing an SBOM deletes nothing.
         trace = trace.filter(|_| is_deletion || attachment.is_list());
-        // A signature that the image had lost earlier is no part of its clean-up.
-        if let Some(Trace::Removed { is_clean_up, .. }) = &mut trace {
-            *is_clean_up &= is_deletion && changes.first() == Some(change);
+        match &mut trace {
+            Some(Trace::Deleted { is_replaced, .. }) => *is_replaced = !is_deletion,
+            // A signature that the image had lost earlier is no part of its clean-up.
+            Some(Trace::Removed { is_clean_up, .. }) => {
+                *is_clean_up &= is_deletion && changes.first() == Some(change);
+            }
+            _ => {}
         }
         let spares_copies =
             !is_deletion && removal.actor == Actor::Client && !removal.predates_rules(view)?;

@@ -16,6 +16,7 @@ use super::copier::{Outcome, Pair};
 use super::pass::Pass;
 use super::route::Route;
 use crate::base::error::RegistryError;
+use crate::base::remote_registry::history::Attachment;
 use crate::base::remote_registry::{Document, Head};
 
 const NO_RECORD: &str = "the source lacks it, but has no record of deleting it";
@@ -81,8 +82,8 @@ struct Deletions<'a> {
     is_dry_run: bool,
     pending: VecDeque<Item>,
     tagged: Option<Tagged>,
-    /// The images that the target protects.
-    protected: Vec<Digest>,
+    /// The attachments that were deleted, and the images that the target protects as their own.
+    suspects: Vec<Attachment>,
 }
 
 impl Pass<'_> {
@@ -95,7 +96,7 @@ impl Pass<'_> {
             is_dry_run: self.is_dry_run,
             pending: items.into(),
             tagged: None,
-            protected: Vec::new(),
+            suspects: Vec::new(),
         };
         let (mut kept, mut has_progressed) = (Vec::new(), false);
         while let Some(item) = deletions.pending.pop_front() {
@@ -127,8 +128,8 @@ impl Pass<'_> {
                 self.note(name, Ok(Outcome::Kept(reason))).await?;
             }
         }
-        for image in deletions.protected {
-            self.note_kept(pair, &image);
+        for attachment in deletions.suspects {
+            self.suspect(pair, attachment);
         }
         Ok(())
     }
@@ -139,7 +140,10 @@ impl Deletions<'_> {
         let _turn = self.rule.turn.lock().await;
         if let Some(attachment) = self.as_attachment(item).await? {
             // If the target refuses, the rule fails until an administrator removes the signature.
-            return self.attachment(&attachment).boxed().await;
+            let outcome = self.attachment(&attachment).boxed().await?;
+            let is_deleted = matches!(outcome, Outcome::Deleted) || item.cause == Cause::Relayed;
+            self.suspects.extend(is_deleted.then_some(attachment));
+            return Ok(outcome);
         }
         match self.image(item).await {
             // An immutable tag is kept on purpose, and would fail in every reconciliation.
@@ -188,7 +192,8 @@ impl Deletions<'_> {
         match reference {
             _ if is_own => Ok(Outcome::Unchanged),
             _ if head.state.as_ref().is_some_and(|it| it.is_protected) => {
-                self.protected.push(head.digest);
+                self.suspects
+                    .push(Attachment::referrer(&head.digest, &head.digest));
                 Ok(Outcome::Kept(""))
             }
             Reference::Tag(tag) => self.tag(tag, head).await,

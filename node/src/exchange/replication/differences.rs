@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use roadstead_proto::Reference;
 use roadstead_proto::rpc::replication::Change;
-use roadstead_proto::{Digest, Reference};
 
 use super::Error;
 use super::copier::{Copier, Outcome, Pair};
@@ -21,7 +21,7 @@ const LEFT_OUT: &str = "a signature or other attachment was deleted at the targe
                         copied; to undo that, run `roadstead trash restore` there, attach it there, \
                         or set `force: true` in the rule";
 
-/// An attachment that was left out, or an image that the target has kept, as its own referrer.
+/// An attachment that was left out or deleted, or an image that the target has kept, as its own referrer.
 #[derive(Clone)]
 pub(super) struct Difference {
     pair: Pair,
@@ -34,8 +34,8 @@ pub(super) struct Difference {
 pub(super) type Differences = BTreeMap<String, Difference>;
 
 impl Pass<'_> {
-    /// Returns `false` if this pass has already found it.
-    fn suspect(&mut self, pair: &Pair, attachment: Attachment) -> bool {
+    /// Notes a possible difference. Returns `false` if this pass has already found it.
+    pub(super) fn suspect(&mut self, pair: &Pair, attachment: Attachment) -> bool {
         let name = pair.describe(&attachment.reference);
         let difference = Difference {
             pair: Pair::new(pair.source.clone(), pair.target.clone()),
@@ -43,11 +43,6 @@ impl Pass<'_> {
             condition: None,
         };
         self.differences.insert(name, difference).is_none()
-    }
-
-    /// Notes an image that the source has deleted, and that the target may still run.
-    pub(super) fn note_kept(&mut self, pair: &Pair, image: &Digest) {
-        self.suspect(pair, Attachment::referrer(image, image));
     }
 
     pub(super) async fn note_left_out(
@@ -147,11 +142,20 @@ impl Pass<'_> {
         let comparison = ImageCopy::new(&copier, pair, true)
             .compare_now(attachment)
             .await?;
-        Ok(comparison.plan.has(Action::LeaveOut).then(|| {
-            (
-                format!("the target of replication rule `{name}` refuses {image}, because its signature was deleted there"),
-                format!("restore the signature from the trash there, or sign the image again; if it must stay refused, {block}"),
-            )
-        }))
+        let (state, site) = if comparison.plan.has(Action::LeaveOut) {
+            ("refuses", "target")
+        } else if target(Question::InUse).await? {
+            ("runs but refuses", "source")
+        } else {
+            return Ok(None);
+        };
+        Ok(Some((
+            format!(
+                "the target of replication rule `{name}` {state} {image}, because its signature was deleted at the {site}"
+            ),
+            format!(
+                "restore the signature from the trash there, or sign the image there; if it must stay refused, {block}"
+            ),
+        )))
     }
 }

@@ -224,7 +224,8 @@ impl Pass<'_> {
         if rule.is_push() {
             let name = pair.source.as_str();
             for image in rule.local.read(|view| trash::tagged_images(view, name))? {
-                self.note_kept(pair, &image.parse().map_err(RegistryError::from)?);
+                let image = image.parse().map_err(RegistryError::from)?;
+                self.suspect(pair, Attachment::referrer(&image, &image));
             }
         } else {
             let local = rule.local.tags(&pair.target).await?;

@@ -93,7 +93,7 @@ struct Trashed {
 struct Restored {
     tags: u64,
     manifests: u64,
-    /// The first few restored images that the pull gate refuses, each with the reason.
+    /// The first few restored images that the pull gate refuses, or that lack an attachment.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
 }

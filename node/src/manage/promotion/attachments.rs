@@ -98,7 +98,7 @@ pub(super) async fn compare(
     {
         return Err(OperationError::Conflict(format!(
             "the signature of {name}@{root} was deleted, which revokes the image there; to undo \
-             that, find it with `roadstead trash list {name}` and restore it, or sign the image again"
+             that, find it with `roadstead trash list {name}` and restore it, or sign the image in {name}"
         )));
     }
     for Part { document, .. } in &image.parts {

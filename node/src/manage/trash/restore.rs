@@ -6,6 +6,7 @@ use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::metadata::level;
 use roadstead_cluster::trash::{self, Cursor, Selection};
+use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::media_type::{DOCKER_MANIFEST, OCI_IMAGE_MANIFEST};
 use roadstead_proto::rpc::admin::TrashProgress;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -13,7 +14,7 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{RestoreTrash, TrashItem, TrashProblem};
 
 use super::limits::{JUDGED_MAX, PROBLEMS_MAX};
-use super::{expand, finished, not_found, propose_all, refusal, target_not_found};
+use super::{expand, finished, not_found, propose_all, target_not_found, warnings};
 use crate::auth::Principal;
 use crate::base::error::{OperationError, RegistryError};
 use crate::content::image_deletion::{Target, Version};
@@ -104,8 +105,8 @@ struct Restorer<'a, P> {
     /// Whether an image could not be restored, as opposed to a tag whose name is taken.
     is_incomplete: bool,
     failed: HashSet<String>,
-    /// The first items, by repository and digest, each with a tag if it has one.
-    restored: BTreeMap<(String, String), String>,
+    /// The first images, which are checked at the end.
+    restored: warnings::Images,
 }
 
 impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
@@ -149,18 +150,6 @@ impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
         items: &[TrashItem],
     ) -> Result<(), OperationError> {
         self.has_items = true;
-        for item in items
-            .iter()
-            .take(JUDGED_MAX.saturating_sub(self.restored.len()))
-        {
-            let tag = self
-                .restored
-                .entry((repository.to_owned(), item.digest.clone()))
-                .or_default();
-            if tag.is_empty() {
-                tag.clone_from(&item.tag);
-            }
-        }
         let command = |items| {
             let repository = repository.to_owned();
             Action::RestoreTrash(RestoreTrash { repository, items })
@@ -184,6 +173,18 @@ impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
             (self.progress)(&self.totals);
         })
         .await?;
+        let room = JUDGED_MAX.saturating_sub(self.restored.values().map(BTreeMap::len).sum());
+        let is_image = |it: &&TrashItem| {
+            !it.digest.is_empty()
+                && !self.failed.contains(&it.digest)
+                && cosign_subject(&it.tag).is_none()
+        };
+        for TrashItem { tag, digest, .. } in items.iter().filter(is_image).take(room) {
+            let images = self.restored.entry(repository.to_owned()).or_default();
+            images
+                .entry(digest.clone())
+                .or_insert_with(|| name(repository, tag, digest));
+        }
         self.check_complete(repository, items).await
     }
 
@@ -226,22 +227,13 @@ impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
 
     /// Returns the totals, or `None` if there was nothing to restore.
     async fn finish(mut self, gate: Option<Gate>) -> Option<TrashProgress> {
-        for ((repository, digest), tag) in &self.restored {
-            let Some(gate) = gate
-                .as_ref()
-                .filter(|_| self.totals.warnings.len() < PROBLEMS_MAX)
-            else {
-                break;
-            };
-            let name = name(repository, tag, digest);
-            // The restore has succeeded even if this fails.
-            let warning =
-                match Box::pin(refusal::explain(self.metadata, gate, repository, digest)).await {
-                    Ok(reason) => reason.map(|it| format!("the pull gate refuses {name}: {it}")),
-                    Err(error) => Some(format!("the pull gate may refuse {name}: {error}")),
-                };
-            self.totals.warnings.extend(warning);
-        }
+        // The restore has succeeded even if this fails.
+        let found = warnings::find(self.metadata, gate.as_ref(), &self.restored).await;
+        self.totals.warnings = found.unwrap_or_else(|error| {
+            vec![format!(
+                "the restored images were not checked against the pull gate: {error}"
+            )]
+        });
         self.has_items.then(|| finished(self.totals))
     }
 }

@@ -4,16 +4,17 @@ use super::*;
 
 const DELETES: Powers = Powers {
     deletes: true,
+    replaces: true,
     forces: false,
 };
 
 const KEPT: Image = Image {
     is_kept: true,
-    is_dropped: false,
+    dropped_at: None,
 };
 const DROPPED: Image = Image {
     is_kept: false,
-    is_dropped: true,
+    dropped_at: Some(7),
 };
 
 fn own(since: u64) -> Option<Trace> {
@@ -34,6 +35,7 @@ fn deleted(at: u64) -> Option<Trace> {
     Some(Trace::Deleted {
         at,
         by_rule: false,
+        is_replaced: false,
         since: None,
     })
 }
@@ -42,6 +44,7 @@ fn passed_on(at: u64) -> Option<Trace> {
     Some(Trace::Deleted {
         at,
         by_rule: true,
+        is_replaced: false,
         since: None,
     })
 }
@@ -86,7 +89,7 @@ fn each_pair_of_traces_has_its_action() {
 #[test]
 fn an_attachment_follows_an_image_that_the_target_has_dropped() {
     assert_eq!(
-        decide(removed(true), copy(0), DROPPED, DELETES),
+        decide(removed(true), copy(6), DROPPED, DELETES),
         Action::Delete
     );
     let action = decide(removed(true), passed_on(6), DROPPED, DELETES);
@@ -102,6 +105,25 @@ fn two_rules_do_not_fight_over_an_image_that_the_target_has_dropped() {
     assert_eq!(
         decide(deleted(5), copy(9), DROPPED, DELETES),
         Action::Keep(Reason::Newer)
+    );
+}
+
+#[test]
+fn a_rule_that_does_not_delete_still_copies_a_replacement() {
+    let may = Powers {
+        deletes: false,
+        ..DELETES
+    };
+    let replaced = Trace::Deleted {
+        at: 5,
+        by_rule: false,
+        is_replaced: true,
+        since: None,
+    };
+    assert_eq!(decide(Some(replaced), copy(0), KEPT, may), Action::Delete);
+    assert_eq!(
+        decide(deleted(5), copy(0), KEPT, may),
+        Action::Keep(Reason::MayNotDelete)
     );
 }
 

@@ -136,6 +136,7 @@ impl Removal {
             true => Trace::Deleted {
                 at,
                 by_rule,
+                is_replaced: false,
                 since: None,
             },
             false => Trace::Removed { at, is_clean_up },

@@ -92,11 +92,16 @@ impl ImageCopy<'_> {
             if !theirs.history.traces.is_empty() {
                 let found = history(rule.source(), &pair.source, attachment, [source, target]);
                 ours = side(source, &offered, found.await?);
-                may.forces = rule.config.forces;
-                may.deletes = rule.config.deletes
+                let (deletes, replaces) =
+                    (rule.config.deletes, offered.is_some() && present.is_some());
+                if (deletes || replaces)
                     && self
                         .prepare_deletion(rule, attachment, target, [&mut ours, &mut theirs])
-                        .await?;
+                        .await?
+                {
+                    (may.deletes, may.replaces) = (deletes, replaces);
+                }
+                may.forces = rule.config.forces;
             }
         }
         Ok(Comparison {

@@ -43,6 +43,7 @@ struct Deletion {
     holds: bool,
     /// Whether the whole attachment was deleted, and nothing has taken its name since.
     is_last: bool,
+    is_omission: bool,
     /// Whether a client has then dropped the image.
     began_clean_up: bool,
 }
@@ -219,13 +220,15 @@ pub(super) fn observe(world: &mut World, site: usize, who: Who) {
             at_ms: now_ms,
             holds,
             is_last,
+            is_omission: !is_last,
             began_clean_up: false,
         };
         book.deletions.insert(item.clone(), deletion);
         let follows_image = item.form == Form::Referrer && !after.images.contains(&item.subject);
         match &rule {
             Some((deletes, source))
-                if !*deletes || !follows_image && !source.deletions.contains_key(item) =>
+                if !*deletes && !source.deletions.get(item).is_some_and(|it| it.is_omission)
+                    || !follows_image && !source.deletions.contains_key(item) =>
             {
                 world.fail(
                     "rule 4",
