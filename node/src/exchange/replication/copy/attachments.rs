@@ -131,8 +131,11 @@ impl ImageCopy<'_> {
             }
             // A source without records has deleted what it once had and now lacks.
             Some(head) => {
+                // Below feature level 5, only the lack of a push time shows that a list came from another product.
+                let is_undated = head.state.as_ref().is_none_or(|it| it.push_time.is_none());
+                let is_copy = head.is_replica() && (ours.digest.is_none() || is_undated);
                 !ours.history.is_complete
-                    && rule.is_from_source(name, reference, head)?
+                    && rule.has_seen(name, reference)?.unwrap_or(is_copy)
                     && (ours.digest.is_some()
                         || rule.source().lacks(source_name, reference, None).await?)
             }
