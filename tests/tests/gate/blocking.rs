@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::fixture::*;
 use crate::mirror::scenario::{
-    caught_up, changes, eventually, pull, push_index, replicating, site, url,
+    caught_up, changes, eventually, metric, pull, push_index, replicating, site, url,
 };
 
 fn block(registry: &Registry, image: &str) -> Value {
@@ -142,14 +142,18 @@ fn bad_input_blocks_nothing() {
 }
 
 #[test]
-fn a_push_rule_stays_quiet_and_can_delete_an_image_that_its_target_has_blocked() {
+fn a_push_rule_does_not_fail_on_an_image_that_its_target_has_blocked() {
     let target = site();
     let source = replicating("push", &url(&target), json!({ "delete": true }));
     push_index(&source.repository("app"), "v1");
     caught_up(&source);
     block(&target, "app:v1");
-    assert_eq!(changes(&source), [""; 0]);
+    changes(&source);
     run_cli(&source, &["image", "delete", "app:v1", "--yes"]).expect_exit(0);
     caught_up(&source);
-    target.repository("app").get_manifest("v1").expect(404);
+    let changed = |action| {
+        format!("roadstead_replication_changes_total{{rule=\"rule\",action=\"{action}\"}}")
+    };
+    assert_eq!(metric(&source, &changed("fail")), 0);
+    assert_ne!(metric(&source, &changed("keep")), 0);
 }

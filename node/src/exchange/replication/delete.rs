@@ -17,8 +17,10 @@ use super::pass::Pass;
 use super::route::Route;
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::history::Attachment;
+use crate::base::remote_registry::sites::Question;
 use crate::base::remote_registry::{Document, Head};
 
+const BLOCKED: &str = "it is blocked at the target; run `roadstead image delete` there";
 const NO_RECORD: &str = "the source lacks it, but has no record of deleting it";
 
 /// Why something may have to be deleted.
@@ -162,7 +164,14 @@ impl Deletions<'_> {
         {
             return Ok(Outcome::Unchanged);
         }
-        let head = rule.target().resolve(&pair.target, reference).await?;
+        let head = match rule.target().resolve(&pair.target, reference).await {
+            Err(Error::Remote(error))
+                if error.is_forbidden() && self.is_blocked(reference).await? =>
+            {
+                return Ok(Outcome::Kept(BLOCKED));
+            }
+            head => head?,
+        };
         self.queue_former_images(reference, head.as_ref())?;
         let Some(head) = head else {
             return Ok(Outcome::Unchanged);
@@ -199,6 +208,24 @@ impl Deletions<'_> {
             Reference::Tag(tag) => self.tag(tag, head).await,
             Reference::Digest(_) => self.manifest(*cause, head).await,
         }
+    }
+
+    /// Whether the target has blocked a manifest, or one that the source has had under a tag.
+    async fn is_blocked(&self, reference: &Reference) -> Result<bool, Error> {
+        let (rule, pair) = (self.rule, self.pair);
+        for digest in match reference {
+            Reference::Tag(tag) => rule.history(&pair.source, tag)?.digests,
+            Reference::Digest(digest) => vec![digest.clone()],
+        } {
+            if rule
+                .target()
+                .confirms(Question::Blocked, &pair.target, &digest)
+                .await?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Queues the images that a tag of a deleted repository has had, because they may have no events

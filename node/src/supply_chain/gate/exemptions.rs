@@ -1,5 +1,5 @@
 //! The requests and manifests to which a rule does not apply. Only a deletion, and the `HEAD` with
-//! which an import or a rule looks at the tag that it replaces, are exempt from the block list.
+//! which an import looks at the tag that it replaces, are exempt from the block list.
 //!
 //! A user agent grants nothing by itself. It only keeps a rule in force for the container runtime
 //! of an account that may push.
@@ -68,7 +68,7 @@ impl Gate {
         }
         Ok(match rule.check() {
             Check::Blocklist => {
-                pull.is_head && pull.is_from(&[Product::Bundle, Product::Rule]) && pull.is_pusher()
+                pull.is_head && pull.is_from(&[Product::Bundle]) && pull.is_pusher()
             }
             Check::Signatures => pull.is_step_of_push() && pull.is_pusher(),
             Check::MinimumAge | Check::Vulnerabilities => {
