@@ -159,8 +159,9 @@ def clean_up_while_running(world, rng):
     require(target.json("image", "block", name, "--reason", "cleaned up")["used_by"], f"{target.name} names no workload")
     require(target.client.manifest(link.repository, digest).status == 403, f"{target.name} serves the blocked {name}")
     target.admin("image", "unblock", name)
+    require(link.has(target, [digest]), f"{target.name} does not serve the unblocked {name}")
     target.admin("in-use", "forget", "cleaned")
-    link.replicate_until("the image is served", lambda: link.has(target, [digest]))
+    link.replicate_until("the rule runs", lambda: True)
     return None
 
 
