@@ -9,7 +9,7 @@ use roadstead_cluster::{activity, events, read};
 use roadstead_proto::digest_tag::referrers_subject;
 use roadstead_proto::rpc::state::event::Kind;
 
-use super::removals::Removal;
+use super::removals::{Removal, last_removal};
 use crate::content::registry::limits::{OWNERS_SEARCHED_MAX, TAG_CHANGES_SEARCHED_MAX};
 
 /// Returns the removal that has dropped an image, unless the site has kept it ever since `start`.
@@ -84,11 +84,14 @@ impl Search<'_> {
         let from_unix_ms = if is_new { 0 } else { row.pushed_at_unix_ms };
         let (tagged, has_changed) = self.tagged(digest, tags.len(), from_unix_ms)?;
         let is_restored = activity::of(view, repository, digest)?.restored_at_ms > start.at_ms;
-        let unknown = (is_new || is_restored && !has_changed).then(Removal::default);
+        let unknown = match tagged {
+            Tagged::Dropped(removal) => return Ok(Some(removal)),
+            _ if is_new => Some(last_removal(view, repository, digest, 0)?.unwrap_or_default()),
+            _ => (is_restored && !has_changed).then(Removal::default),
+        };
         Ok(match tagged {
-            Tagged::Dropped(removal) => Some(removal),
-            Tagged::Kept => unknown,
             Tagged::Never => of_owner.or(unknown),
+            _ => unknown,
         })
     }
 
