@@ -57,7 +57,7 @@ tag restore team/app:latest
 image list team/app --untagged
 image inspect team/app:1.4
 image copy staging/app:1.4 prod/app
-image block prod/app:1.4 --reason 'CVE-2027-1234; use 1.5'
+image block prod/app:1.4 --reason CVE-2027-1234
 image unblock prod/app:1.4
 image delete team/app:1.4 --dry-run
 bundle inventory
