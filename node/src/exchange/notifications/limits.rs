@@ -34,7 +34,8 @@ pub(super) const SLACK_RATE: Rate = (1, Duration::from_secs(1));
 pub(super) const TEAMS_RATES: [Rate; 2] =
     [(4, Duration::from_secs(1)), (25, Duration::from_mins(5))];
 
-/// The first pause after a 410, or a 429 without `Retry-After`. It doubles up to the limit of each.
+/// The first pause after a 403, 404 or 410, or a 429 without `Retry-After`. It doubles up to the
+/// limit of each.
 pub(super) const REFUSAL_DELAY_MIN: Duration = Duration::from_secs(1);
 pub(super) const BUSY_DELAY_MAX: Duration = Duration::from_mins(1);
 pub(super) const GONE_DELAY_MAX: Duration = Duration::from_mins(10);

@@ -49,7 +49,9 @@ impl Pace {
         let doubled = REFUSAL_DELAY_MIN.saturating_mul(2_u32.saturating_pow(self.refusals));
         let pause = match status {
             _ if status.is_success() => None,
-            StatusCode::GONE => asked.max(Some(doubled.min(GONE_DELAY_MAX))),
+            StatusCode::FORBIDDEN | StatusCode::NOT_FOUND | StatusCode::GONE => {
+                asked.max(Some(doubled.min(GONE_DELAY_MAX)))
+            }
             _ if asked.is_some_and(|it| !it.is_zero()) => asked,
             StatusCode::TOO_MANY_REQUESTS => Some(doubled.min(BUSY_DELAY_MAX)),
             _ => None,
@@ -91,7 +93,9 @@ mod tests {
         let told = [(429, Some(30)), (503, Some(5)), (200, Some(9)), (500, None)];
         assert_eq!(of(&told), [0, 30, 35, 35]);
         assert_eq!(of(&[(429, Some(0)); 9])[5..], [31, 63, 123, 183]);
-        assert_eq!(of(&[(410, Some(1)); 13])[10..], [1023, 1623, 2223]);
+        for status in [403, 404, 410] {
+            assert_eq!(of(&[(status, Some(1)); 13])[10..], [1023, 1623, 2223]);
+        }
         assert_eq!(of(&[(410, None), (200, None), (200, None)]), [0, 1, 1]);
     }
 }
