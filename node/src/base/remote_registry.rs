@@ -3,6 +3,7 @@
 //! Credentials go only to the configured origin and its trusted token server. Manifests are
 //! checked against their digest here; blobs are checked by whoever stores them.
 
+mod account;
 mod auth;
 mod blobs;
 mod credentials;

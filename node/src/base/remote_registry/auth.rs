@@ -7,11 +7,13 @@ use std::sync::{Arc, Mutex};
 
 use lru::LruCache;
 use reqwest::header::{HeaderMap, HeaderValue};
+use tokio::sync::MutexGuard;
 use tokio::time::Instant;
 use url::Url;
 
+use super::account::Account;
 use super::credentials::Credentials;
-use super::limits::TOKENS_MAX;
+use super::limits::{BASIC_TURN_TIMEOUT, TOKEN_TURN_TIMEOUT, TOKENS_MAX};
 use super::tokens::{Token, challenge, endpoint, is_trusted, parameter, untrusted};
 use super::{Client, Error};
 use crate::base::mutex::lock;
@@ -56,6 +58,7 @@ pub(super) struct Authorizer {
     remote: Remote,
     http: outbound::Client,
     credentials: Credentials,
+    pub(super) account: Arc<Account>,
     scheme: Mutex<Scheme>,
     slots: Mutex<LruCache<String, Arc<tokio::sync::Mutex<Slot>>>>,
 }
@@ -77,6 +80,7 @@ impl Authorizer {
             is_direct: false,
             token_path: None,
             credentials: Credentials::new(remote.login.clone()),
+            account: Account::of(&remote),
             remote,
             http,
             scheme: Mutex::new(Scheme::Unknown),
@@ -119,14 +123,40 @@ impl Authorizer {
         Arc::clone(lock(&self.slots).get_or_insert(key.to_owned(), Arc::default))
     }
 
-    pub(super) async fn basic(&self) -> Result<Option<HeaderValue>, Error> {
-        self.credentials.header(self.remote.url.authority()).await
+    /// Returns the credentials for `url`, unless logins with them are paused.
+    async fn login(&self, url: &Url, since: Instant) -> Result<Option<HeaderValue>, Error> {
+        let mut header = self.credentials.header(url.authority()).await?;
+        if self.account.was_rejected(header.as_ref()) {
+            // A credential helper may have a new secret by now.
+            self.credentials.discard(since).await;
+            header = self.credentials.header(url.authority()).await?;
+        }
+        self.account.check(header.as_ref())?;
+        Ok(header)
+    }
+
+    /// Whether every request to the registry is a login.
+    pub(super) fn is_basic(&self) -> bool {
+        matches!(self.scheme(), Scheme::Basic)
+    }
+
+    /// See [`Account::turn`]. A request for a token takes its own turn.
+    pub(super) async fn basic_turn(&self) -> Option<MutexGuard<'_, ()>> {
+        if !self.is_basic() {
+            return None;
+        }
+        let turn = self.account.turn(BASIC_TURN_TIMEOUT).await;
+        turn.filter(|_| self.is_basic())
+    }
+
+    pub(super) async fn basic(&self, since: Instant) -> Result<Option<HeaderValue>, Error> {
+        self.login(&self.remote.url, since).await
     }
 
     /// As [`Self::basic`], after a refusal.
     pub(super) async fn renewed_basic(&self, since: Instant) -> Result<Option<HeaderValue>, Error> {
         self.credentials.discard(since).await;
-        self.basic().await
+        self.basic(since).await
     }
 
     /// The `Authorization` header for a request. Concurrent callers share one token request.
@@ -137,7 +167,7 @@ impl Authorizer {
     ) -> Result<Option<HeaderValue>, Error> {
         let endpoint = match self.scheme() {
             Scheme::Unknown | Scheme::Open => return Ok(None),
-            Scheme::Basic => return self.basic().await,
+            Scheme::Basic => return self.basic(since).await,
             Scheme::Bearer(endpoint) => endpoint,
         };
         let mut slot = self.slot(scope).lock_owned().await;
@@ -185,19 +215,28 @@ impl Authorizer {
 
     /// Requests a token. A denial is of the scopes; rejected credentials are [`Error::Login`].
     async fn token(&self, endpoint: &Url, scopes: &str, since: Instant) -> Result<Token, Error> {
-        let sent = self.credentials.header(endpoint.authority()).await?;
+        let _turn = self.account.turn(TOKEN_TURN_TIMEOUT).await;
+        let mut sent = self.login(endpoint, since).await?;
+        if self.account.was_rejected(sent.as_ref()) {
+            // A request with scopes proves less: it may get an anonymous token.
+            self.check_login(endpoint).await?;
+        }
         let mut result = self.request(endpoint, scopes, sent.as_ref()).await;
         let is_denied =
             |result: &Result<Token, Error>| result.as_ref().is_err_and(Error::is_denied);
         if is_denied(&result) {
             self.credentials.discard(since).await;
-            let renewed = self.credentials.header(endpoint.authority()).await?;
+            let renewed = self.login(endpoint, since).await?;
             if renewed != sent {
-                result = self.request(endpoint, scopes, renewed.as_ref()).await;
+                sent = renewed;
+                result = self.request(endpoint, scopes, sent.as_ref()).await;
             }
             if is_denied(&result) {
                 self.check_login(endpoint).await?;
             }
+        }
+        if result.is_ok() {
+            self.account.accepted(sent.as_ref());
         }
         result
     }
@@ -226,14 +265,17 @@ impl Authorizer {
         let Some(credentials) = self.credentials.header(endpoint.authority()).await? else {
             return Ok(());
         };
+        self.account.check(Some(&credentials))?;
         match self.request(endpoint, "", Some(&credentials)).await {
             Err(Error::Status { status, .. }) if matches!(status.as_u16(), 401 | 403) => {
-                Err(Error::Login(format!(
-                    "the token server rejected the credentials with {status}"
-                )))
+                let reason = format!("the token server rejected the credentials with {status}");
+                Err(self.account.rejected(Some(&credentials), &reason))
             }
             Err(error) if error.is_transient() => Err(error),
-            _ => Ok(()),
+            _ => {
+                self.account.accepted(Some(&credentials));
+                Ok(())
+            }
         }
     }
 
@@ -269,7 +311,7 @@ impl Authorizer {
         headers: &HeaderMap,
         since: Instant,
     ) -> Result<(), Error> {
-        let was_basic = matches!(self.scheme(), Scheme::Basic);
+        let was_basic = self.is_basic();
         self.discovered(headers)?;
         if was_basic {
             self.credentials.discard(since).await;

@@ -6,6 +6,7 @@ use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::rpc::replication::TestStep as Step;
 use roadstead_proto::rpc::replication::test_step::Verdict;
 use roadstead_proto::{Digest, Reference, RepositoryName};
+use tokio::time::Instant;
 
 use super::auth::Scheme;
 use super::response::{is_denial, printable, successful};
@@ -77,6 +78,7 @@ impl Client {
 
     async fn run_steps(&self, subject: Subject<'_>, steps: &mut Vec<Step>) -> Result<(), Step> {
         self.check_connection(steps).await?;
+        self.authorizer.account.resume();
         let login = self.check_token().await;
         steps.push(login.map_err(|error| failure("token", &error))?);
         let (step, listed) = self.check_catalog(&subject).await;
@@ -153,10 +155,10 @@ impl Client {
             }
             Scheme::Bearer(endpoint) => self.authorizer.check_login(&endpoint).await?,
             Scheme::Basic => {
-                let basic = self.authorizer.basic().await?;
+                let basic = self.authorizer.basic(Instant::now()).await?;
                 if is_denial(&self.ping(basic.as_ref()).await?) {
                     let reason = "the credentials are missing or wrong";
-                    return Err(Error::Login(reason.to_owned()));
+                    return Err(self.authorizer.account.rejected(basic.as_ref(), reason));
                 }
             }
         }

@@ -14,6 +14,19 @@ pub(super) const UPLOAD_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time allowed for a credential helper.
 pub(super) const HELPER_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The pause before rejected credentials are sent again, and its growth with each rejection.
+pub(super) const LOGIN_PAUSE_FIRST: Duration = Duration::from_secs(5);
+pub(super) const LOGIN_PAUSE_FACTOR: u32 = 5;
+pub(super) const LOGIN_PAUSE_MAX: Duration = Duration::from_mins(10);
+
+/// How long after a successful login requests may send the credentials concurrently.
+pub(super) const LOGIN_PROVEN_FOR: Duration = Duration::from_secs(1);
+
+/// How long a request waits for the outcome of another's login. With Basic authentication, that
+/// can be any request, including a slow one.
+pub(super) const TOKEN_TURN_TIMEOUT: Duration = Duration::from_secs(4);
+pub(super) const BASIC_TURN_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Retries of one request.
 pub(super) const RETRIES: u32 = 2;
 

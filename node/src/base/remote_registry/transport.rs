@@ -244,6 +244,7 @@ impl Client {
                 discovered?;
             }
         }
+        let mut turn = authorizer.basic_turn().await;
         let mut sent = authorizer.header(&call.scope, started).await?;
         let mut response = self.redirected(call, sent.as_ref()).await?;
         for _ in 0..RENEWALS_MAX {
@@ -253,6 +254,7 @@ impl Client {
             authorizer
                 .refused(&call.scope, response.headers(), started)
                 .await?;
+            turn = turn.filter(|_| authorizer.is_basic());
             let renewed = authorizer.header(&call.scope, started).await?;
             if renewed == sent {
                 break;
@@ -264,6 +266,10 @@ impl Client {
             return Box::pin(self.classify_refusal(call, response, sent, started)).await;
         }
         let status = response.status();
+        if authorizer.is_basic() && (status.is_success() || status == StatusCode::NOT_FOUND) {
+            authorizer.account.accepted(sent.as_ref());
+        }
+        drop(turn);
         let is_from_store = call.url.path().rsplit('/').nth(1) == Some("blobs")
             && response.url().origin() != self.base.origin();
         if is_from_store && matches!(status.as_u16(), 500 | 503) {
@@ -290,15 +296,17 @@ impl Client {
         };
         match self.authorizer.scheme() {
             Scheme::Basic => {
+                let account = &self.authorizer.account;
+                account.check(sent.as_ref())?;
                 let ping = self.ping(sent.as_ref()).await?;
                 if self.is_refusal(&ping) {
                     // Only this endpoint requires Basic authentication.
                     if challenge(ping.headers(), "bearer").is_some() {
                         return self.authorizer.discovered(ping.headers()).and(denial);
                     }
-                    return Err(Error::Login(
-                        "the credentials are missing or wrong".to_owned(),
-                    ));
+                    return Err(
+                        account.rejected(sent.as_ref(), "the credentials are missing or wrong")
+                    );
                 }
                 // An open `/v2/` proves nothing, and a wrong password must not look like absence.
                 if wants_basic && sent.is_some() && !self.is_refusal(&self.ping(None).await?) {
