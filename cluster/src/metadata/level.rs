@@ -106,3 +106,6 @@ pub const PULL_RULES: u64 = 5;
 pub(crate) const STEP_BYTES: u64 = 5;
 /// An in-use source counts the reported tags that no repository has.
 pub const UNRESOLVED_TAGS: u64 = 5;
+
+/// An upstream resource can keep the tags that its registry has deleted.
+pub const KEPT_TAGS: u64 = 6;

@@ -27,6 +27,7 @@ pub(super) const KEYS: &[Key] = &[
     remote::CA,
     remote::TRUSTED_REALMS,
     NAMESPACES.default("any, or the upstream's host if `upstreams` is set"),
+    KEEP_DELETED,
     Key::duration(
         "ttl",
         "Evict images that were not pulled for this long. `0` keeps them.",
@@ -55,6 +56,12 @@ pub(super) const KEYS: &[Key] = &[
     Key::ignored("cachewritetimeout", "a fetch times out only when it stalls"),
 ];
 
+const KEEP_DELETED: Key = Key::boolean(
+    "keepdeleted",
+    "Serve cached tags that the registry at `remoteurl` has deleted, until they are evicted.",
+)
+.default("false");
+
 const NAMESPACES: Key = Key::strings(
     "namespaces",
     "Values of containerd's `ns` parameter that select this upstream.",
@@ -72,6 +79,7 @@ pub(super) const UPSTREAM: &[Key] = &[
     remote::CA,
     remote::TRUSTED_REALMS,
     NAMESPACES.default("the upstream's host"),
+    KEEP_DELETED,
     Key::duration("ttl", "Overrides `proxy.ttl`."),
     Key::duration("tagttl", "Overrides `proxy.tagttl`."),
 ];
@@ -98,6 +106,7 @@ pub(crate) struct Upstream {
     /// Zero disables eviction by age.
     pub(crate) ttl: Duration,
     pub(crate) tag_ttl: Duration,
+    pub(crate) keeps_deleted: bool,
 }
 
 impl Upstream {
@@ -134,12 +143,14 @@ impl Proxy {
         // Distribution ignores `ns`, and its upstream may itself be a mirror of any registry.
         let default = remote.as_ref().filter(|_| !upstreams.is_empty());
         let namespaces = namespaces(&mut section, default, &upstreams);
+        let keeps_deleted = section.boolean("keepdeleted", false);
         upstreams.extend(remote.map(|remote| Upstream {
             prefix: String::new(),
             remote,
             namespaces,
             ttl,
             tag_ttl,
+            keeps_deleted,
         }));
         Self {
             upstreams,
@@ -163,6 +174,7 @@ pub(super) fn upstream(
     let prefix = remote::prefix(section, "prefix");
     let ttl = remote::duration(section, "ttl", ttl);
     let tag_ttl = remote::duration(section, "tagttl", tag_ttl);
+    let keeps_deleted = section.boolean("keepdeleted", false);
     let remote = Remote::require(section, "remoteurl");
     let namespaces = namespaces(section, remote.as_ref(), others);
     let remote = remote.filter(|_| !prefix.is_empty())?;
@@ -180,6 +192,7 @@ pub(super) fn upstream(
         namespaces,
         ttl,
         tag_ttl,
+        keeps_deleted,
     })
 }
 

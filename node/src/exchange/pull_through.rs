@@ -5,6 +5,7 @@
 
 mod age;
 mod blobs;
+mod deleted;
 mod eviction;
 mod flights;
 mod limits;
@@ -15,6 +16,7 @@ mod quota;
 mod referrers;
 mod running;
 mod spool;
+mod tag_lists;
 mod tags;
 mod unreferenced;
 
@@ -41,7 +43,8 @@ use self::metrics::Counters;
 use self::referrers::EmptyLists;
 pub(crate) use self::running::{TagRules, Upgrade};
 use self::spool::Spools;
-use self::tags::{PendingTags, TagList};
+use self::tag_lists::{KeptLists, TagList};
+use self::tags::PendingTags;
 use crate::base::agent::CACHE_AGENT;
 use crate::base::conditions::Dependency;
 use crate::base::error::{RegistryError, with_causes};
@@ -129,11 +132,14 @@ struct Link {
     blobs: Flights<Progress>,
     manifests: Flights<Option<Result<Resolution, CacheError>>>,
     tag_lists: Flights<Option<Result<TagList, CacheError>>>,
+    kept_lists: Mutex<KeptLists>,
+    /// Checks of whether the upstream is silent.
+    probes: Flights<Option<Result<bool, CacheError>>>,
     /// Fetches of the remaining platforms of a moved tag.
     completions: Flights<()>,
     pending_tags: PendingTags,
-    /// When this node last revalidated each tag, for `tagttl`.
-    fresh_tags: Mutex<LruCache<String, Instant>>,
+    /// When this node last revalidated each tag and with what result, for `tagttl`.
+    fresh_tags: Mutex<LruCache<String, (Instant, Lookup)>>,
     /// When this node last reported that a blob does not fit into a quota.
     quota_reported: Mutex<Option<Instant>>,
 }
@@ -164,6 +170,8 @@ impl Link {
             blobs: Flights::new(BLOB_FETCHES_MAX, runtime, context),
             manifests: Flights::new(MANIFEST_FETCHES_MAX, runtime, context),
             tag_lists: Flights::new(TAG_LISTS_MAX, runtime, context),
+            kept_lists: Mutex::new(KeptLists::new()),
+            probes: Flights::new(1, runtime, context),
             completions: Flights::new(COMPLETIONS_MAX, runtime, context),
             pending_tags: PendingTags::new(),
             fresh_tags: Mutex::new(LruCache::sparse(FRESH_TAGS_MAX)),

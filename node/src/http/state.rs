@@ -149,6 +149,7 @@ impl Shared {
             self.registry.clone(),
             self.gate.clone(),
             self.scan_updates(),
+            self.cache.clone(),
         )
     }
 

@@ -63,6 +63,7 @@ use crate::base::error::RegistryError;
 use crate::config::Action;
 use crate::content::registry::Registry;
 use crate::content::registry::repositories::confirm_overview;
+use crate::exchange::pull_through;
 use crate::supply_chain::gate::Gate;
 use crate::supply_chain::scan_queue::Updates;
 use crate::supply_chain::vulnerabilities::Report;
@@ -87,6 +88,7 @@ pub(crate) struct Browser {
     registry: Registry,
     gate: Gate,
     pub(crate) updates: Updates,
+    pull_through: Option<pull_through::Cache>,
     pub(crate) queries: Queries,
     platforms: Cache<Option<String>>,
     reports: Cache<Report>,
@@ -99,12 +101,14 @@ impl Browser {
         registry: Registry,
         gate: Gate,
         updates: Updates,
+        pull_through: Option<pull_through::Cache>,
     ) -> Self {
         Self {
             metadata,
             registry,
             gate,
             updates,
+            pull_through,
             queries: Queries::default(),
             platforms: Mutex::new(LruCache::sparse(PLATFORMS_CACHED)),
             reports: Mutex::new(LruCache::sparse(REPORTS_CACHED)),

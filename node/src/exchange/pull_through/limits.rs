@@ -12,6 +12,23 @@ pub(super) const MANIFEST_FETCHES_MAX: usize = 64;
 /// Concurrent downloads of tag lists.
 pub(super) const TAG_LISTS_MAX: usize = 8;
 
+/// How long a fetched tag list is reused.
+pub(super) const LIST_KEPT_FOR: Duration = Duration::from_mins(1);
+
+/// Tag lists that are kept, and the tags in all of them. The newest list is kept whatever its size.
+pub(super) const KEPT_LISTS_MAX: NonZeroUsize = NonZeroUsize::new(256).expect("not zero");
+pub(super) const KEPT_LIST_TAGS_MAX: usize = 100_000;
+
+/// Cached tags in one read.
+pub(super) const TAGS_PER_READ: usize = 1_000;
+
+/// How long a tag list may take before the upstream is probed, and how long it then has to respond.
+pub(super) const PROBE_AFTER: Duration = Duration::from_secs(1);
+pub(super) const PROBE_TIMEOUT: Duration = STALE_AFTER.saturating_sub(PROBE_AFTER);
+
+/// How long an image's page waits to learn whether the upstream still has a tag.
+pub(super) const GONE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Moved tags whose remaining platforms are fetched concurrently.
 pub(super) const COMPLETIONS_MAX: usize = 4;
 

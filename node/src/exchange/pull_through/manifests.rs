@@ -1,7 +1,5 @@
 //! Fetches manifests, and shares one fetch between concurrent requests.
 
-use roadstead_cluster::read;
-use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{Digest, MediaType, Reference, Tag};
 use tokio::time::timeout_at;
 
@@ -19,6 +17,8 @@ pub(crate) enum Lookup {
     Fetched,
     /// The upstream could not confirm the cached value.
     Stale,
+    /// The upstream has deleted the tag, and `keepdeleted` keeps it.
+    Gone,
 }
 
 /// The result of bringing a reference up to date.
@@ -130,39 +130,6 @@ impl CachedRepository {
                 Ok(Err(_)) | Err(_) => Ok(Lookup::Stale.into()),
             }
         }
-    }
-
-    /// Removes a tag or manifest that the upstream has deleted, unless it was pushed here.
-    pub(super) async fn forget_if_deleted(
-        &self,
-        reference: &Reference,
-        digest: &str,
-    ) -> Result<(), CacheError> {
-        let (client, name) = self.origin()?;
-        let row = self
-            .state
-            .transfers
-            .metadata()
-            .read_local(|view| read::manifest(view, self.name.as_str(), digest));
-        let is_cached = row
-            .map_err(RegistryError::metadata)?
-            .is_some_and(|row| row.is_cached);
-        // An image in use outlives its upstream, and the pull gate needs its signatures.
-        let is_needed = self.registry().read_local(|view| {
-            roadstead_cluster::image::belongs_to_used(view, self.name.as_str(), digest)
-        })?;
-        if is_cached && !is_needed && client.confirms_absence(&name, reference, None).await? {
-            match self
-                .registry()
-                .delete_copy(&self.name, reference, Cause::CacheEviction)
-                .await
-            {
-                // An image that is in use or immutable outlives its upstream.
-                Ok(()) | Err(RegistryError::Denied(_)) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(())
     }
 
     pub(super) async fn fetch_manifest(

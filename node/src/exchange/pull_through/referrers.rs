@@ -118,8 +118,9 @@ impl CachedRepository {
                 return Err(failure);
             }
         }
-        for digest in known {
-            if !listed.contains(digest) {
+        let unlisted = Vec::from_iter(known.iter().filter(|digest| !listed.contains(digest)));
+        if !unlisted.is_empty() && !self.keeps_deleted(Some(subject.clone())).await? {
+            for digest in unlisted {
                 self.forget_if_deleted(&Reference::Digest(digest.clone()), digest.as_str())
                     .await?;
             }

@@ -1,4 +1,4 @@
-//! Revalidates tags and tag lists.
+//! Revalidates tags.
 //!
 //! The stored tag is what clients get while the upstream is unavailable. When a tag moves upstream,
 //! the stored tag therefore keeps naming the previous image until the new one is as complete.
@@ -6,22 +6,20 @@
 
 use std::collections::BTreeSet;
 use std::slice;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 use futures::future::BoxFuture;
 use lru::LruCache;
 use roadstead_cluster::{policy, read};
-use roadstead_proto::digest_tag::is_attachment_tag;
+use roadstead_proto::digest_tag::{cosign_subject, is_attachment_tag, referrers_subject};
 use roadstead_proto::{Digest, Manifest, Reference, RepositoryName, Tag};
 use tokio::time::{Instant, timeout_at};
 
-use super::limits::{PENDING_TAGS_MAX, STALE_AFTER};
+use super::limits::PENDING_TAGS_MAX;
 use super::{CacheError, CachedRepository, Lookup, Resolution};
 use crate::base::agent::CACHE_AGENT;
 use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
-
-pub(super) type TagList = Arc<BTreeSet<Tag>>;
 
 /// The upstream's digest for each pending tag. Losing an entry only delays the move until the next
 /// revalidation.
@@ -67,15 +65,18 @@ impl CachedRepository {
         is_stored: bool,
     ) -> Result<Resolution, CacheError> {
         let key = format!("{}:{tag}", self.name);
+        if is_stored && let Some(lookup) = self.fresh_lookup(&key) {
+            return Ok(lookup.into());
+        }
         // No response from the upstream can change an immutable tag.
-        if is_stored && (self.is_fresh(&key) || self.is_immutable(tag)? || self.is_pushed(tag)?) {
+        if is_stored && (self.is_immutable(tag)? || self.is_pushed(tag)?) {
             return Ok(Lookup::Hit.into());
         }
         let (this, wanted) = (self.clone(), tag.clone());
         let fetch = self.shared(key.clone(), is_stored, async move {
             let resolution = this.revalidate(&wanted).await?;
             if resolution.newer.is_none() {
-                lock(&this.link().fresh_tags).put(key, Instant::now());
+                lock(&this.link().fresh_tags).put(key, (Instant::now(), resolution.lookup));
             }
             Ok(resolution)
         });
@@ -87,10 +88,13 @@ impl CachedRepository {
         Ok(resolution)
     }
 
-    fn is_fresh(&self, key: &str) -> bool {
-        lock(&self.link().fresh_tags)
-            .get(key)
-            .is_some_and(|at| at.elapsed() < self.upstream().tag_ttl)
+    /// Returns how a tag is served if it was revalidated within `tagttl`.
+    fn fresh_lookup(&self, key: &str) -> Option<Lookup> {
+        let (at, lookup) = *lock(&self.link().fresh_tags).get(key)?;
+        (at.elapsed() < self.upstream().tag_ttl).then_some(match lookup {
+            Lookup::Gone => Lookup::Gone,
+            _ => Lookup::Hit,
+        })
     }
 
     fn is_immutable(&self, tag: &Tag) -> Result<bool, RegistryError> {
@@ -142,7 +146,12 @@ impl CachedRepository {
             }
             (Err(error), Some(stored)) if error.is_not_found() => {
                 lock(&tags.digests).pop(&self.tag_key(tag));
-                self.forget_if_deleted(&reference, &stored.digest).await?;
+                let subject = cosign_subject(tag.as_str()).or(referrers_subject(tag.as_str()));
+                if !self.keeps_deleted(subject).await? {
+                    self.forget_if_deleted(&reference, &stored.digest).await?;
+                } else if client.confirms_absence(&name, &reference, None).await? {
+                    return Ok(Lookup::Gone.into());
+                }
                 Err(error.into())
             }
             (Err(error), _) => Err(error.into()),
@@ -341,32 +350,5 @@ impl CachedRepository {
             }
             Ok(true)
         })
-    }
-
-    /// All tags at the upstream. With `accepts_stale`, `None` if it fails or is slow, and cached tags
-    /// can be listed.
-    pub(crate) async fn upstream_tags(
-        &self,
-        accepts_stale: bool,
-    ) -> Result<Option<TagList>, RegistryError> {
-        let (this, (_, name)) = (self.clone(), self.origin()?);
-        let fetch = |_| async move {
-            let tags = this.link().client.tags(&name).await;
-            let tags = tags.map(Arc::new).map_err(CacheError::from);
-            Some(tags.inspect_err(|failure| this.report(failure)))
-        };
-        let flight = self.link().tag_lists.join(self.name.to_string(), fetch);
-        let cached = self
-            .registry()
-            .read_rows(|view| read::repository(view, self.name.as_str()))?;
-        if accepts_stale && cached.is_some_and(|row| row.tags > 0) {
-            let Ok(flight) = flight else { return Ok(None) };
-            let tags = timeout_at(flight.started + STALE_AFTER, flight.result()).await;
-            return Ok(tags.ok().and_then(Result::ok));
-        }
-        let error =
-            |failure: CacheError| failure.into_error(RegistryError::NameUnknown(self.name.clone()));
-        let tags = flight.map_err(error)?.result().await;
-        tags.map(Some).map_err(error)
     }
 }

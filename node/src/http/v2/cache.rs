@@ -30,6 +30,10 @@ use crate::http::{Shared, permits};
 const STALE: HeaderValue =
     HeaderValue::from_static("299 - \"the upstream did not confirm this tag; it may be stale\"");
 
+const GONE: HeaderValue = HeaderValue::from_static(
+    "299 - \"this tag is gone from the upstream; the cache keeps it until it is evicted\"",
+);
+
 const STALE_LIST: HeaderValue =
     HeaderValue::from_static("299 - \"the upstream did not confirm this list; it may be stale\"");
 
@@ -191,14 +195,19 @@ async fn dispatch(
             }
             Ok(response)
         }
-        (Endpoint::Tags(name), _) => match cached.upstream_tags(!is_check).await? {
-            Some(tags) => lists::tags_from(shared, request, name, &tags),
-            None => {
-                let mut response = lists::tags(shared, request, name).await?;
-                response.headers_mut().append(WARNING, STALE_LIST);
-                Ok(response)
+        (Endpoint::Tags(name), _) => {
+            let is_later_page = Query::of(request).given("last").is_some();
+            let tags = match is_check {
+                true => Box::pin(cached.upstream_tags(false)).await?,
+                false => Box::pin(cached.listed_tags(is_later_page)).await?,
+            };
+            if let Some(tags) = tags {
+                return lists::tags_from(shared, request, name, &tags);
             }
-        },
+            let mut response = lists::tags(shared, request, name).await?;
+            response.headers_mut().append(WARNING, STALE_LIST);
+            Ok(response)
+        }
         _ => Err(RegistryError::CacheReadOnly),
     }
 }
@@ -227,8 +236,10 @@ async fn manifest(
             let no_cache = HeaderValue::from_static(NO_CACHE);
             response.headers_mut().insert(CACHE_CONTROL, no_cache);
         }
-        if lookup == Lookup::Stale {
-            response.headers_mut().append(WARNING, STALE);
+        match lookup {
+            Lookup::Stale => response.headers_mut().append(WARNING, STALE),
+            Lookup::Gone => response.headers_mut().append(WARNING, GONE),
+            Lookup::Hit | Lookup::Fetched => {}
         }
         cached.counters().served(
             MANIFEST,

@@ -1,9 +1,10 @@
 //! The details of an image, index, chart or other artifact.
 
+use futures::future::join_all;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys, sightings};
 use roadstead_cluster::{read, unix_ms};
-use roadstead_proto::{Digest, Reference, RepositoryName};
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -11,7 +12,7 @@ use utoipa::ToSchema;
 
 use super::attachments::{Attachment, Attachments};
 use super::document::{self, Document, Entry};
-use super::limits::{DOCUMENT_BYTES_MAX, ENTRIES_MAX, STORE_TIMEOUT};
+use super::limits::{DOCUMENT_BYTES_MAX, ENTRIES_MAX, STORE_TIMEOUT, UPSTREAM_CHECKS_MAX};
 use super::text::{Notices, short_name};
 use super::{Browser, Error, Kind, Pair, Summary, authorize, config, present};
 use crate::auth::Principal;
@@ -85,8 +86,30 @@ impl Browser {
                 Err(_) => notices.add("The config cannot be read: the object store timed out."),
             }
         }
+        for tag in self.kept_tags(name, &artifact).await {
+            notices.add(format!(
+                "The tag {tag} is gone from the upstream. The cache keeps it until it is evicted."
+            ));
+        }
         artifact.notices = notices.0.into_iter().collect();
         Ok(artifact)
+    }
+
+    /// Returns the tags of a cached image that its upstream has deleted.
+    async fn kept_tags(&self, name: &RepositoryName, artifact: &Artifact) -> Vec<Tag> {
+        let cache = self.pull_through.as_ref();
+        let Some(cached) = &cache.and_then(|cache| cache.repository(name)) else {
+            return Vec::new();
+        };
+        let shown = match &artifact.summary.tag {
+            Some(tag) => std::slice::from_ref(tag),
+            None => artifact.tags.as_slice(),
+        };
+        let shown = shown.iter().take(UPSTREAM_CHECKS_MAX);
+        let tags: Vec<Tag> = shown.filter_map(|tag| tag.parse().ok()).collect();
+        let check = |tag: Tag| async move { cached.is_kept(&tag).await.then_some(tag) };
+        let kept = join_all(tags.into_iter().map(check)).await;
+        kept.into_iter().flatten().collect()
     }
 
     /// Checks access, resolves a reference and runs a query about its manifest.

@@ -77,3 +77,6 @@ pub(super) const CHART_HTML_BYTES_MAX: usize = 2 << 20;
 /// Chart archives that a node holds in memory, and the time allowed for unpacking one.
 pub(super) const CHARTS_MAX: usize = 4;
 pub(super) const CHART_UNPACK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Tags of a cached image that its page checks at the upstream.
+pub(super) const UPSTREAM_CHECKS_MAX: usize = 8;

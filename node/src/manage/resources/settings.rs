@@ -42,7 +42,11 @@ fn keys_of(resource: &Resource) -> Option<&Settings> {
 pub(super) fn required_level(change: &Change) -> Option<u64> {
     let stored = keys_of(change.resource.as_ref()?)?;
     let keys: Value = serde_json::from_str(&stored.json).ok()?;
-    let newest_first = [("ca", level::INLINE_CA), ("format", level::WEBHOOK_FORMATS)];
+    let newest_first = [
+        ("keepdeleted", level::KEPT_TAGS),
+        ("ca", level::INLINE_CA),
+        ("format", level::WEBHOOK_FORMATS),
+    ];
     newest_first
         .into_iter()
         .find_map(|(key, needed)| keys.get(key).map(|_| needed))

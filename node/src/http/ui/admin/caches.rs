@@ -29,6 +29,12 @@ const UPSTREAM: &[Field] = &[
     USERNAME.hint("Optional. Whoever may pull from the cache gets all that this account can pull"),
     PASSWORD,
     CA,
+    Field::new(
+        "keepdeleted",
+        "Keep tags that the registry deletes",
+        Input::Flag,
+    )
+    .hint("They are served until they are evicted"),
 ];
 
 const AUDIENCES: &[(&str, &str)] = &[
