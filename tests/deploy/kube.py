@@ -61,6 +61,13 @@ class Cluster:
         wait_for("the node to start", lambda: process.poll() is not None or (self.home / "started").exists(), 240)
         assert process.poll() is None, f"the node failed to start:\n{log.read_text()[-4000:]}"
         self.pid = (self.home / "pid").read_text().strip()
+        self._input = process.stdin
+
+    def set_controller_gates(self, gates: str) -> None:
+        """Restarts the controllers with these feature gates."""
+        self._input.write(f"{gates}\n".encode())
+        self._input.flush()
+        wait_for("the controllers to restart", lambda: (self.home / "gates").read_text() == gates)
 
     def _connect(self):
         run("ip", "link", "add", "kube", "type", "veth", "peer", "name", "test", "netns", self.pid)

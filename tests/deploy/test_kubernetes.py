@@ -493,6 +493,28 @@ class Upgrades(Case):
         self.assert_voters(release, 3)
         self.assertEqual(Client(release.address(2)).pull(), layer)
 
+    def test_rollback_with_max_unavailable_needs_the_failed_pod_deleted(self) -> None:
+        release = Release(self, "max-unavailable")
+        release.cluster.set_controller_gates("MaxUnavailableStatefulSet=true")
+        self.addCleanup(release.cluster.set_controller_gates, "")
+        self.install(release, FAST)
+        layer = Client(release.address(0)).push()
+        before = release.processes(0, 1)
+        release.upgrade("--no-hooks", TYPO)
+        wait_for("pod 2 to crash", lambda: "levle" in release.log(2))
+        failed = release.pod(2)["metadata"]["uid"]
+
+        release.helm("rollback", "roadstead")
+        generation = release.statefulset()["metadata"]["generation"]
+        wait_for("the controller", lambda: release.statefulset()["status"]["observedGeneration"] == generation)
+        self.assertEqual(release.pod(2)["metadata"]["uid"], failed)
+        self.assertNotIn("deletionTimestamp", release.pod(2)["metadata"])
+
+        release.kubectl("delete", "pod", "roadstead-2")
+        self.assert_voters(release, 3)
+        self.assertEqual(release.processes(0, 1), before)
+        self.assertEqual(Client(release.address(2)).pull(), layer)
+
 
 class Faults(Case):
     def assert_condition(self, release, name, count):
@@ -652,22 +674,26 @@ class RenderedManifests(Case):
     def test_job_creates_the_certificate_once_and_pods_keep_their_file(self):
         release = Release(self, "rendered")
         claim = release.create_shared_claim()
-        self.sync(release, claim)
+        scanner = "--set=scanner.enabled=true,scanner.replicas=0"
+        self.sync(release, claim, scanner)
         certificate = release.secret("roadstead-peer-generated")
         self.assertEqual(set(certificate), {"ca.crt", "tls.crt", "tls.key"})
+        secret = release.exec(0, "cat", "/etc/roadstead/scanner/secret")
+        self.assertEqual(len(secret), 48)
         before = release.processes()
-        self.sync(release, claim)
+        self.sync(release, claim, scanner)
         self.assertEqual(release.secret("roadstead-peer-generated"), certificate)
+        self.assertEqual(release.secret("roadstead-scanner-generated")["secret"].strip(), secret)
         self.assertEqual(release.processes(), before)
         self.assertNotIn("PRIVATE KEY", "".join(release.cluster.logs(release.namespace)))
 
         # `kubectl apply` does not wait for the check, which fails. Only the highest pod gets the bad file.
-        release.kubectl("apply", "--filename=-", stdin=self.render(release, claim, TYPO))
+        release.kubectl("apply", "--filename=-", stdin=self.render(release, claim, scanner, TYPO))
         wait_for("pod 2 to crash", lambda: "levle" in release.log(2))
         wait_for("the Secret to arrive", lambda: "levle" in release.exec(0, "cat", "/etc/roadstead/config/config.yml"))
         release.crash(0)
         release.kubectl("delete", "jobs", "--all")
-        self.sync(release, claim)
+        self.sync(release, claim, scanner)
 
     def test_job_keeps_the_certificate_of_the_released_chart(self):
         release = Release(self, "adopted")

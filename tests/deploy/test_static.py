@@ -153,7 +153,7 @@ class Chart(unittest.TestCase):
         rendered = render("scanner.enabled=true,networkPolicy.clientsFrom[0].ipBlock.cidr=10.1.0.0/16")
         (workers,), (nodes,) = objects(rendered, "Deployment"), objects(rendered, "StatefulSet")
         for pods in (workers, nodes):
-            self.assertIn('secretName: "registry-roadstead-scanner"', pods)
+            self.assertIn('secretName: "registry-roadstead-scanner-generated"', pods)
             self.assertIn("/etc/roadstead/scanner/secret", pods)
         self.assertIn("--registry=http://registry-roadstead:5000", workers)
         self.assertNotRegex(workers, "serviceAccountName|roadstead-config")
@@ -172,6 +172,17 @@ class Chart(unittest.TestCase):
             self.assertEqual(rendered.count("runAsNonRoot: true"), 4)
         self.assertIn("runAsUser: 65532", detected("openshift=false"))
         self.assertIn("runAsUser: 1000", detected("podSecurityContext.runAsUser=1000"))
+
+    def test_on_openshift_only_the_account_of_the_registry_keeps_its_user(self) -> None:
+        settings = f"{CLUSTER},scanner.enabled=true,openshift=false"
+        rendered = helm("template", CHART, "--api-versions=security.openshift.io/v1", f"--set={settings}")
+        self.assertIn("runAsUser: 65532", objects(rendered, "StatefulSet")[0])
+        for text, has_user in ((rendered, False), (render(settings), True)):
+            others = objects(text, "Job") + objects(text, "Deployment")
+            self.assertEqual([": 65532" in pods for pods in others], [has_user] * 5)
+
+    def test_scanners_render_reproducibly(self) -> None:
+        self.assertEqual(render("scanner.enabled=true"), render("scanner.enabled=true"))
 
     def test_common_labels_reach_every_object_and_pod_but_no_immutable_field(self):
         settings = (CLUSTER, "serviceMonitor.enabled=true,ingress.enabled=true,ingress.host=h")

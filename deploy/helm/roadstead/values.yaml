@@ -36,7 +36,8 @@ config:
     delete:
       enabled: true
 
-# The repository policy document (docs/guides/policies.md), as a map or as text. Changes restart no pod.
+# The repository policy document (docs/guides/policies.md), as a map or as text.
+# Edits restart no pod, but a change from or to null does.
 # If null, use `roadstead policy apply`. For example:
 #   policy:
 #     immutability: [{repositories: ["prod/**"], tags: ["v*"]}]
@@ -137,8 +138,7 @@ scanner:
   path: ""
   # Databases in this registry, such as mirror/trivy-db:2. Empty downloads them from the internet.
   databases: []
-  # A Secret whose key "secret" has at least 32 characters. Empty generates one, which changes with
-  # each `helm template`.
+  # A Secret whose key "secret" has at least 32 characters. Empty generates one.
   existingSecret: ""
   # The registry's URL. Defaults to its Service. Required if the pods serve HTTPS.
   url: ""

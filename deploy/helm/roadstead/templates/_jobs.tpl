@@ -53,7 +53,7 @@ template:
     restartPolicy: Never
     serviceAccountName: {{ quote .account }}
     automountServiceAccountToken: {{ .usesAPI }}
-    {{- include "roadstead.podSettings" .root | nindent 4 }}
+    {{- include "roadstead.podSettings" (list .root .account) | nindent 4 }}
     {{- with $values.affinity.nodeAffinity }}
     affinity:
       nodeAffinity:

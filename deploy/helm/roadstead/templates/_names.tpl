@@ -17,16 +17,20 @@
 {{ if lookup "v1" "ConfigMap" .Release.Namespace "" }}true{{ end }}
 {{- end }}
 
-{{/* Non-empty if a Job creates the peer Secret, because the render cannot read the cluster or the Job did so before. */}}
-{{- define "roadstead.jobOwnsPeerSecret" -}}
-{{- $created := lookup "v1" "Secret" .Release.Namespace (print (include "roadstead.name" .) "-peer-generated") -}}
-{{- if or $created (not (include "roadstead.readsCluster" .)) }}true{{ end -}}
+{{/*
+Non-empty if a Job creates a Secret, because the render cannot read the cluster or the Job did so before.
+Takes the root context, and "peer" or "scanner".
+*/}}
+{{- define "roadstead.jobOwnsSecret" -}}
+{{- $root := first . -}}
+{{- $created := lookup "v1" "Secret" $root.Release.Namespace (print (include "roadstead.name" $root) "-" (last .) "-generated") -}}
+{{- if or $created (not (include "roadstead.readsCluster" $root)) }}true{{ end -}}
 {{- end }}
 
 {{- define "roadstead.peerSecret" -}}
 {{- if .Values.peerTLS.existingSecret }}{{ .Values.peerTLS.existingSecret }}
 {{- else if .Values.peerTLS.certManager.enabled }}{{ include "roadstead.name" . }}-peer-certificate
-{{- else if include "roadstead.jobOwnsPeerSecret" . }}{{ include "roadstead.name" . }}-peer-generated
+{{- else if include "roadstead.jobOwnsSecret" (list . "peer") }}{{ include "roadstead.name" . }}-peer-generated
 {{- else }}{{ include "roadstead.name" . }}-peer-tls
 {{- end }}
 {{- end }}
@@ -46,7 +50,10 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
 {{- define "roadstead.scannerSecret" -}}
-{{ .Values.scanner.existingSecret | default (print (include "roadstead.name" .) "-scanner") }}
+{{- if .Values.scanner.existingSecret }}{{ .Values.scanner.existingSecret }}
+{{- else if include "roadstead.jobOwnsSecret" (list . "scanner") }}{{ include "roadstead.name" . }}-scanner-generated
+{{- else }}{{ include "roadstead.name" . }}-scanner
+{{- end }}
 {{- end }}
 
 {{/* The namespace and labels of an object. Takes the root context and the object's own labels. */}}

@@ -19,10 +19,13 @@ imagePullPolicy: {{ .pullPolicy }}
 {{- end -}}
 {{- end }}
 
-{{/* The pod settings that the registry and the Jobs share. */}}
+{{/* The pod settings that all pods share. Takes the root context and the pod's service account. */}}
 {{- define "roadstead.podSettings" -}}
-{{- $context := deepCopy (.Values.podSecurityContext | default dict) -}}
-{{- if include "roadstead.openshift" . -}}
+{{- $root := first . -}}
+{{- $context := deepCopy ($root.Values.podSecurityContext | default dict) -}}
+{{- /* OpenShift allows a fixed user for each account, and only the registry's is known to have that right. */ -}}
+{{- $isOtherAccount := ne (last .) (include "roadstead.serviceAccount" $root) -}}
+{{- if or (include "roadstead.openshift" $root) (and $isOtherAccount ($root.Capabilities.APIVersions.Has "security.openshift.io/v1")) -}}
   {{- range list "runAsUser" "runAsGroup" "fsGroup" -}}
     {{- if eq (int (get $context .)) 65532 }}{{ $_ := unset $context . }}{{ end -}}
   {{- end -}}
@@ -33,19 +36,19 @@ enableServiceLinks: false
 securityContext:
   {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- with .Values.image.pullSecrets }}
+{{- with $root.Values.image.pullSecrets }}
 imagePullSecrets:
   {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- with .Values.nodeSelector }}
+{{- with $root.Values.nodeSelector }}
 nodeSelector:
   {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- with .Values.tolerations }}
+{{- with $root.Values.tolerations }}
 tolerations:
   {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- with .Values.priorityClassName }}
+{{- with $root.Values.priorityClassName }}
 priorityClassName: {{ quote . }}
 {{- end }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- if and (include "roadstead.generatesPeerSecret" .) (not (include "roadstead.jobOwnsPeerSecret" .)) }}
+{{- if and (include "roadstead.generatesPeerSecret" .) (not (include "roadstead.jobOwnsSecret" (list . "peer"))) }}
 apiVersion: v1
 kind: Secret
 metadata:

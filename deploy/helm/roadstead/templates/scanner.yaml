@@ -11,7 +11,7 @@
   {{- fail "scanner.program=grype requires scanner.image and scanner.path" }}
 {{- end }}
 {{- $url = $url | default (print "http://" $name ":" .Values.service.port ((.Values.config.http).prefix | default "")) }}
-{{- if not $scanner.existingSecret }}
+{{- if not (or $scanner.existingSecret (include "roadstead.jobOwnsSecret" (list . "scanner"))) }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -39,7 +39,7 @@ spec:
     spec:
       # The registry's service account may have access to the object store.
       automountServiceAccountToken: false
-      {{- include "roadstead.podSettings" . | nindent 6 }}
+      {{- include "roadstead.podSettings" (list . "default") | nindent 6 }}
       {{- with .Values.affinity.nodeAffinity }}
       affinity:
         nodeAffinity:

@@ -12,7 +12,7 @@ spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-headless
   # No pod is ready without a quorum, so pods must start together. Updates still roll one at a time,
-  # but ignore lower ordinals that are down; the upgrade check and the preStop hook cover that.
+  # but may ignore lower ordinals that are down; the upgrade check and the preStop hook cover that.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -28,7 +28,7 @@ spec:
       serviceAccountName: {{ include "roadstead.serviceAccount" . | quote }}
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: {{ add $quorumWait .Values.drain.noticeSeconds .Values.drain.timeoutSeconds 30 }}
-      {{- include "roadstead.podSettings" . | nindent 6 }}
+      {{- include "roadstead.podSettings" (list . (include "roadstead.serviceAccount" .)) | nindent 6 }}
       initContainers:
         - name: keep-config
           {{- include "roadstead.image" . | nindent 10 }}

@@ -1,6 +1,7 @@
-//! `roadstead cluster create-secret`: stores a peer certificate in a Kubernetes Secret.
+//! `roadstead cluster create-secret`: stores a peer certificate or the scanners' secret in a
+//! Kubernetes Secret.
 //!
-//! The Helm chart runs it in a Job, so that rendering the chart does not generate a new CA.
+//! The Helm chart runs it in a Job, so that rendering the chart does not generate a new secret.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -20,14 +21,17 @@ pub(super) struct Arguments {
     /// Name of the Secret, in the pod's namespace.
     name: String,
     /// CA certificate to store as `ca.crt`.
-    #[arg(long, value_name = "FILE")]
-    ca: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present = "scanner_secret")]
+    ca: Option<PathBuf>,
     /// Certificate to store as `tls.crt`.
-    #[arg(long, value_name = "FILE")]
-    certificate: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present = "scanner_secret")]
+    certificate: Option<PathBuf>,
     /// Private key to store as `tls.key`.
-    #[arg(long, value_name = "FILE")]
-    key: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present = "scanner_secret")]
+    key: Option<PathBuf>,
+    /// Scanner secret to store as `secret`, instead of a certificate.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["ca", "certificate", "key"])]
+    scanner_secret: Option<PathBuf>,
     /// Directory with the service account's `token`, `ca.crt` and `namespace`.
     #[arg(
         long,
@@ -40,17 +44,7 @@ pub(super) struct Arguments {
 pub(super) async fn run(output: Output, arguments: Arguments) -> Result<(), CliError> {
     let (name, account) = (&arguments.name, &arguments.service_account);
     let server = api_server()?;
-    let secret = json!({
-        "apiVersion": "v1",
-        "kind": "Secret",
-        "type": "kubernetes.io/tls",
-        "metadata": { "name": name },
-        "stringData": {
-            "ca.crt": read(&arguments.ca)?,
-            "tls.crt": read(&arguments.certificate)?,
-            "tls.key": read(&arguments.key)?,
-        },
-    });
+    let secret = document(&arguments)?;
     let namespace = read(&account.join("namespace"))?;
     let url = format!("{server}/api/v1/namespaces/{}/secrets", namespace.trim());
     let failed =
@@ -81,6 +75,27 @@ pub(super) async fn run(output: Output, arguments: Arguments) -> Result<(), CliE
         &json!({ "secret": name, "created": is_created }),
         &text,
     )
+}
+
+fn document(arguments: &Arguments) -> Result<Value, CliError> {
+    let mut data = json!({});
+    for (key, file) in [
+        ("ca.crt", &arguments.ca),
+        ("tls.crt", &arguments.certificate),
+        ("tls.key", &arguments.key),
+        ("secret", &arguments.scanner_secret),
+    ] {
+        if let Some(file) = file {
+            data[key] = json!(read(file)?);
+        }
+    }
+    Ok(json!({
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "type": if arguments.key.is_some() { "kubernetes.io/tls" } else { "Opaque" },
+        "metadata": { "name": arguments.name },
+        "stringData": data,
+    }))
 }
 
 fn api_server() -> Result<String, CliError> {
