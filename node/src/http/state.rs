@@ -143,13 +143,13 @@ impl Shared {
     }
 
     /// Returns a browser that shares signature verification results with pulls.
-    pub(crate) fn browser(&self, metadata: Metadata) -> Browser {
+    pub(crate) fn browser(&self, metadata: Metadata, cache: Option<Cache>) -> Browser {
         Browser::new(
             metadata,
             self.registry.clone(),
             self.gate.clone(),
             self.scan_updates(),
-            self.cache.clone(),
+            cache,
         )
     }
 

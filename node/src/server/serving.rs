@@ -228,7 +228,7 @@ impl Serving {
             shared.traffic.enable_tunnels(metadata.clone(), address);
         }
         let shared = shared.with_scan_jobs(scan_jobs);
-        let browser = Arc::new(shared.browser(metadata.clone()));
+        let browser = Arc::new(shared.browser(metadata.clone(), cache.clone()));
         let promoter = Arc::new(Promoter::new(
             transfers,
             shared.gate.clone(),

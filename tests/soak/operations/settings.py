@@ -6,6 +6,7 @@ With this feature, the rules and the upstream of the other features are resource
 import contextlib
 import hmac
 import json
+import random
 import signal
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -15,6 +16,7 @@ from failure import require, until
 from operations import SKIPPED, operation, traffic
 from operations.cache import ORIGIN, publish
 from servers import REFUSED, text
+from world import World
 
 SECRET = "soak-signing-key"
 
@@ -114,3 +116,27 @@ def short_lived_upstream(world, rng):
         file.write_text(json.dumps({**upstream, "name": "local", "ttl": "1ms"}))
         result = site.admin("apply", "--file", file, allow=(REFUSED,))
         require("has pushed images" in result.output, f"{site.name} accepts an upstream above pushed images")
+
+
+@operation("settings")
+def withdrawn_image(world: World, rng: random.Random) -> str | None:
+    """With `keepdeleted`, a tag outlives its deletion at the upstream. Without it, the tag is removed."""
+    site = rng.choice(world.sites)
+    if site.status()["feature_level"] < 6:
+        return SKIPPED
+    upstream = {"kind": "Upstream", "name": "keeper", "remoteurl": world.upstream.front.url, "namespaces": []}
+    repository = f"keeper/{ORIGIN}"
+    image = world.ledger.images.image(rng)
+    tag = f"withdrawn-{rng.getrandbits(32):x}"
+    publish(world, tag, image)
+    world.apply_settings(site, [{**upstream, "keepdeleted": True}])
+    site.client.pull(repository, tag)
+    writes.delete(world, world.upstream, ORIGIN, image.digest)
+    require(site.client.pull(repository, tag) == image.digest, f"{site.name} serves another {tag}")
+    require(tag in site.client.tags(repository), f"{site.name} does not list the kept {tag}")
+
+    world.apply_settings(site, [upstream])
+    until(f"{site.name} removes {tag}", lambda: site.client.manifest(repository, tag).status == 404)
+    site.admin("delete", "upstream", "keeper")
+    site.admin("repository", "delete", repository, "--yes")
+    return None

@@ -225,3 +225,27 @@ fn tag_lists_are_read_to_their_last_page_or_not_at_all() {
         cache.repository(name).tags("").expect(503);
     }
 }
+
+#[test]
+fn a_slow_tag_list_is_finished_and_fetched_once() {
+    let all = Vec::from_iter((0..4_000).map(|number| format!("v{number:04}")));
+    let list = Reply::ok(json!({ "tags": all }).to_string());
+    let upstream = Scripted::start(Reply::status(404));
+    upstream.script(move |request| {
+        if request.target() != "/v2/app/tags/list" {
+            return Reply::manifest(&note("one"));
+        }
+        // This is longer than a client waits for a silent upstream.
+        std::thread::sleep(std::time::Duration::from_secs(6));
+        list.clone()
+    });
+    let cache = cache_of(&upstream.url(), "");
+    let app = cache.repository("app");
+    has(&app, "v0000", &note("one"));
+    for _ in 0..2 {
+        assert!(tags(&app) == json!(all));
+    }
+    let page = cache.client().get("/v2/app/tags/list?n=1&last=v3000");
+    assert_eq!(page.json()["tags"], json!(["v3001"]));
+    assert_eq!(upstream.requests("GET /v2/app/tags").len(), 1);
+}

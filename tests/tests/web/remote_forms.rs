@@ -38,6 +38,7 @@ fn a_cache_is_private_until_its_form_admits_someone() {
         ("name", "hub"),
         ("password", "password"),
         ("exec.command", "true"),
+        ("keepdeleted", "true"),
     ];
     let page = visitor
         .submit(CACHES, &[&login[..], &new].concat())
@@ -49,7 +50,7 @@ fn a_cache_is_private_until_its_form_admits_someone() {
     ] {
         assert!(text(&page).contains(words), "{words}: {}", text(&page));
     }
-    let stored = json!({ "remoteurl": url, "username": "reader", "password": "(stored)" });
+    let stored = json!({ "remoteurl": url, "username": "reader", "password": "(stored)", "keepdeleted": true });
     for (key, value) in stored.as_object().unwrap() {
         assert_eq!(&api(&user(&registry, "admin"), "upstreams/hub")[key], value);
     }
