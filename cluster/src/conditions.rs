@@ -19,6 +19,15 @@ pub use crate::compat::conditions::*;
 use crate::limits::{RELOAD_ERROR_BYTES_MAX, SETTINGS_REPORTED_MAX};
 use crate::mutex::lock;
 
+/// Names a member for people. Its ID alone would mislead, because IDs follow the order of joining
+/// and not the numbers in host names. A standalone node has no address.
+pub fn node_name(node: u64, address: &str) -> String {
+    match address {
+        "" => format!("node {node}"),
+        _ => format!("node {node} at {address}"),
+    }
+}
+
 /// The status of one node. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct Board(Arc<Mutex<Facts>>);

@@ -10,6 +10,7 @@ use roadstead_proto::rpc::peer::{IntroduceResponse, JoinRequest};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
+use crate::conditions::Board;
 use crate::error::OpenError;
 use crate::handle::Cluster;
 use crate::identity::FIRST_NODE;
@@ -35,20 +36,22 @@ enum Step {
 }
 
 /// Waits until this node may bootstrap the cluster or has been admitted to it.
-pub(crate) async fn find(local: &LocalNode, cluster: &Cluster) -> Result<Admission, OpenError> {
+pub(crate) async fn find(
+    local: &LocalNode,
+    cluster: &Cluster,
+    board: &Board,
+) -> Result<Admission, OpenError> {
     let mut logged_at = None;
     loop {
         let peer_addresses = peer_addresses(local, cluster)?;
         if peer_addresses.is_empty() && local.members.is_empty() {
-            pause(
-                &mut logged_at,
-                &format!(
-                    "neither `cluster.members` nor `cluster.join` is set; run `roadstead cluster \
-                     add {}` on an existing member",
-                    local.address
-                ),
-            )
-            .await;
+            let reason = format!(
+                "neither `cluster.members` nor `cluster.join` is set; run `roadstead cluster add {}` \
+                 on an existing member",
+                local.address
+            );
+            board.facts().wait_reason = Some(reason.clone());
+            pause(&mut logged_at, &reason).await;
             continue;
         }
         let responses = peer_addresses
@@ -81,10 +84,26 @@ pub(crate) async fn find(local: &LocalNode, cluster: &Cluster) -> Result<Admissi
                     status.message()
                 ),
             },
-            Step::Wait(reason) => reason,
+            Step::Wait(reason) => reason + &advice(cluster),
         };
+        board.facts().wait_reason = Some(wait_reason.clone());
         pause(&mut logged_at, &wait_reason).await;
     }
+}
+
+/// Says how to reach a cluster whose members are not those that this node's configuration names.
+fn advice(cluster: &Cluster) -> String {
+    let change = match (&cluster.join, &cluster.found_refusal) {
+        (Some(_), _) => "set `cluster.join` to",
+        (None, Some(_)) => "replace `cluster.members` with a `cluster.join` that names",
+        // The store is unused, so no cluster exists yet.
+        (None, None) => return String::new(),
+    };
+    format!(
+        "; if the cluster now runs on other nodes, as after a restore, {change} one of them, or run \
+         `roadstead cluster add {}` there",
+        cluster.address
+    )
 }
 
 /// Sleeps until the next poll, and periodically logs the reason for waiting.
@@ -110,9 +129,10 @@ async fn is_reachable(local: &LocalNode) -> Result<bool, OpenError> {
     }
 }
 
-/// Returns the addresses to poll: the node to join, or else all other members.
+/// Returns the addresses to poll: the node to join, or else all other members. An operator's
+/// invitation overrides the configuration, which may name nodes that are gone.
 fn peer_addresses(local: &LocalNode, cluster: &Cluster) -> Result<Vec<String>, OpenError> {
-    if let Some(join) = cluster.join.clone().or_else(|| local.invitation()) {
+    if let Some(join) = local.invitation().or_else(|| cluster.join.clone()) {
         return Ok(vec![join]);
     }
     if local.members.is_empty() {

@@ -281,7 +281,8 @@ impl Metadata {
             let serving = Server::start(listener, Arc::clone(&local), receiving);
             peer_server = Some(serving.map_err(OpenError::Listen)?);
             if identity.node == 0 {
-                let found = formation::find(&local, cluster).await?;
+                let found = formation::find(&local, cluster, &board).await?;
+                board.facts().wait_reason = None;
                 identity.set_node(found.node)?;
                 if found.node == FIRST_NODE {
                     initial_members.clone_from(&local.members);

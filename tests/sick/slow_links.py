@@ -119,7 +119,7 @@ def advised_settings(node):
     conditions = node.conditions()
     slow = [it for it in conditions if it["name"] == "peer_link_slow"]
     assert slow, [it["name"] for it in conditions]
-    assert re.search(r"round trip from node \d+ to node \d+ takes \d", slow[0]["cause"]), slow[0]
+    assert re.search(r"round trip from node \d+ at \S+ to node \d+ at \S+ takes \d", slow[0]["cause"]), slow[0]
     settings = dict(re.findall(r"`([\w.]+): ([^`]+)`", slow[0]["remedy"]))
     assert settings and set(settings) <= TIMERS, slow[0]
     return settings

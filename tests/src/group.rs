@@ -219,6 +219,11 @@ impl Group {
         &self.addresses[node]
     }
 
+    /// Returns the name that messages give a running node.
+    pub fn name(&self, node: usize) -> String {
+        format!("node {} at {}", self.id(node), self.address(node))
+    }
+
     /// Returns a directory that all nodes share.
     pub fn directory(&self) -> &Path {
         self.blobs.path()

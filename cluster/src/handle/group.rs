@@ -116,6 +116,12 @@ impl Metadata {
         membership.get_node(&node).cloned()
     }
 
+    /// Names a member in a message.
+    pub(super) fn name_of(&self, node: u64) -> String {
+        let address = self.peer_of(node).map(|peer| peer.address);
+        crate::conditions::node_name(node, &address.unwrap_or_default())
+    }
+
     /// Returns the instance ID of a member's data directory.
     pub(crate) fn instance_of(&self, node: u64) -> Option<String> {
         self.peer_of(node).map(|peer| peer.instance)

@@ -19,6 +19,7 @@ use tonic::{Code, Status};
 use super::group::{Leader, until};
 use super::leader::refused;
 use super::{MemberStatus, Metadata, stopped};
+use crate::conditions::node_name;
 use crate::consensus::Peer;
 use crate::error::{Error, with_source};
 use crate::limits::{CHANGE_TIME, DESCRIBE_TIME, PROMOTED_LAG_MAX, RETRY_AFTER, TRANSFER_TIME};
@@ -139,19 +140,21 @@ impl Metadata {
         let members = self.describe_all().await.map_err(internal)?;
         let Some(status) = status_of(&members, node) else {
             return Err(Status::failed_precondition(format!(
-                "node {node} is unreachable; start it or remove it"
+                "{} is unreachable; start it or remove it",
+                self.name_of(node)
             )));
         };
         let last = self.status().last_log_index;
         if status.last_applied_index + PROMOTED_LAG_MAX < last {
             return Err(Status::unavailable(format!(
-                "node {node} has not caught up yet: it is at entry {} of {last}",
+                "{} has not caught up yet: it is at entry {} of {last}",
+                self.name_of(node),
                 status.last_applied_index
             )));
         }
         let mut voters = self.settled_voters();
         voters.insert(node);
-        check_quorum(&voters, &members, &format!("with node {node}"))
+        check_quorum(&voters, &members, &format!("with {}", self.name_of(node)))
     }
 
     async fn promote_here(&self, node: u64) -> Result<(), Status> {
@@ -165,7 +168,7 @@ impl Metadata {
         self.check_promotion(node).await?;
         self.change_voters(
             ChangeMembers::AddVoterIds(BTreeSet::from([node])),
-            format!("node {node} promoted to voter"),
+            format!("{} promoted to voter", self.name_of(node)),
         )
         .await
     }
@@ -210,7 +213,7 @@ impl Metadata {
             } else {
                 ChangeMembers::RemoveNodes(ids)
             };
-            let log_message = format!("node {node} removed from the membership");
+            let log_message = format!("{} removed from the membership", self.name_of(node));
             self.change_voters(change, log_message).await?;
         }
         // Mark the node as removed only after it has left the membership. Until then, its vote may
@@ -226,13 +229,14 @@ impl Metadata {
         left.remove(&node);
         if left.is_empty() {
             return Err(Status::failed_precondition(format!(
-                "node {node} is the only voter; add another node before removing it"
+                "{} is the only voter; add another node before removing it",
+                self.name_of(node)
             )));
         }
         // Query the members now, because a follower may have failed since its last heartbeat.
         let members = self.describe_all().await;
         let members = members.map_err(internal)?;
-        check_quorum(&left, &members, &format!("without node {node}"))
+        check_quorum(&left, &members, &format!("without {}", self.name_of(node)))
     }
 
     /// Runs a membership change in a separate task, so that both steps of joint consensus complete
@@ -276,16 +280,21 @@ impl Metadata {
         });
         let limit = self.allow(TRANSFER_TIME);
         match timeout(limit, moved).await {
-            Ok(Ok(leader)) if wanted > 0 && leader != wanted => Err(Status::failed_precondition(
-                format!("node {leader} became the leader instead of node {wanted}"),
-            )),
+            Ok(Ok(leader)) if wanted > 0 && leader != wanted => {
+                Err(Status::failed_precondition(format!(
+                    "{} became the leader instead of {}",
+                    self.name_of(leader),
+                    self.name_of(wanted)
+                )))
+            }
             Ok(leader) => {
                 let leader = leader.map_err(|error| Status::unavailable(with_source(&error)))?;
                 tracing::info!(leader, "leadership transferred");
                 Ok(leader)
             }
             Err(_elapsed) => Err(Status::unavailable(format!(
-                "node {to} did not become the leader within {limit:?}"
+                "{} did not become the leader within {limit:?}",
+                self.name_of(to)
             ))),
         }
     }
@@ -298,7 +307,8 @@ impl Metadata {
             let refused = |reason: &str| {
                 let status = "run `roadstead cluster status` to list the reachable voters";
                 Err(Status::failed_precondition(format!(
-                    "node {to} {reason}; {status}"
+                    "{} {reason}; {status}",
+                    self.name_of(to)
                 )))
             };
             return match (others.contains(&to), self.is_responsive(to)) {
@@ -360,7 +370,8 @@ impl Metadata {
             .await;
         reported.map_err(|status| {
             Status::unavailable(format!(
-                "node {node} is unreachable ({}); it may have stopped already",
+                "{} is unreachable ({}); it may have stopped already",
+                self.name_of(node),
                 status.message()
             ))
         })
@@ -412,7 +423,11 @@ fn check_quorum(
     let unreachable = voters
         .iter()
         .filter(|voter| status_of(members, **voter).is_none());
-    let unreachable: Vec<String> = unreachable.map(ToString::to_string).collect();
+    let name = |voter: &u64| {
+        let member = members.iter().find(|member| member.node == *voter);
+        node_name(*voter, member.map_or("", |member| &member.address))
+    };
+    let unreachable: Vec<String> = unreachable.map(name).collect();
     let needed = voters.len() / 2 + 1;
     if voters.len() - unreachable.len() >= needed {
         return Ok(());

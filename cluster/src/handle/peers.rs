@@ -312,8 +312,11 @@ impl Metadata {
             .values()
             .filter_map(|it| it.status.as_ref()?.result.as_ref().ok());
         let trust = |status: &NodeStatus| status.report.as_ref()?.trust.clone();
-        tls.renewals
-            .set_peers(reachable.map(|it| (it.node, trust(it))).collect());
+        tls.renewals.set_peers(
+            reachable
+                .map(|it| (self.name_of(it.node), trust(it)))
+                .collect(),
+        );
     }
 }
 

@@ -116,7 +116,9 @@ impl Metadata {
         let mut current = members.iter().filter(|(_, it)| !it.removed);
         match current.find(|(node, _)| !voters.contains(node)) {
             Some((learner, _)) if voters.contains(&old) => Err(Status::unavailable(format!(
-                "node {learner} must become a voter or be removed before node {old} is replaced"
+                "{} must become a voter or be removed before {} is replaced",
+                self.name_of(learner),
+                self.name_of(old)
             ))),
             _ => Ok(()),
         }

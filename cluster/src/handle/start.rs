@@ -111,12 +111,13 @@ impl Metadata {
         let link = report.links.iter().find(|link| link.node == own);
         Some(match link.filter(|link| !link.error.is_empty()) {
             Some(link) => format!(
-                "the leader, node {leader}, cannot connect to this node at {}: {}; check the \
+                "the leader, {}, cannot connect to this node at {}: {}; check the \
                  firewall, and that the name resolves to this node's current IP address",
+                self.name_of(leader),
                 self.address(),
                 link.error
             ),
-            None => format!("catching up with the leader, node {leader}"),
+            None => format!("catching up with the leader, {}", self.name_of(leader)),
         })
     }
 

@@ -97,8 +97,8 @@ struct State {
     host: Option<String>,
     in_effect: PeerTrust,
     offered: Option<PeerTrust>,
-    /// What each reachable member offers. Release 0.3.0 and older report nothing.
-    peers: Vec<(u64, Option<PeerTrust>)>,
+    /// The name and offer of each reachable member. Release 0.3.0 and older report nothing.
+    peers: Vec<(String, Option<PeerTrust>)>,
 }
 
 impl Renewals {
@@ -133,12 +133,12 @@ impl Renewals {
             let theirs = theirs.as_ref().unwrap_or(old);
             if new.issuer != old.issuer && !theirs.trusted.contains(&new.issuer) {
                 return Err(format!(
-                    "the certificate is from a CA that is not in `cluster.tls.ca` on node {node}"
+                    "the certificate is from a CA that is not in `cluster.tls.ca` on {node}"
                 ));
             } else if old.trusted.contains(&theirs.issuer) && !new.trusted.contains(&theirs.issuer)
             {
                 return Err(format!(
-                    "`cluster.tls.ca` lacks the CA that node {node} still uses"
+                    "`cluster.tls.ca` lacks the CA that {node} still uses"
                 ));
             }
         }
@@ -151,7 +151,7 @@ impl Renewals {
         lock(&self.state).offered.clone()
     }
 
-    pub(crate) fn set_peers(&self, peers: Vec<(u64, Option<PeerTrust>)>) {
+    pub(crate) fn set_peers(&self, peers: Vec<(String, Option<PeerTrust>)>) {
         lock(&self.state).peers = peers;
     }
 }

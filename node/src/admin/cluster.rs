@@ -6,6 +6,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use roadstead_cluster::Members;
 use roadstead_cluster::Metadata;
+use roadstead_cluster::conditions::node_name;
 use roadstead_proto::rpc::admin::{
     AddNodeResponse, BackupPiece, ClusterStatus, Member, StateHash, TakeSnapshotResponse,
     TransferLeadershipResponse,
@@ -147,7 +148,7 @@ pub(super) async fn raise_level(tools: &Tools, level: u64) -> Result<(), Status>
     let below = members.members.iter();
     let below = below.filter(|member| member.feature_level_max < level);
     let below: Vec<_> = below
-        .map(|member| format!("node {}", member.node))
+        .map(|member| node_name(member.node, &member.address))
         .collect();
     Err(Status::failed_precondition(format!(
         "not every member supports feature level {level}; upgrade {} first and check that \

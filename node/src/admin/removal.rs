@@ -17,7 +17,7 @@ use super::limits::{
     WITHDRAW_RENEWAL_INTERVAL, WITHDRAW_TIME_MAX,
 };
 use super::{Tools, cluster};
-use crate::base::conditions::members::status_of;
+use crate::base::conditions::members::{name_of, status_of};
 use crate::base::conditions::tolerance::removal_objection;
 use crate::base::error::Source;
 use crate::base::net::traffic::Traffic;
@@ -26,7 +26,8 @@ pub(super) async fn remove(tools: &Tools, node: u64) -> Result<(), Status> {
     let status = cluster::show(tools).await?;
     if let Some(reason) = removal_objection(&status, node) {
         return Err(Status::failed_precondition(format!(
-            "node {node} must not be removed: {reason}; repair or remove the sick nodes first"
+            "{} must not be removed: {reason}; repair or remove the sick nodes first",
+            name_of(&status, node)
         )));
     }
     let change = cluster::change(tools, Change::Remove(node));

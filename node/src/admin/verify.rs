@@ -12,6 +12,7 @@ use tonic::Status;
 use super::Tools;
 use super::events::{EventSender, Events, events};
 use super::limits::EVENTS_BUFFERED;
+use crate::base::integrity::ownership;
 use crate::base::telemetry::Metrics;
 use crate::maintenance::verify::images::Scan;
 use crate::maintenance::verify::limits::VERIFY_BYTES_PER_SECOND;
@@ -61,11 +62,15 @@ async fn check_all(
     wanted: VerifyOptions,
     client: &EventSender<VerifyEvent>,
 ) -> Result<(), VerifyError> {
+    let metadata = verifier.guard().metadata();
+    let was_due = metadata.settings().await?.verify_due;
     let report = check_blobs(verifier, wanted, client).await?;
     metrics.verified(report);
     let mut report = report_of(&report);
+    report.has_completed_restore =
+        was_due && ownership::check_settings(&metadata.settings().await?).is_ok();
     let mut scan = Scan::default();
-    while let Some(images) = scan.step(verifier.guard().metadata()).await? {
+    while let Some(images) = scan.step(metadata).await? {
         for image in images {
             report.incomplete += 1;
             let finding = Finding {

@@ -160,21 +160,14 @@ pub(crate) fn evaluate(cluster: &ClusterStatus) -> Vec<Condition> {
     settings::check(cluster, &mut found);
     content::archive(cluster, &mut found);
     for status in members::statuses(cluster) {
-        nodes::check(status, &mut found);
+        let member = members::name_of(cluster, status.node);
+        nodes::check(status, &member, &mut found);
         for mut raised in status.report.iter().flat_map(|it| it.conditions.clone()) {
             if raised.node == THIS_NODE {
                 raised.node = status.node;
-                raised.cause = format!("node {}: {}", status.node, raised.cause);
+                raised.cause = format!("{member}: {}", raised.cause);
             }
             found.0.push(raised);
-        }
-    }
-    // IDs follow the order of joining, and need not match the numbers in host names.
-    for member in &cluster.members {
-        let (node, address) = (member.node, &member.address);
-        let own = found.0.iter_mut().filter(|it| it.node == node);
-        for condition in own.filter(|it| !it.cause.contains(address)) {
-            condition.cause += &format!(" (node {node} is {address})");
         }
     }
     found.finish(&[])

@@ -14,6 +14,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use roadstead_cluster::conditions::node_name;
 use roadstead_proto::rpc::admin::{
     AddNodeRequest, ClusterStatus, DrainNodeRequest, GetClusterStatusRequest, HashStateRequest,
     PromoteNodeRequest, RaiseFeatureLevelRequest, RemoveNodeRequest, SetLogLevelRequest,
@@ -27,6 +28,7 @@ use tokio::time::{Instant, sleep};
 use super::limits::{DRAIN_FAILED_POLLS, DRAIN_POLL_INTERVAL, DRAIN_TIMEOUT};
 use super::remote::{self, CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::{progress, prompt};
+use crate::base::conditions::members::name_of;
 use crate::base::conditions::tolerance::objection;
 
 #[derive(Debug, Args)]
@@ -51,7 +53,7 @@ enum Command {
     RepairMarker(marker::Arguments),
     /// Generate a CA and certificates for nodes and operators (offline).
     Certs(certs::Arguments),
-    /// Store a peer certificate in a Kubernetes Secret unless it exists (runs in a pod).
+    /// Store a peer certificate or scanner secret in a Kubernetes Secret unless it exists (runs in a pod).
     CreateSecret(secret::Arguments),
 }
 
@@ -71,7 +73,7 @@ enum Online {
         )]
         watch: Option<u64>,
     },
-    /// Add a new node that was started without `cluster.members` or `cluster.join`.
+    /// Add a new node that is waiting for a cluster.
     #[command(after_help = EXIT_CODES)]
     Add {
         /// The new node's `cluster.advertise` address.
@@ -221,10 +223,12 @@ async fn run_online(options: Options, command: Online) -> Result<(), CliError> {
             watch: Some(seconds),
         } => watch(node, output, Duration::from_secs(seconds)).await,
         Online::Add { node: address } => {
-            let response = node.client.add_node(AddNodeRequest { address });
+            let response = node.client.add_node(AddNodeRequest {
+                address: address.clone(),
+            });
             let id = response.await.map_err(|error| node.failed(&error))?;
             let id = id.into_inner().node;
-            let text = format!("node {id} joined as a voter");
+            let text = format!("{} joined as a voter", node_name(id, &address));
             print_either(output, &json!({ "added": id }), &text)
         }
         Online::Join { node: join } => {
@@ -245,22 +249,26 @@ async fn run_online(options: Options, command: Online) -> Result<(), CliError> {
             }
             let request = RemoveNodeRequest { node: id };
             let spinner = progress::spinner(output);
-            spinner.set_message(format!("moving clients away from node {id}"));
+            spinner.set_message(format!("moving clients away from {}", name_of(&status, id)));
             let response = node.client.remove_node(request).await;
             spinner.finish_and_clear();
             response.map_err(|error| node.failed(&error))?;
-            let text = format!("node {id} removed; its address can be reused");
+            let text = format!(
+                "{} removed; its address can be reused",
+                name_of(&status, id)
+            );
             print_either(output, &json!({ "removed": id }), &text)
         }
         Online::Promote { node: name } => {
-            let id = find(&fetch_status(&mut node).await?, &name)?;
+            let status = fetch_status(&mut node).await?;
+            let id = find(&status, &name)?;
             let request = PromoteNodeRequest { node: id };
             let response = node.client.promote_node(request).await;
             response.map_err(|error| node.failed(&error))?;
             print_either(
                 output,
                 &json!({ "voter": id }),
-                &format!("node {id} promoted to voter"),
+                &format!("{} promoted to voter", name_of(&status, id)),
             )
         }
         Online::Transfer { node: name } => transfer(node, output, name).await,
@@ -327,11 +335,8 @@ fn unknown_member(name: &str) -> CliError {
 
 /// Names a member in a question. Returns `None` if there is no such member.
 fn describe(status: &ClusterStatus, id: u64) -> Option<String> {
-    let member = status.members.iter().find(|member| member.node == id)?;
-    Some(match member.address.as_str() {
-        "" => format!("node {id}"),
-        address => format!("node {id} at {address}"),
-    })
+    let is_member = status.members.iter().any(|member| member.node == id);
+    is_member.then(|| name_of(status, id))
 }
 
 /// Asks an operator at a terminal. Scripts continue without `--yes`.
@@ -348,15 +353,16 @@ async fn watch(mut node: Node, output: Output, every: Duration) -> Result<(), Cl
 }
 
 async fn transfer(mut node: Node, output: Output, name: Option<String>) -> Result<(), CliError> {
+    let status = fetch_status(&mut node).await?;
     let id = match name {
-        Some(name) => find(&fetch_status(&mut node).await?, &name)?,
+        Some(name) => find(&status, &name)?,
         None => 0,
     };
     let request = TransferLeadershipRequest { node: id };
     let response = node.client.transfer_leadership(request).await;
     let leader = response.map_err(|error| node.failed(&error))?;
     let leader = leader.into_inner().leader;
-    let text = format!("node {leader} is the leader");
+    let text = format!("{} is the leader", name_of(&status, leader));
     print_either(output, &json!({ "leader": leader }), &text)
 }
 
@@ -382,11 +388,11 @@ async fn drain(
     let response = node.client.drain_node(request).await;
     response.map_err(|error| node.failed(&error))?;
     if no_wait {
-        let text = format!("node {id} is draining and will then stop");
+        let text = format!("{} is draining and will then stop", name_of(&status, id));
         return print_either(output, &json!({ "draining": id }), &text);
     }
     let spinner = progress::spinner(output);
-    spinner.set_message(format!("draining node {id}"));
+    spinner.set_message(format!("draining {}", name_of(&status, id)));
     let deadline = Instant::now() + DRAIN_TIMEOUT;
     let ended = loop {
         match fetch_status(&mut node).await {
@@ -405,13 +411,16 @@ async fn drain(
             break Ok(());
         }
         if Instant::now() >= deadline {
-            let waited = format!("node {id} did not stop within {DRAIN_TIMEOUT:?}; check its log");
+            let waited = format!(
+                "{} did not stop within {DRAIN_TIMEOUT:?}; check its log",
+                name_of(&status, id)
+            );
             break Err(CliError::general(waited));
         }
         sleep(DRAIN_POLL_INTERVAL).await;
     };
     spinner.finish_and_clear();
     ended?;
-    let text = format!("node {id} has stopped");
+    let text = format!("{} has stopped", name_of(&status, id));
     print_either(output, &json!({ "stopped": id }), &text)
 }

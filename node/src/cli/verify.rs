@@ -13,7 +13,8 @@ use super::table::Table;
 /// The exit code summary in the command's help.
 const EXIT_CODES: &str = "\
 Exit codes: 0 no problems found; 1 failure; 2 invalid usage; 6 node unreachable; 7 refused;
-8 problems found. Incomplete images count as problems only with --require-complete.";
+8 problems found, including the harmless orphans that a restore usually leaves.
+Incomplete images count as problems only with --require-complete.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -76,8 +77,12 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
 }
 
 fn is_clean(report: &VerifyReport) -> bool {
+    is_intact(report) && report.orphans == 0
+}
+
+fn is_intact(report: &VerifyReport) -> bool {
     let damage = report.missing + report.wrong_size + report.wrong_hash + report.marked_before;
-    damage + report.unreadable + report.orphans == 0 && !report.is_archive_damaged
+    damage + report.unreadable == 0 && !report.is_archive_damaged
 }
 
 fn kind_name(kind: finding::Kind) -> &'static str {
@@ -150,6 +155,7 @@ fn report_json(report: &VerifyReport) -> Value {
         "marked_before": report.marked_before,
         "incomplete": report.incomplete,
         "is_archive_damaged": report.is_archive_damaged,
+        "is_intact": is_intact(report),
         "is_clean": is_clean(report),
     }})
 }
@@ -187,6 +193,9 @@ fn report_table(report: &VerifyReport, is_hashed: bool) -> String {
             format!("{marked} as damaged; push again to repair"),
         );
     }
+    if report.has_completed_restore {
+        table.field("restore", restore_summary(report));
+    }
     if report.orphans > 0 {
         table.field(
             "next",
@@ -195,6 +204,16 @@ fn report_table(report: &VerifyReport, is_hashed: bool) -> String {
         );
     }
     table.to_string()
+}
+
+fn restore_summary(report: &VerifyReport) -> &'static str {
+    if !is_intact(report) {
+        "background work has resumed, but the damage above needs repair"
+    } else if report.orphans > 0 {
+        "complete; the orphans are harmless, and exit code 8 is expected"
+    } else {
+        "complete"
+    }
 }
 
 #[cfg(test)]
@@ -247,6 +266,8 @@ mod tests {
             let mut report = clean;
             spoil(&mut report);
             assert!(!is_clean(&report), "{report:?}");
+            let is_complete = restore_summary(&report).starts_with("complete");
+            assert_eq!(is_complete, report.orphans > 0, "{report:?}");
         }
     }
 }

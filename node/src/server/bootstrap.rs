@@ -36,8 +36,9 @@ pub enum BootstrapError {
     /// The node has no metadata, but the store belongs to a cluster.
     #[error(
         "the object store belongs to cluster {found}, but this node has no metadata; point \
-         `cluster.datadir` at that cluster's metadata, join that cluster, or use an empty \
-         store. If the metadata is lost, run `roadstead cluster restore --from-store --config FILE`"
+         `cluster.datadir` at that cluster's metadata, set `cluster.join` to one of its running \
+         members instead of `cluster.members`, or use an empty store. \
+         If the metadata is lost, run `roadstead cluster restore --from-store --config FILE`"
     )]
     StoreInUse {
         /// The cluster that the store belongs to.

@@ -327,3 +327,32 @@ fn a_backup_replaces_a_file_and_only_a_terminal_is_asked() {
     run_on_terminal(&registry, &line, "y").expect_exit(0);
     assert!(is_replaced());
 }
+
+#[test]
+fn nodes_that_miss_the_restored_one_name_their_setting_and_can_be_added() {
+    let mut group = Group::start(2);
+    let file = back_up(&group, 0);
+    group.client(0).repository("a/b").push_image("orphan", 1);
+    lose_all(&mut group);
+    // Node 0 never returns, and it is the only peer in the configuration of each other node.
+    group.add();
+    group.add();
+    restore(&group, 3, &file).expect_exit(0);
+    group.nodes[3].run();
+    for (node, advice) in [(1, "replace `cluster.members`"), (2, "set `cluster.join`")] {
+        let address = group.address(node).to_owned();
+        let command = format!("roadstead cluster add {address}");
+        group.nodes[node].spawn();
+        group.nodes[node].wait_for_log(&[advice, &command]);
+        let doctor = run_cli(&group.nodes[node], &["doctor"]);
+        assert!(doctor.stderr.contains(advice), "{doctor:?}");
+        run_cli(&group.nodes[3], &["cluster", "add", &address]).expect_exit(0);
+    }
+    let first = run_cli(&group.nodes[3], &["verify"]).expect_exit(8).stdout;
+    assert!(
+        first.contains("complete; the orphans are harmless"),
+        "{first}"
+    );
+    let second = run_cli(&group.nodes[3], &["verify"]).expect_exit(8).stdout;
+    assert!(!second.contains("complete;"), "{second}");
+}

@@ -97,7 +97,7 @@ fn leader_is_removed_while_clients_push() {
 #[test]
 fn removal_that_would_lose_the_quorum_is_refused() {
     let mut group = Group::start(3);
-    let (alive, dead) = (group.id(1), group.id(2));
+    let (alive, dead) = (group.id(1), group.name(2));
     group.nodes[2].kill();
     let refused = run_cli(&group.nodes[0], &["cluster", "remove", &alive]);
     refused.expect_failure(7, &[&format!("unreachable: {dead}")]);
@@ -206,7 +206,7 @@ fn log_level_and_feature_level_are_set_or_refused_with_the_reason() {
     run_cli(node, &["cluster", "log-level", " ,"]).expect_failure(2, &["is empty"]);
     run_cli(node, &["cluster", "raise-feature-level", "5"]).expect_exit(0);
     let refused = run_cli(node, &["cluster", "raise-feature-level", "9"]);
-    refused.expect_failure(7, &["not every member", "node 1, node 2"]);
+    refused.expect_failure(7, &["not every member", &group.name(0), &group.name(1)]);
     let lower = run_cli(node, &["cluster", "raise-feature-level", "0"]);
     lower.expect_failure(7, &["cannot be lowered"]);
 }

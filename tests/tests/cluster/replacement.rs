@@ -99,7 +99,8 @@ fn next_replacement_waits_until_the_learner_is_gone_or_votes() {
     stray.variable("REGISTRY_STORAGE", "inmemory");
     assert!(!stray.run_until_exit().status.success());
     wipe(&mut group.nodes[2]);
-    wait_for_reason(&mut group.nodes[2], "node 4 must become a voter");
+    let reason = format!("node 4 at {} must become a voter", group.address(3));
+    wait_for_reason(&mut group.nodes[2], &reason);
     assert_eq!(voters(&group.nodes[0]), ["1", "2", "3"]);
     run_cli(&group.nodes[0], &["cluster", "remove", "4"]).expect_exit(0);
     group.wait_until_ready();

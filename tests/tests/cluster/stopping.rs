@@ -36,12 +36,14 @@ fn node_may_stop_only_while_the_other_voters_are_a_majority() {
     let leader = group.leader();
     let [other, down] = [1, 2].map(|step| (leader + step) % 3);
     let (other_id, down_id) = (group.id(other), group.id(down));
-    ok_to_stop(&group.nodes[leader], &[group.address(other), "--wait"]).expect_exit(0);
+    let allowed =
+        ok_to_stop(&group.nodes[leader], &[group.address(other), "--wait"]).expect_exit(0);
+    assert_eq!(allowed.stdout.trim(), group.name(other) + " can stop");
     ok_to_stop(&group.nodes[leader], &["99", "--wait"]).expect_failure(2, &["no member"]);
 
     group.nodes[down].kill();
     let via = &group.nodes[leader];
-    let unreachable = format!("node {down_id} is unreachable");
+    let unreachable = format!("node {down_id} at {} is unreachable", group.address(down));
     ok_to_stop(via, &[]).expect_failure(1, &["must not stop", &unreachable]);
     let refused = ok_to_stop(via, &[&other_id, "--wait=100ms", "--output", "json"]).expect_exit(1);
     let refused: Value = serde_json::from_str(&refused.stdout).unwrap();
@@ -64,7 +66,13 @@ fn draining_voter_is_not_counted() {
     group.wait_until_ready();
     let (via, draining) = (&group.nodes[0], group.id(1));
     run_cli(via, &["cluster", "drain", &draining, "--no-wait"]).expect_exit(0);
-    ok_to_stop(via, &[]).expect_failure(1, &[&format!("node {draining} is draining")]);
+    ok_to_stop(via, &[]).expect_failure(
+        1,
+        &[&format!(
+            "node {draining} at {} is draining",
+            group.address(1)
+        )],
+    );
     ok_to_stop(via, &[&draining, "--wait"]).expect_exit(0);
 }
 

@@ -49,7 +49,7 @@ fn sick_nodes_are_ready_when_no_healthy_one_is_left() {
         group.nodes[node].variable("REGISTRY_STORAGE_RESERVE", "1000TiB");
         group.nodes[node].stop();
         group.nodes[node].spawn();
-        let id = format!("node {} refuses", ids[node]);
+        let id = format!("node {} at {} refuses", ids[node], group.address(node));
         wait_for_condition(&group.nodes[0], "disk_full", &id);
     }
     eventually("only the healthy node is ready", || {

@@ -16,7 +16,7 @@ use super::catalog::{
     SCRUB_DISABLED, SCRUB_OVERDUE, VERIFICATION_REQUIRED, WEBHOOK_FAILING,
 };
 use super::limits::{ARCHIVE_LAG_MAX, DELIVERY_LAG_MAX, MAINTENANCE_LAG_MAX};
-use super::members::statuses;
+use super::members::{name_of, statuses};
 use super::{CLUSTER, Found, STARTING};
 use crate::base::format::{age, count};
 
@@ -100,8 +100,8 @@ pub(super) fn archive(cluster: &ClusterStatus, found: &mut Found) {
                 |it: &&NodeStatus| !is_read_only(it) && !is_starting(it) && !it.is_draining;
             if let Some(writable) = statuses(cluster).find(is_writable) {
                 let cause = format!(
-                    "the leader is read-only, so pushes to node {} are not archived",
-                    writable.node
+                    "the leader is read-only, so pushes to {} are not archived",
+                    name_of(cluster, writable.node)
                 );
                 found.add(&ARCHIVE_DISABLED, CLUSTER, cause).remedy = format!(
                     "make every node read-only, or run `roadstead cluster transfer {}`",

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use roadstead_cluster::conditions::node_name;
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::{ClusterStatus, Member};
 use roadstead_proto::rpc::peer::{Link, NodeStatus};
@@ -13,6 +14,12 @@ use super::catalog::{
 use super::limits::{APPLY_LAG_MAX, CLOCK_ERROR_MAX, CLOCK_SKEW_MAX, LINK_FAILURE_MIN};
 use super::{CLUSTER, Found, slow_links};
 use crate::base::format::age;
+
+/// Names a member in a message.
+pub(crate) fn name_of(cluster: &ClusterStatus, node: u64) -> String {
+    let member = cluster.members.iter().find(|member| member.node == node);
+    node_name(node, member.map_or("", |member| &member.address))
+}
 
 /// Returns a member's status, whether it came directly or through another member.
 pub(crate) fn status_of(member: &Member) -> Option<&NodeStatus> {
@@ -68,17 +75,17 @@ fn quorum(cluster: &ClusterStatus, found: &mut Found) {
         }
     }
     for member in &cluster.members {
-        let (node, address) = (member.node, &member.address);
+        let node = member.node;
         let (kind, state) = match status_of(member) {
             None => (
                 NODE_UNREACHABLE,
-                format!("at {address} is unreachable: {}", member.failure),
+                format!("is unreachable: {}", member.failure),
             ),
             Some(status) if status.is_draining => (NODE_DRAINING, "is draining".to_owned()),
             Some(_) if !member.is_voter => (NODE_LEARNER, "is a learner".to_owned()),
             Some(_) => continue,
         };
-        let condition = found.add(&kind, node, format!("node {node} {state}"));
+        let condition = found.add(&kind, node, format!("{} {state}", name_of(cluster, node)));
         if condition.is_error && !has_quorum(cluster) {
             condition.remedy = "start it with its data directory, and check the network; an empty \
                                 node cannot join without a quorum"
@@ -101,7 +108,11 @@ fn broken_link<'a>(from: &'a NodeStatus, to: &NodeStatus) -> Option<&'a Link> {
 
 fn links(cluster: &ClusterStatus, found: &mut Found) {
     let mut add = |from: u64, to: u64, error: &str| {
-        let cause = format!("node {from} cannot connect to node {to}: {error}");
+        let cause = format!(
+            "{} cannot connect to {}: {error}",
+            name_of(cluster, from),
+            name_of(cluster, to)
+        );
         found.add(&PEER_LINK_DOWN, from, cause).key = to.to_string();
     };
     for from in statuses(cluster) {
@@ -128,8 +139,8 @@ fn isolation(cluster: &ClusterStatus, found: &mut Found) {
     if shut_out.count() > voters.count() / 2 {
         // It keeps its quorum through the connections that it opens, so Raft would not replace it.
         let cause = format!(
-            "most voters cannot connect to the leader, node {}",
-            leader.node
+            "most voters cannot connect to the leader, {}",
+            name_of(cluster, leader.node)
         );
         found.add(&NODE_ISOLATED, leader.node, cause);
         return;
@@ -155,8 +166,9 @@ fn isolation(cluster: &ClusterStatus, found: &mut Found) {
             || (node == cluster.answered_by && !cluster.has_quorum)
         {
             let cause = format!(
-                "node {node} is cut off from the leader, node {}",
-                leader.node
+                "{} is cut off from the leader, {}",
+                name_of(cluster, node),
+                name_of(cluster, leader.node)
             );
             found.add(&NODE_ISOLATED, node, cause);
         }
@@ -165,7 +177,8 @@ fn isolation(cluster: &ClusterStatus, found: &mut Found) {
 
 fn versions(cluster: &ClusterStatus, found: &mut Found) {
     if BTreeSet::from_iter(statuses(cluster).map(|it| &it.version)).len() > 1 {
-        let versions = statuses(cluster).map(|it| format!("node {}: {}", it.node, it.version));
+        let versions =
+            statuses(cluster).map(|it| format!("{}: {}", name_of(cluster, it.node), it.version));
         let versions = Vec::from_iter(versions).join(", ");
         let cause = format!("the members run different versions ({versions})");
         found.add(&MIXED_VERSIONS, CLUSTER, cause);
@@ -173,8 +186,8 @@ fn versions(cluster: &ClusterStatus, found: &mut Found) {
     if statuses(cluster).any(|it| it.report.is_some()) {
         for old in statuses(cluster).filter(|it| it.report.is_none() && it.health.is_some()) {
             let cause = format!(
-                "node {} is too old to report its links, disk latency and background jobs",
-                old.node
+                "{} is too old to report its links, disk latency and background jobs",
+                name_of(cluster, old.node)
             );
             found.add(&NODE_TOO_OLD, old.node, cause);
         }
@@ -199,7 +212,8 @@ fn clocks(cluster: &ClusterStatus, found: &mut Found) {
         {
             let side = if is_ahead { "ahead of" } else { "behind" };
             let cause = format!(
-                "the clock of node {node} is {} {side} the majority",
+                "the clock of {} is {} {side} the majority",
+                name_of(cluster, node),
                 age(distance)
             );
             found.add(&CLOCK_WRONG, node, cause);
@@ -210,7 +224,11 @@ fn clocks(cluster: &ClusterStatus, found: &mut Found) {
         && latest - earliest > milliseconds(CLOCK_SKEW_MAX)
     {
         let skew = age(latest - earliest);
-        let cause = format!("the clock of node {fast} is {skew} ahead of the clock of node {slow}");
+        let cause = format!(
+            "the clock of {} is {skew} ahead of the clock of {}",
+            name_of(cluster, fast),
+            name_of(cluster, slow)
+        );
         found.add(&CLOCK_SKEW, CLUSTER, cause);
     }
 }
@@ -228,7 +246,7 @@ fn lag(cluster: &ClusterStatus, found: &mut Found) {
             found.add(
                 &APPLY_LAG,
                 node,
-                format!("node {node} is {lag} log entries behind"),
+                format!("{} is {lag} log entries behind", name_of(cluster, node)),
             );
         }
     }

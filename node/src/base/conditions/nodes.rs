@@ -12,13 +12,13 @@ use super::catalog::{
 use super::limits::{CERTIFICATE_NOTICE, DISK_FULL_PERCENT, DISK_LOW_PERCENT};
 use crate::base::format::{age, size};
 
-pub(super) fn check(status: &NodeStatus, found: &mut Found) {
+/// `member` is the name of the node.
+pub(super) fn check(status: &NodeStatus, member: &str, found: &mut Found) {
     let node = status.node;
-    disk(status, found);
+    disk(status, member, found);
     let Some(health) = &status.health else {
-        let cause = format!(
-            "node {node} is too old to report its certificates, clock, store and listeners"
-        );
+        let cause =
+            format!("{member} is too old to report its certificates, clock, store and listeners");
         found.add(&NODE_TOO_OLD, node, cause);
         return;
     };
@@ -32,39 +32,39 @@ pub(super) fn check(status: &NodeStatus, found: &mut Found) {
         ),
     ] {
         if !error.is_empty() {
-            found.add(&kind, node, format!("node {node} {state}: {error}"));
+            found.add(&kind, node, format!("{member} {state}: {error}"));
         }
     }
-    certificates(status, health, found);
-    access(status, health, found);
+    certificates(status, member, health, found);
+    access(status, member, health, found);
 }
 
-fn disk(status: &NodeStatus, found: &mut Found) {
+fn disk(status: &NodeStatus, member: &str, found: &mut Found) {
     let (node, free) = (status.node, status.disk_free_bytes);
     let percent = free.saturating_mul(100).checked_div(status.disk_bytes);
     if let Some(percent @ ..DISK_LOW_PERCENT) = percent {
         let (free, total) = (size(free), size(status.disk_bytes));
-        let cause = format!("the metadata disk of node {node} has {free} of {total} free");
+        let cause = format!("the metadata disk of {member} has {free} of {total} free");
         found.add(&DISK_LOW, node, cause).is_error = percent < DISK_FULL_PERCENT;
     }
 }
 
-fn certificates(status: &NodeStatus, health: &NodeHealth, found: &mut Found) {
+fn certificates(status: &NodeStatus, member: &str, health: &NodeHealth, found: &mut Found) {
     let expires = health.peer_certificate_expires;
-    if let Some(condition) = expiry(status, "the peer certificate", expires, found) {
+    if let Some(condition) = expiry(status, member, "the peer certificate", expires, found) {
         condition.remedy = "issue a new one with `roadstead cluster certs --ca FILE`, and replace \
                             the files of `cluster.tls`; the node reloads them"
             .to_owned();
     }
     let expires = health.http_certificate_expires;
-    if let Some(condition) = expiry(status, "the HTTPS certificate", expires, found) {
+    if let Some(condition) = expiry(status, member, "the HTTPS certificate", expires, found) {
         condition.is_sickness = condition.is_error;
         condition.remedy = "replace the files of `http.tls`, which the node reloads; with ACME, \
                             see the node's log. Check the load balancer's certificate too"
             .to_owned();
     }
     for other in status.report.iter().flat_map(|it| &it.certificates) {
-        if let Some(condition) = expiry(status, &other.name, Some(other.expires), found) {
+        if let Some(condition) = expiry(status, member, &other.name, Some(other.expires), found) {
             condition.is_error &= other.is_presented;
         }
     }
@@ -72,6 +72,7 @@ fn certificates(status: &NodeStatus, health: &NodeHealth, found: &mut Found) {
 
 fn expiry<'a>(
     status: &NodeStatus,
+    member: &str,
     name: &str,
     expires: Option<i64>,
     found: &'a mut Found,
@@ -86,32 +87,31 @@ fn expiry<'a>(
         Some(_) => return None,
     };
     let node = status.node;
-    let condition = found.add(&kind, node, format!("{name} of node {node} {state}"));
+    let condition = found.add(&kind, node, format!("{name} of {member} {state}"));
     condition.key = name.to_owned();
     Some(condition)
 }
 
-fn access(status: &NodeStatus, health: &NodeHealth, found: &mut Found) {
+fn access(status: &NodeStatus, member: &str, health: &NodeHealth, found: &mut Found) {
     let node = status.node;
     if status.authentication() == Authentication::Missing {
-        let cause = format!("node {node} lacks the cluster's authentication and serves nothing");
+        let cause = format!("{member} lacks the cluster's authentication and serves nothing");
         found.add(&AUTH_MISSING, node, cause);
     } else if health.is_open {
-        let cause = format!("anyone who can reach node {node} can pull and push");
+        let cause = format!("anyone who can reach {member} can pull and push");
         found.add(&REGISTRY_OPEN, node, cause).is_error =
             status.authentication() != Authentication::Disabled;
     }
     if health.allows_anonymous_writes {
-        let cause = format!("an access rule of node {node} lets anonymous clients push or delete");
+        let cause = format!("an access rule of {member} lets anonymous clients push or delete");
         found.add(&ANONYMOUS_WRITES, node, cause);
     }
     if health.is_plaintext {
-        let cause = format!("node {node} accepts credentials over plain HTTP");
+        let cause = format!("{member} accepts credentials over plain HTTP");
         found.add(&PLAINTEXT_CREDENTIALS, node, cause);
     }
     if health.is_peer_port_open {
-        let cause =
-            format!("anyone who can reach the peer port of node {node} controls the cluster");
+        let cause = format!("anyone who can reach the peer port of {member} controls the cluster");
         found.add(&PEER_PORT_OPEN, node, cause);
     }
 }

@@ -4,7 +4,7 @@ use roadstead_proto::rpc::admin::{ClusterStatus, SettingDifference};
 use roadstead_proto::rpc::peer::Authentication;
 
 use super::catalog::{RELOAD_FAILED, RESTART_REQUIRED, SECRETS_KEY_DIFFERS, SETTINGS_DIFFER};
-use super::members::statuses;
+use super::members::{name_of, statuses};
 use super::{CLUSTER, Found};
 use crate::config::flat_keys::HTPASSWD_HASHES;
 
@@ -13,7 +13,11 @@ const HASHES_REMEDY: &str = "a node may accept an old password, or only the salt
 
 pub(super) fn check(cluster: &ClusterStatus, found: &mut Found) {
     for difference in &cluster.differences {
-        let condition = found.add(&SETTINGS_DIFFER, CLUSTER, difference_summary(difference));
+        let condition = found.add(
+            &SETTINGS_DIFFER,
+            CLUSTER,
+            difference_summary(cluster, difference),
+        );
         condition.key.clone_from(&difference.setting);
         if difference.setting == HTPASSWD_HASHES {
             HASHES_REMEDY.clone_into(&mut condition.remedy);
@@ -37,8 +41,10 @@ fn files(cluster: &ClusterStatus, found: &mut Found) {
         let node = status.node;
         for reload in status.reloads.iter().filter(|it| !it.error.is_empty()) {
             let cause = format!(
-                "node {node} failed to reload {} and uses the previous contents: {}",
-                reload.setting, reload.error
+                "{} failed to reload {} and uses the previous contents: {}",
+                name_of(cluster, node),
+                reload.setting,
+                reload.error
             );
             let condition = found.add(&RELOAD_FAILED, node, cause);
             condition.key.clone_from(&reload.setting);
@@ -46,13 +52,14 @@ fn files(cluster: &ClusterStatus, found: &mut Found) {
         }
         if !status.pending_restart.is_empty() {
             let keys = status.pending_restart.join(", ");
-            let cause = format!("node {node} needs a restart to apply {keys}");
+            let cause = format!("{} needs a restart to apply {keys}", name_of(cluster, node));
             found.add(&RESTART_REQUIRED, node, cause);
         }
         if status.authentication() == Authentication::Missing {
             let cause = format!(
-                "node {node} serves nothing because it has no authentication; configure it like \
-                 the other members, or set `auth: none`"
+                "{} serves nothing because it has no authentication; configure it like \
+                 the other members, or set `auth: none`",
+                name_of(cluster, node)
             );
             found.add(&SETTINGS_DIFFER, node, cause);
         } else {
@@ -62,7 +69,7 @@ fn files(cluster: &ClusterStatus, found: &mut Found) {
     if methods.windows(2).any(|pair| pair[0].1 != pair[1].1) {
         let methods = methods
             .iter()
-            .map(|(node, name)| format!("node {node}: {name}"));
+            .map(|(node, name)| format!("{}: {name}", name_of(cluster, *node)));
         let methods = Vec::from_iter(methods).join(", ");
         let cause = format!("members authenticate differently ({methods})");
         found.add(&SETTINGS_DIFFER, CLUSTER, cause);
@@ -87,17 +94,22 @@ fn secrets_keys(cluster: &ClusterStatus, found: &mut Found) {
             ""
         };
         let cause = format!(
-            "the keys in `secrets.keyfile` of node {node} differ from those of node {other}{effect}"
+            "the keys in `secrets.keyfile` of {} differ from those of {}{effect}",
+            name_of(cluster, node),
+            name_of(cluster, other)
         );
         found.add(&SECRETS_KEY_DIFFERS, node, cause).is_error = is_error;
     }
 }
 
-pub(crate) fn difference_summary(difference: &SettingDifference) -> String {
+fn difference_summary(cluster: &ClusterStatus, difference: &SettingDifference) -> String {
     let values = difference.values.iter().map(|it| {
-        let nodes: Vec<_> = it.nodes.iter().map(ToString::to_string).collect();
-        let noun = if nodes.len() == 1 { "node" } else { "nodes" };
-        format!("{} on {noun} {}", it.value, nodes.join(", "))
+        let nodes: Vec<_> = it
+            .nodes
+            .iter()
+            .map(|node| name_of(cluster, *node))
+            .collect();
+        format!("{} on {}", it.value, nodes.join(", "))
     });
     let values = Vec::from_iter(values).join("; ");
     format!("{}: {values}", difference.setting)

@@ -7,7 +7,7 @@ use roadstead_proto::rpc::peer::{Link, NodeStatus};
 use super::Found;
 use super::catalog::PEER_LINK_SLOW;
 use super::limits::{DEFAULT_ROUND_TRIP_MS, PROPOSAL_ELECTIONS, SLOW_LINK_FACTOR};
-use super::members::{active_leader, has_quorum, link, status_of, statuses};
+use super::members::{active_leader, has_quorum, link, name_of, status_of, statuses};
 use crate::config::limits::PROPOSAL_TIMEOUT;
 
 /// Returns whether a link of `from` delays its calls, for either reason.
@@ -16,15 +16,21 @@ pub(crate) fn is_slow(from: &NodeStatus, link: &Link) -> bool {
 }
 
 /// Says what is wrong with a slow link.
-pub(super) fn describe(from: &NodeStatus, link: &Link) -> String {
+pub(super) fn describe(cluster: &ClusterStatus, from: &NodeStatus, link: &Link) -> String {
     let (node, to, taken_ms) = (from.node, link.node, link.round_trip_ms);
     if exceeds_timing(from, link) {
         format!(
-            "the round trip from node {node} to node {to} takes {taken_ms}ms, which is too long for \
-             the election timeout"
+            "the round trip from {} to {} takes {taken_ms}ms, which is too long for \
+             the election timeout",
+            name_of(cluster, node),
+            name_of(cluster, to)
         )
     } else {
-        format!("the link from node {node} to node {to} loses or delays many packets")
+        format!(
+            "the link from {} to {} loses or delays many packets",
+            name_of(cluster, node),
+            name_of(cluster, to)
+        )
     }
 }
 
@@ -85,7 +91,7 @@ pub(super) fn check(cluster: &ClusterStatus, found: &mut Found) {
         if is_fault_of_peer && !is_sick {
             continue;
         }
-        let cause = describe(from, link);
+        let cause = describe(cluster, from, link);
         let condition = found.add(&PEER_LINK_SLOW, from.node, cause);
         condition.key = to.node.to_string();
         condition.is_sickness = is_sick;

@@ -8,7 +8,7 @@ use roadstead_proto::rpc::peer::{NodeStatus, Service};
 
 use super::catalog::NODE_DRAINING;
 use super::limits::{VOTER_FREE_BYTES_MIN, VOTER_LAG_MAX};
-use super::members::{has_quorum, link, status_of, statuses};
+use super::members::{has_quorum, link, name_of, status_of, statuses};
 use super::{service, slow_links};
 
 /// Why a node cannot stop.
@@ -152,10 +152,10 @@ fn shortfall(
             voters(cluster).count(),
             remaining.len()
         )
-    } else if !are_linked(&remaining, needed, standard) {
+    } else if !are_linked(cluster, &remaining, needed, standard) {
         for from in &remaining {
             let links = remaining.iter();
-            problems.extend(links.filter_map(|to| link_problem(from, to, standard)));
+            problems.extend(links.filter_map(|to| link_problem(cluster, from, to, standard)));
         }
         format!("the quorum needs {needed} voters that reach each other")
     } else {
@@ -168,16 +168,16 @@ fn shortfall(
 fn problem(cluster: &ClusterStatus, member: &Member, standard: Standard) -> Option<String> {
     let node = member.node;
     let Some(status) = status_of(member) else {
-        return Some(format!("node {node} is unreachable"));
+        return Some(format!("{} is unreachable", name_of(cluster, node)));
     };
     let applied = statuses(cluster).map(|it| it.last_applied_index).max();
     let lag = applied.unwrap_or_default() - status.last_applied_index;
     let is_outdated = statuses(cluster).map(|it| it.term).max() > Some(status.term);
     let mut conditions = cluster.conditions.iter();
     if status.is_draining || conditions.any(|it| it.node == node && it.name == NODE_DRAINING.name) {
-        Some(format!("node {node} is draining"))
+        Some(format!("{} is draining", name_of(cluster, node)))
     } else if is_outdated || lag > VOTER_LAG_MAX {
-        Some(format!("node {node} has not caught up"))
+        Some(format!("{} has not caught up", name_of(cluster, node)))
     } else {
         log_problem(cluster, status).filter(|_| standard >= Standard::Persisting)
     }
@@ -186,7 +186,10 @@ fn problem(cluster: &ClusterStatus, member: &Member, standard: Standard) -> Opti
 /// Returns why a node may be unable to write its log.
 pub(crate) fn log_problem(cluster: &ClusterStatus, status: &NodeStatus) -> Option<String> {
     if status.disk_bytes > 0 && status.disk_free_bytes < VOTER_FREE_BYTES_MIN {
-        return Some(format!("the metadata disk of node {} is full", status.node));
+        return Some(format!(
+            "the metadata disk of {} is full",
+            name_of(cluster, status.node)
+        ));
     }
     let mut sicknesses = service::sicknesses(cluster, status.node);
     Some(
@@ -197,26 +200,43 @@ pub(crate) fn log_problem(cluster: &ClusterStatus, status: &NodeStatus) -> Optio
     )
 }
 
-fn link_problem(from: &NodeStatus, to: &NodeStatus, standard: Standard) -> Option<String> {
+fn link_problem(
+    cluster: &ClusterStatus,
+    from: &NodeStatus,
+    to: &NodeStatus,
+    standard: Standard,
+) -> Option<String> {
     let link = link(from, to.node)?;
     if slow_links::is_slow(from, link) {
-        return (standard >= Standard::Quick).then(|| slow_links::describe(from, link));
+        return (standard >= Standard::Quick).then(|| slow_links::describe(cluster, from, link));
     }
     let (from, to, error) = (from.node, to.node, &link.error);
-    (!error.is_empty()).then(|| format!("node {from} cannot connect to node {to}: {error}"))
+    (!error.is_empty()).then(|| {
+        format!(
+            "{} cannot connect to {}: {error}",
+            name_of(cluster, from),
+            name_of(cluster, to)
+        )
+    })
 }
 
 /// Returns whether `needed` of the `nodes` all reach each other, in both directions.
-fn are_linked(nodes: &[&NodeStatus], needed: usize, standard: Standard) -> bool {
+fn are_linked(
+    cluster: &ClusterStatus,
+    nodes: &[&NodeStatus],
+    needed: usize,
+    standard: Standard,
+) -> bool {
     let [first, rest @ ..] = nodes else {
         return needed == 0;
     };
     let is_linked = |other: &&NodeStatus| {
-        link_problem(first, other, standard).is_none()
-            && link_problem(other, first, standard).is_none()
+        link_problem(cluster, first, other, standard).is_none()
+            && link_problem(cluster, other, first, standard).is_none()
     };
     let linked = Vec::from_iter(rest.iter().copied().filter(is_linked));
-    are_linked(&linked, needed.saturating_sub(1), standard) || are_linked(rest, needed, standard)
+    are_linked(cluster, &linked, needed.saturating_sub(1), standard)
+        || are_linked(cluster, rest, needed, standard)
 }
 
 /// Returns why no node would serve as much without `stopped` as one does now.
@@ -239,7 +259,7 @@ fn service_loss(cluster: &ClusterStatus, stopped: &[u64]) -> Option<String> {
     let problems = remaining.map(
         |status| match service::worst_sickness(cluster, status.node) {
             Some(sickness) => sickness.cause.clone(),
-            None => format!("node {} is not ready yet", status.node),
+            None => format!("{} is not ready yet", name_of(cluster, status.node)),
         },
     );
     Some(explain(reason.to_owned(), problems))

@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 
 use crate::base::conditions::Found;
 use crate::base::conditions::catalog::LOG_STALLED;
-use crate::base::conditions::members::{has_quorum, statuses};
+use crate::base::conditions::members::{has_quorum, name_of, statuses};
 use crate::base::conditions::tolerance::{Objection, log_problem, objection};
 use crate::cli::limits::{STOP_LINKS_TIMEOUT, STOP_POLL_INTERVAL, STOP_ROUND_TRIPS};
 use crate::cli::progress;
@@ -50,7 +50,10 @@ pub(super) async fn run(options: Options, arguments: Arguments) -> Result<(), Cl
         match poll(&options, arguments.node.as_deref()).await {
             Err((error, is_transient)) if is_last || !is_transient => break Err(error),
             Err(_) => spinner.set_message("waiting for the node to respond"),
-            Ok((_, Some(objection))) if !is_last && !objection.is_permanent => {
+            Ok(Verdict {
+                objection: Some(objection),
+                ..
+            }) if !is_last && !objection.is_permanent => {
                 spinner.set_message(format!("waiting: {}", objection.reason));
             }
             Ok(verdict) => break Ok(verdict),
@@ -58,25 +61,30 @@ pub(super) async fn run(options: Options, arguments: Arguments) -> Result<(), Cl
         sleep(STOP_POLL_INTERVAL).await;
     };
     spinner.finish_and_clear();
-    let (node, objection) = result?;
+    let Verdict {
+        node,
+        name,
+        objection,
+    } = result?;
     let reason = objection.map(|objection| objection.reason);
     let document = json!({ "node": node, "ok_to_stop": reason.is_none(), "reason": reason });
     let Some(reason) = reason else {
-        return print_either(options.output, &document, &format!("node {node} can stop"));
+        return print_either(options.output, &document, &format!("{name} can stop"));
     };
     if options.output == Output::Json {
         print_json(&document)?;
     }
-    Err(CliError::general(format!(
-        "node {node} must not stop: {reason}"
-    )))
+    Err(CliError::general(format!("{name} must not stop: {reason}")))
 }
 
-/// Returns the node's ID and any objection, or an error and whether a retry may succeed.
-async fn poll(
-    options: &Options,
-    name: Option<&str>,
-) -> Result<(u64, Option<Objection>), (CliError, bool)> {
+struct Verdict {
+    node: u64,
+    name: String,
+    objection: Option<Objection>,
+}
+
+/// Returns the verdict, or an error and whether a retry may succeed.
+async fn poll(options: &Options, name: Option<&str>) -> Result<Verdict, (CliError, bool)> {
     let mut node = Node::connect(options).await.map_err(|error| {
         let is_transient = error.is_unreachable();
         (error, is_transient)
@@ -89,7 +97,11 @@ async fn poll(
     let name = name.map_or_else(|| status.answered_by.to_string(), str::to_owned);
     let mut members = status.members.iter();
     match members.find(|it| it.address == name || it.node.to_string() == name) {
-        Some(member) => Ok((member.node, objection(&status, member.node))),
+        Some(member) => Ok(Verdict {
+            node: member.node,
+            name: name_of(&status, member.node),
+            objection: objection(&status, member.node),
+        }),
         None => Err((super::unknown_member(&name), false)),
     }
 }
@@ -137,7 +149,7 @@ fn behind(cluster: &ClusterStatus, position: u64) -> Vec<Condition> {
     let mut found = Found::default();
     for status in statuses(cluster).filter(|_| has_quorum(cluster)) {
         if status.last_applied_index < position && log_problem(cluster, status).is_none() {
-            let cause = format!("node {} has not caught up", status.node);
+            let cause = format!("{} has not caught up", name_of(cluster, status.node));
             found.add(&LOG_STALLED, status.node, cause);
         }
     }

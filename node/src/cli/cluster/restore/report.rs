@@ -227,7 +227,8 @@ fn next_steps(config: &NodeConfig, outcome: &Outcome, is_rehearsal: bool) -> Vec
          are replication, webhooks and retention."
     } else {
         "Stop any nodes of the old cluster; they stop serving within five seconds. Start this \
-         node, then join the others with empty data directories. Garbage collection is suspended \
+         node, then join the others with empty data directories. Their `cluster.members` or \
+         `cluster.join` must name this node. Garbage collection is suspended \
          until you run `roadstead verify`, and so are replication, webhooks and retention."
     }];
     if !outcome.held_rules.is_empty() {
