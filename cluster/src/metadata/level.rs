@@ -4,7 +4,7 @@
 //! commands to levels, and `Table::feature_level` tables. This module imports nothing.
 
 /// The highest feature level that this release supports.
-pub const FEATURE_LEVEL: u64 = 5;
+pub const FEATURE_LEVEL: u64 = 6;
 
 /// Blobs, manifests, tags, uploads, members and garbage collection. Every release supports it.
 pub(crate) const BASE: u64 = 1;
@@ -106,3 +106,8 @@ pub const PULL_RULES: u64 = 5;
 pub(crate) const STEP_BYTES: u64 = 5;
 /// An in-use source counts the reported tags that no repository has.
 pub const UNRESOLVED_TAGS: u64 = 5;
+
+/// The accounts of another site can be applied.
+pub const ACCOUNT_EXPORTS: u64 = 6;
+/// The last comparison of a replication rule is stored.
+pub const COMPARISONS: u64 = 6;
