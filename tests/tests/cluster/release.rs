@@ -160,16 +160,19 @@ fn an_old_file_restores_no_deleted_account_or_replaced_password() {
 fn only_the_pull_rule_that_copied_a_tag_deletes_it() {
     for release in RELEASES.into_iter().filter(|it| it.level >= 5) {
         let source = Registry::start(Setup::default());
-        source.repository("mill/app").push_image("v2", 1);
+        let app = source.repository("mill/app");
+        app.push_image("v2", 1);
+        app.push_image("old", 2);
+        app.delete_manifest("old").expect(202);
         let mut registry = release.unpack();
         registry.run();
+        let copy = registry.repository("mill/app");
         for (rule, status) in [("unrelated", 200), ("origin", 404)] {
             release::apply_pull_rule(&registry, rule, &source.address());
             run_cli_events(&registry, &["replication", "run", rule]);
-            registry
-                .repository("mill/app")
-                .get_manifest("old")
-                .expect(status);
+            copy.get_manifest("old").expect(status);
+            // The source lacks this tag too, but has never deleted it.
+            copy.get_manifest("v1").expect(200);
         }
     }
 }
