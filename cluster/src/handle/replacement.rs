@@ -117,7 +117,7 @@ impl Metadata {
         match current.find(|(node, _)| !voters.contains(node)) {
             Some((learner, _)) if voters.contains(&old) => Err(Status::unavailable(format!(
                 "{} must become a voter or be removed before {} is replaced",
-                self.name_of(learner),
+                self.name_of(*learner),
                 self.name_of(old)
             ))),
             _ => Ok(()),

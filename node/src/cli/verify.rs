@@ -13,7 +13,7 @@ use super::table::Table;
 /// The exit code summary in the command's help.
 const EXIT_CODES: &str = "\
 Exit codes: 0 no problems found; 1 failure; 2 invalid usage; 6 node unreachable; 7 refused;
-8 problems found, including the harmless orphans that a restore usually leaves.
+8 problems found, including the harmless orphans that a restore can leave.
 Incomplete images count as problems only with --require-complete.";
 
 #[derive(Debug, Args)]

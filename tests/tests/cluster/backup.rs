@@ -330,7 +330,10 @@ fn a_backup_replaces_a_file_and_only_a_terminal_is_asked() {
 
 #[test]
 fn nodes_that_miss_the_restored_one_name_their_setting_and_can_be_added() {
-    let mut group = Group::start(2);
+    // Without an archive, nothing refers to the blobs that are pushed after the backup.
+    let mut group = Group::prepare_each(2, |_, setup| setup.with("archive", "enabled: false"));
+    group.nodes.iter_mut().for_each(Registry::spawn);
+    group.wait_until_ready();
     let file = back_up(&group, 0);
     group.client(0).repository("a/b").push_image("orphan", 1);
     lose_all(&mut group);
