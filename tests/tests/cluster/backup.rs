@@ -345,10 +345,14 @@ fn nodes_that_miss_the_restored_one_name_their_setting_and_can_be_added() {
     for (node, advice) in [(1, "replace `cluster.members`"), (2, "set `cluster.join`")] {
         let address = group.address(node).to_owned();
         let command = format!("roadstead cluster add {address}");
+        let admin = format!("127.0.0.1:{}", process::free_port());
+        group.nodes[node].variable("REGISTRY_CLUSTER_ADMIN_ADDR", &admin);
         group.nodes[node].spawn();
         group.nodes[node].wait_for_log(&[advice, &command]);
-        let doctor = run_cli(&group.nodes[node], &["doctor"]);
-        assert!(doctor.stderr.contains(advice), "{doctor:?}");
+        let doctor = process::command()
+            .args(["doctor", "--address", &admin])
+            .output();
+        CliOutput::from(doctor.unwrap()).expect_failure(6, &[advice]);
         run_cli(&group.nodes[3], &["cluster", "add", &address]).expect_exit(0);
     }
     let first = run_cli(&group.nodes[3], &["verify"]).expect_exit(8).stdout;
