@@ -3,7 +3,7 @@
 //! Every method is recorded unless it is known to be a query, so a new one cannot be forgotten.
 
 use std::convert::Infallible;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -22,6 +22,7 @@ use tonic::{Code, Status};
 
 use super::forward::Via;
 use crate::base::error::with_causes;
+use crate::base::mutex::lock;
 use crate::base::task::spawn;
 use crate::content::audit::{details, field};
 
@@ -32,13 +33,13 @@ const QUERIES: [&str; 4] = ["Get", "List", "Explain", "Hash"];
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
 tokio::task_local! {
-    static ARGUMENTS: Arc<OnceLock<String>>;
+    static ARGUMENTS: Arc<Mutex<String>>;
 }
 
-/// Adds the arguments of the current call to its audit entry. They must not contain secrets.
+/// Sets the arguments of the current call in its audit entry. They must not contain secrets.
 pub(super) fn arguments(text: String) {
     // Fails only outside an audited call.
-    let _ = ARGUMENTS.try_with(|arguments| arguments.set(details(text)));
+    let _ = ARGUMENTS.try_with(|arguments| *lock(arguments) = details(text));
 }
 
 /// Returns the method name in a request path.
@@ -104,7 +105,7 @@ where
             caller: Some(Arc::clone(&caller)),
             trace: None,
         };
-        let arguments = Arc::<OnceLock<String>>::default();
+        let arguments = Arc::<Mutex<String>>::default();
         let handled = ARGUMENTS.scope(Arc::clone(&arguments), self.service.call(request));
         let (finish, finished) = oneshot::channel();
         let metadata = self.metadata.clone();
@@ -114,7 +115,7 @@ where
                 Code::Ok => String::new(),
                 code => format!("{code:?}"),
             };
-            let mut arguments = arguments.get().cloned().unwrap_or_default();
+            let mut arguments = lock(&arguments).clone();
             if let Some(Via(peer)) = via {
                 arguments = format!("{arguments} via={peer}").trim_start().to_owned();
             }

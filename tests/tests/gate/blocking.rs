@@ -122,6 +122,8 @@ fn a_deleted_image_can_be_blocked_and_unblocked_by_digest() {
     assert_eq!(block(&registry, &name)["is_changed"], false);
     let unblocked = run_cli_json(&registry, &["image", "unblock", &name[..23]]);
     assert_eq!(unblocked["digests"].as_array().unwrap().len(), 3);
+    let entry = run_cli_json(&registry, &["audit", "list"])["entries"][0].to_string();
+    assert!(entry.contains(index.digest().as_str()), "{entry}");
 }
 
 #[test]
