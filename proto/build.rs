@@ -44,6 +44,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     // Keeps commands, and the futures that hold them, small.
     prost.boxed(".roadstead.metadata.v1.Command.caller");
     prost.boxed(".roadstead.metadata.v1.Command.action.finish_scan");
+    prost.boxed(".roadstead.metadata.v1.Command.action.copy_accounts");
     prost.boxed(".roadstead.peer.v1.NodeStatus.report");
     tonic_prost_build::configure().compile_fds_with_config(descriptors, prost)?;
 

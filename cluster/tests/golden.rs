@@ -12,6 +12,7 @@
 mod command_encodings;
 mod commands;
 mod descriptions;
+mod exports;
 mod fields;
 mod gate;
 mod resources;

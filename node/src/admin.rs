@@ -300,6 +300,7 @@ impl Administration {
             promoter,
             blocker,
             registry_url: registry_url.clone(),
+            stopped: stopped.clone(),
         });
         let in_use = InUseServer::new(in_use::Service(tools.clone()))
             .max_decoding_message_size(REPORT_MESSAGE_BYTES_MAX);

@@ -123,7 +123,7 @@ enum Command {
     Gc(collection::Arguments),
     /// Delete unreferenced content now, on a running or stopped node, like Distribution's command.
     GarbageCollect(garbage_collect::Arguments),
-    /// List and delete repositories.
+    /// List, copy and delete repositories.
     Repository(repositories::Arguments),
     /// List and delete tags, show the history of a tag, or restore an earlier value.
     Tag(tags::Arguments),
@@ -157,6 +157,8 @@ enum Command {
     Notifications(notifications::Arguments),
     /// Inspect and run replication rules.
     Replication(replication::Arguments),
+    /// Carry projects, users, robots and the policy to a second site.
+    Accounts(resources::accounts::Arguments),
     /// Test the connection to a cache upstream or a replication remote.
     Upstream(upstream::Arguments),
     /// List and cancel uploads in progress.
@@ -263,6 +265,7 @@ fn dispatch(arguments: Vec<OsString>) -> ExitCode {
         Command::Audit(arguments) => remote::run(audit::run(arguments)),
         Command::Notifications(arguments) => remote::run(notifications::run(arguments)),
         Command::Replication(arguments) => remote::run(replication::run(arguments)),
+        Command::Accounts(arguments) => remote::run(resources::accounts::run(arguments)),
         Command::Upstream(arguments) => remote::run(upstream::run(arguments)),
         Command::Upload(arguments) => remote::run(uploads::run(arguments)),
         Command::Import(arguments) => remote::run(import::run(arguments)),

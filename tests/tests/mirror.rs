@@ -1,6 +1,7 @@
 //! The pull-through cache and replication, between real nodes and with scripted upstreams.
 
 mod cache;
+mod check;
 mod clean_ups;
 mod config;
 mod credentials;

@@ -11,5 +11,6 @@ mod isolation;
 mod ownership;
 mod policy;
 mod roles;
+mod second_site;
 mod users;
 mod webhooks;

@@ -1,5 +1,7 @@
 //! `roadstead image copy`. `tests/clients/test_promotion.py` repeats the signatures with cosign.
 
+mod repositories;
+
 use std::fs;
 
 use roadstead_tests::cli::{CliOutput, run_cli};

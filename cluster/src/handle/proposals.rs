@@ -242,6 +242,8 @@ fn needs_origin(action: &Action) -> bool {
         | Action::RestoreTrash(_)
         | Action::RenewTrash(_)
         | Action::AcceptRestore(_)
+        | Action::CopyAccounts(_)
+        | Action::RecordComparison(_)
         | Action::LeaseScan(_)
         | Action::RenewScan(_)
         | Action::FinishScan(_)

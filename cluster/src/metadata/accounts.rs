@@ -125,6 +125,27 @@ pub(super) fn remove<V: View + ?Sized>(
     Ok(())
 }
 
+/// Reserves a name for a subject, or frees it if the subject is empty. Its credentials end.
+pub(super) fn bind<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    user: &str,
+    subject: &str,
+) -> Result<(), Fault> {
+    remove(transaction, user)?;
+    if !subject.is_empty() {
+        let counter = keys::accounts::count();
+        let mut count = transaction.row(&counter)?.unwrap_or_default();
+        count.value += 1;
+        transaction.put(&counter, &count);
+        let account = Account {
+            subject: subject.to_owned(),
+            ..Account::default()
+        };
+        transaction.put(&keys::accounts::account(user), &account);
+    }
+    Ok(())
+}
+
 /// Returns whether an audit entry records a change that users can make without access to any
 /// repository.
 pub fn is_self_service(call: &AdminCall) -> bool {

@@ -135,10 +135,12 @@ fn dispatch<V: View + ?Sized>(
         Action::ChangeResources(change) => {
             super::resources::change::apply(transaction, moment, change)
         }
+        Action::CopyAccounts(copy) => super::resources::export::apply(transaction, moment, copy),
 
         Action::OpenCursor(open) => events::open_cursor(transaction, &open.name),
         Action::AdvanceCursor(advance) => events::advance_cursor(transaction, advance),
         Action::AdvanceCursors(batch) => events::advance_cursors(transaction, &batch.cursors),
+        Action::RecordComparison(record) => events::record_comparison(transaction, record),
         Action::DeleteCursor(delete) => events::delete_cursor(transaction, &delete.name),
         Action::RecordDeliveries(record) => super::deliveries::record(transaction, record),
         Action::RecordNotice(notice) => super::notices::record(transaction, notice),

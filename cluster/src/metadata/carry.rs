@@ -163,6 +163,7 @@ impl<'a> Amendment<'a> {
         self.robots(later)?;
         imported::carry_withdrawals(&mut self.state, view)?;
         super::resources::deleted::carry(&mut self.state, view)?;
+        super::resources::export::carry(&mut self.state, view)?;
         if self.level >= level::RESOURCES {
             self.resources(later)?;
             self.global_blocklist(view)?;

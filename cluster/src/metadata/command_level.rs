@@ -7,6 +7,9 @@ use super::level;
 /// Returns the feature level that introduced a command.
 pub(crate) fn required_by(action: &Action) -> u64 {
     match action {
+        Action::CopyAccounts(_) => level::ACCOUNT_EXPORTS,
+        Action::RecordComparison(_) => level::COMPARISONS,
+
         Action::ChangeResources(command) if super::resources::needs_level_5(command) => 5,
         Action::FinishScan(finish) if super::scans::commands::has_coverage(finish) => {
             level::INVENTORIES

@@ -6,7 +6,9 @@
 
 use prost::Message;
 use roadstead_proto::rpc::metadata::refusal::Reason;
-use roadstead_proto::rpc::metadata::{AdvanceCursor, EvictEvents, Response, TrimEvents};
+use roadstead_proto::rpc::metadata::{
+    AdvanceCursor, EvictEvents, RecordComparison, Response, TrimEvents,
+};
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{AdminCall, Caller, Counter, Cursor, Event, Presence};
 
@@ -288,6 +290,17 @@ pub(super) fn advance_cursors<V: View + ?Sized>(
     }
     for advance in advances {
         advance_cursor(transaction, advance)?;
+    }
+    Ok(done())
+}
+
+pub(super) fn record_comparison<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    record: &RecordComparison,
+) -> Result<Response, Fault> {
+    if let Some(mut row) = cursor(transaction, &record.cursor)? {
+        row.comparison.clone_from(&record.comparison);
+        transaction.put(&keys::cursor(&record.cursor), &row);
     }
     Ok(done())
 }

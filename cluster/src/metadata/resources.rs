@@ -6,6 +6,7 @@
 pub(super) mod change;
 pub mod cursors;
 pub mod deleted;
+pub mod export;
 mod names;
 pub(super) mod policies;
 mod snapshot;

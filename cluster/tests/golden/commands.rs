@@ -78,10 +78,12 @@ fn sample_index(action: &Action) -> usize {
         Action::RenewTrash(_) => 66,
         Action::AcceptRestore(_) => 67,
         Action::AdvanceCursors(_) => 68,
+        Action::CopyAccounts(_) => 69,
+        Action::RecordComparison(_) => 70,
     }
 }
 
-const ACTIONS: usize = 69;
+const ACTIONS: usize = 71;
 
 pub(super) fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -483,6 +485,7 @@ pub(super) fn samples() -> Vec<Action> {
                 }],
             }),
         ],
+        crate::golden::exports::actions(),
     ]
     .concat()
 }

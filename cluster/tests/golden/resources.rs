@@ -59,7 +59,7 @@ pub(crate) fn action() -> Action {
     })
 }
 
-fn changes() -> Vec<Change> {
+pub(super) fn changes() -> Vec<Change> {
     let project = Project {
         description: "d".into(),
         visibility: 2,

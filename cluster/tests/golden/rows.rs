@@ -90,6 +90,7 @@ fn samples(table: Table) -> String {
                 dropped: 2,
                 error: text("e"),
                 reconciliation: None,
+                comparison: None,
             };
             line(&keys::cursor("c"), &row)
         }

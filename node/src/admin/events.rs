@@ -44,6 +44,13 @@ where
     }))
 }
 
+/// Passes on the messages of a use case until they end, or the client disconnects.
+pub(super) async fn forward<T>(mut messages: mpsc::Receiver<T>, client: &EventSender<T>) {
+    while let Some(message) = messages.recv().await
+        && client.send(Ok(message)).await.is_ok()
+    {}
+}
+
 #[cfg(test)]
 mod tests {
     use futures::StreamExt;

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use roadstead_cluster::RequestContext;
 use roadstead_proto::rpc::admin::images_server::Images;
 use roadstead_proto::rpc::admin::{
-    BlockImageRequest, BlockImageResponse, CopyImageRequest, CopyImageResponse,
-    DeleteImagesRequest, DeleteImagesResponse, DeletedImage, UnblockImageRequest,
-    UnblockImageResponse,
+    BlockImageRequest, BlockImageResponse, CopyImageRequest, CopyImageResponse, CopyProgress,
+    CopyRepositoriesRequest, DeleteImagesRequest, DeleteImagesResponse, DeletedImage,
+    UnblockImageRequest, UnblockImageResponse,
 };
 use serde_json::json;
+use tokio::sync::{mpsc, watch};
 use tonic::{Request, Response, Status};
 use url::{Position, Url};
 
+use super::events::{Events, events, forward};
 use super::{RpcResult, Tools, audit, members, status};
 use crate::config::Action;
 use crate::content::image_deletion::{Plan, Target};
@@ -26,6 +28,7 @@ pub(super) struct Service {
     pub(super) promoter: Option<Arc<Promoter>>,
     pub(super) blocker: Blocker,
     pub(super) registry_url: String,
+    pub(super) stopped: watch::Receiver<bool>,
 }
 
 impl Service {
@@ -80,6 +83,30 @@ impl Images for Service {
         let copied = self.push_context().scope(copy).await?;
         let json = json!(copied).to_string();
         Ok(Response::new(CopyImageResponse { json }))
+    }
+
+    type CopyRepositoriesStream = Events<CopyProgress>;
+
+    async fn copy_repositories(
+        &self,
+        request: Request<CopyRepositoriesRequest>,
+    ) -> RpcResult<Events<CopyProgress>> {
+        let (principal, request) = (members::principal(&request)?, request.into_inner());
+        audit::arguments(format!(
+            "source={} target={} dry_run={}",
+            request.source, request.target, request.dry_run
+        ));
+        let promoter = self.promoter.clone();
+        let promoter = promoter.ok_or_else(|| Status::unimplemented("no registry is running"))?;
+        let copy = promoter.plan_repositories(principal, &request).await?;
+        let context = self.push_context();
+        Ok(Response::new(events(&self.stopped, |client| async move {
+            let (listener, progress) = mpsc::channel(1);
+            let copying = context.scope(promoter.copy_repositories(&copy, listener));
+            if let (Err(error), ()) = tokio::join!(Box::pin(copying), forward(progress, &client)) {
+                let _ = client.send(Err(error.into())).await;
+            }
+        })))
     }
 
     async fn block_image(

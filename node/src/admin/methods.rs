@@ -125,6 +125,7 @@ pub(super) const SERVICES: &[(&str, Methods)] = &[
     ("roadstead.admin.v1.Images", &[
         ("DeleteImages", or_member(ADMIN), Any),
         ("CopyImage", rate_limited(or_member(ADMIN)), Any),
+        ("CopyRepositories", rate_limited(or_member(ADMIN)), Any),
         ("BlockImage", ADMIN, Leader),
         ("UnblockImage", ADMIN, Leader),
     ]),
@@ -209,6 +210,7 @@ pub(super) const SERVICES: &[(&str, Methods)] = &[
     ("roadstead.replication.v1.Replication", &[
         ("ListReplicationRules", VIEWER, Any),
         ("RunReplication", OPERATOR, Leader),
+        ("CheckReplication", OPERATOR, Any),
         ("ExplainReplicationResume", OPERATOR, Any),
         ("ResumeReplication", ADMIN, Any),
         ("ForgetReplicationRule", ADMIN, Any),
@@ -228,6 +230,8 @@ pub(super) const SERVICES: &[(&str, Methods)] = &[
         ("GetResource", or_member(VIEWER), Any),
         ("DeleteResource", or_member(ADMIN), Any),
         ("ExplainProjectAccess", or_member(VIEWER), Any),
+        ("ExportAccounts", ADMIN_LOGIN, Any),
+        ("ApplyAccounts", ADMIN_LOGIN, Any),
     ]),
 ];
 

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use roadstead_cluster::Metadata;
 use roadstead_proto::rpc::replication::replication_server::Replication;
 use roadstead_proto::rpc::replication::{
-    Change, ForgetReplicationRuleRequest, ForgetReplicationRuleResponse,
-    ListReplicationRulesRequest, ListReplicationRulesResponse, ResumeReplicationRequest,
-    ResumeReplicationResponse, RunReplicationRequest,
+    Change, CheckReplicationRequest, Finding, ForgetReplicationRuleRequest,
+    ForgetReplicationRuleResponse, ListReplicationRulesRequest, ListReplicationRulesResponse,
+    ResumeReplicationRequest, ResumeReplicationResponse, RunReplicationRequest,
 };
 use tokio::sync::{mpsc, watch};
 use tonic::{Request, Response, Status};
 
 use super::audit::arguments;
-use super::events::{EventSender, Events, events};
+use super::events::{EventSender, Events, events, forward};
 use super::{RpcResult, status};
 use crate::base::error::with_causes;
 use crate::base::integrity::ownership;
@@ -113,6 +113,27 @@ impl Replication for Service {
         })))
     }
 
+    type CheckReplicationStream = Events<Finding>;
+
+    async fn check_replication(
+        &self,
+        request: Request<CheckReplicationRequest>,
+    ) -> RpcResult<Events<Finding>> {
+        let rule = request.into_inner().rule;
+        arguments(format!("rule={rule}"));
+        let rules = self.rules(&rule).await?;
+        Ok(Response::new(events(&self.stopped, |client| async move {
+            for rule in rules {
+                let (listener, findings) = mpsc::channel(1);
+                if let (Err(error), ()) =
+                    tokio::join!(Box::pin(rule.check(listener)), forward(findings, &client))
+                {
+                    let _ = client.send(Err(status::of_metadata(error))).await;
+                }
+            }
+        })))
+    }
+
     type ExplainReplicationResumeStream = Events<Change>;
 
     async fn explain_replication_resume(
@@ -190,15 +211,10 @@ async fn preview(rule: &Rule, client: &EventSender<Change>) {
 }
 
 async fn run(rule: &Rule, is_dry_run: bool, client: &EventSender<Change>) {
-    let (listener, mut changes) = mpsc::channel(1);
-    let forward = async move {
-        while let Some(change) = changes.recv().await
-            && client.send(Ok(change)).await.is_ok()
-        {}
-    };
+    let (listener, changes) = mpsc::channel(1);
     let (result, ()) = tokio::join!(
         Box::pin(rule.reconcile(is_dry_run, Some(listener))),
-        forward
+        forward(changes, client)
     );
     if let Err(error) = result {
         let status = Status::unavailable(with_causes(&*error));

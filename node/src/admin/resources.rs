@@ -1,15 +1,17 @@
 //! The `Resources` service. The use cases decide what each caller may do.
 
 use roadstead_cluster::resources::kind_name;
+use roadstead_proto::rpc::resources::resource_result::Effect;
 use roadstead_proto::rpc::resources::{
-    ApplyResourcesRequest, DeleteResourceRequest, Entry, ExplainProjectAccessRequest,
-    GetResourceRequest, ListResourcesRequest, ProjectAccess, ResourcePage, ResourceResults,
-    resources_server,
+    AccountsExport, ApplyAccountsRequest, ApplyResourcesRequest, DeleteResourceRequest, Entry,
+    ExplainProjectAccessRequest, ExportAccountsRequest, GetResourceRequest, Kind,
+    ListResourcesRequest, ProjectAccess, ResourcePage, ResourceResults, resources_server,
 };
 use tonic::{Request, Response};
 
 use super::members::principal;
 use super::{RpcResult, audit};
+use crate::base::format::time;
 use crate::manage::resources::Resources;
 
 #[derive(Debug)]
@@ -33,6 +35,45 @@ impl resources_server::Resources for Service {
         }
         audit::arguments(arguments);
         Ok(Response::new(self.0.apply(&principal, request).await?))
+    }
+
+    async fn export_accounts(
+        &self,
+        request: Request<ExportAccountsRequest>,
+    ) -> RpcResult<AccountsExport> {
+        let principal = principal(&request)?;
+        Ok(Response::new(self.0.export_accounts(&principal).await?))
+    }
+
+    async fn apply_accounts(
+        &self,
+        request: Request<ApplyAccountsRequest>,
+    ) -> RpcResult<ResourceResults> {
+        let (principal, request) = (principal(&request)?, request.into_inner());
+        let mut arguments = format!(
+            "dry_run={} keep={:.256}",
+            request.dry_run,
+            request.keep.join(",")
+        );
+        if let Some(export) = &request.export {
+            let exported = time(export.exported_at_unix_ms);
+            arguments += &format!(" origin={:.64} exported={exported}", export.origin);
+        }
+        let applied = self.0.apply_accounts(&principal, request).await;
+        // Resources have entries of their own.
+        for result in applied.iter().flat_map(|it| &it.results) {
+            match (result.kind(), result.effect()) {
+                (_, Effect::Unchanged) => {}
+                (_, effect) if result.is_binding => {
+                    arguments +=
+                        &format!(" {}={}", effect.as_str_name().to_lowercase(), result.name);
+                }
+                (Kind::Unspecified, _) => arguments += &format!(" {}", result.summary),
+                _ => {}
+            }
+        }
+        audit::arguments(arguments);
+        Ok(Response::new(applied?))
     }
 
     async fn list_resources(

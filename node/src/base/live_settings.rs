@@ -55,7 +55,7 @@ impl Source {
 pub(crate) struct Version {
     kind: Kind,
     name: String,
-    number: u64,
+    pub(crate) number: u64,
 }
 
 impl Version {

@@ -49,6 +49,7 @@ gc resume
 gc explain sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855
 garbage-collect --dry-run /etc/roadstead/config.yml
 repository list --output json
+repository copy shop store --dry-run
 repository delete team/app
 tag list team/app
 tag delete team/app:old
@@ -100,8 +101,11 @@ notifications test scanner
 notifications skip scanner --all
 replication status
 replication run backup --dry-run
+replication run backup --check
 replication resume backup
 replication forget backup
+accounts export accounts.json --context east
+accounts apply accounts.json --context west --dry-run
 upstream test docker.io --image library/alpine:latest
 upload list
 upload cancel 0b7c1e52-6f0d-4a3b-9c58-2d41e7a6f913

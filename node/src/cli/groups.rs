@@ -17,7 +17,7 @@ const GROUPS: [(&str, &str); 7] = [
     ),
     (
         "Other registries",
-        "upstream replication notifications bundle import export",
+        "upstream replication accounts notifications bundle import export",
     ),
     (
         "Operation",

@@ -3,9 +3,10 @@
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::replication::replication_client::ReplicationClient;
 use roadstead_proto::rpc::replication::{
-    Change, ForgetReplicationRuleRequest, ListReplicationRulesRequest, ResumeReplicationRequest,
-    RuleStatus, RunReplicationRequest,
+    Change, CheckReplicationRequest, Finding, ForgetReplicationRuleRequest,
+    ListReplicationRulesRequest, ResumeReplicationRequest, RuleStatus, RunReplicationRequest,
 };
+use roadstead_proto::rpc::state::Comparison;
 use serde_json::{Value, json};
 use tonic::Streaming;
 
@@ -36,6 +37,10 @@ enum Command {
         /// Print the changes without making them.
         #[arg(long)]
         dry_run: bool,
+        /// Change nothing, and list what the target cannot serve. Exits with status 8 if there is any,
+        /// and with 1 if something could not be examined.
+        #[arg(long, conflicts_with = "dry_run")]
+        check: bool,
     },
     /// Preview the changes of push rules that wait after a restore, then let them run.
     Resume {
@@ -72,7 +77,21 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 &table(rules),
             )
         }
-        Command::Run { rule, dry_run } => {
+        Command::Run {
+            rule, check: true, ..
+        } => {
+            let rule = rule.unwrap_or_default();
+            let findings = client
+                .check_replication(CheckReplicationRequest { rule })
+                .await;
+            print_findings(
+                &node,
+                findings.map_err(failed)?.into_inner(),
+                options.output,
+            )
+            .await
+        }
+        Command::Run { rule, dry_run, .. } => {
             let request = RunReplicationRequest {
                 rule: rule.unwrap_or_default(),
                 dry_run,
@@ -201,6 +220,52 @@ async fn print_changes(
     Ok(())
 }
 
+async fn print_findings(
+    node: &Node,
+    mut findings: Streaming<Finding>,
+    output: Output,
+) -> Result<(), CliError> {
+    let mut results = Vec::new();
+    while let Some(finding) = findings
+        .message()
+        .await
+        .map_err(|status| node.failed(&status))?
+    {
+        let Finding {
+            rule,
+            action,
+            target,
+            reason,
+            summary,
+        } = finding;
+        match output {
+            Output::Table if summary.is_some() => print(&format!("{rule}: {reason}"))?,
+            Output::Table => print(&format!("{rule}: {action} {target} ({reason})"))?,
+            Output::Json => print_event(&json!({
+                "rule": rule, "action": action, "target": target, "reason": reason,
+                "summary": summary.as_ref().map(comparison),
+            }))?,
+        }
+        results.extend(summary);
+    }
+    if results.is_empty() || results.iter().any(|it| it.unchecked > 0) {
+        Err(CliError::general("the check is incomplete"))
+    } else if results.iter().any(|it| it.differences > 0) {
+        Err(CliError::found())
+    } else {
+        Ok(())
+    }
+}
+
+fn comparison(result: &Comparison) -> Value {
+    json!({
+        "finished_unix_ms": result.finished_unix_ms,
+        "images": result.images,
+        "differences": result.differences,
+        "unchecked": result.unchecked,
+    })
+}
+
 fn document(rule: &RuleStatus) -> Value {
     json!({
         "name": rule.name,
@@ -214,6 +279,7 @@ fn document(rule: &RuleStatus) -> Value {
         "waiting": rule.waiting,
         "awaits_resume": rule.awaits_resume,
         "warnings": rule.warnings,
+        "comparison": rule.comparison.as_ref().map(comparison),
     })
 }
 

@@ -1,4 +1,6 @@
-//! `roadstead repository`: lists and deletes repositories.
+//! `roadstead repository`: lists, copies and deletes repositories.
+
+mod copy;
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
@@ -68,6 +70,9 @@ enum Command {
         #[command(flatten)]
         page: Page,
     },
+    /// Copy a repository and all below it to another name, with their push times and attachments.
+    #[command(after_help = EXIT_CODES)]
+    Copy(copy::Arguments),
     /// Move a repository and all its content to the trash, and wait for completion.
     #[command(after_help = EXIT_CODES)]
     Delete {
@@ -86,6 +91,9 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let Arguments { options, command } = arguments;
     match command {
         Command::List { page } => list(Node::connect(&options).await?, options.output, page).await,
+        Command::Copy(arguments) => {
+            copy::run(&Node::connect(&options).await?, options.output, arguments).await
+        }
         Command::Delete { name, yes, purge } => {
             if !yes {
                 confirm(&name)?;

@@ -1,5 +1,6 @@
 //! `roadstead apply`, `get` and `delete`: manage replicated resources with YAML documents.
 
+pub(super) mod accounts;
 pub(super) mod creation;
 mod effects;
 pub(super) mod files;
@@ -212,12 +213,14 @@ async fn apply_policy(
         summary: summary.trim().to_owned(),
         version: change.response.revision,
         is_partial: false,
+        is_binding: false,
     };
     Ok((result, change))
 }
 
 fn kind_of(result: &ResourceResult) -> &'static str {
     match result.kind() {
+        _ if result.is_binding => "Binding",
         Kind::Unspecified => "Policy",
         kind => kind_name(kind),
     }

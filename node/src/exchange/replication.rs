@@ -4,6 +4,7 @@
 //! compare the current state of two sites, so repeating any step is harmless.
 
 mod bandwidth;
+pub(crate) mod check;
 pub(crate) mod copier;
 mod copy;
 mod coverage;
@@ -39,7 +40,7 @@ use roadstead_proto::rpc::replication::RuleStatus;
 use roadstead_proto::rpc::resources::Kind;
 use tokio::runtime::Handle;
 
-use self::local::{IsUnsigned, Local};
+use self::local::{AskGate, Local};
 pub(crate) use self::rule::Rule;
 pub(crate) use self::usage::Windows;
 use crate::base::agent::{REPLICATION_AGENT, is_rule};
@@ -207,14 +208,14 @@ impl Replicator {
         (clients, source): (&[Arc<Client>], Option<Source>),
         cache: Cache,
         transfers: Transfers,
-        is_unsigned: IsUnsigned,
+        ask_gate: AskGate,
         runtime: &Handle,
     ) -> Self {
         let metadata = transfers.metadata().clone();
         let local = Local {
             transfers,
             cache,
-            is_unsigned,
+            ask_gate,
             version: None,
         };
         let files = config.rules.iter().zip(clients);
@@ -324,6 +325,9 @@ impl Replicator {
                 } else {
                     cursor.error
                 },
+                comparison: cursor
+                    .comparison
+                    .filter(|it| rule.is_some_and(|rule| rule.version_number() == it.rule_version)),
                 ..RuleStatus::default()
             });
         }

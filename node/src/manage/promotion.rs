@@ -7,6 +7,7 @@
 mod attachments;
 mod limits;
 mod names;
+mod repositories;
 mod source;
 mod target;
 
@@ -234,10 +235,11 @@ impl Promoter {
             push,
             from,
             name,
+            times: None,
             left_out: &image.left_out,
             is_dry_run: options.is_dry_run,
         };
-        let written = Box::pin(writer.write(&image, tag)).await?;
+        let written = Box::pin(writer.write(&image, Some(tag))).await?;
         let digest = digest.to_string();
         let pull = match forecast.filter(|_| options.is_dry_run) {
             Some(forecast) => forecast,

@@ -11,6 +11,7 @@ mod disabled;
 mod error;
 pub(crate) mod expiry;
 mod explain;
+mod export;
 mod idle_rules;
 mod imported;
 mod inheritance;
@@ -277,9 +278,7 @@ impl Resources {
                 Err(error) => return Err(error.into()),
             }
         }
-        Err(ResourceError::Conflict(
-            "other changes keep arriving first; try again".to_owned(),
-        ))
+        Err(ResourceError::contended())
     }
 
     /// Waits until the members that respond have applied what this node has. A node that knows no

@@ -87,7 +87,7 @@ pub(super) fn start(
         (&remotes.rules, source),
         cache.clone(),
         transfers,
-        crate::supply_chain::gate::is_unsigned,
+        crate::supply_chain::gate::ask,
         runtime.handle(),
     );
     replicator.export_metrics(metrics);

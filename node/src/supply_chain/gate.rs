@@ -20,7 +20,7 @@ use roadstead_cluster::unix_ms;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 use tokio::sync::Semaphore;
 
-pub(crate) use self::decision::{Admission, Breach, Decision, is_unsigned};
+pub(crate) use self::decision::{Admission, Breach, Decision, ask};
 pub(crate) use self::exemptions::Pull;
 pub(crate) use self::image::missing_platforms;
 use self::limits::SIGHTINGS_IN_FLIGHT_MAX;

@@ -26,7 +26,7 @@ const METHODS_BY_RANK: [&str; 3] = [
     "Backup CancelUpload DrainNode ExplainReplicationResume HashState ListAuditEntries \
      ListDeliveries PauseCollection PauseMove ResumeCollection RunCollection RunReplication \
      RunRetention ScanAllImages ScanImage SetLogLevel SkipEvents TakeSnapshot TestEndpoint \
-     TransferLeadership Verify WarmCache",
+     TransferLeadership Verify WarmCache CheckReplication",
 ];
 
 /// Returns the rank of each method that is open to less than the admin role.

@@ -256,6 +256,10 @@ fn a_pull_rule_that_loses_access_is_not_up_to_date() {
     eventually("the rule finds nothing", || {
         text(&visitor.get(RULES)).contains("Nothing copied")
     });
+    let page = format!("{RULES}?name=in");
+    assert!(text(&visitor.get(&page)).contains("No comparison"));
+    admin(&registry, "replication run in --check").expect_exit(1);
+    assert!(text(&visitor.get(&page)).contains("3 items could not be examined"));
     let expect_warning = |warning: &str| {
         for command in ["replication status", "doctor"] {
             eventually(command, || {

@@ -1,7 +1,9 @@
 //! Keys of replicated resources, which share the table of counters. Robots have their own table.
 
 use roadstead_proto::rpc::policy::StoredPolicy;
-use roadstead_proto::rpc::resources::{ChangedResources, Entry, Kind, Resource, ResourceName};
+use roadstead_proto::rpc::resources::{
+    AppliedExport, ChangedResources, Entry, Kind, Resource, ResourceName,
+};
 use roadstead_proto::rpc::state::{Counter, Presence};
 
 use super::{Key, Prefix, Table, counter, join, join_prefix};
@@ -71,4 +73,9 @@ pub(crate) fn deleted(kind: Kind, name: &str) -> Key<Resource> {
 /// Returns the prefix of all deleted users and groups.
 pub(crate) fn deletions() -> Prefix<Resource> {
     Prefix::new(TABLE, join_prefix(["deleted_name"]))
+}
+
+/// Returns the key of the last export that was applied.
+pub(crate) fn applied_export() -> Key<AppliedExport> {
+    Key::new(TABLE, join(["applied_export"]))
 }

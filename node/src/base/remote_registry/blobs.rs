@@ -68,6 +68,14 @@ impl Client {
             Err(error) if error.is_outage() => return Err(error),
             _ => {}
         }
+        self.size_by_first_byte(name, digest).await
+    }
+
+    async fn size_by_first_byte(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<u64>, Error> {
         let mut call = self.blob_call(Method::GET, name, digest);
         call.headers.push(("range", "bytes=0-0".to_owned()));
         match self.send(&call).await {
@@ -83,7 +91,30 @@ impl Client {
         name: &RepositoryName,
         digest: &Digest,
     ) -> Result<bool, Error> {
-        match self.blob_size(name, digest).await {
+        let found = self.blob_size(name, digest).await;
+        self.is_intact(name, digest, found).await
+    }
+
+    /// Whether the first byte of a blob can be downloaded, and the blob is no shorter than `declared`.
+    pub(crate) async fn serves_blob(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        declared: u64,
+    ) -> Result<bool, Error> {
+        match self.size_by_first_byte(name, digest).await {
+            Ok(Some(size)) => Ok(size >= declared),
+            found => self.is_intact(name, digest, found).await,
+        }
+    }
+
+    async fn is_intact(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        found: Result<Option<u64>, Error>,
+    ) -> Result<bool, Error> {
+        match found {
             // Roadstead reports a damaged blob as absent to `HEAD`, and as an error to `GET`.
             Err(error) if error.has_status(&[500]) => match self.head_size(name, digest).await {
                 Err(absence) if absence.is_not_found() => Ok(false),

@@ -17,7 +17,7 @@ use crate::base::mutex::lock;
 use crate::base::remote_registry::history::{Attachment, Standing};
 use crate::base::remote_registry::sites::Question;
 
-const LEFT_OUT: &str = "a signature or other attachment was deleted at the target, so it is not \
+pub(super) const LEFT_OUT: &str = "a signature or other attachment was deleted at the target, so it is not \
                         copied; to undo that, run `roadstead trash restore` there, attach it there, \
                         or set `force: true` in the rule";
 

@@ -53,3 +53,6 @@ pub(super) const MERGE_REPEATS_MAX: u32 = 3;
 
 /// Images that have a condition, because the target runs or refuses them.
 pub(super) const DIFFERENCES_MAX: usize = 100;
+
+/// Findings that are stored with the result of a check.
+pub(super) const EXAMPLES_MAX: usize = 5;

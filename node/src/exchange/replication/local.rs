@@ -24,18 +24,19 @@ use crate::base::remote_registry::{Document, Head};
 use crate::content::registry::{Provenance, Registry, Transfers, attachments, replicas};
 use crate::exchange::pull_through::Cache;
 
-/// Returns whether the pull gate refuses an image for want of a signature.
-pub(crate) type IsUnsigned = for<'a> fn(
+/// Returns the pull gate's answer to a question, or `None` for no.
+pub(crate) type AskGate = for<'a> fn(
     &'a Registry,
+    Question,
     &'a RepositoryName,
     &'a Digest,
-) -> BoxFuture<'a, Result<bool, RegistryError>>;
+) -> BoxFuture<'a, Result<Option<String>, RegistryError>>;
 
 #[derive(Clone)]
 pub(super) struct Local {
     pub(super) transfers: Transfers,
     pub(super) cache: Cache,
-    pub(super) is_unsigned: IsUnsigned,
+    pub(super) ask_gate: AskGate,
     /// That of the rule's resource, if it is one.
     pub(super) version: Option<Version>,
 }
@@ -156,12 +157,34 @@ impl RuleSite for Local {
         let registry = self.registry();
         Ok(match question {
             Question::Blocked => registry.pull_rules().is_blocked(name, digest)?,
-            Question::Unsigned => (self.is_unsigned)(registry, name, digest).await?,
+            Question::Unsigned => (self.ask_gate)(registry, question, name, digest)
+                .await?
+                .is_some(),
             Question::InUse => !registry
                 .read_local(|view| image::users(view, name.as_str(), digest.as_str()))?
                 .is_empty(),
             _ => false,
         })
+    }
+
+    async fn why_stopped(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<String>, Error> {
+        Ok((self.ask_gate)(self.registry(), Question::Stopped, name, digest).await?)
+    }
+
+    async fn serves_blob(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        _size: u64,
+    ) -> Result<bool, Error> {
+        match self.registry().read_blob(name, digest, 1).await {
+            Err(RegistryError::BlobDamaged { .. }) => Ok(false),
+            read => Ok(optional(read)?.is_some()),
+        }
     }
 
     async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {

@@ -190,7 +190,13 @@ impl Pass<'_> {
             } else if position >= sweep.position {
                 sweep.position = position;
                 let reference = Reference::Tag(tag.clone());
+                // Repeating this in every round would undo their expiry at the target.
+                let earlier = match self.listener {
+                    Some(_) => self.rule.earlier_digests(&pair, tag)?,
+                    None => Vec::new(),
+                };
                 let request = Request {
+                    earlier: &earlier,
                     is_thorough: thorough.contains(tag),
                     ..Request::new(&reference)
                 };

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Mutex};
 
 use roadstead_cluster::{activity, events, read};
+use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::rpc::state::Event;
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
@@ -155,6 +156,20 @@ impl Route {
             changed_at_unix_ms: changes.first().map(|it| it.at_unix_ms),
             digests: Vec::from_iter(digests.collect::<BTreeSet<Digest>>()),
         })
+    }
+
+    /// The digests that a push rule copies only because a selected tag has had them. A rule without a
+    /// tag filter copies all untagged images instead.
+    pub(super) fn earlier_digests(&self, pair: &Pair, tag: &Tag) -> Result<Vec<Digest>, Error> {
+        let config = &self.config;
+        if self.is_push()
+            && config.filters_tags()
+            && config.selects(tag)
+            && !is_attachment_tag(tag.as_str())
+        {
+            return Ok(self.history(&pair.source, tag)?.digests);
+        }
+        Ok(Vec::new())
     }
 
     /// When a client deleted a local tag, if a client had also pushed it here with this digest.

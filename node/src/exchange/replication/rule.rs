@@ -36,6 +36,11 @@ impl Rule {
         self.config.follows_events()
     }
 
+    /// Returns 0 for a rule of the file.
+    pub(super) fn version_number(&self) -> u64 {
+        self.version.as_ref().map_or(0, |it| it.number)
+    }
+
     pub(super) fn check_current(&self) -> Result<(), Error> {
         self.route.local.check_current()
     }

@@ -128,6 +128,25 @@ pub(super) trait RuleSite: Site {
     async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error>;
     async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error>;
 
+    /// Returns why the site's pull gate stops an image, if it does and says so.
+    async fn why_stopped(
+        &self,
+        _name: &RepositoryName,
+        _digest: &Digest,
+    ) -> Result<Option<String>, Error> {
+        Ok(None)
+    }
+
+    /// Whether a download of a blob would start. Unlike a `HEAD`, this reaches the site's store.
+    async fn serves_blob(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        _size: u64,
+    ) -> Result<bool, Error> {
+        self.has_intact_blob(name, digest).await
+    }
+
     /// Makes the site count a tag as pulled.
     async fn report_pull(&self, _name: &RepositoryName, _tag: &Tag) -> Result<(), Error> {
         Ok(())
@@ -209,6 +228,23 @@ impl RuleSite for Client {
         digest: &Digest,
     ) -> Result<bool, Error> {
         Ok(self.ask_gate(question, name, digest).await?.is_some())
+    }
+
+    async fn why_stopped(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<String>, Error> {
+        Ok(self.ask_gate(Question::Stopped, name, digest).await?)
+    }
+
+    async fn serves_blob(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        size: u64,
+    ) -> Result<bool, Error> {
+        Ok(Client::serves_blob(self, name, digest, size).await?)
     }
 
     async fn report_pull(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {

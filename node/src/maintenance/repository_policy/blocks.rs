@@ -46,6 +46,13 @@ pub(crate) fn take(policy: &mut Policy, image: &str) -> Vec<BlockRule> {
     own.collect()
 }
 
+/// Returns a document without the command's entries.
+pub(crate) fn without(policy: &Policy) -> Policy {
+    let mut rest = policy.clone();
+    rest.blocklist.retain(|entry| owner(entry).is_none());
+    rest
+}
+
 /// Adds the command's entries in `current` to a document that lacks them, and describes that.
 pub(crate) fn keep(current: &Policy, document: &mut Policy) -> Option<String> {
     let lacks = |entry: &&BlockRule| owner(entry).is_some() && !document.blocklist.contains(entry);

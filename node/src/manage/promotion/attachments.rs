@@ -52,7 +52,7 @@ fn plan(
     Ok(Plan::of(&source?, &target?, Powers::default()))
 }
 
-fn describe(name: &RepositoryName, reference: &Reference) -> String {
+pub(super) fn describe(name: &RepositoryName, reference: &Reference) -> String {
     match reference {
         Reference::Tag(tag) => format!("{name}:{tag}"),
         Reference::Digest(digest) => format!("{name}@{digest}"),

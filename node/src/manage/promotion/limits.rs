@@ -14,3 +14,5 @@ pub(super) const BLOBS_MAX: usize = 4_096;
 pub(super) const BLOBS_IN_FLIGHT_MAX: usize = 8;
 /// How long a blob in a local file is hashed. A larger one is checked only by its size.
 pub(super) const BLOB_CHECK_TIMEOUT: Duration = Duration::from_millis(10);
+/// Repositories, tags or manifests that are listed at a time.
+pub(super) const PAGE_ROWS: usize = 1_000;

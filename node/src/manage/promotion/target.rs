@@ -20,6 +20,7 @@ use crate::base::error::policy::{immutable, quota_exceeded};
 use crate::base::error::{OperationError, RegistryError};
 use crate::base::image::{Signatures, Update};
 use crate::base::remote_registry::Document;
+use crate::base::remote_registry::sites::TagTimes;
 use crate::content::registry::{Provenance, Push, Registry, Transfers};
 
 /// What a copy changed.
@@ -34,6 +35,8 @@ pub(super) struct Writer<'a> {
     pub(super) push: Push<'a>,
     pub(super) from: &'a RepositoryName,
     pub(super) name: &'a RepositoryName,
+    /// The times that the tag keeps. Without them, it is a new push.
+    pub(super) times: Option<TagTimes>,
     pub(super) left_out: &'a Signatures,
     pub(super) is_dry_run: bool,
 }
@@ -44,11 +47,18 @@ impl Writer<'_> {
     }
 
     /// Writes the blobs, the manifests, cosign's tags and then `tag`. Skips what the target has.
-    pub(super) async fn write(&self, image: &Image, tag: &Tag) -> Result<Written, OperationError> {
+    pub(super) async fn write(
+        &self,
+        image: &Image,
+        tag: Option<&Tag>,
+    ) -> Result<Written, OperationError> {
         let root = image.root();
-        let current = self.tagged(tag).await?;
-        let is_tagged = current.as_deref() == Some(root.digest.as_str());
-        if !is_tagged {
+        let current = match tag {
+            Some(tag) => self.tagged(tag).await?,
+            None => None,
+        };
+        let is_tagged = tag.is_none() || current.as_deref() == Some(root.digest.as_str());
+        if let Some(tag) = tag.filter(|_| !is_tagged) {
             self.check_movable(tag).await?;
         }
         let (mut absent, mut blobs) = (Vec::new(), BTreeMap::new());
@@ -82,7 +92,8 @@ impl Writer<'_> {
             written.is_changed |= try_join_all(mounts).await?.contains(&true);
         }
         // An image without attachments arrives with its tag, in one event.
-        let arrives_with_tag = !is_tagged && image.root + 1 == image.parts.len();
+        let arrives_with_tag =
+            !is_tagged && self.times.is_none() && image.root + 1 == image.parts.len();
         for Part { document, tag } in &absent {
             if tag.is_none() && !(arrives_with_tag && document.digest == root.digest) {
                 self.put(document, &[]).await?;
@@ -93,8 +104,10 @@ impl Writer<'_> {
                 self.attach(tag, document).await?;
             }
         }
-        if !is_tagged {
-            self.put(root, slice::from_ref(tag)).await?;
+        // The source may have a later push of the same image.
+        if let Some(tag) = tag.filter(|_| !is_tagged || self.times.is_some()) {
+            let provenance = self.times.map_or(Provenance::Client, Provenance::Replica);
+            self.put_as(provenance, root, slice::from_ref(tag)).await?;
         }
         Ok(written)
     }
@@ -185,8 +198,17 @@ impl Writer<'_> {
     }
 
     async fn put(&self, document: &Document, tags: &[Tag]) -> Result<(), RegistryError> {
+        self.put_as(Provenance::Client, document, tags).await
+    }
+
+    async fn put_as(
+        &self,
+        provenance: Provenance,
+        document: &Document,
+        tags: &[Tag],
+    ) -> Result<(), RegistryError> {
         let pushed = self.push.put_manifest(
-            Provenance::Client,
+            provenance,
             self.name,
             Some(&document.digest),
             tags,

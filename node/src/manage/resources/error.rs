@@ -34,6 +34,10 @@ impl ResourceError {
         Self::NotFound(format!("{} {name:.256} not found", kind_name(kind)))
     }
 
+    pub(super) fn contended() -> Self {
+        Self::Conflict("other changes keep arriving first; try again".to_owned())
+    }
+
     /// Starts the message with the place that it is about.
     pub(super) fn at(mut self, place: &str) -> Self {
         match &mut self {

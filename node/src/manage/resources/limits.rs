@@ -88,3 +88,6 @@ pub(super) const EXPIRY_INTERVAL_EACH: Duration = Duration::from_millis(5);
 
 /// Use of a quota around a project from which the project's members are warned.
 pub(super) const QUOTA_WARNING_PERCENT: u64 = 90;
+
+/// How far the time of an export may be ahead of this node's clock.
+pub(super) const EXPORT_CLOCK_SKEW: Duration = Duration::from_mins(5);

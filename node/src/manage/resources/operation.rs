@@ -32,6 +32,8 @@ pub(crate) enum Operation {
     ManageRemotes,
     ManageUsers,
     ManageGroups,
+    /// Export the accounts with their hashes, or apply those of another site.
+    TransferAccounts,
 }
 
 /// Who may perform an operation without an administrative role.
@@ -70,6 +72,7 @@ impl Operation {
             Self::ManageRemotes    => (Admin,    Nobody,              "managing upstreams and replication"),
             Self::ManageUsers      => (Admin,    Nobody,              "managing users"),
             Self::ManageGroups     => (Admin,    Nobody,              "managing groups"),
+            Self::TransferAccounts => (Admin,    Nobody,              "transferring accounts"),
         }
     }
 

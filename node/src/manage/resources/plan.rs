@@ -221,6 +221,7 @@ impl Plan {
             } else {
                 version
             },
+            is_binding: false,
         });
         if effect != Effect::Unchanged || change.secret.is_some() {
             self.changes.push(change);

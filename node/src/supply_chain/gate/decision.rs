@@ -17,6 +17,7 @@ use super::results::Subject;
 use super::{Gate, Violation, outcome_of};
 use crate::base::error::RegistryError;
 use crate::base::format::word;
+use crate::base::remote_registry::sites::Question;
 use crate::content::gate_rules::metrics::Outcome;
 use crate::content::gate_rules::{Check, Condition, Rule};
 use crate::content::registry::Registry;
@@ -327,16 +328,23 @@ impl Gate {
     }
 }
 
-/// [`Gate::is_unsigned`], for the layers below the gate.
-pub(crate) fn is_unsigned<'a>(
+/// Answers [`Question::Stopped`] and [`Question::Unsigned`] for the layers below the gate.
+pub(crate) fn ask<'a>(
     registry: &'a Registry,
+    question: Question,
     repository: &'a RepositoryName,
     digest: &'a Digest,
-) -> BoxFuture<'a, Result<bool, RegistryError>> {
+) -> BoxFuture<'a, Result<Option<String>, RegistryError>> {
     Box::pin(async move {
-        Gate::detached(registry)
-            .is_unsigned(repository, digest)
-            .await
+        let gate = Gate::detached(registry);
+        match question {
+            Question::Stopped => gate.why_stopped(repository, digest).await,
+            Question::Unsigned => Ok(gate
+                .is_unsigned(repository, digest)
+                .await?
+                .then(String::new)),
+            _ => Ok(None),
+        }
     })
 }
 

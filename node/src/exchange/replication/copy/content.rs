@@ -24,7 +24,10 @@ use crate::exchange::replication::site::absent_if_denied;
 
 impl ImageCopy<'_> {
     /// Prefers the local copy, because downloads count against rate limits.
-    pub(super) async fn document(&self, digest: &Digest) -> Result<Option<Document>, Error> {
+    pub(in crate::exchange::replication) async fn document(
+        &self,
+        digest: &Digest,
+    ) -> Result<Option<Document>, Error> {
         if let Some(rule) = self.copier.rule_that(Direction::Pull) {
             let local = rule.local.manifest(&self.pair.target, digest).await?;
             if local.is_some() {

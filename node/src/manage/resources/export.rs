@@ -1,0 +1,103 @@
+//! Exports the projects, accounts and policy, and applies the export of another site.
+
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use roadstead_cluster::metadata::level;
+use roadstead_cluster::resources::{Snapshot, export, kind_of};
+use roadstead_cluster::{policy, unix_ms};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::resources::{
+    AccountsExport, ApplyAccountsRequest, Kind, ResourceResults,
+};
+use tokio::time::{sleep, timeout};
+
+use self::plan::{Plan, Site};
+use super::limits::{ATTEMPTS_MAX, FIRST_CHANGE_TIMEOUT, RETRY_DELAY};
+use super::{Operation, ResourceError, Resources, require};
+use crate::auth::Principal;
+use crate::base::task::spawn_blocking;
+
+impl Resources {
+    pub(crate) async fn export_accounts(
+        &self,
+        principal: &Principal,
+    ) -> Result<AccountsExport, ResourceError> {
+        // The time precedes the read barrier, so the export has every change from before it.
+        let exported_at_unix_ms = unix_ms();
+        let (principal, _) = self.current(principal).await?;
+        require(&principal, Operation::TransferAccounts, None)?;
+        let metadata = self.metadata.clone();
+        let found = spawn_blocking(move || metadata.read_local(export::read)).await??;
+        Ok(AccountsExport {
+            exported_at_unix_ms,
+            ..found
+        })
+    }
+
+    /// Makes this site equal to an export. Either every change takes effect, or none does.
+    pub(crate) async fn apply_accounts(
+        &self,
+        principal: &Principal,
+        request: ApplyAccountsRequest,
+    ) -> Result<ResourceResults, ResourceError> {
+        Box::pin(self.metadata.require_feature_level(level::ACCOUNT_EXPORTS)).await?;
+        let request = Arc::new(request);
+        for attempt in 1..=ATTEMPTS_MAX {
+            let _turn = self.changing.lock().await;
+            let _policy_turn = self.policies.turn.lock().await;
+            let (principal, snapshot) = self.current(principal).await?;
+            require(&principal, Operation::TransferAccounts, None)?;
+            let is_first = snapshot.count() == 0;
+            let (this, planned) = (self.clone(), Arc::clone(&request));
+            let planning = move || plan::make(&this.site(&snapshot)?, &planned);
+            let Plan { command, results } = spawn_blocking(planning).await??;
+            if request.dry_run {
+                return Ok(results);
+            }
+            let command = Action::CopyAccounts(Box::new(command));
+            match Box::pin(self.metadata.execute::<()>(command)).await {
+                Err(error) if error.reason() == Some(Reason::RevisionStale) => {
+                    sleep(RETRY_DELAY * attempt).await;
+                }
+                executed => {
+                    executed?;
+                    if is_first {
+                        let _ = timeout(FIRST_CHANGE_TIMEOUT, Box::pin(self.reach_members())).await;
+                    }
+                    return Ok(results);
+                }
+            }
+        }
+        Err(ResourceError::contended())
+    }
+
+    fn site(&self, snapshot: &Snapshot) -> Result<Site, ResourceError> {
+        let in_files = self.handlers.values().flat_map(|it| it.in_files());
+        let in_files = in_files.map(|(resource, key)| ((kind_of(&resource), resource.name), key));
+        let in_files = in_files.collect();
+        Ok(self.metadata.read_local(|view| {
+            Ok(Site {
+                revision: snapshot.revision(),
+                policy_revision: policy::revision(view)?,
+                accounts: export::read(view)?,
+                last_applied: export::last_applied(view)?,
+                webhooks: snapshot
+                    .all(Kind::Webhook)
+                    .map(|it| it.name().to_owned())
+                    .collect(),
+                in_files,
+                has_access_rules: self
+                    .authenticator
+                    .as_ref()
+                    .is_some_and(|it| it.rules().is_some()),
+                has_policy_file: self.policies.file.is_some(),
+                now_unix_ms: unix_ms(),
+            })
+        })?)
+    }
+}

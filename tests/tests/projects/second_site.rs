@@ -1,0 +1,152 @@
+//! `roadstead accounts`. `make sites` loses a whole site.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use roadstead_tests::cli::CliOutput;
+use roadstead_tests::{Registry, Setup};
+
+use super::fixture::{
+    ACCESS, admin, admin_json, apply, apply_policy, empty, login, project, start, user,
+};
+use crate::auth::fixture::{self as auth, PASSWORD, basic, robot};
+
+fn export(site: &Registry, name: &str) -> String {
+    let file = site.directory().join(name).display().to_string();
+    admin(site, &format!("accounts export {file}")).expect_exit(0);
+    file
+}
+
+fn transfer(from: &Registry, to: &Registry, flags: &str) -> CliOutput {
+    admin(
+        to,
+        &format!("accounts apply {} {flags}", export(from, "export")),
+    )
+}
+
+fn status(site: &Registry, authorization: &str) -> u16 {
+    auth::client(site, authorization).get("/v2/").status
+}
+
+#[test]
+fn the_same_secrets_work_at_both_sites_until_one_withdraws_them() {
+    let (east, west) = (start(), empty());
+    let old = robot(&east, "create shop+ci --grant shop/**:push");
+    let new = robot(&east, "rotate shop+ci --overlap 1h");
+    let platform = project(
+        "lab",
+        "delegated: true\nmembers: [{user: olga, role: owner}]",
+    );
+    apply(&east, &platform, "").expect_exit(0);
+    let team = project("lab", "members: [{user: robot+shop+ci, role: developer}]");
+    apply(&east, &team, "--as-team lab").expect_exit(0);
+    apply_policy(&east, "quotas: [{prefix: shop, size: 1GiB}]");
+    let dev = basic("dev", PASSWORD);
+
+    transfer(&east, &west, "--dry-run").expect_exit(0);
+    assert_eq!(status(&west, &new), 401);
+    transfer(&east, &west, "").expect_exit(0);
+    for (secret, name) in [(&old, "shop/a"), (&new, "lab/a"), (&dev, "shop/b")] {
+        auth::client(&west, secret)
+            .repository(name)
+            .push_image("1", 1);
+    }
+    for kind in ["projects", "users", "groups", "robots"] {
+        let [ours, theirs] = [&east, &west].map(|it| {
+            admin(it, &format!("get {kind} -o yaml"))
+                .expect_exit(0)
+                .stdout
+        });
+        assert_eq!(ours, theirs);
+    }
+    assert!(admin(&west, "policy show").stdout.contains("1GiB"));
+    let again = transfer(&east, &west, "").expect_exit(0);
+    assert!(
+        again.stdout.starts_with("0 created, 0 updated, 0 deleted"),
+        "{again:?}"
+    );
+
+    for (is_disabled, expected) in [(true, 401), (false, 200)] {
+        apply(
+            &east,
+            &format!("{{kind: User, name: dev, disabled: {is_disabled}}}"),
+            "",
+        )
+        .expect_exit(0);
+        transfer(&east, &west, "").expect_exit(0);
+        assert_eq!(status(&west, &dev), expected);
+    }
+
+    let rotated = robot(&west, "rotate shop+ci");
+    admin(&west, "delete user dev").expect_exit(0);
+    transfer(&west, &east, "").expect_failure(7, &["--new-origin"]);
+    transfer(&west, &east, "--new-origin").expect_exit(0);
+    transfer(&east, &west, "").expect_exit(0);
+    for site in [&east, &west] {
+        assert_eq!(
+            [&old, &new, &dev, &rotated].map(|it| status(site, it)),
+            [401, 401, 401, 200]
+        );
+        let log = admin(site, "audit list").stdout;
+        assert!(
+            log.contains("ExportAccounts") && log.contains("ApplyAccounts"),
+            "{log}"
+        );
+    }
+}
+
+#[test]
+fn an_old_empty_or_own_export_changes_nothing() {
+    let (east, west) = (start(), empty());
+    let old = export(&east, "old");
+    assert_eq!(fs::metadata(&old).unwrap().permissions().mode() & 0o077, 0);
+    admin(&east, "delete user dev").expect_exit(0);
+    transfer(&east, &west, "").expect_exit(0);
+    admin(&west, &format!("accounts apply {old} --new-origin")).expect_failure(7, &["older than"]);
+    admin(&east, &format!("accounts apply {old}")).expect_failure(7, &["from this registry"]);
+    admin(&west, "accounts apply /dev/null").expect_failure(3, &["not the complete"]);
+    login(&east, "olga")
+        .run("accounts export")
+        .expect_failure(7, &["admin role"]);
+
+    let rebuilt = auth::start(
+        Setup::default()
+            .with("access", ACCESS)
+            .variable("ROADSTEAD_FEATURE_LEVEL", "5"),
+    );
+    transfer(&rebuilt, &west, "").expect_failure(7, &["--new-origin"]);
+    transfer(&west, &rebuilt, "").expect_failure(7, &["raise-feature-level 6"]);
+
+    // This site has never had the user, and still an old file cannot bring them back.
+    apply(&west, "{kind: User, name: dev, password: password}", "").expect_exit(0);
+    assert_eq!(
+        ["dev", "mia"].map(|it| status(&west, &basic(it, PASSWORD))),
+        [401, 200]
+    );
+}
+
+#[test]
+fn a_site_keeps_what_is_its_own_but_no_token_of_a_predecessor() {
+    let (east, west) = (start(), empty());
+    transfer(&east, &west, "").expect_exit(0);
+    let [kept, other] =
+        ["kept", "other"].map(|it| robot(&west, &format!("create {it} --grant shop/**:pull")));
+    let own = "{kind: ReplicationRule, name: back, direction: push, manual: true, url: 'http://127.0.0.1:1', repositories: ['**']}";
+    apply(&west, own, "").expect_exit(0);
+    let [mia, gus] =
+        ["mia", "gus"].map(|it| basic(it, &auth::signed_in(&west, it).create_token("3600")));
+    admin(&east, "delete user gus").expect_exit(0);
+    apply(&east, &(user("gus", "a successor") + "disabled: false"), "").expect_exit(0);
+
+    transfer(&east, &west, "--keep kept").expect_failure(5, &["robot+NAME"]);
+    transfer(&east, &west, "--keep robot+kept").expect_exit(0);
+    let successor = basic("gus", "a successor");
+    assert_eq!(
+        [kept, mia, successor, other, gus].map(|it| status(&west, &it)),
+        [200, 200, 200, 401, 401]
+    );
+    assert_eq!(
+        admin_json(&west, "get replicationrule back")["name"],
+        "back"
+    );
+}
