@@ -1,4 +1,4 @@
-"""Checks of the chart and the alerts that need no server."""
+"""Checks of the chart, the units and the alerts that need no server."""
 
 import base64
 import json
@@ -6,6 +6,7 @@ import re
 import unittest
 
 from harness import CHART, DEPLOY, HA_VALUES, REPOSITORY, helm, run
+from kit.processes import execute
 
 CLUSTER = "replicas=3,sharedVolume.existingClaim=blobs"
 
@@ -281,10 +282,17 @@ class Chart(unittest.TestCase):
 
     def test_default_images_match_the_crate_version(self):
         version = re.search(r'^version = "(.*)"', (REPOSITORY / "Cargo.toml").read_text(), re.M)[1]
-        for text in [render(), *(file.read_text() for file in DEPLOY.glob("compose/*.yaml"))]:
+        files = [*DEPLOY.glob("compose/*.yaml"), DEPLOY / "second-site/cronjob.yaml"]
+        for text in [render(), *(file.read_text() for file in files)]:
             self.assertIn(f"localhost/roadstead:{version}", text)
         for page in ("docker.md", "kubernetes.md"):
             self.assertEqual(set(re.findall(r"/roadstead:([\d.]+)", (REPOSITORY / "docs/guides" / page).read_text())), {version})
+
+
+class SecondSite(unittest.TestCase):
+    def test_systemd_accepts_the_units_without_a_warning(self):
+        units = [DEPLOY / f"second-site/roadstead-accounts.{kind}" for kind in ("service", "timer")]
+        self.assertNotIn("roadstead-accounts", execute("systemd-analyze", "verify", *units).output)
 
 
 class Alerts(unittest.TestCase):
