@@ -246,6 +246,11 @@ bundles: ## Carry signed images between two registries, and exchange layouts wit
 	$(build_test)
 	tests/bundles/run $(ONLY)
 
+sites: ## Follow the guide to a second site with two clusters: drill, failover and failback; requires root
+	@deploy/setup sites $(if $(ROADSTEAD),,build)
+	$(build_test)
+	tests/sites/run $(addprefix -k ,$(ONLY))
+
 deploy-test: ## Test the image, Compose files, Helm chart, monitoring and packages; requires root
 	@deploy/setup deploy-test
 	$(build_test)
@@ -375,9 +380,10 @@ nightly-clients: ## Test with clients, browsers, scanners, Keycloak and Samba
 	$(MAKE) mirror
 	$(MAKE) harbor
 
-nightly-deploy: ## Test the deployment files and the tutorials
+nightly-deploy: ## Test the deployment files, the tutorials and the failover to a second site
 	$(MAKE) deploy-test deploy-test-install
 	$(MAKE) tutorials
+	$(MAKE) sites
 
 comma := ,
 list-nightly: ## Print the names of the parts as a JSON array

@@ -100,6 +100,18 @@ needs_sick() {
     need "has promtool" "promtool, to test the alerts" prometheus
     need_tool crane
 }
+needs_sites() {
+    probe_mount
+    need_network
+    need_python
+    need "has mount" "mount, to give each node its files" mount util-linux
+    need "has haproxy" "HAProxy, the load balancer for cluster tests" haproxy
+    need "has curl" "curl, a test client" curl
+    need "has jq" "jq, to follow the guide" jq
+    need "has openssl" "OpenSSL, to follow the guide" openssl
+    need_tool cosign
+    need_tool crane
+}
 needs_collect() {
     needs_test
 }
@@ -242,6 +254,7 @@ needs_release_push() {
 needs_deploy_check() {
     needs_manual
     need "has promtool" "promtool, to test the alerts" prometheus
+    need "has systemd-analyze" "systemd-analyze, to check the units" systemd
     need_tool kubernetes-helm
 }
 needs_deploy_test() {
