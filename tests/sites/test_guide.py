@@ -34,10 +34,10 @@ def blocks(heading, language):
 
 
 def configure(file):
-    """Replaces the `access` section with the guide's, and adds the guide's keys to `http`."""
-    access, http = blocks("Prepare both sites", "yaml").split("http:\n")
+    """Replaces the `access` section with the guide's, and removes `http.host`."""
+    access = blocks("Prepare both sites", "yaml")
     text = re.sub(r"^access:\n( .*\n)+", access, file.read_text(), flags=re.M)
-    file.write_text(text.replace("\nhttp:\n", f"\nhttp:\n{http}"))
+    file.write_text(re.sub(r"^  host: .*\n", "", text, flags=re.M))
 
 
 class Guide(unittest.TestCase):
