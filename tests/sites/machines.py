@@ -72,12 +72,23 @@ class Site:
         self._processes.append(Daemon(command, self.setup.with_name(f"{host}.log"), env={"PATH": os.environ["PATH"]}))
 
     def start(self):
+        self.start_nodes()
+        self.start_balancer()
+
+    def start_nodes(self):
         for directory in (CONFIG.parent, DATA, *(self._disks / name for name in ("store", *self._nodes))):
             directory.mkdir(parents=True, exist_ok=True)
         for node in self._nodes:
             self._spawn(node, *self._on(node), BINARY, "serve", CONFIG)
         for node in self._nodes:
             self._wait_for(f"{node}:5000")
+
+    def on_node(self, *arguments):
+        """Runs the CLI on a node, which needs no load balancer."""
+        variables = {"PATH": os.environ["PATH"], "HOME": self._disks}
+        return execute(*self._on(self._nodes[0]), BINARY, *arguments, "--address=127.0.0.1:5055", env=variables)
+
+    def start_balancer(self):
         self._spawn(self.host, "ip", "netns", "exec", self.host, "haproxy", "-db", "-f", self.setup / "haproxy/haproxy.cfg")
         self._wait_for(self.host)
 

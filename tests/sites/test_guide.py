@@ -12,7 +12,7 @@ from pathlib import Path
 import credentials
 from accounts import Account
 from kit.processes import BINARY, execute
-from kit.waiting import until
+from kit.waiting import until, wait_for
 from machines import Network, Site
 
 HERE = Path(__file__).resolve().parent
@@ -134,7 +134,7 @@ class Guide(unittest.TestCase):
 
     def drill(self):
         check = "roadstead replication run to-west --check --context east"
-        until("the first copy is complete", lambda: self.shell(check), ignoring=(AssertionError,))
+        wait_for("the first copy is complete", lambda: self.shell(check))
         # Only the service can bring these two changes to west.
         self.runtime = self.robot(self.east, "create prod+runtime --grant 'prod/**:pull'")
         self.admin(self.east, "image block prod/web:withdrawn --reason compromised")
@@ -185,7 +185,7 @@ class Guide(unittest.TestCase):
         rotated = self.robot(self.east, "rotate prod+runtime")
         transfer()
         self.network.point_at(self.west)
-        self.assertEqual(until("west has the image", lambda: rotated.pull("prod/web:3"), ignoring=(AssertionError,)), digest)
+        self.assertEqual(wait_for("west has the image", lambda: rotated.pull("prod/web:3")), digest)
         self.assertIn("UNAUTHORIZED", self.runtime.refusal("prod/web:3"))
 
     def test_east_returns_with_its_data(self):
@@ -193,7 +193,10 @@ class Guide(unittest.TestCase):
         builds = self.lose_east()
         self.work_at_west()
 
-        self.east.start()
+        # The worse order: east reconciles, as after every election, before west can pass on the deletion.
+        self.east.start_nodes()
+        wait_for("east has reconciled", lambda: self.east.on_node("replication", "run", "to-west"))
+        self.east.start_balancer()
         # If the failover had left the timer running, this would undo the rotation.
         self.fire_timer()
         self.follow("Log in")
