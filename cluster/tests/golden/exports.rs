@@ -93,7 +93,8 @@ fn an_export_of_copied_accounts_keeps_its_encoding() {
             0164120168200110011802220175280232017522190a0b0a
             016722060a01641201751001180222017528023201752a0f
             0a03702b7212081201681a01632807320b0a066f6964633a
-            6112017342050a016722004a0177"#]].assert_eq(&encoded(&exported));
+            6112017342050a016722004a0177"#]]
+    .assert_eq(&encoded(&exported));
 }
 
 #[test]

@@ -108,6 +108,7 @@ impl Replication for Service {
         }
         Ok(Response::new(events(&self.stopped, |client| async move {
             for rule in rules {
+                rule.remote.resume_logins();
                 run(&rule, dry_run, &client).await;
             }
         })))
@@ -124,6 +125,7 @@ impl Replication for Service {
         let rules = self.rules(&rule).await?;
         Ok(Response::new(events(&self.stopped, |client| async move {
             for rule in rules {
+                rule.remote.resume_logins();
                 let (listener, findings) = mpsc::channel(1);
                 if let (Err(error), ()) =
                     tokio::join!(Box::pin(rule.check(listener)), forward(findings, &client))

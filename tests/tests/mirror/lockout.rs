@@ -8,7 +8,7 @@ use roadstead_tests::cli::run_cli;
 use roadstead_tests::{Registry, Setup};
 use serde_json::json;
 
-use super::scenario::{RULES, cache_of, eventually, has, note, rules};
+use super::scenario::{status, RULES, cache_of, eventually, has, note, rules};
 use super::scripted::{Reply, Scripted};
 
 const OLD: &str = "Basic dXNlcjpvbGQ=";
@@ -35,7 +35,7 @@ fn old_logins(upstream: &Scripted) -> usize {
 }
 
 #[test]
-fn pulls_and_rules_share_one_pause_that_a_test_ends() {
+fn pulls_and_rules_share_one_pause_that_an_operator_ends() {
     for scheme in ["Basic", "Bearer"] {
         let upstream = Scripted::start(Reply::status(404));
         accept(&upstream, scheme, NEW);
@@ -51,11 +51,13 @@ fn pulls_and_rules_share_one_pause_that_a_test_ends() {
                 .get_manifest("v1")
                 .expect(503);
         }
-        for _ in 0..3 {
-            assert_ne!(run_cli(&cache, &["replication", "run"]).code, Some(0));
-        }
+        status(&cache, |it| it["last_error"].as_str().is_some_and(|it| !it.is_empty()));
         // An attempt takes two logins, and a slow machine may reach the second attempt.
         assert!((1..=4).contains(&old_logins(&upstream)), "{scheme}");
+
+        let before = old_logins(&upstream);
+        run_cli(&cache, &["replication", "run"]).expect_exit(1);
+        assert!(old_logins(&upstream) > before, "{scheme}");
 
         accept(&upstream, scheme, OLD);
         run_cli(&cache, &["upstream", "test", "hub", "--image=app:v1"]).expect_exit(0);

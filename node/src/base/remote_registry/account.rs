@@ -145,7 +145,6 @@ impl Account {
         Error::Login(reason.to_owned())
     }
 
-    /// Ends the pause, for an operator's test.
     pub(super) fn resume(&self) {
         lock(&self.record).rejection = None;
     }

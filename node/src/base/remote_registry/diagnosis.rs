@@ -76,9 +76,14 @@ impl Client {
         steps
     }
 
+    /// Ends the pause after a rejected login. An operator's command always reaches the registry.
+    pub(crate) fn resume_logins(&self) {
+        self.authorizer.account.resume();
+    }
+
     async fn run_steps(&self, subject: Subject<'_>, steps: &mut Vec<Step>) -> Result<(), Step> {
         self.check_connection(steps).await?;
-        self.authorizer.account.resume();
+        self.resume_logins();
         let login = self.check_token().await;
         steps.push(login.map_err(|error| failure("token", &error))?);
         let (step, listed) = self.check_catalog(&subject).await;

@@ -16,6 +16,7 @@ pub(crate) struct Rule {
     /// `None` for a rule of the file.
     pub(super) version: Option<Version>,
     pub(super) local: Transfers,
+    pub(crate) remote: Arc<Client>,
     pub(super) route: Route,
     /// Set when something failed that the next reconciliation must repair.
     pub(super) needs_repair: AtomicBool,
@@ -27,6 +28,7 @@ impl Rule {
             config: config.clone(),
             version: local.version.clone(),
             local: local.transfers.clone(),
+            remote: Arc::clone(&remote),
             route: Route::new(config, Box::new(local), remote),
             needs_repair: AtomicBool::new(false),
         }
