@@ -15,7 +15,8 @@ from operations.in_use import sites
 from world import World
 
 FEATURE = "promotion"
-RELEASES = "local/releases"
+# `browse_as_member` expects a search for "app" to find every repository.
+RELEASES = "local/app-releases"
 REFUSED = 7
 
 
