@@ -177,7 +177,7 @@ impl Client {
             login: Login::Anonymous,
             ..self.authorizer.remote().clone()
         };
-        self.reconnected(remote, self.authorizer.is_direct)
+        self.reconnected(remote, self.authorizer.is_direct())
     }
 
     /// Returns a client that logs in and uploads at its own URL, even if the registry's `http.host`
@@ -188,7 +188,7 @@ impl Client {
 
     fn reconnected(&self, remote: Remote, is_direct: bool) -> Self {
         let mut authorizer = Authorizer::new(remote, self.http.clone());
-        authorizer.is_direct = is_direct;
+        authorizer.is_direct = is_direct.into();
         Self {
             authorizer: Arc::new(authorizer),
             ..self.clone()

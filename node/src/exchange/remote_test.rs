@@ -94,6 +94,9 @@ async fn test(
         needs_catalog: pull_rule.is_some() && !patterns.is_empty(),
         is_target: rule.is_some() && pull_rule.is_none(),
     };
-    let client = Client::new(remote, AGENT)?;
+    let mut client = Client::new(remote, AGENT)?;
+    if rule.is_some() {
+        client = client.direct_to_roadstead();
+    }
     Ok(client.diagnose(subject).await)
 }

@@ -50,7 +50,7 @@ use crate::base::live_settings::{Live, Source};
 use crate::base::remote_registry::{self, Client};
 use crate::base::task::SpawnBoxed;
 use crate::config::resources::settings;
-use crate::config::{Direction, Replication, ReplicationRule};
+use crate::config::{Direction, Remote, Replication, ReplicationRule};
 use crate::content::registry::Transfers;
 use crate::exchange::event_feed::Feed;
 use crate::exchange::pull_through::Cache;
@@ -125,12 +125,16 @@ impl Error {
     }
 }
 
+fn client(remote: &Remote) -> Result<Client, String> {
+    Client::new(remote, REPLICATION_AGENT).map(Client::direct_to_roadstead)
+}
+
 /// Creates a client for each rule. Sends nothing.
 pub(crate) fn clients(config: &Replication) -> Result<Vec<Arc<Client>>, String> {
     config
         .rules
         .iter()
-        .map(|it| Client::new(&it.remote, REPLICATION_AGENT).map(Arc::new))
+        .map(|it| client(&it.remote).map(Arc::new))
         .collect()
 }
 
@@ -224,7 +228,7 @@ impl Replicator {
         let rules = Live::new(source, Kind::ReplicationRule, files, move |opened| {
             let mut config = settings::rule(opened.name, &opened.json)?;
             opened.lock(&mut config.remote);
-            let client = Arc::new(Client::new(&config.remote, REPLICATION_AGENT)?);
+            let client = Arc::new(client(&config.remote)?);
             let local = Local {
                 version: Some(opened.version),
                 ..local.clone()

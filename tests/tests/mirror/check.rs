@@ -1,10 +1,13 @@
 //! `roadstead replication run --check`
 
-use roadstead_tests::Registry;
 use roadstead_tests::cli::{run_cli, run_cli_json};
+use roadstead_tests::{Registry, Setup};
 use serde_json::json;
 
-use super::scenario::{apply_policy, attach, changes, push_index, replicating, sign, site, url};
+use super::scenario::{
+    apply_policy, attach, changes, pull, push_index, replicating, sign, site, url,
+};
+use crate::auth::fixture::{self as auth, PASSWORD, RULES};
 use crate::signatures::fixture::{apply, key, rule, sign_by_tag};
 use crate::upkeep::scenario::lose;
 
@@ -98,7 +101,10 @@ fn the_targets_gate_must_admit_what_the_sources_does() {
         run_cli(&sites[owner], &["replication", "run"]);
         run_cli(&sites[0], &block).expect_exit(0);
         match direction {
-            "push" => check(&sites[owner], 0, &[]),
+            "push" => {
+                check(&sites[owner], 0, &[]);
+                assert_eq!(changes(&sites[owner]), [""; 0]);
+            }
             _ => check(&sites[owner], 1, &[("prod/app:1", "unchecked")]),
         }
     }
@@ -130,4 +136,18 @@ fn pinned_digests_count_and_nothing_unexamined_passes() {
         target.kill();
         check(&source, 1, &[("unchecked", "ended early")]);
     }
+}
+
+#[test]
+fn a_rule_stays_at_its_url_if_the_targets_name_leads_to_another_site() {
+    let other = auth::with_rules();
+    let host = format!("host: {}", url(&other));
+    let target = auth::start(Setup::default().with("access", RULES).with("http", &host));
+    let rule = json!({ "manual": true, "username": "root", "password": PASSWORD });
+    let source = replicating("push", &url(&target), rule);
+    let image = source.repository("app").push_image("1", 1);
+    assert_eq!(changes(&source), ["copy app:1"]);
+    check(&source, 0, &[]);
+    run_cli(&source, &["upstream", "test", "rule"]).expect_exit(0);
+    pull(&auth::user(&target, "root").repository("app"), &image);
 }

@@ -8,7 +8,7 @@ use roadstead_tests::cli::run_cli;
 use roadstead_tests::{Registry, Setup};
 use serde_json::json;
 
-use super::scenario::{status, RULES, cache_of, eventually, has, note, rules};
+use super::scenario::{RULES, cache_of, eventually, has, note, rules, status};
 use super::scripted::{Reply, Scripted};
 
 const OLD: &str = "Basic dXNlcjpvbGQ=";
@@ -51,7 +51,9 @@ fn pulls_and_rules_share_one_pause_that_an_operator_ends() {
                 .get_manifest("v1")
                 .expect(503);
         }
-        status(&cache, |it| it["last_error"].as_str().is_some_and(|it| !it.is_empty()));
+        status(&cache, |it| {
+            it["last_error"].as_str().is_some_and(|it| !it.is_empty())
+        });
         // An attempt takes two logins, and a slow machine may reach the second attempt.
         assert!((1..=4).contains(&old_logins(&upstream)), "{scheme}");
 

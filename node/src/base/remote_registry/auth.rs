@@ -3,6 +3,7 @@
 //! `since` is always the start of a request. A token or a helper's result from before that time is
 //! renewed when it is refused; a newer one is not, so concurrent requests share one renewal.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use lru::LruCache;
@@ -52,7 +53,9 @@ impl Slot {
 
 pub(super) struct Authorizer {
     /// See [`Client::direct`].
-    pub(super) is_direct: bool,
+    pub(super) is_direct: AtomicBool,
+    /// See [`Client::direct_to_roadstead`].
+    becomes_direct: bool,
     /// See [`Client::with_token_path`].
     token_path: Option<&'static str>,
     remote: Remote,
@@ -64,6 +67,15 @@ pub(super) struct Authorizer {
 }
 
 impl Client {
+    /// Returns a client that becomes [direct](Self::direct) once the registry's challenge shows it to be
+    /// Roadstead. Two sites may have the same `http.host`, which leads to only one of them.
+    pub(crate) fn direct_to_roadstead(mut self) -> Self {
+        let mut authorizer = Authorizer::new(self.authorizer.remote.clone(), self.http.clone());
+        authorizer.becomes_direct = true;
+        self.authorizer = Arc::new(authorizer);
+        self
+    }
+
     /// Returns a client that requests tokens at this path of its own URL, whatever a challenge
     /// names. No other origin receives its credentials, even in the same domain.
     pub(crate) fn with_token_path(mut self, path: &'static str) -> Self {
@@ -77,7 +89,8 @@ impl Client {
 impl Authorizer {
     pub(super) fn new(remote: Remote, http: outbound::Client) -> Self {
         Self {
-            is_direct: false,
+            is_direct: AtomicBool::new(false),
+            becomes_direct: false,
             token_path: None,
             credentials: Credentials::new(remote.login.clone()),
             account: Account::of(&remote),
@@ -92,9 +105,13 @@ impl Authorizer {
         &self.remote
     }
 
+    pub(super) fn is_direct(&self) -> bool {
+        self.is_direct.load(Ordering::Relaxed)
+    }
+
     /// Returns where to send a request for a URL of the registry API that the registry has named.
     pub(super) fn own(&self, url: Url) -> Url {
-        let below = url.path().split_once("/v2/").filter(|_| self.is_direct);
+        let below = url.path().split_once("/v2/").filter(|_| self.is_direct());
         let Some((_, below)) = below else { return url };
         let mut own = self.remote.url.clone();
         own.set_path(&format!("{}v2/{below}", self.remote.url.path()));
@@ -287,6 +304,8 @@ impl Authorizer {
             let mut endpoint = endpoint(&self.remote.url, &bearer)?;
             // Only the built-in token service is part of the registry.
             if parameter(&bearer, "service").as_deref() == Some("roadstead") {
+                self.is_direct
+                    .fetch_or(self.becomes_direct, Ordering::Relaxed);
                 endpoint = self.own(endpoint);
             }
             if let Some(path) = self.token_path {

@@ -30,7 +30,7 @@ use crate::content::audit::field;
 pub(crate) fn describe(result: &Comparison) -> String {
     let images = count(result.images, "image");
     match (result.differences, result.unchecked) {
-        (0, 0) => format!("{images} compared; the target can serve them all"),
+        (0, 0) => format!("{images} compared; no difference"),
         (differences, 0) => format!("{images} compared; {}", count(differences, "difference")),
         (differences, unchecked) => format!(
             "incomplete: {images} compared; {}; {} could not be examined",
@@ -159,7 +159,7 @@ impl Check<'_> {
         let name = pair.describe(&reference);
         match examiner.examine(&reference).boxed().await {
             Ok(Verdict::NotAnImage) => {}
-            Ok(Verdict::Served) => self.result.images += 1,
+            Ok(Verdict::Same) => self.result.images += 1,
             Ok(Verdict::Differs(reason)) => {
                 self.result.images += 1;
                 self.result.differences += 1;

@@ -20,7 +20,7 @@ use crate::base::error::RegistryError;
 use crate::base::image::Walk;
 use crate::base::mutex::lock;
 use crate::base::remote_registry::history::Attachment;
-use crate::base::remote_registry::sites::TagTimes;
+use crate::base::remote_registry::sites::{Question, TagTimes};
 use crate::base::remote_registry::{Document, Head};
 use crate::config::Direction;
 
@@ -125,7 +125,9 @@ impl<'a> ImageCopy<'a> {
     pub(super) async fn run(&mut self, request: &Request<'_>) -> Result<Outcome, Error> {
         let is_selected = self.is_selected(request.reference).await?;
         match request.reference {
-            Reference::Digest(digest) if is_selected => drop(self.manifest(digest, 0).await?),
+            Reference::Digest(digest) if is_selected && !self.is_withdrawn(digest).await? => {
+                drop(self.manifest(digest, 0).await?)
+            }
             Reference::Tag(tag) if is_attachment_tag(tag.as_str()) => {
                 let is_index = self.fallback_index(tag).await?;
                 if is_selected && !is_index {
@@ -169,6 +171,22 @@ impl<'a> ImageCopy<'a> {
             Some(subject) => self.target_has(&subject).await,
             None => Ok(false),
         }
+    }
+
+    /// Whether both sites of a push rule have blocked an image. It then seems to be absent at the target.
+    async fn is_withdrawn(&self, digest: &Digest) -> Result<bool, Error> {
+        let Some(rule) = self.copier.rule_that(Direction::Push) else {
+            return Ok(false);
+        };
+        let (source, target) = (&self.pair.source, &self.pair.target);
+        Ok(rule
+            .source()
+            .confirms(Question::Blocked, source, digest)
+            .await?
+            && rule
+                .target()
+                .confirms(Question::Blocked, target, digest)
+                .await?)
     }
 
     async fn target_has(&self, digest: &Digest) -> Result<bool, Error> {
@@ -304,6 +322,9 @@ impl<'a> ImageCopy<'a> {
     /// An attachment is copied with its image.
     async fn is_unwanted(&self, tag: &Tag, source: &Head, times: TagTimes) -> Result<bool, Error> {
         let (copier, pair) = (self.copier, self.pair);
+        if self.is_withdrawn(&source.digest).await? {
+            return Ok(true);
+        }
         if let Some(subject) = cosign_subject(tag.as_str()) {
             // Signatures can be stored in another repository than their image.
             return Ok(!self.target_has(&subject).await?

@@ -24,7 +24,7 @@ const RUN: &str = "run the rule";
 pub(super) enum Verdict {
     /// The source does not serve it, or it is examined under another name.
     NotAnImage,
-    Served,
+    Same,
     Differs(String),
 }
 
@@ -48,7 +48,7 @@ fn mismatch(source: &Head, target: Option<&Head>, has_expired: bool) -> Option<S
         ),
         Some(target) => format!("the target has {} instead; {RUN}", target.digest),
         None if has_expired => {
-            "the target's retention has removed it; keep more there, or remove it at the source"
+            "the target's retention has removed it, or a rule there has yet to pass on its deletion"
                 .to_owned()
         }
         None => format!("the target lacks it; {RUN}"),
@@ -95,11 +95,11 @@ impl<'a> Examiner<'a> {
             && let Some(reason) = target.why_stopped(&pair.target, digest).await?
         {
             return Ok(match source.why_stopped(&pair.source, digest).await? {
-                Some(_) => Verdict::NotAnImage,
+                Some(_) => found.map(|_| Verdict::Same)?,
                 None => Verdict::Differs(format!("pulls at the target are {reason}")),
             });
         }
-        Ok(found?.map_or(Verdict::Served, Verdict::Differs))
+        Ok(found?.map_or(Verdict::Same, Verdict::Differs))
     }
 
     /// Cosign's tags are examined with their image, unless that is in another repository.
