@@ -61,6 +61,7 @@ mod scanning;
 mod schema;
 mod scrub;
 mod secrets;
+pub(crate) mod setup;
 pub(crate) mod sign_in;
 pub(crate) mod signatures;
 mod size;

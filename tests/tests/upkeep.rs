@@ -5,6 +5,7 @@ mod conditions;
 mod doctor;
 mod first_hour;
 mod init;
+mod init_update;
 mod renewal;
 mod repair;
 pub(crate) mod scenario;

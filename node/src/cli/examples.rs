@@ -9,6 +9,7 @@ serve /etc/roadstead/config.yml
 init --local
 init setup --host registry.example.com
 init setup --host registry.example.com --node node1,node2,node3 --shared-directory /mnt/blobs
+init setup --update --dry-run
 login https://registry.example.com --username alice
 logout production
 context list

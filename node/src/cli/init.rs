@@ -1,32 +1,36 @@
 //! `roadstead init`: writes everything that a secure single node or cluster needs.
 
+mod adopt;
+mod certificates;
+mod derive;
+mod environment;
+mod files;
 mod haproxy;
 mod local;
+mod plan;
+mod report;
 mod templates;
+mod update;
 
 use std::collections::BTreeSet;
 use std::error::Error;
-use std::fs::{self, DirBuilder};
-use std::io;
-use std::net::IpAddr;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::time::SystemTime;
+use std::{fs, io};
 
 use clap::Args;
 use ipnet::IpNet;
-use rustls::pki_types::ServerName;
 use url::Url;
 
-use super::cluster::certs::{self, Authority, CLIENT, Issued, PEER, SERVER};
 use super::htpasswd;
-use super::limits::CERTIFICATE_DAYS;
 use super::remote::{CliError, print};
 use crate::auth::secret;
-use crate::config::ADMINISTRATION_PORT;
+use crate::config::setup::{self, LOCAL_PORTS, Layout, Ports, directory, host, network};
+use crate::config::{ADMINISTRATION_PORT, ConfigError};
+use files::{CHECKSUMS, Files, INVENTORY, README};
 
-const PUBLIC: u32 = 0o644;
-const PRIVATE: u32 = 0o600;
-const METRICS_PORT: u16 = 5002;
+type Fallible<T> = Result<T, Box<dyn Error>>;
 
 /// Stands for an omitted `--host`. The name is reserved, so no registry can have it.
 const NO_HOST: &str = "host.invalid";
@@ -45,15 +49,25 @@ const NOT_LOCAL: [&str; 10] = [
     "data_dir",
 ];
 
+/// The further options that mean nothing with `--update`.
+const NOT_UPDATED: [&str; 6] = [
+    "local",
+    "admin",
+    "port",
+    "admin_port",
+    "s3_region",
+    "s3_endpoint",
+];
+
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
-    /// Output directory. It must be empty or absent.
+    /// Output directory. Without --update, it must be empty or absent.
     #[arg(default_value = "roadstead-setup")]
     directory: PathBuf,
     /// Set up a registry for this machine alone, without TLS and without root.
     #[arg(long, conflicts_with_all = NOT_LOCAL)]
     local: bool,
-    /// Host name or IP address at which clients reach the registry. Required without --local.
+    /// Host name or IP address at which clients reach the registry. Required without --local or --update.
     #[arg(long, value_parser = host, default_value = NO_HOST, hide_default_value = true)]
     host: String,
     /// Host names or IP addresses of three or five nodes. Omit it for a single node.
@@ -78,50 +92,28 @@ pub(super) struct Arguments {
     #[arg(long = "proxy", value_name = "CIDR", value_delimiter = ',', value_parser = network)]
     proxies: Vec<IpNet>,
     /// Port of each node for clients.
-    #[arg(long, default_value_t = 5000, value_parser = clap::value_parser!(u16).range(1024..))]
+    #[arg(long, default_value_t = Ports::DEFAULT.registry, value_parser = clap::value_parser!(u16).range(1024..))]
     port: u16,
     /// Port of each node for traffic between nodes.
-    #[arg(long, value_name = "PORT", default_value_t = 7400, value_parser = clap::value_parser!(u16).range(1024..))]
+    #[arg(long, value_name = "PORT", default_value_t = Ports::DEFAULT.peer, value_parser = clap::value_parser!(u16).range(1024..))]
     peer_port: u16,
     /// Port of each node for administration from other machines. With --local, the default is 5055.
-    #[arg(long, value_name = "PORT", default_value_t = crate::config::REMOTE_ADMIN_PORT, value_parser = clap::value_parser!(u16).range(1024..))]
+    #[arg(long, value_name = "PORT", default_value_t = Ports::DEFAULT.admin, value_parser = clap::value_parser!(u16).range(1024..))]
     admin_port: u16,
     /// Port of each node for Prometheus. Defaults to 5002, or the next port that no option uses.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1024..))]
     metrics_port: Option<u16>,
     /// HTTPS port of HAProxy.
-    #[arg(long, value_name = "PORT", default_value_t = 443, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, value_name = "PORT", default_value_t = Ports::DEFAULT.proxy, value_parser = clap::value_parser!(u16).range(1..))]
     proxy_port: u16,
     /// Directory in which a node's files will be installed.
-    #[arg(long, value_name = "DIR", default_value = "/etc/roadstead", value_parser = directory)]
+    #[arg(long, value_name = "DIR", default_value = setup::CONFIG_DIR, value_parser = directory)]
     config_dir: String,
     /// Directory for a node's data, on a local disk.
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/roadstead", value_parser = directory)]
+    #[arg(long, value_name = "DIR", default_value = setup::DATA_DIR, value_parser = directory)]
     data_dir: String,
-}
-
-fn host(text: &str) -> Result<String, &'static str> {
-    match ServerName::try_from(text) {
-        Ok(_) => Ok(text.trim_end_matches('.').to_ascii_lowercase()),
-        Err(_) => Err("expected a host name or IP address, without a scheme or port"),
-    }
-}
-
-/// Accepts paths that need no quoting in a systemd unit or a shell.
-fn directory(text: &str) -> Result<String, &'static str> {
-    let is_plain = |c: char| c.is_alphanumeric() || "/._-+".contains(c);
-    let text = text.trim_end_matches('/');
-    if text.starts_with('/') && text.chars().all(is_plain) {
-        return Ok(text.to_owned());
-    }
-    Err("expected an absolute path of letters, digits and the characters . _ - +")
-}
-
-fn network(text: &str) -> Result<IpNet, &'static str> {
-    let network = text
-        .parse()
-        .or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-    network.map_err(|_| "expected an IP address or a network, such as 10.0.0.0/24")
+    #[command(flatten)]
+    existing: update::Options,
 }
 
 impl Arguments {
@@ -129,18 +121,32 @@ impl Arguments {
         !self.nodes.is_empty()
     }
 
-    /// The hosts of the nodes. A single node has the registry's name.
-    fn hosts(&self) -> &[String] {
-        if self.is_cluster() {
-            &self.nodes
-        } else {
-            std::slice::from_ref(&self.host)
+    fn layout(&self) -> Layout {
+        let mut seen = BTreeSet::new();
+        Layout {
+            host: self.host.clone(),
+            proxies: self
+                .proxies
+                .iter()
+                .copied()
+                .filter(|proxy| seen.insert(*proxy))
+                .collect(),
+            nodes: self.nodes.clone(),
+            ports: Ports {
+                registry: self.port,
+                peer: self.peer_port,
+                admin: self.admin_port,
+                metrics: self.metrics_port(),
+                proxy: self.proxy_port,
+            },
+            config_dir: self.config_dir.clone(),
+            data_dir: self.data_dir.clone(),
         }
     }
 
     fn metrics_port(&self) -> u16 {
         let taken = [self.port, self.peer_port, self.admin_port, self.proxy_port];
-        let mut default = METRICS_PORT;
+        let mut default = Ports::DEFAULT.metrics;
         while taken.contains(&default) {
             default += 1;
         }
@@ -150,8 +156,10 @@ impl Arguments {
     fn check(&self) -> Result<(), &'static str> {
         let distinct = BTreeSet::from_iter(&self.nodes).len();
         let ports = [self.port, self.peer_port, self.admin_port];
-        let ports = BTreeSet::from_iter(ports.into_iter().chain(templates::LOCAL_PORTS));
-        if !self.local && self.host == NO_HOST {
+        let ports = BTreeSet::from_iter(ports.into_iter().chain(LOCAL_PORTS));
+        if self.existing.need_update() {
+            Err("--dry-run, --adopt and --output require --update")
+        } else if !self.local && self.host == NO_HOST {
             Err("pass --host NAME for a server, or --local for this machine alone")
         } else if distinct != self.nodes.len() || ![0, 3, 5].contains(&distinct) {
             Err("--node needs three or five different hosts; omit it for a single node")
@@ -174,33 +182,17 @@ impl Arguments {
     }
 }
 
-/// The files of a setup, with their permissions, by path below the output directory.
-#[derive(Default)]
-struct Files(Vec<(String, String, u32)>);
-
-impl Files {
-    fn add(&mut self, path: impl Into<String>, text: impl Into<String>, mode: u32) {
-        self.0.push((path.into(), text.into(), mode));
-    }
-
-    fn add_pair(&mut self, stem: &str, issued: &Issued) {
-        self.add(format!("{stem}.pem"), &issued.certificate, PUBLIC);
-        self.add(format!("{stem}.key"), &issued.key, PRIVATE);
-    }
-
-    fn save(&self, directory: &Path) -> Result<(), Box<dyn Error>> {
-        for (path, text, mode) in &self.0 {
-            let path = directory.join(path);
-            let parent = path.parent().unwrap_or(directory);
-            let created = DirBuilder::new().recursive(true).mode(0o700).create(parent);
-            created.map_err(|error| format!("{}: {error}", parent.display()))?;
-            certs::write(&path, text, *mode)?;
-        }
-        Ok(())
+fn failure(error: Box<dyn Error>) -> CliError {
+    match error.downcast::<ConfigError>() {
+        Ok(invalid) => CliError::config(invalid.to_string()),
+        Err(other) => CliError::general(other.to_string()),
     }
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), CliError> {
+    if arguments.existing.update {
+        return update::run(&arguments.directory, &arguments.existing);
+    }
     arguments.check().map_err(CliError::usage)?;
     let directory = arguments.directory.display();
     match fs::read_dir(&arguments.directory).map(|mut entries| entries.next()) {
@@ -209,7 +201,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CliError> {
         }
         Ok(Some(_)) => {
             return Err(CliError::general(format!(
-                "{directory} is not empty; choose another directory, so that no key is replaced"
+                "{directory} is not empty; choose another directory, so that no key is replaced. \
+                 To change a setup, edit its setup.yml and pass --update"
             )));
         }
         _ => {}
@@ -217,74 +210,47 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CliError> {
     let password = secret::random::<16>().map_err(|error| CliError::general(error.to_string()))?;
     let users = htpasswd::entry(&arguments.admin, &password)? + "\n";
     let mut files = Files::default();
-    files.add("admin-password", format!("{password}\n"), PRIVATE);
+    files.add("admin-password", format!("{password}\n"));
     if arguments.local {
         let steps = local::generate(arguments, (&users, &password), &mut files)?;
         // The images are private too, and the directory may have existed.
-        let saved = files.save(&arguments.directory).and_then(|()| {
+        let saved = files.save(&arguments.directory, |_| 0o600).and_then(|()| {
             Ok(fs::set_permissions(
                 &arguments.directory,
                 fs::Permissions::from_mode(0o700),
             )?)
         });
-        saved.map_err(|error| CliError::general(error.to_string()))?;
+        saved.map_err(failure)?;
         return print(&format!("Wrote the setup to {directory}.\n\n{steps}"));
     }
     generate(arguments, &users, &mut files)
-        .and_then(|()| files.save(&arguments.directory))
-        .map_err(|error| CliError::general(error.to_string()))?;
+        .and_then(|()| files.save(&arguments.directory, files::mode))
+        .map_err(failure)?;
     print(&format!(
         "Wrote the setup to {directory}. Its README.txt repeats these steps.\n\n{}",
-        templates::steps(arguments)
+        String::from_utf8_lossy(files.get(README).unwrap_or_default())
     ))
 }
 
-fn generate(arguments: &Arguments, users: &str, files: &mut Files) -> Result<(), Box<dyn Error>> {
-    // The cluster's CA grants control of the cluster, so clients trust a different one.
-    let (https, https_ca) = Authority::generate("HTTPS")?;
-    files.add_pair("ca/https-ca", &https_ca);
-    let mut cluster = None;
-    if arguments.is_cluster() {
-        let (authority, ca) = cluster.insert(Authority::generate("cluster")?);
-        files.add_pair("ca/cluster-ca", ca);
-        let operator = authority.issue(&["operator".to_owned()], CLIENT, CERTIFICATE_DAYS)?;
-        files.add_pair("ca/operator", &operator);
+fn generate(arguments: &Arguments, users: &str, files: &mut Files) -> Fallible<()> {
+    let layout = arguments.layout();
+    let shared = templates::shared(arguments);
+    files.add(setup::FILE, templates::description(&layout, &shared));
+    files.add(INVENTORY, templates::INVENTORY);
+    files.add("shared/htpasswd", users);
+    files.add("shared/secrets.key", secret::random::<32>()? + "\n");
+    if arguments.s3_bucket.is_some() {
+        files.add("shared/environment", templates::ENVIRONMENT);
     }
-    let secrets_key = secret::random::<32>()? + "\n";
-    for host in arguments.hosts() {
-        let path = |name: &str| format!("nodes/{host}/{name}");
-        let mut names = vec![host.clone(), arguments.host.clone()];
-        names.dedup();
-        files.add_pair(
-            &path("https"),
-            &https.issue(&names, SERVER, CERTIFICATE_DAYS)?,
-        );
-        if let Some((authority, ca)) = &cluster {
-            let peer = authority.issue(&names[..1], PEER, CERTIFICATE_DAYS)?;
-            files.add_pair(&path("peer"), &peer);
-            files.add(path("cluster-ca.pem"), &ca.certificate, PUBLIC);
-        }
-        if arguments.s3_bucket.is_some() {
-            files.add(path("environment"), templates::ENVIRONMENT, PRIVATE);
-        }
-        files.add(path("htpasswd"), users, PRIVATE);
-        files.add(path("secrets.key"), &secrets_key, PRIVATE);
+    // Scripts edit the first configuration by its lines, so it has the layout of earlier releases.
+    for host in layout.hosts() {
         files.add(
-            path("config.yml"),
-            templates::config(arguments, host),
-            PUBLIC,
-        );
-        files.add(
-            path("roadstead.service"),
-            templates::unit(arguments),
-            PUBLIC,
+            format!("nodes/{host}/config.yml"),
+            templates::config(&layout, host, &shared),
         );
     }
-    let names = std::slice::from_ref(&arguments.host);
-    let Issued { certificate, key } = https.issue(names, SERVER, CERTIFICATE_DAYS)?;
-    files.add("haproxy/registry.pem", certificate + &key, PRIVATE);
-    files.add("haproxy/https-ca.pem", https_ca.certificate, PUBLIC);
-    files.add("haproxy/haproxy.cfg", haproxy::config(arguments), PUBLIC);
-    files.add("README.txt", templates::steps(arguments), PUBLIC);
+    let derived = derive::derive(files, SystemTime::now())?;
+    files.extend(&derived.all_files());
+    files.add(CHECKSUMS, plan::record(&derived.files));
     Ok(())
 }

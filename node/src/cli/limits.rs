@@ -18,6 +18,9 @@ pub const MISSING_SHOWN: usize = 20;
 /// Default validity in days of the node certificates that `roadstead cluster certs` issues.
 pub const CERTIFICATE_DAYS: u32 = 365;
 
+/// `roadstead init --update` renews a certificate this many days before it expires.
+pub(super) const RENEWAL_DAYS: u64 = 60;
+
 /// Validity in days of the generated CA, and the maximum for any certificate: ten years.
 pub const CA_DAYS: u32 = 3_650;
 

@@ -21,6 +21,20 @@ pub(crate) const ACCESS_KEYS: [&str; 4] = [
     "access.projects",
 ];
 
+/// The keys that SIGHUP applies.
+pub(crate) const RELOADED: [&str; 7] = [
+    "cluster.autoreplace",
+    "gc.backupretention",
+    "gc.grace",
+    "gc.readingdelay",
+    "gc.trash",
+    "log.level",
+    "loglevel",
+];
+
+/// The keys that only a node without data uses.
+pub(crate) const FIRST_START_KEYS: [&str; 2] = ["cluster.join", "cluster.members"];
+
 /// The names in the htpasswd file, which members compare like a setting. It has no default.
 pub(crate) const HTPASSWD_USERS: &str = "auth.htpasswd (user names)";
 
@@ -137,6 +151,17 @@ impl FlatKeys {
             .collect()
     }
 
+    /// Returns the digests of the settings that a running node cannot change.
+    pub(crate) fn needing_restart(&self) -> BTreeMap<&str, String> {
+        let settings = self
+            .0
+            .iter()
+            .map(|(key, setting)| (key.as_str(), setting.digest.to_string()));
+        settings
+            .filter(|(key, _)| needs_restart(key) && !ACCESS_KEYS.contains(key))
+            .collect()
+    }
+
     /// Gives a key the value that it has in `other`.
     pub(crate) fn adopt(&mut self, key: &str, other: &Self) {
         match other.0.get(key) {
@@ -199,6 +224,11 @@ impl FlatKeys {
         };
         self.0.insert(path.to_owned(), Setting { digest, reported });
     }
+}
+
+/// Returns whether a change of this key needs a restart, unless it is one of [`ACCESS_KEYS`].
+pub(crate) fn needs_restart(key: &str) -> bool {
+    !RELOADED.contains(&key) && !FIRST_START_KEYS.contains(&key)
 }
 
 fn is_shown(path: &str) -> bool {

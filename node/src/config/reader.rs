@@ -202,7 +202,8 @@ impl<'t> Section<'t> {
             .collect()
     }
 
-    fn items(&mut self, key: &'static str, wanted: Expected) -> &'t [Node] {
+    /// Reads a list of any values.
+    pub(super) fn items(&mut self, key: &'static str, wanted: Expected) -> &'t [Node] {
         match self.node(key).map(|node| (&node.value, node)) {
             Some((Value::List(items), _)) => items,
             Some((_, node)) => {

@@ -18,19 +18,8 @@ use crate::base::error::with_causes;
 use crate::base::runtime::polling::next_poll;
 use crate::base::task::spawn_blocking;
 use crate::base::telemetry::logs::Filter;
-use crate::config::flat_keys::{ACCESS_KEYS, FlatKeys};
+use crate::config::flat_keys::{ACCESS_KEYS, FlatKeys, RELOADED, needs_restart};
 use crate::config::{LoadedConfig, NodeConfig, UnknownKeys};
-
-/// The keys that SIGHUP applies.
-const RELOADED: [&str; 7] = [
-    "cluster.autoreplace",
-    "gc.backupretention",
-    "gc.grace",
-    "gc.readingdelay",
-    "gc.trash",
-    "log.level",
-    "loglevel",
-];
 
 /// Applies changes to the configuration file.
 pub(super) struct Reloader {
@@ -132,7 +121,7 @@ impl Reloader {
         let mut for_restart = self.in_force.changed(&file.keys);
         for_restart.retain(|key| {
             let is_followed = follows_access && ACCESS_KEYS.contains(&key.as_str());
-            !is_followed && !RELOADED.contains(&key.as_str())
+            !is_followed && needs_restart(key)
         });
         // An empty section has no keys.
         if self.has_access_rules != file.access.is_some()

@@ -15,6 +15,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PublicKeyData,
 };
+use rustls::pki_types::CertificateDer;
 use uuid::Uuid;
 use x509_parser::parse_x509_certificate;
 
@@ -163,17 +164,18 @@ impl Authority {
         let key = fs::read_to_string(key_path).map_err(|error| format!("{key_name}: {error}"))?;
         let key = KeyPair::from_pem(key.trim_start_matches('\u{feff}'));
         let key = key.map_err(|error| format!("{key_name}: {error}"))?;
-        let candidates = certificates.iter().filter_map(|der| {
-            let (_, parsed) = parse_x509_certificate(der).ok()?;
-            // Older self-signed CAs have no basic constraints.
-            let is_ca = parsed.is_ca() || parsed.subject() == parsed.issuer();
-            let has_key = *parsed.public_key().subject_public_key.data == *key.der_bytes();
-            let expires = SystemTime::from(parsed.validity().not_after.to_datetime());
-            (is_ca && has_key).then_some((der, expires))
-        });
-        let (certificate, expires) = candidates
-            .max_by_key(|(_, expires)| *expires)
+        let (certificate, expires) = signing_certificate(&certificates, &key)
             .ok_or_else(|| format!("{name} has no CA certificate for the key {key_name}"))?;
+        Self::new(&name.to_string(), certificate, key, expires)
+    }
+
+    /// Fails if the CA has expired. `name` is its file.
+    pub(in crate::cli) fn new(
+        name: &str,
+        certificate: &CertificateDer<'_>,
+        key: KeyPair,
+        expires: SystemTime,
+    ) -> Result<Self, String> {
         if expires <= SystemTime::now() {
             return Err(format!("the CA in {name} has expired; {REPLACE_CA}"));
         }
@@ -204,6 +206,22 @@ impl Authority {
             key: key.serialize_pem(),
         })
     }
+}
+
+/// Returns the CA certificate for `key` that lasts longest, and its end.
+pub(in crate::cli) fn signing_certificate<'a>(
+    certificates: &'a [CertificateDer<'static>],
+    key: &KeyPair,
+) -> Option<(&'a CertificateDer<'static>, SystemTime)> {
+    let candidates = certificates.iter().filter_map(|der| {
+        let (_, parsed) = parse_x509_certificate(der).ok()?;
+        // Older self-signed CAs have no basic constraints.
+        let is_ca = parsed.is_ca() || parsed.subject() == parsed.issuer();
+        let has_key = *parsed.public_key().subject_public_key.data == *key.der_bytes();
+        let expires = SystemTime::from(parsed.validity().not_after.to_datetime());
+        (is_ca && has_key).then_some((der, expires))
+    });
+    candidates.max_by_key(|(_, expires)| *expires)
 }
 
 /// Returns whether `name` is a file name that cannot escape its directory.
@@ -251,7 +269,11 @@ fn save((path, key_path): &(PathBuf, PathBuf), issued: &Issued) -> Result<(), Bo
 }
 
 /// Replaces a file atomically, because a node may be reading the previous version.
-pub(in crate::cli) fn write(path: &Path, text: &str, mode: u32) -> Result<(), Box<dyn Error>> {
+pub(in crate::cli) fn write(
+    path: &Path,
+    contents: impl AsRef<[u8]>,
+    mode: u32,
+) -> Result<(), Box<dyn Error>> {
     let partial = path.with_extension("partial");
     let named = |error: io::Error| format!("{}: {error}", path.display());
     match fs::remove_file(&partial) {
@@ -264,7 +286,7 @@ pub(in crate::cli) fn write(path: &Path, text: &str, mode: u32) -> Result<(), Bo
         .mode(mode)
         .open(&partial)
         .map_err(named)?;
-    file.write_all(text.as_bytes()).map_err(named)?;
+    file.write_all(contents.as_ref()).map_err(named)?;
     file.sync_all().map_err(named)?;
     fs::rename(&partial, path).map_err(named)?;
     Ok(())

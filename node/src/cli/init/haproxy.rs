@@ -4,16 +4,15 @@
 //! whether its connections are closed. The servers that carry traffic have the second, and
 //! `use-server` rules apply the first.
 
-use super::Arguments;
-use super::templates::{address, listener};
+use super::templates::{GENERATED, address, listener};
+use crate::config::setup::Layout;
 
-pub(super) fn config(arguments: &Arguments) -> String {
-    let Arguments {
-        port, admin_port, ..
-    } = *arguments;
+pub(super) fn config(layout: &Layout) -> String {
+    let port = layout.ports.registry;
+    let admin_port = layout.ports.admin;
     format!(
         "\
-# To add a node, repeat every line and section that names node1.
+{GENERATED}\
 global
     maxconn 2000
     # HAProxy's packages create this account. It replaces root once the ports are open.
@@ -65,17 +64,17 @@ backend live
 # A node's connections are closed when its check below fails. A draining node closes port {port}
 # before its transfers end, so the check then moves to the admin port. It sends no data.
 {processes}",
-        bind = listener(&arguments.host, arguments.proxy_port),
-        selection = prefer_ready(arguments, "http-request"),
-        nodes = for_each_node(arguments, port, &|name, address| format!(
+        bind = listener(&layout.host, layout.ports.proxy),
+        selection = prefer_ready(layout, "http-request"),
+        nodes = for_each_node(layout, port, &|name, address| format!(
             "    server {name} {address} ssl track {name}/process on-marked-down shutdown-sessions"
         )),
-        administration = administration(arguments),
+        administration = administration(layout),
         // A resumed TLS session would hide a bad certificate.
-        ready = servers(arguments, port, "ssl check fastinter 500ms no-ssl-reuse"),
+        ready = servers(layout, port, "ssl check fastinter 500ms no-ssl-reuse"),
         // This check must notice a closed port before the process check has failed twice.
-        live = servers(arguments, port, "ssl check inter 1s fall 1"),
-        processes = for_each_node(arguments, port, &|name, address| format!(
+        live = servers(layout, port, "ssl check inter 1s fall 1"),
+        processes = for_each_node(layout, port, &|name, address| format!(
             "\
 backend {name}
     option tcp-check
@@ -87,22 +86,22 @@ backend {name}
 }
 
 /// Joins the lines that `text` returns for each node's server name and address.
-fn for_each_node(arguments: &Arguments, port: u16, text: &dyn Fn(&str, &str) -> String) -> String {
-    let nodes = arguments.hosts().iter().zip(1_usize..);
+fn for_each_node(layout: &Layout, port: u16, text: &dyn Fn(&str, &str) -> String) -> String {
+    let nodes = layout.hosts().iter().zip(1_usize..);
     let lines = nodes.map(|(host, number)| text(&format!("node{number}"), &address(host, port)));
     Vec::from_iter(lines).join("\n")
 }
 
-fn servers(arguments: &Arguments, port: u16, options: &str) -> String {
-    for_each_node(arguments, port, &|name, address| {
+fn servers(layout: &Layout, port: u16, options: &str) -> String {
+    for_each_node(layout, port, &|name, address| {
         format!("    server {name} {address} {options}")
     })
 }
 
 /// Returns the rules that spread traffic evenly over the ready nodes.
-fn prefer_ready(arguments: &Arguments, directive: &str) -> String {
+fn prefer_ready(layout: &Layout, directive: &str) -> String {
     let [ready, live] = ["ready", "live"].map(|backend| {
-        for_each_node(arguments, arguments.port, &|name, _| {
+        for_each_node(layout, layout.ports.registry, &|name, _| {
             format!("    use-server {name} if {{ srv_is_up({backend}/{name}) }} chosen")
         })
     });
@@ -117,10 +116,11 @@ fn prefer_ready(arguments: &Arguments, directive: &str) -> String {
     )
 }
 
-/// Passes the admin API through, so that nodes see the client's own TLS connection. A single node
-/// already has the registry's name and this port.
-fn administration(arguments: &Arguments) -> String {
-    if !arguments.is_cluster() || arguments.nodes.contains(&arguments.host) {
+/// Passes the admin API through, so that nodes see the client's own TLS connection. A node on
+/// the proxy's machine already has this port.
+fn administration(layout: &Layout) -> String {
+    let is_node = |host: &String| layout.hosts().contains(host);
+    if is_node(&layout.host) || layout.proxy_hosts().iter().any(is_node) {
         return String::new();
     }
     format!(
@@ -132,9 +132,9 @@ listen administration
 {}
 {}
 ",
-        listener(&arguments.host, arguments.admin_port),
-        prefer_ready(arguments, "tcp-request content"),
-        for_each_node(arguments, arguments.admin_port, &|name, address| format!(
+        listener(&layout.host, layout.ports.admin),
+        prefer_ready(layout, "tcp-request content"),
+        for_each_node(layout, layout.ports.admin, &|name, address| format!(
             "    server {name} {address} track {name}/process on-marked-down shutdown-sessions"
         )),
     )

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::json;
 
-use super::{Arguments, Files, PRIVATE};
+use super::{Arguments, Files};
 use crate::auth::secret;
 use crate::cli::remote::CliError;
 use crate::config::{ADMINISTRATION_PORT, REMOTE_ADMIN_PORT};
@@ -20,21 +20,17 @@ pub(super) fn generate(
     if directory.to_str().is_none() {
         return Err(CliError::usage("the directory's path must be valid UTF-8"));
     }
-    files.add("htpasswd", users, PRIVATE);
+    files.add("htpasswd", users);
     for name in ["secrets.key", "scanner.secret"] {
         let key = secret::random::<32>().map_err(|it| failed(&it))?;
-        files.add(name, key + "\n", PRIVATE);
+        files.add(name, key + "\n");
     }
     let (port, admin) = (arguments.port, &arguments.admin);
     let admin_port = match arguments.admin_port {
         REMOTE_ADMIN_PORT => ADMINISTRATION_PORT,
         chosen => chosen,
     };
-    files.add(
-        "config.yml",
-        config(&directory, admin, [port, admin_port]),
-        PRIVATE,
-    );
+    files.add("config.yml", config(&directory, admin, [port, admin_port]));
     let file = |name: &str| quoted(&arguments.directory.join(name).to_string_lossy());
     let (config, saved, user) = (file("config.yml"), file("admin-password"), quoted(admin));
     let scanner_secret = file("scanner.secret");

@@ -5,13 +5,40 @@ use std::net::IpAddr;
 use serde_json::json;
 
 use super::Arguments;
-use crate::cli::limits::CERTIFICATE_DAYS;
+use crate::cli::limits::{CERTIFICATE_DAYS, RENEWAL_DAYS};
 use crate::config::ADMINISTRATION_PORT;
+use crate::config::setup::{self, DEBUG_PORT, Layout, Ports, Settings};
 
-const DEBUG_PORT: u16 = 5001;
+const BLOBS: &str = "storage.filesystem.rootdirectory";
 
-/// The ports that a node opens on loopback.
-pub(super) const LOCAL_PORTS: [u16; 2] = [DEBUG_PORT, ADMINISTRATION_PORT];
+/// The trusted proxies of a setup that names none.
+pub(super) const LOOPBACK: &str = "127.0.0.0/8";
+
+pub(super) const GENERATED: &str = "# Generated from setup.yml by `roadstead init`. Do not edit.\n";
+
+pub(super) const INVENTORY: &str = "\
+# How Ansible reaches the hosts. The playbooks add the nodes and proxies of setup.yml.
+all:
+  vars:
+    #ansible_user: deploy
+    ansible_pipelining: true
+  hosts:
+    localhost:
+      ansible_connection: local
+      ansible_become: false
+      ansible_python_interpreter: \"{{ ansible_playbook_python }}\"
+  children:
+    # These hosts get the list of nodes as /etc/prometheus/roadstead.json.
+    roadstead_prometheus:
+      hosts:
+        #prometheus.example.com:
+    # The playbooks fill these groups.
+    roadstead_nodes:
+    roadstead_proxies:
+    roadstead_down:
+    roadstead_sick:
+    roadstead_ready:
+";
 
 pub(super) const ENVIRONMENT: &str = "\
 # Credentials for the bucket. Leave them out to use the machine's IAM role.
@@ -28,13 +55,13 @@ pub(super) fn address(host: &str, port: u16) -> String {
 }
 
 /// Returns the host and port with which the names of images begin.
-fn registry(arguments: &Arguments) -> String {
-    let port = if arguments.is_cluster() {
-        arguments.proxy_port
+fn registry(layout: &Layout) -> String {
+    let port = if layout.is_cluster() {
+        layout.ports.proxy
     } else {
-        arguments.port
+        layout.ports.registry
     };
-    let address = address(&arguments.host, port);
+    let address = address(&layout.host, port);
     address.strip_suffix(":443").unwrap_or(&address).to_owned()
 }
 
@@ -48,37 +75,20 @@ pub(super) fn listener(host: &str, port: u16) -> String {
     }
 }
 
+/// Returns a node's own settings after the sections in `shared`.
+///
 /// Values are written as JSON, which is valid YAML for any text.
-pub(super) fn config(arguments: &Arguments, host: &str) -> String {
-    let file = |name: &str| json!(format!("{}/{name}", arguments.config_dir));
-    let mut proxies = Vec::from_iter(arguments.proxies.iter().map(ToString::to_string));
+pub(super) fn config(layout: &Layout, host: &str, shared: &str) -> String {
+    let file = |name: &str| json!(format!("{}/{name}", layout.config_dir));
+    let mut proxies = Vec::from_iter(layout.proxies.iter().map(ToString::to_string));
     if proxies.is_empty() {
-        proxies.push("127.0.0.0/8".to_owned());
+        proxies.push(LOOPBACK.to_owned());
     }
     format!(
         "\
 # Validate changes with: roadstead config check {config_dir}/config.yml
 version: 0.1
-storage:
-{store}
-  delete:
-    enabled: true
-gc:
-  backupretention: 48h
-auth:
-  htpasswd:
-    realm: Roadstead
-    # Add users with `roadstead htpasswd`, and copy the file to every node.
-    path: {htpasswd}
-access:
-  # Whatever no rule allows is denied.
-  rules:
-    - repositories: [\"**\"]
-      users: [{admin}]
-      actions: [admin]
-secrets:
-  # Encrypts the credentials of webhooks, upstreams and replication rules. The same on every node.
-  keyfile: {secrets_key}
+{shared}\
 http:
   addr: {addr}
   # The URL at which clients reach the registry.
@@ -104,21 +114,116 @@ cluster:
     # 127.0.0.1:{ADMINISTRATION_PORT}. That port works even when nobody can log in.
     requireauth: false
 {members}",
-        config_dir = arguments.config_dir,
+        config_dir = layout.config_dir,
+        addr = json!(listener(host, layout.ports.registry)),
+        url = json!(format!("https://{}", registry(layout))),
+        admin_addr = json!(listener(host, layout.ports.admin)),
+        metrics_addr = json!(listener(host, layout.ports.metrics)),
+        certificate = file("https.pem"),
+        key = file("https.key"),
+        proxies = json!(proxies),
+        datadir = json!(format!("{}/metadata", layout.data_dir)),
+        members = members(layout, host),
+    )
+}
+
+/// Returns the sections that the nodes of a new setup share.
+pub(super) fn shared(arguments: &Arguments) -> String {
+    let file = |name: &str| json!(format!("{}/{name}", arguments.config_dir));
+    format!(
+        "\
+storage:
+{store}
+  delete:
+    enabled: true
+gc:
+  backupretention: 48h
+auth:
+  htpasswd:
+    realm: Roadstead
+    # Add users to shared/htpasswd with `roadstead htpasswd`.
+    path: {htpasswd}
+access:
+  # Whatever no rule allows is denied.
+  rules:
+    - repositories: [\"**\"]
+      users: [{admin}]
+      actions: [admin]
+secrets:
+  # Encrypts the credentials of webhooks, upstreams and replication rules. The same on every node.
+  keyfile: {secrets_key}
+",
         store = store(arguments),
         htpasswd = file("htpasswd"),
         secrets_key = file("secrets.key"),
         admin = json!(arguments.admin),
-        addr = json!(listener(host, arguments.port)),
-        url = json!(format!("https://{}", registry(arguments))),
-        admin_addr = json!(listener(host, arguments.admin_port)),
-        metrics_addr = json!(listener(host, arguments.metrics_port())),
-        certificate = file("https.pem"),
-        key = file("https.key"),
-        proxies = json!(proxies),
-        datadir = json!(format!("{}/metadata", arguments.data_dir)),
-        members = members(arguments, host),
     )
+}
+
+/// Returns `setup.yml`.
+pub(super) fn description(layout: &Layout, shared: &str) -> String {
+    let Ports {
+        registry,
+        peer,
+        admin,
+        metrics,
+        proxy,
+    } = layout.ports;
+    // Without a dot, a name could be read as a boolean or as null.
+    let scalar = |text: &str| {
+        if text.contains('.') && !text.contains(':') {
+            text.to_owned()
+        } else {
+            json!(text).to_string()
+        }
+    };
+    let item = |text: &String| format!("\n  - {}", scalar(text));
+    let proxies = layout
+        .proxies
+        .iter()
+        .map(|network| item(&setup::machine(network).unwrap_or_else(|| network.to_string())));
+    format!(
+        "\
+# After a change, run the playbook site.yml or `roadstead init --update` (docs/reference/setup.md).
+
+# The name at which clients reach the registry.
+host: {host}
+# The IP addresses of the machines that run HAProxy.
+proxies:{proxies}
+# The nodes of a cluster. Without any, one node runs on `host`.
+nodes:{nodes}
+
+ports: {{registry: {registry}, peer: {peer}, admin: {admin}, metrics: {metrics}, proxy: {proxy}}}
+configdir: {config_dir}
+datadir: {data_dir}
+
+# The configuration of every node. The files in shared/ are installed in `configdir`.
+config:
+{config}",
+        host = scalar(&layout.host),
+        proxies = String::from_iter(proxies),
+        nodes = String::from_iter(layout.nodes.iter().map(item)),
+        config_dir = layout.config_dir,
+        data_dir = layout.data_dir,
+        config = String::from_iter(shared.lines().flat_map(|line| ["  ", line, "\n"])),
+    )
+}
+
+/// Returns the nodes in the format of Prometheus's `file_sd_configs`.
+pub(super) fn targets(layout: &Layout) -> String {
+    let targets = layout
+        .hosts()
+        .iter()
+        .map(|host| address(host, layout.ports.metrics));
+    format!("{:#}\n", json!([{ "targets": Vec::from_iter(targets) }]))
+}
+
+/// Returns the directory that a key names, unless it is the one that a single node creates.
+fn mounted<'a>(layout: &Layout, shared: &'a Settings, key: &str) -> Option<&'a str> {
+    let own = format!("{}/blobs", layout.data_dir);
+    shared
+        .text(key)
+        .filter(|path| layout.is_cluster() || *path != own)
 }
 
 fn store(arguments: &Arguments) -> String {
@@ -146,12 +251,12 @@ fn store(arguments: &Arguments) -> String {
     )
 }
 
-fn members(arguments: &Arguments, host: &str) -> String {
-    if !arguments.is_cluster() {
+fn members(layout: &Layout, host: &str) -> String {
+    if !layout.is_cluster() {
         return String::new();
     }
-    let file = |name: &str| json!(format!("{}/{name}", arguments.config_dir));
-    let peer = |host: &str| address(host, arguments.peer_port);
+    let file = |name: &str| json!(format!("{}/{name}", layout.config_dir));
+    let peer = |host: &str| address(host, layout.ports.peer);
     format!(
         "  listen: {}
   advertise: {}
@@ -161,19 +266,22 @@ fn members(arguments: &Arguments, host: &str) -> String {
     certificate: {}
     key: {}
 ",
-        json!(listener(host, arguments.peer_port)),
+        json!(listener(host, layout.ports.peer)),
         json!(peer(host)),
-        json!(Vec::from_iter(arguments.nodes.iter().map(|it| peer(it)))),
+        json!(Vec::from_iter(layout.nodes.iter().map(|it| peer(it)))),
         file("cluster-ca.pem"),
         file("peer.pem"),
         file("peer.key"),
     )
 }
 
-pub(super) fn unit(arguments: &Arguments) -> String {
-    let config_dir = &arguments.config_dir;
-    let shared = arguments.shared_directory.iter();
-    let paths = shared.fold(arguments.data_dir.clone(), |all, it| format!("{all} {it}"));
+pub(super) fn unit(layout: &Layout, shared: &Settings) -> String {
+    let config_dir = &layout.config_dir;
+    let stores = [BLOBS, "storage.next.filesystem.rootdirectory"];
+    let stores = stores
+        .into_iter()
+        .filter_map(|key| mounted(layout, shared, key));
+    let paths = stores.fold(layout.data_dir.clone(), |all, path| format!("{all} {path}"));
     format!(
         "\
 [Unit]
@@ -206,23 +314,22 @@ WantedBy=multi-user.target
     )
 }
 
-pub(super) fn steps(arguments: &Arguments) -> String {
-    let Arguments {
+pub(super) fn steps(layout: &Layout, shared: &Settings, admin: &str) -> String {
+    let Layout {
         host,
-        admin,
         config_dir,
         data_dir,
         ..
-    } = arguments;
-    let balancer = if arguments.is_cluster() {
+    } = layout;
+    let balancer = if layout.is_cluster() {
         "On the machine that has the name"
     } else {
         "Optionally, to serve another port of"
     };
-    let metrics_port = arguments.metrics_port();
-    let admin_api = address(host, arguments.admin_port);
-    let registry = registry(arguments);
-    let store = match (&arguments.shared_directory, &arguments.s3_bucket) {
+    let metrics_port = layout.ports.metrics;
+    let admin_api = address(host, layout.ports.admin);
+    let registry = registry(layout);
+    let store = match (mounted(layout, shared, BLOBS), shared.text("storage.s3.bucket")) {
         (Some(shared), _) => {
             format!(
                 "   The user needs the same ID on every node, and write access to {shared}.\n   \
@@ -230,19 +337,23 @@ pub(super) fn steps(arguments: &Arguments) -> String {
             )
         }
         (_, Some(_)) => {
-            "   First put the bucket's credentials in its file `environment`.\n".to_owned()
+            "   First put the bucket's credentials in shared/environment, and run `roadstead init --update .`\n".to_owned()
         }
         _ => String::new(),
     };
-    let proxies = if arguments.is_cluster() && arguments.proxies.is_empty() {
-        "   Add its address to http.trustedproxies in each config.yml.\n"
-    } else if arguments.is_cluster() {
+    let proxies = if layout.is_cluster() && layout.proxies.is_empty() {
+        "   First add its address to `proxies` in setup.yml.\n"
+    } else if layout.is_cluster() {
         ""
     } else {
-        "   Then change the port of http.host in config.yml.\n"
+        "   Then set http.host, with that port, under `config` in setup.yml.\n"
     };
     format!(
         "\
+Edit only setup.yml, inventory.yml and the files in shared/. `roadstead init --update .` derives the others.
+In this directory, one playbook does that and steps 1 and 2, now and after every change (docs/guides/ansible.md):
+     ansible-playbook -i inventory.yml /usr/share/roadstead/ansible/site.yml -e roadstead_package=FILE
+
 1. Copy each directory in nodes/ to its host, and run this in it as root.
 {store}     useradd --system roadstead
      install -d -o roadstead -m 700 {data_dir}
@@ -261,10 +372,10 @@ pub(super) fn steps(arguments: &Arguments) -> String {
 
 Every user and process on a node is an administrator on 127.0.0.1:{ADMINISTRATION_PORT}, without a password, so that
 you can repair the registry when nobody can log in. If others use the machine, set
-cluster.admin.requireauth to true in its config.yml (docs/guides/administration.md).
+cluster.admin.requireauth to true under `config` in setup.yml (docs/guides/administration.md).
 
-Keep ca/ and admin-password with your backups, not on the nodes. Back up one secrets.key too.
-The certificates expire in {CERTIFICATE_DAYS} days; renew them with `roadstead cluster certs --ca`.
+Back up this directory, and keep ca/ and admin-password off the nodes.
+The certificates expire in {CERTIFICATE_DAYS} days. An update renews them in their last {RENEWAL_DAYS} days.
 "
     )
 }

@@ -1,0 +1,167 @@
+//! Takes over what was set up or changed by hand: a directory without `setup.yml`, and the files
+//! on the hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use url::Url;
+
+use super::certificates::{OF_NODE, OF_PROXY};
+use super::derive::is_generated;
+use super::files::{Files, INVENTORY, file_name};
+use super::plan::difference;
+use super::{Fallible, templates};
+use crate::config::Address;
+use crate::config::setup::{self, Layout, Ports, Settings};
+
+/// Returns the files that people edit, for a directory that has only those of the hosts.
+pub(super) fn describe(current: &Files) -> Fallible<Files> {
+    let nodes = current.nodes();
+    let first = nodes.first().ok_or(
+        "found neither setup.yml nor nodes/HOST/config.yml; name a directory that `roadstead init \
+         --host` wrote",
+    )?;
+    let path = format!("nodes/{first}/config.yml");
+    let settings = Settings::parse(&path, current.require(&path)?)?;
+    let layout = layout(&settings, &nodes).ok_or_else(|| {
+        format!(
+            "{path} lacks the http.host, http.tls or cluster.datadir that `roadstead init` writes; \
+             write setup.yml by hand (docs/reference/setup.md)"
+        )
+    })?;
+    let generated = Settings::parse(&path, templates::config(&layout, first, "").as_bytes())?;
+    let mut sources = Files::default();
+    sources.add(
+        setup::FILE,
+        templates::description(&layout, &settings.beyond(&generated).to_yaml()),
+    );
+    let mut add =
+        |path: &str, contents: &[u8]| sources.add(path, current.get(path).unwrap_or(contents));
+    add(INVENTORY, templates::INVENTORY.as_bytes());
+    for name in shared_names(current, &layout) {
+        if let Some(contents) = copies(current, "nodes/", name).first() {
+            add(&format!("shared/{name}"), contents);
+        }
+    }
+    Ok(sources)
+}
+
+fn layout(settings: &Settings, directories: &[&str]) -> Option<Layout> {
+    let url = Url::parse(settings.text("http.host")?).ok()?;
+    let port = |key, default| {
+        settings
+            .text(key)
+            .and_then(Address::parse)
+            .map_or(default, |address| address.port())
+    };
+    let mut ports = Ports {
+        registry: port("http.addr", Ports::DEFAULT.registry),
+        peer: port("cluster.listen", Ports::DEFAULT.peer),
+        admin: port("cluster.admin.listen", Ports::DEFAULT.admin),
+        metrics: port("metrics.addr", Ports::DEFAULT.metrics),
+        ..Ports::DEFAULT
+    };
+    let mut nodes = Vec::new();
+    if settings.text("cluster.listen").is_some() {
+        ports.proxy = url.port_or_known_default()?;
+        // HAProxy's servers are numbered in the order of `cluster.members`.
+        let members = settings.texts("cluster.members");
+        nodes.extend(directories.iter().map(ToString::to_string));
+        nodes.sort_by_key(|host| {
+            let address = templates::address(host, ports.peer);
+            members
+                .iter()
+                .position(|member| *member == address)
+                .unwrap_or(usize::MAX)
+        });
+    }
+    let mut proxies = settings.texts("http.trustedproxies");
+    proxies.retain(|proxy| *proxy != templates::LOOPBACK);
+    Some(Layout {
+        host: url.host_str()?.trim_matches(['[', ']']).to_owned(),
+        proxies: proxies.into_iter().flat_map(setup::network).collect(),
+        nodes,
+        ports,
+        config_dir: settings
+            .text("http.tls.key")?
+            .rsplit_once('/')?
+            .0
+            .to_owned(),
+        data_dir: settings
+            .text("cluster.datadir")?
+            .strip_suffix("/metadata")?
+            .to_owned(),
+    })
+}
+
+/// Returns the names of the nodes' files that are in use and not generated.
+fn shared_names<'a>(files: &'a Files, layout: &Layout) -> BTreeSet<&'a str> {
+    let referrers =
+        ["config.yml", "environment"].map(|name| copies(files, "nodes/", name).concat());
+    let references = String::from_utf8_lossy(&referrers.concat()).into_owned();
+    let is_used = |name: &str| {
+        name == "environment" || references.contains(&format!("{}/{name}", layout.config_dir))
+    };
+    let names = files.below("nodes/").map(|(path, _)| file_name(path));
+    names
+        .filter(|name| is_used(name) && !is_generated(name))
+        .collect()
+}
+
+fn copies<'a>(files: &'a Files, prefix: &str, name: &str) -> Vec<&'a [u8]> {
+    let named = files
+        .below(prefix)
+        .filter(|(path, _)| file_name(path) == name);
+    named.map(|(_, contents)| contents).collect()
+}
+
+/// Returns a file if all hosts that have it agree. Otherwise nothing tells which one is current.
+fn unanimous<'a>(hosts: &'a Files, prefix: &str, name: &str) -> Option<&'a [u8]> {
+    let copies = copies(hosts, prefix, name);
+    let first = *copies.first()?;
+    copies
+        .iter()
+        .all(|other| difference(name, first, other).is_none())
+        .then_some(first)
+}
+
+/// Returns the passwords, keys and certificates of the hosts, by their paths in the setup.
+pub(super) fn credentials(hosts: &Files, layout: &Layout) -> Files {
+    let mut taken = Files::default();
+    for name in shared_names(hosts, layout) {
+        if let Some(contents) = unanimous(hosts, "nodes/", name) {
+            taken.add(format!("shared/{name}"), contents);
+        }
+    }
+    for path in layout
+        .hosts()
+        .iter()
+        .flat_map(|host| OF_NODE.map(|name| format!("nodes/{host}/{name}")))
+    {
+        if let Some(contents) = hosts.get(&path) {
+            taken.add(path, contents);
+        }
+    }
+    if let Some(contents) = unanimous(hosts, "proxies/", OF_PROXY) {
+        taken.add(format!("haproxy/{OF_PROXY}"), contents);
+    }
+    taken
+}
+
+/// Describes, by path, each file of a host that would lose something if `wanted` replaced it.
+pub(super) fn differences(
+    hosts: &Files,
+    taken: &Files,
+    wanted: &Files,
+) -> BTreeMap<String, String> {
+    let compare = |(path, contents): (&str, &[u8])| {
+        let in_setup = if path.starts_with("proxies/") {
+            format!("haproxy/{}", file_name(path))
+        } else {
+            path.to_owned()
+        };
+        // A certificate that was taken may have been renewed since.
+        let known = taken.get(&in_setup).or_else(|| wanted.get(&in_setup))?;
+        Some((path.to_owned(), difference(path, contents, known)?))
+    };
+    hosts.iter().filter_map(compare).collect()
+}

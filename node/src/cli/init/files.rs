@@ -1,0 +1,165 @@
+//! The files of a setup directory in memory, and the only code that reads or writes them.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+
+use roadstead_proto::Algorithm;
+
+use super::Fallible;
+use crate::cli::cluster::certs::{self, Issued};
+
+pub(super) const CHECKSUMS: &str = ".checksums.json";
+pub(super) const INVENTORY: &str = "inventory.yml";
+pub(super) const README: &str = "README.txt";
+pub(super) const TARGETS: &str = "prometheus/roadstead.json";
+
+/// Contents by path below the directory.
+#[derive(Clone, Default)]
+pub(super) struct Files(BTreeMap<String, Vec<u8>>);
+
+impl Files {
+    pub(super) fn add(&mut self, path: impl Into<String>, contents: impl AsRef<[u8]>) {
+        self.0.insert(path.into(), contents.as_ref().to_vec());
+    }
+
+    pub(super) fn add_pair(&mut self, stem: &str, issued: &Issued) {
+        self.add(format!("{stem}.pem"), &issued.certificate);
+        self.add(format!("{stem}.key"), &issued.key);
+    }
+
+    pub(super) fn extend(&mut self, other: &Self) {
+        self.0.extend(other.0.clone());
+    }
+
+    pub(super) fn get(&self, path: &str) -> Option<&[u8]> {
+        self.0.get(path).map(Vec::as_slice)
+    }
+
+    pub(super) fn require(&self, path: &str) -> Result<&[u8], String> {
+        self.get(path)
+            .ok_or_else(|| format!("{path} is missing; restore it from your backup of the setup"))
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.below("")
+    }
+
+    /// Returns the files whose paths start with `prefix`, by the rest of their paths.
+    pub(super) fn below<'a>(&'a self, prefix: &str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+        self.0
+            .iter()
+            .filter_map(move |(path, contents)| Some((path.strip_prefix(prefix)?, &contents[..])))
+    }
+
+    /// Returns the hosts that have a configuration.
+    pub(super) fn nodes(&self) -> Vec<&str> {
+        let paths = self.below("nodes/").map(|(path, _)| path);
+        paths
+            .filter_map(|path| path.strip_suffix("/config.yml"))
+            .collect()
+    }
+
+    pub(super) fn checksums(&self, prefix: &str) -> BTreeMap<&str, String> {
+        self.below(prefix)
+            .map(|(path, contents)| (path, checksum(contents)))
+            .collect()
+    }
+
+    /// Reads the files that belong to a setup. The directory may also hold packages or data.
+    pub(super) fn load(root: &Path) -> Fallible<Self> {
+        let mut paths = Vec::from(
+            [
+                crate::config::setup::FILE,
+                CHECKSUMS,
+                INVENTORY,
+                README,
+                TARGETS,
+            ]
+            .map(String::from),
+        );
+        let mut directories = Vec::from(["ca", "shared", "haproxy"].map(String::from));
+        directories.extend(list(root, "nodes")?);
+        directories.extend(list(root, "proxies")?);
+        for directory in directories {
+            paths.extend(list(root, &directory)?);
+        }
+        let mut files = Self::default();
+        for path in paths {
+            let is_shared = path.starts_with("shared/");
+            match fs::read(root.join(&path)) {
+                Ok(contents) => files.add(path, contents),
+                Err(error) if is_absent(&error) && !is_shared => {}
+                Err(error) => return Err(named(&root.join(path), &error).into()),
+            }
+        }
+        Ok(files)
+    }
+
+    /// Writes each file atomically. `mode` gives the permissions for a path.
+    pub(super) fn save(&self, root: &Path, mode: fn(&str) -> u32) -> Fallible<()> {
+        for (name, contents) in self.iter() {
+            let path = root.join(name);
+            let parent = path.parent().unwrap_or(root);
+            let created = DirBuilder::new().recursive(true).mode(0o700).create(parent);
+            created.map_err(|error| named(parent, &error))?;
+            certs::write(&path, contents, mode(name))?;
+        }
+        Ok(())
+    }
+}
+
+/// Removes a file, and its directory if that is then empty.
+pub(super) fn remove(path: &Path) -> Fallible<()> {
+    fs::remove_file(path).map_err(|error| named(path, &error))?;
+    match path.parent().map(fs::remove_dir) {
+        Some(Err(error)) if error.kind() != io::ErrorKind::DirectoryNotEmpty => {
+            Err(named(path, &error).into())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the permissions of a file in the setup of a server.
+pub(super) fn mode(path: &str) -> u32 {
+    match file_name(path) {
+        README | "config.yml" | "roadstead.service" | "roadstead.json" | "haproxy.cfg"
+        | "https-ca.pem" | "cluster-ca.pem" | "operator.pem" | "https.pem" | "peer.pem" => 0o644,
+        _ => 0o600,
+    }
+}
+
+pub(super) fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+pub(super) fn checksum(contents: &[u8]) -> String {
+    Algorithm::Sha256.digest(contents).hex().to_owned()
+}
+
+/// Lists a directory, without hidden files and what editors or an interrupted run leave behind.
+fn list(root: &Path, directory: &str) -> Result<Vec<String>, String> {
+    let path = root.join(directory);
+    let entries = match fs::read_dir(&path).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
+        Err(error) if is_absent(&error) => Vec::new(),
+        result => result.map_err(|error| named(&path, &error))?,
+    };
+    let names = entries
+        .iter()
+        .map(|entry| entry.file_name().to_string_lossy().into_owned());
+    let names = names.filter(|name| {
+        !name.starts_with(['.', '#']) && !name.ends_with('~') && !name.ends_with(".partial")
+    });
+    Ok(names.map(|name| format!("{directory}/{name}")).collect())
+}
+
+fn is_absent(error: &io::Error) -> bool {
+    use io::ErrorKind::{IsADirectory, NotADirectory, NotFound};
+    matches!(error.kind(), NotFound | IsADirectory | NotADirectory)
+}
+
+fn named(path: &Path, error: &io::Error) -> String {
+    format!("{}: {error}", path.display())
+}

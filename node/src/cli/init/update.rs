@@ -1,0 +1,163 @@
+//! `roadstead init --update`: brings a setup in line with the files that people edit.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use clap::Args;
+use serde_json::json;
+
+use super::derive::derive;
+use super::files::{self, CHECKSUMS, Files, INVENTORY};
+use super::plan::{self, Plan};
+use super::{Fallible, adopt, failure, report, templates};
+use crate::cli::remote::{CliError, Output, print_either};
+use crate::cli::{print_note, print_warning};
+use crate::config::setup;
+
+#[derive(Debug, Args)]
+pub(super) struct Options {
+    /// Derive the files of an existing setup from its setup.yml, and renew its certificates.
+    #[arg(long, conflicts_with_all = super::NOT_LOCAL, conflicts_with_all = super::NOT_UPDATED)]
+    pub(super) update: bool,
+    /// With --update, print the changes without making them.
+    #[arg(long)]
+    dry_run: bool,
+    /// With --update, take the passwords and keys from this copy of the hosts' files, and print
+    /// the other differences.
+    #[arg(long, value_name = "DIR")]
+    adopt: Option<PathBuf>,
+    /// Output format of --update.
+    #[arg(long, value_enum, default_value_t = Output::Table)]
+    output: Output,
+}
+
+impl Options {
+    /// Clap's `requires` would not apply together with an option that conflicts with `--update`.
+    pub(super) fn need_update(&self) -> bool {
+        self.dry_run || self.adopt.is_some() || self.output != Output::Table
+    }
+}
+
+pub(super) fn run(directory: &Path, options: &Options) -> Result<(), CliError> {
+    let current = Files::load(directory).map_err(failure)?;
+    let outcome = if current.get(setup::FILE).is_none() && options.adopt.is_none() {
+        describe(&current)
+    } else {
+        let hosts = options.adopt.as_deref().map(Files::load).transpose();
+        hosts.and_then(|hosts| update(&current, hosts.as_ref()))
+    };
+    let outcome = outcome.map_err(failure)?;
+    if options.dry_run {
+        print_note("Dry run: no file is changed.");
+    } else {
+        apply(directory, &outcome.plan).map_err(failure)?;
+    }
+    for warning in &outcome.warnings {
+        print_warning(warning);
+    }
+    print_either(options.output, &outcome.document, &outcome.text)?;
+    if outcome.hosts_differ {
+        return Err(CliError::found());
+    }
+    Ok(())
+}
+
+#[derive(Default)]
+struct Outcome {
+    plan: Plan,
+    text: String,
+    document: serde_json::Value,
+    warnings: Vec<String>,
+    hosts_differ: bool,
+}
+
+/// Adds the editable files to a directory from release 0.5 or older, and changes no other.
+fn describe(current: &Files) -> Fallible<Outcome> {
+    let mut plan = Plan {
+        written: adopt::describe(current)?,
+        ..Plan::default()
+    };
+    let mut described = current.clone();
+    described.extend(&plan.written);
+    // The next run reports an error, when the file that it names exists.
+    if let Ok(derived) = derive(&described, SystemTime::now()) {
+        let mut unedited = Files::default();
+        for (path, old) in current.iter() {
+            if derived
+                .files
+                .get(path)
+                .is_some_and(|new| plan::difference(path, old, new).is_none())
+            {
+                unedited.add(path, old);
+            }
+        }
+        plan.record.add(CHECKSUMS, plan::record(&unedited));
+    }
+    let changes = report::changes(current, &plan);
+    Ok(Outcome {
+        text: format!(
+            "{}\n\nThe hosts may have newer passwords and settings than this directory. Check the \
+             nodes and proxies in setup.yml, and run the playbook adopt.yml (docs/guides/ansible.md).",
+            changes.join("\n")
+        ),
+        document: json!({ "changes": changes }),
+        plan,
+        ..Outcome::default()
+    })
+}
+
+fn update(current: &Files, hosts: Option<&Files>) -> Fallible<Outcome> {
+    let mut sources = Files::default();
+    if let Some(hosts) = hosts {
+        if hosts.nodes().is_empty() {
+            return Err("the directory of --adopt has no nodes/HOST/config.yml".into());
+        }
+        let description = current
+            .get(setup::FILE)
+            .ok_or("setup.yml is missing; first run this without --adopt")?;
+        sources = adopt::credentials(hosts, &setup::parse(description)?.0);
+    }
+    if current.get(INVENTORY).is_none() {
+        sources.add(INVENTORY, templates::INVENTORY);
+    }
+    let mut input = current.clone();
+    input.extend(&sources);
+    let derived = derive(&input, SystemTime::now())?;
+    let plan = plan::plan(current, &sources, &derived)?;
+    if !plan.edited.is_empty() {
+        return Err(format!(
+            "nothing was changed, because these generated files were edited:\n  {}\nMake each \
+             change in setup.yml, shared/ or ca/ instead. Delete a generated file to discard its edit.",
+            plan.edited.join("\n  ")
+        ).into());
+    }
+    let differences = hosts.map(|hosts| adopt::differences(hosts, &sources, &derived.all_files()));
+    let differences = differences.unwrap_or_default();
+    let mut text = report::text(current, &plan, &derived);
+    if !differences.is_empty() {
+        text += "\n\nThese files of the hosts differ from the setup. Move what you want to keep to \
+                 setup.yml, shared/ or ca/:";
+        text.extend(
+            differences
+                .values()
+                .flat_map(|difference| ["\n  ", difference.as_str()]),
+        );
+    }
+    Ok(Outcome {
+        document: report::document(current, &plan, &derived, &differences),
+        text,
+        plan,
+        warnings: derived.certificates.warnings,
+        hosts_differ: !differences.is_empty(),
+    })
+}
+
+/// In this order, an interruption loses nothing, and the next run completes the work.
+fn apply(directory: &Path, plan: &Plan) -> Fallible<()> {
+    plan.preserved.save(directory, files::mode)?;
+    plan.written.save(directory, files::mode)?;
+    for path in &plan.removed {
+        files::remove(&directory.join(path))?;
+    }
+    plan.record.save(directory, files::mode)
+}

@@ -1,0 +1,293 @@
+//! `roadstead init --update` derives a setup's files again, and loses no key and no edit.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use roadstead_tests::cli::CliOutput;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::scenario::run_in;
+
+const NODES: [&str; 3] = ["b.test", "a.test", "c.test"];
+
+struct Setup(TempDir);
+
+impl Setup {
+    fn new() -> Self {
+        let setup = Self(tempfile::tempdir().expect("a temporary directory"));
+        let options = "--host r.test --proxy 10.0.0.9 --s3-bucket 123 --s3-region no --config-dir /proc/self/cwd";
+        setup
+            .run(&format!("init . --node {} {options}", NODES.join(",")))
+            .expect_exit(0);
+        setup
+    }
+
+    fn run(&self, arguments: &str) -> CliOutput {
+        run_in(self.0.path(), arguments)
+    }
+
+    #[track_caller]
+    fn update(&self) -> String {
+        let output = self.run("init . --update").expect_exit(0).stdout;
+        let before = contents(self.0.path());
+        assert_eq!(
+            self.run("init . --update").stdout,
+            "The setup is up to date.\n"
+        );
+        assert!(contents(self.0.path()) == before);
+        output
+    }
+
+    #[track_caller]
+    fn refuses(&self, code: i32, words: &[&str]) {
+        let before = contents(self.0.path());
+        self.run("init . --update").expect_failure(code, words);
+        assert!(contents(self.0.path()) == before);
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).expect(name)
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::create_dir_all(self.path(name).parent().expect(name)).expect(name);
+        fs::write(self.path(name), text).expect(name);
+    }
+
+    fn edit(&self, name: &str, old: &str, new: &str) {
+        assert!(self.read(name).contains(old), "{name} lacks {old}");
+        self.write(name, &self.read(name).replace(old, new));
+    }
+}
+
+fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(directory).expect("a directory") {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() {
+            files.extend(contents(&path));
+        } else {
+            files.insert(path.clone(), fs::read(path).expect("a file"));
+        }
+    }
+    files
+}
+
+#[test]
+fn nodes_come_and_go_and_the_keys_stay() {
+    let setup = Setup::new();
+    assert_eq!(setup.update(), "The setup is up to date.\n");
+    let keys = || {
+        [
+            "ca/cluster-ca.key",
+            "nodes/a.test/peer.key",
+            "shared/htpasswd",
+        ]
+        .map(|it| setup.read(it))
+    };
+    let before = keys();
+    setup.edit("setup.yml", "- c.test", "- d.test\n  - E.test");
+    let preview = setup.run("init . --update --dry-run").expect_exit(0).stdout;
+    assert!(
+        preview.contains("on: a.test, b.test, d.test, e.test, the Prometheus server, the proxies"),
+        "{preview}"
+    );
+    assert_eq!(setup.update(), preview);
+    assert_eq!(keys(), before);
+    for name in [
+        "haproxy/haproxy.cfg",
+        "prometheus/roadstead.json",
+        "nodes/d.test/config.yml",
+    ] {
+        assert!(setup.read(name).contains("e.test") && !setup.read(name).contains("c.test"));
+    }
+    assert!(
+        !setup.path("nodes/c.test").exists()
+            && setup.path("replaced/nodes/c.test/peer.key").exists()
+    );
+    run_in(&setup.path("nodes/d.test"), "config check config.yml").expect_exit(0);
+    for name in ["setup.yml", "nodes/d.test/secrets.key"] {
+        assert_eq!(
+            fs::metadata(setup.path(name)).unwrap().permissions().mode() & 0o077,
+            0
+        );
+    }
+}
+
+#[test]
+fn only_what_a_node_reads_at_startup_asks_for_a_restart() {
+    let setup = Setup::new();
+    let startup = || {
+        let output = setup
+            .run("init . --update --output json")
+            .expect_exit(0)
+            .stdout;
+        assert!(!output.contains("hunter2"));
+        serde_json::from_str::<Value>(&output).unwrap()["nodes"][0]["startup"].take()
+    };
+    for (name, old, new, restarts) in [
+        ("setup.yml", "48h", "72h", false),
+        ("setup.yml", "[admin]", "[pull]", false),
+        ("setup.yml", "- c.test", "- d.test", false),
+        ("shared/htpasswd", "admin", "root", false),
+        ("shared/environment", "# Cred", "# The cred", false),
+        ("setup.yml", "realm: Roadstead", "realm: hunter2", true),
+        (
+            "shared/environment",
+            "# The",
+            "AWS_SECRET_ACCESS_KEY=hunter2\n#",
+            true,
+        ),
+    ] {
+        let before = startup();
+        setup.edit(name, old, new);
+        assert_eq!(startup() != before, restarts, "{new}");
+    }
+}
+
+#[test]
+fn a_mistake_is_named_and_changes_nothing() {
+    let setup = Setup::new();
+    let good = setup.read("setup.yml");
+    for (old, new, words) in [
+        ("nodes:", "node:", "did you mean nodes?"),
+        ("- c.test", "- A.test", "different host names"),
+        ("- c.test", "- ../c", "nodes[2]"),
+        ("- 10.0.0.9", "- proxy.test", "IP addresses"),
+        ("peer: 7400", "peer: 5000", "must differ"),
+        (
+            "backupretention",
+            "backupretension",
+            "did you mean gc.backupretention?",
+        ),
+        (
+            "  gc:",
+            "  cluster: {join: a.test}\n  gc:",
+            "derived from `nodes`",
+        ),
+    ] {
+        let line = 1 + good.lines().position(|line| line.contains(old)).unwrap();
+        setup.write("setup.yml", &good.replace(old, new));
+        setup.refuses(3, &[&format!("setup.yml:{line}:"), words]);
+    }
+    setup.write("setup.yml", &good.replace(".test", ".other"));
+    setup.refuses(1, &["keeps none of the nodes"]);
+    setup.write("setup.yml", &good);
+    for name in [
+        "shared/secrets.key",
+        "ca/cluster-ca.key",
+        "ca/cluster-ca.pem",
+    ] {
+        fs::remove_file(setup.path(name)).unwrap();
+        setup.refuses(1, &[name, "is missing"]);
+    }
+    for options in [
+        "--update --port 6000",
+        "--update --host a",
+        "--host a --dry-run",
+    ] {
+        setup
+            .run(&format!("init new {options}"))
+            .expect_failure(2, &["--update"]);
+    }
+    setup
+        .run("init new --update")
+        .expect_failure(1, &["neither setup.yml"]);
+}
+
+#[test]
+fn an_edit_of_a_generated_file_must_be_moved_or_discarded() {
+    let setup = Setup::new();
+    setup.edit("nodes/a.test/config.yml", "48h", "72h");
+    setup.edit("nodes/b.test/htpasswd", "admin", "root");
+    setup.refuses(
+        1,
+        &["a.test/config.yml (gc.backupretention)", "b.test/htpasswd"],
+    );
+    setup.edit("setup.yml", "48h", "72h");
+    fs::remove_file(setup.path("nodes/b.test/htpasswd")).unwrap();
+    setup.update();
+    assert!(setup.read("nodes/c.test/config.yml").contains("72h"));
+    assert_eq!(
+        setup.read("nodes/b.test/htpasswd"),
+        setup.read("shared/htpasswd")
+    );
+}
+
+#[test]
+fn only_certificates_of_the_setups_ca_are_renewed() {
+    let setup = Setup::new();
+    for (options, is_renewed) in [
+        ("--days 61 --ca ca/https-ca.pem", false),
+        ("--days 59 --ca ca/https-ca.pem", true),
+        ("--days 59", false),
+    ] {
+        setup
+            .run(&format!("cluster certs {options} r.test"))
+            .expect_exit(0);
+        let pair = setup.read("certs/r.test.pem") + &setup.read("certs/r.test.key");
+        setup.write("haproxy/registry.pem", &pair);
+        setup.update();
+        assert_eq!(
+            setup.read("haproxy/registry.pem") != pair,
+            is_renewed,
+            "{options}"
+        );
+    }
+    assert!(
+        setup
+            .run("init . --update")
+            .stderr
+            .contains("registry.pem is from another CA")
+    );
+
+    setup.write("ca/cluster-ca.pem", &setup.read("certs/ca.pem"));
+    setup.write("ca/cluster-ca.key", &setup.read("certs/ca.key"));
+    setup.refuses(1, &["peer.pem is not signed by a CA in ca/cluster-ca.pem"]);
+}
+
+#[test]
+fn a_directory_without_a_description_adopts_what_the_hosts_agree_on() {
+    let setup = Setup::new();
+    fs::remove_dir_all(setup.path("shared")).unwrap();
+    for name in ["setup.yml", "inventory.yml", ".checksums.json"] {
+        fs::remove_file(setup.path(name)).unwrap();
+    }
+    assert!(setup.update().contains("adopt.yml"));
+    let key = setup.read("shared/secrets.key");
+    for node in NODES {
+        for name in ["config.yml", "secrets.key"] {
+            setup.write(
+                &format!("hosts/nodes/{node}/{name}"),
+                &setup.read(&format!("nodes/{node}/{name}")),
+            );
+        }
+        setup.write(&format!("hosts/nodes/{node}/htpasswd"), "admin:newer\n");
+    }
+    setup.write("hosts/nodes/a.test/secrets.key", "another\n");
+    setup.edit("hosts/nodes/c.test/config.yml", "48h", "72h");
+    let output = setup
+        .run("init . --update --adopt hosts")
+        .expect_exit(8)
+        .stdout;
+    assert!(
+        output.ends_with(
+            ":\n  nodes/a.test/secrets.key\n  nodes/c.test/config.yml (gc.backupretention)\n"
+        ),
+        "{output}"
+    );
+    assert_eq!(setup.read("nodes/b.test/htpasswd"), "admin:newer\n");
+    assert!(
+        setup
+            .read("replaced/shared/htpasswd")
+            .starts_with("admin:$2")
+    );
+    assert_eq!(setup.read("shared/secrets.key"), key);
+}
