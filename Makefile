@@ -118,7 +118,7 @@ docs: ## Regenerate docs/reference from the code
 	UPDATE_EXPECT=1 $(cargo_test) --lib -- cli::reference
 	UPDATE_EXPECT=1 $(suite) tidy grpc_reference
 
-lint: ## Lint Python, shell and workflow files with ruff, mypy, shellcheck and actionlint
+lint: ## Lint Python, shell, workflows and playbooks with ruff, mypy, shellcheck, actionlint and ansible-lint
 	@deploy/setup lint
 	.ci/lint
 
@@ -251,7 +251,7 @@ deploy-test: ## Test the image, Compose files, Helm chart, monitoring and packag
 	$(build_test)
 	tests/deploy/run $(ONLY)
 
-tutorials: ## Run the commands of docs/tutorials as written; requires root (ONLY=name)
+tutorials: ## Run the commands of docs/tutorials as written, and the playbooks; requires root (ONLY=name)
 	@deploy/setup tutorials
 	$(build_test)
 	tests/tutorials/run $(ONLY)

@@ -258,6 +258,7 @@ needs_deploy_test() {
     for name in docker-compose gh traefik; do need_tool $name; done
 }
 needs_tutorials() {
+    need_tool ansible-lint
     need_private_docker
     need_kubernetes
 }

@@ -6,6 +6,7 @@ Each machine is a container of the private Docker daemon, which is also the work
 import functools
 import os
 import shutil
+import signal
 from pathlib import Path
 
 import s3_servers
@@ -18,7 +19,13 @@ from page import Shell, shared_files
 NETWORK, GATEWAY, S3 = "10.0.0.0/24", "10.0.0.1", "s3.example.com"
 NODES = {f"node{number}.example.com": f"10.0.0.1{number}" for number in (1, 2, 3)}
 SERVERS = {"registry.example.com": "10.0.0.10", **NODES}
+SPARE_NODES = {f"node{number}.example.com": f"10.0.0.1{number}" for number in (4, 5)}
+# These share the address of registry.example.com.
+PROXIES = {f"proxy{number}.example.com": f"10.0.0.2{number}" for number in (1, 2)}
 HOME = "/srv/reader"
+
+# Stop the daemons and containers on SIGTERM, as on Ctrl-C.
+signal.signal(signal.SIGTERM, signal.default_int_handler)
 
 # The machines have no package mirror, so HAProxy is already installed, but disabled.
 MACHINE = f"""
@@ -27,7 +34,7 @@ COPY ca.pem /usr/local/share/ca-certificates/s3.crt
 RUN update-ca-certificates && useradd --create-home --home-dir {HOME} --shell /bin/bash reader \\
  && echo 'reader ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/reader \\
  && su reader -c 'ssh-keygen -q -t ed25519 -N "" -f ~/.ssh/id_ed25519 && cp ~/.ssh/id_ed25519.pub ~/.ssh/authorized_keys' \\
- && echo "*.example.com $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >/etc/ssh/ssh_known_hosts \\
+ && echo "*.example.com,10.0.0.* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >/etc/ssh/ssh_known_hosts \\
  && echo DefaultEnvironment=AWS_EC2_METADATA_DISABLED=true >>/etc/systemd/system.conf \\
  && echo force-unsafe-io >/etc/dpkg/dpkg.cfg.d/no-sync \\
  && rm /etc/apt/sources.list \\
@@ -47,11 +54,17 @@ def s3_certificates():
     return certificates(S3)
 
 
+def resolve(addresses):
+    """Sets names in the hosts file of all machines. It never shrinks, so that no lookup finds it empty."""
+    with open("/etc/hosts", "r+") as hosts:
+        known = {name: address for address, name in map(str.split, hosts)}
+        hosts.seek(0)
+        hosts.write("".join(f"{address:15} {name}\n" for name, address in (known | addresses).items()))
+
+
 @functools.cache
 def image():
-    with open("/etc/hosts", "a") as hosts:
-        for name, address in {"workstation": "127.0.0.1", S3: GATEWAY, **SERVERS}.items():
-            print(address, name, file=hosts)
+    resolve({"workstation": "127.0.0.1", S3: GATEWAY, **SERVERS})
     docker("import", os.environ["SERVER_ROOTFS"], "localhost/server-rootfs")
     docker("build", "--network=none", "--tag=busybox", "-", stdin=BUSYBOX)
     docker("build", "--network=none", "--tag=localhost/machine", "--file=-", s3_certificates(), stdin=MACHINE)
@@ -68,9 +81,10 @@ def start(cleanup, name, options, *command):
 class Workstation(Shell):
     """An unprivileged user's session in a clone. It shares the network of the test and of Docker Engine."""
 
-    def __init__(self, cleanup, **variables):
+    def __init__(self, cleanup, mounts=None, **variables):
         files, socket = shared_files(), environment()["DOCKER_HOST"].removeprefix("unix://")
         mounts = {
+            **(mounts or {}),
             packages(): f"{HOME}/clone/dist:ro",
             files: files,
             socket: "/run/docker.sock",
@@ -80,7 +94,7 @@ class Workstation(Shell):
             **{plugins: f"{plugins}:ro" for plugins in Path("/usr/libexec/docker").glob("cli-plugins")},
         }
         options = [
-            "--network=host", "--user=reader", f"--group-add={os.stat(socket).st_gid}", f"--workdir={HOME}/clone",
+            "--network=host", "--user=reader", "--env=LANG=C.UTF-8", f"--group-add={os.stat(socket).st_gid}", f"--workdir={HOME}/clone",
             *(f"--volume={source}:{target}" for source, target in mounts.items()),
             *(f"--env={name}={value}" for name, value in variables.items()),
         ]
@@ -92,19 +106,23 @@ class Workstation(Shell):
         self.output(f"export KUBECONFIG={self.files}/kubeconfig")
 
 
-def boot_servers():
-    """Boots the servers, and returns their containers by name once they accept SSH connections."""
-    docker("network", "create", f"--subnet={NETWORK}", f"--gateway={GATEWAY}", "servers")
-    containers = {
-        name: start(shared.callback, name, ["--network=servers", f"--ip={address}", *SYSTEMD_OPTIONS], *SYSTEMD_COMMAND)
-        for name, address in SERVERS.items()
-    }
+@functools.cache
+def network():
+    return docker("network", "create", f"--subnet={NETWORK}", f"--gateway={GATEWAY}", "servers")
+
+
+def boot_servers(cleanup, addresses):
+    """Boots servers, and returns their containers by name once they accept SSH connections."""
+    # keepalived adds an address.
+    options = [f"--network={network()}", "--cap-add=NET_ADMIN", *SYSTEMD_OPTIONS]
+    containers = {name: start(cleanup, name, [*options, f"--ip={address}"], *SYSTEMD_COMMAND) for name, address in addresses.items()}
+    resolve(addresses)
     for name, container in containers.items():
         wait_for(name, functools.partial(docker, "exec", container, "systemctl", "is-active", "multi-user.target"))
     return containers
 
 
-def start_s3():
+def start_s3(cleanup):
     """Starts Garage with an empty bucket, behind HAProxy for TLS."""
     home, files = directory(), s3_certificates()
     store = shared.enter_context(server.running("garage", home / "garage", s3_servers.garage))
@@ -119,6 +137,6 @@ listen s3
     timeout server 5m
     server garage 127.0.0.1:{store.port}
 """)
-    proxy = Server(shared.callback, "haproxy", "-db", "-f", home / "haproxy.cfg")
+    proxy = Server(cleanup, "haproxy", "-db", "-f", home / "haproxy.cfg")
     proxy.wait_for("the S3 service", lambda: run("ss", "--no-header", "--listening", "--tcp", f"src {GATEWAY}:443"))
     return store

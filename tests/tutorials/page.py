@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from harness import directory
 from kit.waiting import wait_for
 
-BLOCK_SECONDS = 600
+BLOCK_SECONDS = 1200
 
 
 @dataclass

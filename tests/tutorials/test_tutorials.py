@@ -4,7 +4,6 @@ import base64
 import functools
 import json
 import re
-import signal
 import unittest
 
 import kube
@@ -12,15 +11,12 @@ from client import Client, traffic
 from engine import docker
 from harness import REPOSITORY, code_blocks
 from kit.waiting import wait_for
-from machines import NETWORK, NODES, Workstation, boot_servers, start_s3
+from machines import NETWORK, NODES, SERVERS, Workstation, boot_servers, start_s3
 from page import Page
 
 PAGES = REPOSITORY / "docs/tutorials"
 COMPILING = {"make dist": "it compiles; dist/ has the packages of the binary under test"}
 REGISTRY = "registry.example.com"
-
-# Stop the daemons and containers on SIGTERM, as on Ctrl-C.
-signal.signal(signal.SIGTERM, signal.default_int_handler)
 
 
 class Tutorials(unittest.TestCase):
@@ -59,7 +55,7 @@ class Tutorials(unittest.TestCase):
             page.follow_through("Start the registry")
 
     def test_production(self):
-        servers, store = boot_servers(), start_s3()
+        servers, store = boot_servers(self.addCleanup, SERVERS), start_s3(self.addCleanup)
         shell = Workstation(self.addCleanup, AWS_ACCESS_KEY_ID=store.access_key, AWS_SECRET_ACCESS_KEY=store.secret_key)
         page = Page(PAGES / "production.md", shell, COMPILING, failing=["roadstead doctor"])
         page.follow_through("Push an image")

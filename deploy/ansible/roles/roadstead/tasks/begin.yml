@@ -1,0 +1,14 @@
+# After an interruption, the next run accepts both the old and the new files, and repeats the
+# installation and the restart, even if the setup has been changed back.
+- name: Record that the update has begun
+  vars:
+    roadstead_unfinished:
+      is_unfinished: true
+      files: "{{ roadstead_recorded_files | union(roadstead_plan.record.files) }}"
+      package: "{{ '' if roadstead_plan.package else roadstead_plan.record.package }}"
+      startup: "{{ '' if roadstead_plan.restart else roadstead_plan.record.startup }}"
+  ansible.builtin.copy:
+    content: "{{ roadstead_host.record | combine(roadstead_unfinished) | to_json }}"
+    dest: "{{ roadstead_record }}"
+    mode: "0600"
+  diff: false
