@@ -19,11 +19,11 @@ MAX_PUSHES = 200
 class Account:
     """A client that knows one name of the registry, and trusts only the CA of the first site."""
 
-    def __init__(self, directory, username, secret, host=SHARED_NAME):
-        self._directory, self._host = directory, host
+    def __init__(self, directory, username, secret):
+        self._directory = directory
         self._home = Path(tempfile.mkdtemp(prefix="client-", dir=directory))
         login = base64.b64encode(f"{username}:{secret}".encode()).decode()
-        (self._home / "config.json").write_text(json.dumps({"auths": {host: {"auth": login}}}))
+        (self._home / "config.json").write_text(json.dumps({"auths": {SHARED_NAME: {"auth": login}}}))
 
     def run(self, *command, **options):
         variables = {
@@ -36,26 +36,26 @@ class Account:
         return execute(*command, cwd=self._directory, env=variables, **options)
 
     def crane(self, verb, name, *arguments, **options):
-        return self.run("crane", verb, f"{self._host}/{name}", *arguments, **options)
+        return self.run("crane", verb, f"{SHARED_NAME}/{name}", *arguments, **options)
 
     def push(self, name):
         """Pushes a new image, and returns its digest."""
         with tempfile.TemporaryDirectory(dir=self._home) as directory:
             layout = content.Layout(Path(directory))
             digest = layout.tag(layout.image([content.layer({"data": os.urandom(1 << 16)})]), "image")
-            self.run("crane", "push", directory, f"{self._host}/{name}")
+            self.run("crane", "push", directory, f"{SHARED_NAME}/{name}")
         return digest
 
     def release(self, name):
         """Pushes and signs a new image, and returns its digest."""
         digest = self.push(name)
         offline = ("--tlog-upload=false", "--use-signing-config=false", "--new-bundle-format=false")
-        self.run("cosign", "sign", "--yes", "--key=cosign.key", *offline, f"{self._host}/{name}@{digest}")
+        self.run("cosign", "sign", "--yes", "--key=cosign.key", *offline, f"{SHARED_NAME}/{name}@{digest}")
         return digest
 
     def verify(self, name):
         offline = ("--insecure-ignore-tlog", "--new-bundle-format=false")
-        self.run("cosign", "verify", "--key=cosign.pub", *offline, f"{self._host}/{name}")
+        self.run("cosign", "verify", "--key=cosign.pub", *offline, f"{SHARED_NAME}/{name}")
 
     def pull(self, name):
         """Pulls an image, checks all its bytes, and returns its digest."""
@@ -71,7 +71,7 @@ class Account:
 
     def tags(self):
         """Returns every `REPOSITORY:TAG` of the registry."""
-        repositories = self.run("crane", "catalog", self._host).stdout.split()
+        repositories = self.run("crane", "catalog", SHARED_NAME).stdout.split()
         return {f"{name}:{tag}" for name in repositories for tag in self.crane("ls", name).stdout.split()}
 
     @contextlib.contextmanager

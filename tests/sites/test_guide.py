@@ -34,10 +34,9 @@ def blocks(heading, language):
 
 
 def configure(file):
-    """Replaces the `access` section with the guide's, and removes `http.host`."""
-    access = blocks("Prepare both sites", "yaml")
-    text = re.sub(r"^access:\n( .*\n)+", access, file.read_text(), flags=re.M)
-    file.write_text(re.sub(r"^  host: .*\n", "", text, flags=re.M))
+    """Adds the guide's sections to a `setup.yml`, in place of its `access` section."""
+    sections = blocks("Prepare both sites", "yaml").removeprefix("config:\n")
+    file.write_text(re.sub(r"^  access:\n(    .*\n)+", sections, file.read_text(), flags=re.M))
 
 
 class Guide(unittest.TestCase):
@@ -62,9 +61,9 @@ class Guide(unittest.TestCase):
         for name, target in {"roadstead": BINARY, "systemctl": HERE / "systemctl", "sudo": "/usr/bin/env"}.items():
             (programs / name).symlink_to(target)
 
+        for site in (self.east, self.west):
+            configure(site.setup / "setup.yml")
         self.follow("Prepare both sites")
-        for file in self.directory.glob("*/nodes/*/config.yml"):
-            configure(file)
         self.east.start()
         self.west.start()
         self.follow("Log in")
@@ -90,8 +89,9 @@ class Guide(unittest.TestCase):
         return Account(self.directory, login["username"], login["secret"])
 
     def replicator(self, site):
+        self.network.point_at(site)
         login = json.loads((self.directory / "replicator.json").read_text())
-        return Account(self.directory, login["username"], login["secret"], site.host)
+        return Account(self.directory, login["username"], login["secret"])
 
     def fire_timer(self):
         self.shell("if systemctl is-enabled roadstead-accounts.timer; then systemctl start roadstead-accounts.service; fi")

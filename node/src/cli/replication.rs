@@ -240,6 +240,7 @@ async fn print_findings(
         } = finding;
         match output {
             Output::Table if summary.is_some() => print(&format!("{rule}: {reason}"))?,
+            Output::Table if target.is_empty() => print(&format!("{rule}: {action} ({reason})"))?,
             Output::Table => print(&format!("{rule}: {action} {target} ({reason})"))?,
             Output::Json => print_event(&json!({
                 "rule": rule, "action": action, "target": target, "reason": reason,

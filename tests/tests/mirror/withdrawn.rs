@@ -6,6 +6,8 @@ use serde_json::json;
 use super::scenario::{
     attach, cache_of, eventually, has, note, pull, put, sign, signature_tag, site, tags, url,
 };
+use crate::auth::fixture as auth;
+use crate::projects::fixture::{apply, empty, project};
 
 const GONE: &str = "is gone from the upstream";
 
@@ -70,4 +72,22 @@ fn deleted_signatures_are_kept_only_with_a_deleted_image() {
         }
         assert_eq!(served(), [is_kept; 2], "{name}");
     }
+}
+
+#[test]
+fn an_image_is_saved_from_a_repository_that_has_become_private() {
+    let upstream = empty();
+    apply(&upstream, &project("app", "visibility: public"), "").expect_exit(0);
+    let image = auth::user(&upstream, "root")
+        .repository("app")
+        .push_image("v1", 1);
+    let cache = cache_of(
+        &url(&upstream),
+        "keepdeleted: true\nlocalrepositories: [saved]",
+    );
+    has(&cache.repository("app"), "v1", &image.manifest);
+    pull(&cache.repository("app"), &image);
+    apply(&upstream, &project("app", ""), "").expect_exit(0);
+    run_cli(&cache, &["image", "copy", "app:v1", "saved"]).expect_exit(0);
+    pull(&cache.repository("saved"), &image);
 }

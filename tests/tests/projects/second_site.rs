@@ -5,11 +5,15 @@ use std::os::unix::fs::PermissionsExt;
 
 use roadstead_tests::cli::CliOutput;
 use roadstead_tests::{Registry, Setup};
+use serde_json::json;
 
 use super::fixture::{
     ACCESS, admin, admin_json, apply, apply_policy, empty, login, project, start, user,
 };
 use crate::auth::fixture::{self as auth, PASSWORD, basic, robot};
+use crate::mirror::scenario::{
+    attach, connect, eventually, pull, settle, sign, signers, site, tags,
+};
 
 fn export(site: &Registry, name: &str) -> String {
     let file = site.directory().join(name).display().to_string();
@@ -44,8 +48,9 @@ fn the_same_secrets_work_at_both_sites_until_one_withdraws_them() {
     let dev = basic("dev", PASSWORD);
 
     transfer(&east, &west, "--dry-run").expect_exit(0);
+    transfer(&east, &west, "").expect_failure(7, &["--new-origin"]);
     assert_eq!(status(&west, &new), 401);
-    transfer(&east, &west, "").expect_exit(0);
+    transfer(&east, &west, "--new-origin").expect_exit(0);
     for (secret, name) in [(&old, "shop/a"), (&new, "lab/a"), (&dev, "shop/b")] {
         auth::client(&west, secret)
             .repository(name)
@@ -101,7 +106,7 @@ fn an_old_empty_or_own_export_changes_nothing() {
     let old = export(&east, "old");
     assert_eq!(fs::metadata(&old).unwrap().permissions().mode() & 0o077, 0);
     admin(&east, "delete user dev").expect_exit(0);
-    transfer(&east, &west, "").expect_exit(0);
+    transfer(&east, &west, "--new-origin").expect_exit(0);
     admin(&west, &format!("accounts apply {old} --new-origin")).expect_failure(7, &["older than"]);
     admin(&east, &format!("accounts apply {old}")).expect_failure(7, &["from this registry"]);
     admin(&west, "accounts apply /dev/null").expect_failure(3, &["not the complete"]);
@@ -128,7 +133,7 @@ fn an_old_empty_or_own_export_changes_nothing() {
 #[test]
 fn a_site_keeps_what_is_its_own_but_no_token_of_a_predecessor() {
     let (east, west) = (start(), empty());
-    transfer(&east, &west, "").expect_exit(0);
+    transfer(&east, &west, "--new-origin").expect_exit(0);
     let [kept, other] =
         ["kept", "other"].map(|it| robot(&west, &format!("create {it} --grant shop/**:pull")));
     let own = "{kind: ReplicationRule, name: back, direction: push, manual: true, url: 'http://127.0.0.1:1', repositories: ['**']}";
@@ -149,4 +154,52 @@ fn a_site_keeps_what_is_its_own_but_no_token_of_a_predecessor() {
         admin_json(&west, "get replicationrule back")["name"],
         "back"
     );
+}
+
+#[test]
+fn an_outdated_policy_at_the_second_site_deletes_nothing_at_the_first() {
+    let mut sites = [site(), site()];
+    connect(&mut sites, "push", &json!({ "delete": true }));
+    let [east, west] = &sites;
+    let keep = |last| {
+        apply_policy(
+            east,
+            &format!("retention: [{{repositories: [app], keep: {{last: {last}}}}}]"),
+        )
+    };
+    keep(1);
+    transfer(east, west, "--new-origin").expect_exit(0);
+    keep(5);
+    let app = east.repository("app");
+    let [old, _] = [1, 2].map(|build| app.push_image(&build.to_string(), build));
+    let sbom = attach(&app, &old.manifest, 3);
+    sign(&app, &old.manifest, &["ci"]);
+    settle(&sites);
+    admin(west, "retention run").expect_exit(0);
+    assert_eq!(tags(&west.repository("app")), json!(["2"]));
+    settle(&sites);
+    app.get_manifest("1").expect(200);
+    pull(&app, &sbom);
+    assert_eq!(signers(east, &old.manifest), ["ci"]);
+
+    transfer(east, west, "").expect_exit(0);
+    admin(east, "replication run").expect_exit(0);
+    admin(east, "replication run --check").expect_exit(0);
+}
+
+#[test]
+fn an_image_counts_as_pulled_until_the_last_export() {
+    let [east, west] = [site(), site()];
+    apply_policy(
+        &east,
+        "retention: [{repositories: [app], keep: {pulledwithin: 5s}}]",
+    );
+    west.repository("app").push_image("1", 1);
+    transfer(&east, &west, "--new-origin").expect_exit(0);
+    let expired = || admin_json(&west, "retention preview")["total"]["tags"].take();
+    eventually("the tag is unused", || expired() == 1);
+    eventually("an export renews it", || {
+        transfer(&east, &west, "").expect_exit(0);
+        expired() == 0
+    });
 }

@@ -14,7 +14,7 @@ use crate::metadata::moment::Moment;
 use crate::metadata::refusal::{done, refuse};
 use crate::metadata::transaction::Transaction;
 use crate::metadata::view::{Fault, View, ViewExt, for_each};
-use crate::metadata::{accounts, events, imported, keys, level, policy, read, robot};
+use crate::metadata::{accounts, activity, events, imported, keys, level, policy, read, robot};
 
 /// Returns an export without its time. It omits the versions and the last uses of robots, which each
 /// site records for itself.
@@ -133,6 +133,8 @@ pub(in crate::metadata) fn apply<V: View + ?Sized>(
         transaction.put(&keys::resources::withdrawn(fingerprint), &Presence {});
     }
     transaction.put(&keys::resources::applied_export(), export);
+    // Until now, clients have pulled from the other site, whose record of that may be lost.
+    activity::restart(transaction, moment);
     match &command.policy {
         Some(document) => policy::set(transaction, moment, document),
         None => Ok(done()),

@@ -6,13 +6,14 @@ use rcgen::{ExtendedKeyUsagePurpose, KeyPair, PublicKeyData};
 use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
+use url::Url;
 use x509_parser::parse_x509_certificate;
 
 use super::Fallible;
 use super::files::Files;
 use crate::cli::cluster::certs::{Authority, CLIENT, PEER, SERVER, signing_certificate};
 use crate::cli::limits::{CERTIFICATE_DAYS, RENEWAL_DAYS};
-use crate::config::setup::Layout;
+use crate::config::setup::{self, Layout, Settings};
 
 /// The certificate files of a node.
 pub(super) const OF_NODE: [&str; 4] = ["https.pem", "https.key", "peer.pem", "peer.key"];
@@ -154,7 +155,12 @@ pub(super) struct Certificates {
 }
 
 impl Certificates {
-    pub(super) fn of(layout: &Layout, current: &Files, now: SystemTime) -> Fallible<Self> {
+    pub(super) fn of(
+        layout: &Layout,
+        shared: &Settings,
+        current: &Files,
+        now: SystemTime,
+    ) -> Fallible<Self> {
         let mut all = Self {
             files: Files::default(),
             warnings: Vec::new(),
@@ -162,10 +168,16 @@ impl Certificates {
         };
         // The cluster's CA grants control of the cluster, so clients trust a different one.
         let https = all.ca(current, "HTTPS")?;
-        let public = std::slice::from_ref(&layout.host);
-        all.provide(current, &https, Purpose::Proxy, "haproxy/registry", public)?;
+        let mut public = vec![layout.host.clone()];
+        // Two sites have their own names, and a shared one for clients.
+        let url = shared
+            .text("http.host")
+            .and_then(|text| Url::parse(text).ok());
+        public.extend(url.and_then(|url| setup::host(url.host_str()?).ok()));
+        public.dedup();
+        all.provide(current, &https, Purpose::Proxy, "haproxy/registry", &public)?;
         for host in layout.hosts() {
-            let mut names = vec![host.clone(), layout.host.clone()];
+            let mut names = [std::slice::from_ref(host), &public].concat();
             names.dedup();
             all.provide(
                 current,

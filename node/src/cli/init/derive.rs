@@ -25,7 +25,7 @@ pub(super) fn derive(current: &Files, now: SystemTime) -> Fallible<Derived> {
     let (layout, shared) = setup::parse(current.require(setup::FILE)?)?;
     check_nodes(&layout, current)?;
     let mut derived = Derived {
-        certificates: Certificates::of(&layout, current, now)?,
+        certificates: Certificates::of(&layout, &shared, current, now)?,
         layout: layout.clone(),
         files: Files::default(),
         startup: BTreeMap::new(),

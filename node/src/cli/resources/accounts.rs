@@ -54,7 +54,7 @@ enum Command {
         /// Leave an account of this site as it is, such as alice or robot+ci. Repeatable.
         #[arg(long, value_name = "USER")]
         keep: Vec<String>,
-        /// Allow changes and removals by the first export from a registry, or the first since its restore.
+        /// Accept the first export from a registry, or the first since its restore.
         #[arg(long)]
         new_origin: bool,
         /// Report what would change without changing it.

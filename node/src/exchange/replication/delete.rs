@@ -28,7 +28,8 @@ const NO_RECORD: &str = "the source lacks it, but has no record of deleting it";
 pub(super) enum Cause {
     /// It was deleted at the source.
     Deleted,
-    /// `gc.untagged` removed it at the source, which did not know of the target's pulls.
+    /// `gc.untagged` removed it without knowing the target's pulls, or retention under a policy from an
+    /// export, which may be outdated. What was pushed to the target stays.
     Expired,
     /// A rule has deleted it at the source, or it is in the trash. Only an attachment follows.
     Relayed,

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use roadstead_cluster::resources::export;
+use roadstead_cluster::retention;
 use roadstead_proto::rpc::state::Event;
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::{Digest, Reference};
@@ -52,6 +54,8 @@ impl Pass<'_> {
             let digests = pushed.entry(subject(event)).or_default();
             digests.extend(event.digest.parse::<Digest>());
         }
+        let export = self.rule.local.read(|view| export::last_applied(view))?;
+        let has_copied_policy = !export.origin.is_empty();
         let mut deleted = BTreeMap::<&str, (Vec<Item>, Vec<Digest>)>::new();
         for event in events {
             let (repository, name) = subject(event);
@@ -79,6 +83,7 @@ impl Pass<'_> {
                 Kind::TagDelete | Kind::ManifestDelete if self.rule.config.deletes => {
                     let cause = match event.caller {
                         Some(_) if is_replicated => Cause::Relayed,
+                        Some(_) if has_copied_policy && retention::caused(event) => Cause::Expired,
                         Some(_) => Cause::Deleted,
                         None => Cause::Expired,
                     };

@@ -241,7 +241,11 @@ impl Reader<'_> {
         subject: &Digest,
     ) -> Result<BTreeMap<String, String>, OperationError> {
         if let Some(cached) = &self.cached {
-            Box::pin(cached.refresh_referrers(subject)).await?;
+            match Box::pin(cached.refresh_referrers(subject)).await {
+                // The upstream has withdrawn the repository, so the cache has all that is left of it.
+                Ok(_) | Err(RegistryError::NameUnknown(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
         let registry = self.promoter.registry();
         let referrers = registry.referrers(self.name, subject, None, MANIFESTS_MAX);

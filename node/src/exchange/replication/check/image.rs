@@ -42,6 +42,10 @@ pub(super) struct Examiner<'a> {
 fn mismatch(source: &Head, target: Option<&Head>, has_expired: bool) -> Option<String> {
     Some(match target {
         Some(target) if target.digest == source.digest => return None,
+        Some(target) if target.state.as_ref().is_some_and(|it| it.is_immutable) => format!(
+            "the target has {} instead, and the tag is immutable; lift that rule at the site with the wrong image, and push the right one there",
+            target.digest
+        ),
         Some(target) if source.tag_time.is_some() && target.tag_time > source.tag_time => format!(
             "the target has a later push, {}; push the right image to the source",
             target.digest

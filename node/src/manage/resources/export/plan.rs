@@ -13,7 +13,7 @@ use roadstead_proto::rpc::resources::{
 };
 use roadstead_proto::rpc::state::Robot;
 
-use crate::base::format::{count, time};
+use crate::base::format::time;
 use crate::config::resources::validate;
 use crate::config::{ROBOT_PREFIX, policy_document};
 use crate::maintenance::repository_policy::{blocks, changes};
@@ -21,6 +21,11 @@ use crate::manage::resources::accounts::Users;
 use crate::manage::resources::context::label;
 use crate::manage::resources::limits::{EXPORT_CLOCK_SKEW, REQUEST_BYTES_MAX};
 use crate::manage::resources::{ResourceError, difference};
+
+/// A timer must not change a site because its source was rebuilt or restored, or its two addresses
+/// were swapped.
+const NEW_ORIGIN: &str = "this is the first export from that registry, or the first since its restore; \
+    review it with --dry-run, and then apply it once with --new-origin";
 
 /// The site that applies an export.
 #[derive(Default)]
@@ -74,7 +79,10 @@ pub(super) fn make(site: &Site, request: &ApplyAccountsRequest) -> Result<Plan, 
     plan.command.withdrawn.retain(|it| !known.contains(it));
 
     if export.origin != site.last_applied.origin && !request.new_origin {
-        plan.check_only_adds(request.dry_run)?;
+        if !request.dry_run {
+            return Err(ResourceError::Conflict(NEW_ORIGIN.to_owned()));
+        }
+        plan.results.warnings.push(NEW_ORIGIN.to_owned());
     }
     if plan.command.encoded_len() > REQUEST_BYTES_MAX || plan.changes().len() > RESOURCE_CHANGES_MAX
     {
@@ -386,24 +394,5 @@ impl Plan {
                     .insert(name.clone(), after.cloned().unwrap_or_default());
             }
         }
-    }
-
-    /// A timer must not empty a site because its source was rebuilt, or its two addresses were swapped.
-    fn check_only_adds(&mut self, is_dry_run: bool) -> Result<(), ResourceError> {
-        let results = self.results.results.iter();
-        let lost = results
-            .filter(|it| matches!(it.effect(), Effect::Updated | Effect::Deleted))
-            .count();
-        let reason = format!(
-            "the export would change or remove {} here, and it is the first from that registry, or the \
-             first since its restore; review it with --dry-run, and then apply it once with --new-origin",
-            count(lost as u64, "item")
-        );
-        match lost {
-            0 => {}
-            _ if is_dry_run => self.results.warnings.push(reason),
-            _ => return Err(ResourceError::Conflict(reason)),
-        }
-        Ok(())
     }
 }
