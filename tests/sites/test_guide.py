@@ -41,6 +41,7 @@ def configure(file):
 
 class Guide(unittest.TestCase):
     maxDiff = None
+    refusal_of_blocked = "DENIED.*compromised"
 
     def run(self, result):
         self.directory = Path(tempfile.mkdtemp(prefix="roadstead-sites-"))
@@ -121,7 +122,8 @@ class Guide(unittest.TestCase):
         self.admin(self.east, "policy apply policy.yml")
         self.releases = {name: self.builder.release(name) for name in ("prod/web:1", "prod/web:old", "prod/web:latest")}
         self.builder.push("prod/web:unsigned")
-        self.builder.release("prod/web:withdrawn")
+        withdrawn = self.builder.release("prod/web:withdrawn")
+        self.blocked = {"prod/web:withdrawn", f"prod/web:{withdrawn.replace(':', '-')}.sig"}
 
     def assert_serves(self):
         """The site with the shared name serves the releases, and its gate refuses the other images."""
@@ -130,7 +132,7 @@ class Guide(unittest.TestCase):
         self.runtime.verify("prod/web:latest")
         self.assertEqual(self.user.pull("prod/web:1"), self.releases["prod/web:1"])
         self.assertRegex(self.runtime.refusal("prod/web:unsigned"), "DENIED.*signature")
-        self.assertRegex(self.runtime.refusal("prod/web:withdrawn"), "DENIED.*compromised")
+        self.assertRegex(self.runtime.refusal("prod/web:withdrawn"), self.refusal_of_blocked)
 
     def drill(self):
         check = "roadstead replication run to-west --check --context east"
@@ -173,7 +175,8 @@ class Guide(unittest.TestCase):
         self.assertIn("MANIFEST_UNKNOWN", self.runtime.refusal("prod/web:old"))
 
     def assert_agree(self, builds):
-        self.assertEqual(self.replicator(self.east).tags(), self.replicator(self.west).tags())
+        # A rule does not copy an image that both sites have blocked.
+        self.assertLessEqual(self.replicator(self.east).tags() ^ self.replicator(self.west).tags(), self.blocked)
         for site in (self.west, self.east):
             self.network.point_at(site)
             self.assert_keeps_the_changes()
@@ -212,6 +215,7 @@ class Guide(unittest.TestCase):
         self.work_at_west()
 
         self.east.erase()
+        self.refusal_of_blocked += "|MANIFEST_UNKNOWN"
         self.east.start()
         # A transfer that nobody has stopped must not empty west.
         self.assertIn("--new-origin", self.run_cronjob(statuses=[REFUSED]).stderr)
