@@ -231,13 +231,17 @@ class Cluster(Deployment):
         self.set_s3_keys("setup/shared/environment", self.store.access_key, "mistyped")
         self.sh(f"{SITE} -e roadstead_timeout=20", fails_with=f"{NODE1} did not become healthy")
         self.sh(f"cp environment setup/shared; {SITE}")
+        self.on(NODE2, "! grep -r mistyped /etc/roadstead*")
 
     def interrupt_a_change_of_s3_keys(self) -> None:
         access_key, secret_key = "GK" + secrets.token_hex(12), secrets.token_hex(32)
         self.secrets.append(secret_key)
         garage = (tool("garage"), "-c", "garage.toml")
         self.store.run(*garage, "key", "import", "--yes", "-n", "new", access_key, secret_key)
-        self.store.run(*garage, "bucket", "allow", "--read", "--write", "registry", "--key", access_key)
+        # The bucket's name is an alias that belongs to the first key.
+        bucket = self.store.run(*garage, "bucket", "list").strip().splitlines()[-1].split()[0]
+        self.store.run(*garage, "bucket", "allow", "--read", "--write", bucket, "--key", access_key)
+        self.store.run(*garage, "bucket", "alias", "--local", access_key, bucket, "registry")
         self.set_s3_keys("setup/shared/environment", access_key, secret_key)
         self.sh(f"setsid {SITE} >interrupted.log 2>&1 &")
         # The second node then has the new file, and still runs with the old keys.

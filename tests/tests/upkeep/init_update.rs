@@ -291,3 +291,18 @@ fn a_directory_without_a_description_adopts_what_the_hosts_agree_on() {
     );
     assert_eq!(setup.read("shared/secrets.key"), key);
 }
+
+#[test]
+fn a_single_node_grows_only_with_a_shared_store() {
+    let setup = Setup(tempfile::tempdir().unwrap());
+    setup.run("init . --host a.test").expect_exit(0);
+    setup.edit("setup.yml", "nodes:", "nodes: [a.test, b.test, c.test]");
+    setup.refuses(1, &["share one store"]);
+    setup.edit("setup.yml", "/var/lib/roadstead/blobs", "/mnt/blobs");
+    assert!(setup.update().contains("create  ca/cluster-ca.pem"));
+    assert!(
+        setup
+            .read("nodes/b.test/roadstead.service")
+            .contains(" /mnt/blobs")
+    );
+}

@@ -4,7 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use rcgen::{ExtendedKeyUsagePurpose, KeyPair, PublicKeyData};
 use rustls::client::verify_server_name;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::ParsedCertificate;
 use x509_parser::parse_x509_certificate;
 
@@ -121,7 +122,6 @@ impl Ca {
 }
 
 fn private_key(pem: &[u8]) -> Option<KeyPair> {
-    use rustls::pki_types::{PrivateKeyDer, pem::PemObject};
     let key = PrivateKeyDer::from_pem_slice(roadstead_tls::normalize(pem).as_bytes()).ok()?;
     KeyPair::try_from(&key).ok()
 }

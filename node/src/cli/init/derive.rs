@@ -24,6 +24,7 @@ pub(super) struct Derived {
 pub(super) fn derive(current: &Files, now: SystemTime) -> Fallible<Derived> {
     let (layout, shared) = setup::parse(current.require(setup::FILE)?)?;
     check_nodes(&layout, current)?;
+    check_store(&layout, &shared, current)?;
     let mut derived = Derived {
         certificates: Certificates::of(&layout, current, now)?,
         layout: layout.clone(),
@@ -129,4 +130,17 @@ fn check_nodes(layout: &Layout, current: &Files) -> Result<(), String> {
         setup::FILE,
         before.join(", ")
     ))
+}
+
+/// Refuses to add nodes to a single one that has its blobs on its own disk.
+fn check_store(layout: &Layout, shared: &Settings, current: &Files) -> Result<(), String> {
+    let own = format!("{}/blobs", layout.data_dir);
+    let grows = current.nodes().len() == 1 && layout.nodes.len() > 1;
+    if grows && shared.text(templates::BLOBS) == Some(own.as_str()) {
+        return Err(format!(
+            "the nodes of a cluster share one store, but {own} is on one node's disk; move the \
+             blobs first (docs/guides/storage/moving.md)"
+        ));
+    }
+    Ok(())
 }

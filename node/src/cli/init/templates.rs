@@ -9,7 +9,7 @@ use crate::cli::limits::{CERTIFICATE_DAYS, RENEWAL_DAYS};
 use crate::config::ADMINISTRATION_PORT;
 use crate::config::setup::{self, DEBUG_PORT, Layout, Ports, Settings};
 
-const BLOBS: &str = "storage.filesystem.rootdirectory";
+pub(super) const BLOBS: &str = "storage.filesystem.rootdirectory";
 
 /// The trusted proxies of a setup that names none.
 pub(super) const LOOPBACK: &str = "127.0.0.0/8";
@@ -22,6 +22,7 @@ all:
   vars:
     #ansible_user: deploy
     ansible_pipelining: true
+    ansible_python_interpreter: auto_silent
   hosts:
     localhost:
       ansible_connection: local

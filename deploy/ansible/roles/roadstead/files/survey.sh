@@ -38,6 +38,7 @@ cat <<END
   "program": "$(command -v "$service" || true)",
   "has_user": $(holds id "$service"),
   "has_data": $(holds test -n "$(ls -A "$metadata" 2>/dev/null)"),
+  "has_staged": $(holds test -e "$directory.staged"),
   "is_active": $(holds systemctl is-active "$service"),
   "is_enabled": $(holds systemctl is-enabled "$service")
 }

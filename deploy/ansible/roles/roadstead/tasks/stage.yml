@@ -20,6 +20,12 @@
   loop: "{{ roadstead_plan.changed | intersect(['haproxy.cfg', 'roadstead.service']) }}"
   check_mode: true
 
+- name: Remove what an abandoned run has staged
+  when: roadstead_host.has_staged and not roadstead_plan.work
+  ansible.builtin.command:
+    argv: [rm, -rf, "{{ roadstead_scratch }}", "{{ roadstead_staged }}"]
+  changed_when: true
+
 - name: Stage the files
   when: roadstead_plan.work and not ansible_check_mode
   block:
