@@ -1,6 +1,7 @@
 //! `roadstead replication run --check`
 
 use roadstead_tests::cli::{run_cli, run_cli_json};
+use roadstead_tests::fixture::digest;
 use roadstead_tests::{Registry, Setup};
 use serde_json::json;
 
@@ -9,7 +10,6 @@ use super::scenario::{
 };
 use crate::auth::fixture::{self as auth, PASSWORD, RULES};
 use crate::signatures::fixture::{apply, key, rule, sign_by_tag};
-use crate::upkeep::scenario::lose;
 
 /// Returns a source, a target, and the index of the one that has the manual rule.
 fn sites(direction: &str) -> ([Registry; 2], usize) {
@@ -44,7 +44,7 @@ fn each_part_that_the_target_cannot_serve_is_listed_with_its_reason() {
         let (sites, owner) = sites(direction);
         let owner = &sites[owner];
         let [app, copy] = sites.each_ref().map(|it| it.repository("app"));
-        let (_, platforms) = push_index(&app, "index");
+        push_index(&app, "index");
         check(owner, 8, &[("app:index", "lacks it")]);
         copy.tags("").expect(404);
 
@@ -57,7 +57,6 @@ fn each_part_that_the_target_cannot_serve_is_listed_with_its_reason() {
         check(owner, 0, &[]);
 
         sign(&app, &signed, &["first", "second"]);
-        lose(&sites[1], &platforms[1].layers[0]);
         copy.delete_manifest(attestation.digest()).expect(202);
         copy.push_image("moved", 6);
         apply_policy(
@@ -67,7 +66,6 @@ fn each_part_that_the_target_cannot_serve_is_listed_with_its_reason() {
         run_cli(&sites[1], &["retention", "run"]).expect_exit(0);
         let findings = [
             ("app:signed", ".sig; run the rule"),
-            ("app:index", "missing or damaged"),
             ("app:attested", "was deleted at the target"),
             ("app:moved", "later push"),
             ("app:expired", "retention"),
@@ -75,7 +73,7 @@ fn each_part_that_the_target_cannot_serve_is_listed_with_its_reason() {
         check(owner, 8, &findings);
         run_cli(owner, &["replication", "run", "--dry-run"]).expect_exit(0);
         changes(owner);
-        check(owner, 8, &findings[2..]);
+        check(owner, 8, &findings[1..]);
         let status = run_cli_json(owner, &["replication", "status"]);
         assert_eq!(status["rules"][0]["comparison"]["differences"], 3);
     }
@@ -150,4 +148,20 @@ fn a_rule_stays_at_its_url_if_the_targets_name_leads_to_another_site() {
     check(&source, 0, &[]);
     run_cli(&source, &["upstream", "test", "rule"]).expect_exit(0);
     pull(&auth::user(&target, "root").repository("app"), &image);
+}
+
+#[test]
+fn a_lost_object_is_found_before_the_target_knows_of_it() {
+    for direction in ["push", "pull"] {
+        let (sites, owner) = sites(direction);
+        let (_, platforms) = push_index(&sites[0].repository("app"), "index");
+        changes(&sites[owner]);
+        let layer = digest(&platforms[1].layers[0]);
+        // The source loses it too, or the target could repair itself before the check.
+        for site in &sites {
+            let (key, _) = site.digests().into_iter().find(|it| it.1 == layer).unwrap();
+            std::fs::remove_file(site.data().join(key)).unwrap();
+        }
+        check(&sites[owner], 8, &[(layer.as_str(), "missing or damaged")]);
+    }
 }

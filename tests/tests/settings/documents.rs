@@ -22,7 +22,11 @@ fn invalid_documents_are_refused_with_their_line() {
         (&hub, "exec: {command: helper}", "names a command"),
         (&rule, "ca: '-----BEGIN CERTIFICATE-----'", "truncated"),
         (&hub, "ca: '-----BEGIN PRIVATE KEY-----'", "a private key"),
-        (&hub, "certificate: x", "valid keys: ca, namespaces"),
+        (
+            &hub,
+            "certificate: x",
+            "valid keys: ca, keepdeleted, namespaces",
+        ),
         (&hook, "timout: 5s", "did you mean timeout"),
         (&hook, "actions: [pushed]", "quota.exceeded"),
         (&hook, "actions: []", "lists no action"),
