@@ -98,6 +98,9 @@ class SingleNode(Deployment):
         self.assertEqual(self.versions(NODE1), {self.sh("roadstead version")})
         self.assertEqual(client.pull(), layer)
         self.assert_nothing_to_do()
+        self.sh(f"""sed -i s/48h/72/ setup/setup.yml; roadstead cluster certs --days 2 {NODE1}
+            cat certs/{NODE1}.* >setup/haproxy/registry.pem""")
+        self.assertRegex(self.sh(SITE), r"WARNING: haproxy/registry.pem .*\n.*WARNING: .*backupretention")
 
 
 class Cluster(Deployment):

@@ -306,3 +306,20 @@ fn a_single_node_grows_only_with_a_shared_store() {
             .contains(" /mnt/blobs")
     );
 }
+
+#[test]
+fn an_overwritten_key_is_kept_and_a_certificate_for_another_name_is_refused() {
+    let setup = Setup::new();
+    let key = setup.read("shared/secrets.key");
+    setup.write(
+        "shared/secrets.key",
+        &Setup::new().read("shared/secrets.key"),
+    );
+    setup.update();
+    assert_eq!(setup.read("replaced/nodes/a.test/secrets.key"), key);
+
+    setup.run("cluster certs other.test").expect_exit(0);
+    let pair = setup.read("certs/other.test.pem") + &setup.read("certs/other.test.key");
+    setup.write("haproxy/registry.pem", &pair);
+    setup.refuses(1, &["registry.pem", "not valid for r.test"]);
+}

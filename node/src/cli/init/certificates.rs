@@ -56,6 +56,7 @@ struct Facts {
     has_names: bool,
     has_key: bool,
     ends_soon: bool,
+    has_ended: bool,
     ends_with_ca: bool,
 }
 
@@ -66,6 +67,8 @@ enum Action {
     /// Keep it, and tell the operator to get a new one from its CA.
     Warn,
     Refuse,
+    /// No client would accept it.
+    Unusable,
 }
 
 /// An HTTPS certificate from another CA is never replaced, because clients may trust only that CA.
@@ -75,6 +78,7 @@ fn decide(purpose: Purpose, facts: Facts) -> Action {
         (Signer::Own, _) if facts.has_names && facts.has_key && !can_extend => Action::Keep,
         (Signer::Unknown, Purpose::Https | Purpose::Peer) => Action::Refuse,
         (Signer::Own, _) | (_, Purpose::Peer | Purpose::Operator) => Action::Issue,
+        (_, Purpose::Proxy) if facts.has_ended || !facts.has_names => Action::Unusable,
         _ if facts.ends_soon || !facts.has_names => Action::Warn,
         _ => Action::Keep,
     }
@@ -117,6 +121,7 @@ impl Ca {
                 .and_then(private_key)
                 .is_some_and(|key| *key.der_bytes() == **public_key),
             ends_soon: expires < now + RENEWAL,
+            has_ended: expires < now,
             ends_with_ca: expires >= self.expires,
         })
     }
@@ -286,6 +291,12 @@ impl Certificates {
                     ca.path
                 ).into());
             }
+            Action::Unusable => {
+                let names = names.join(" and ");
+                return Err(
+                    format!("{path} has expired or is not valid for {names}; replace it").into(),
+                );
+            }
             Action::Warn => self.warnings.push(format!(
                 "{path} is from another CA, and expires within {RENEWAL_DAYS} days or is not valid \
                  for {}; replace it",
@@ -308,6 +319,7 @@ mod tests {
         has_names: true,
         has_key: true,
         ends_soon: false,
+        has_ended: false,
         ends_with_ca: false,
     };
 

@@ -43,7 +43,9 @@ pub(super) fn plan(current: &Files, sources: &Files, derived: &Derived) -> Falli
         }
         let is_lost =
             plan.written.get(path).is_some() && recorded.get(path) != Some(&checksum(old));
-        if is_obsolete || is_lost {
+        // A node's copy is the last one of a key that was overwritten in `shared/`.
+        let is_old_key = path.ends_with("/secrets.key") && plan.written.get(path).is_some();
+        if is_obsolete || is_lost || is_old_key {
             plan.preserved.add(format!("replaced/{path}"), old);
         }
         if is_lost && let Some(new) = derived.files.get(path) {

@@ -13,6 +13,16 @@
         msg: "{{ roadstead_doctor.stdout_lines | reject('match', 'ok |$') | list + roadstead_doctor.stderr_lines }}"
       failed_when: roadstead_doctor.rc != 0
 
+- name: Repeat the warnings about the setup and the configuration
+  vars:
+    roadstead_warnings: >-
+      {{ (hostvars.localhost.roadstead_updated.warnings
+          + ansible_play_hosts | map('extract', hostvars) | map(attribute='roadstead_check_warnings', default=[]) | flatten)
+         | map('regex_replace', '^ *(warning:|WARN)? *', 'WARNING: ') | unique | list }}
+  when: inventory_hostname == ansible_play_hosts[0] and roadstead_warnings | length > 0
+  ansible.builtin.debug:
+    msg: "{{ roadstead_warnings }}"
+
 - name: Remove the copy of the setup
   when: inventory_hostname == ansible_play_hosts[0] and ansible_check_mode
   delegate_to: localhost

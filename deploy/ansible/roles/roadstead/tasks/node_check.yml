@@ -44,3 +44,7 @@
       when: roadstead_check.rc != 0
       ansible.builtin.fail:
         msg: "{{ ['The new files fail `roadstead config check`. No service was changed.'] + roadstead_check.stderr_lines }}"
+
+    - name: Keep the warnings for the end of the run
+      ansible.builtin.set_fact:
+        roadstead_check_warnings: "{{ roadstead_check.stderr_lines }}"
