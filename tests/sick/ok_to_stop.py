@@ -21,7 +21,7 @@ def with_broken_link(cut, cluster, report):
         for node in (third, leader, follower):
             result = node.admin("cluster", "ok-to-stop", third.peer, allow=(1,))
             report.log(verdict := f"ok-to-stop through {node.name}: {result.output}")
-            links = re.findall(r"node (\d+) cannot connect to node (\d+)", result.output)
+            links = re.findall(r"node (\d+) at \S+ cannot connect to node (\d+)", result.output)
             with report.check():
                 assert result.returncode == 1, verdict
                 assert {frozenset(map(int, it)) for it in links} == {frozenset((leader.id, follower.id))}, verdict
