@@ -286,7 +286,7 @@ previous-tests: ## Run the previous release's black-box tests against this build
 
 integrations: export ROTEL ?= $(cache)/tools/rotel/rotel/rotel-agent
 integrations: export OIDC_PROVIDER ?= $(cache)/tools/oidc-provider/node_modules/oidc-provider
-integrations: ## Test against Distribution, a trace collector, OpenLDAP and an OIDC provider
+integrations: ## Test against Distribution, a trace collector, LDAP servers and an OIDC provider
 	@deploy/setup integrations
 	$(build_test)
 	$(suite) integrations $(ONLY)

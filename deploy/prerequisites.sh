@@ -286,6 +286,7 @@ needs_integrations() {
     afterwards install_rotel
     need "has slapd" "the OpenLDAP server" slapd openldap-servers openldap
     need "has ldapdelete" "the OpenLDAP clients" ldap-utils openldap-clients openldap
+    need "has ns-slapd" "389 Directory Server" 389-ds-base 389-ds-base 389-ds-base
     need "test -x /usr/bin/docker" "the Docker client" docker.io moby-engine docker
     need "has npm" "npm, to install an OpenID Connect provider" npm
     afterwards "install_npm oidc-provider oidc-provider 9.16.1"

@@ -1,6 +1,7 @@
-//! Tests against Distribution, an OpenTelemetry collector, OpenLDAP and an OpenID Connect provider.
+//! Tests against Distribution, an OpenTelemetry collector, LDAP servers and an OpenID Connect provider.
 
 mod differential;
+mod directory_server;
 mod distribution;
 #[path = "compatibility/example.rs"]
 mod example;

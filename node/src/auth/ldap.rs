@@ -1,6 +1,7 @@
 //! `auth.ldap`: users and groups of a directory, with cached results and back-off.
 
 mod aliases;
+mod inactivity;
 mod primary_group;
 mod refusal;
 mod replicas;
@@ -117,6 +118,21 @@ impl Directory {
             .await?
             .map(|found| found.user);
         self.remember(name, started, user.clone());
+        Ok(user)
+    }
+
+    /// Like [`Self::user`] for any name, but prefers the directory to the cache. This node's requests
+    /// then use the result too.
+    pub(super) async fn refresh(&self, name: &str) -> Result<Option<Arc<User>>, RegistryError> {
+        let _slot = self.server.slot().await?;
+        let started = Instant::now();
+        let user = match self.server.look_up(name, None).await {
+            Ok(found) => found.map(|found| found.user),
+            Err(error) => return self.cached_user(name).ok_or(error),
+        };
+        if user.is_some() || self.last_seen(name).is_some() {
+            self.remember(name, started, user.clone());
+        }
         Ok(user)
     }
 

@@ -3,6 +3,12 @@
 use chrono::DateTime;
 use ldap3::{LdapResult, SearchEntry};
 
+use super::search::all_values;
+
+/// These two show whether FreeIPA withholds the attributes that end an account.
+pub(super) const CLASSES: &str = "objectClass";
+pub(super) const PRINCIPAL: &str = "krbPrincipalName";
+
 /// Result codes for a wrong password, or a locked or disabled account: constraintViolation,
 /// inappropriateAuthentication, invalidCredentials, insufficientAccessRights, unwillingToPerform.
 const BIND_REFUSED: [u32; 5] = [19, 48, INVALID_CREDENTIALS, 50, 53];
@@ -31,7 +37,7 @@ const DISABLED: i64 = 2;
 type Ends = fn(&str, i64) -> bool;
 
 /// A lockout after wrong passwords is absent, because a stranger could then end a user's sessions.
-pub(super) const ENDINGS: [(&str, Ends); 7] = [
+pub(super) const ENDINGS: [(&str, Ends); 8] = [
     ("accountExpires", |ticks, now| {
         positive(ticks).is_some_and(|ticks| ticks / WINDOWS_TICKS_PER_SECOND - WINDOWS_EPOCH <= now)
     }),
@@ -39,6 +45,10 @@ pub(super) const ENDINGS: [(&str, Ends); 7] = [
         positive(flags).is_some_and(|flags| flags & DISABLED != 0)
     }),
     ("nsAccountLock", |flag, _| flag.eq_ignore_ascii_case("true")),
+    // FreeIPA ignores a time that is not after 1970.
+    ("krbPrincipalExpiration", |time, now| {
+        unix_time(time).is_some_and(|end| (1..=now).contains(&end))
+    }),
     ("shadowExpire", |day, now| {
         positive(day).is_some_and(|day| day <= now / SECONDS_PER_DAY)
     }),
@@ -57,7 +67,7 @@ fn positive(text: &str) -> Option<i64> {
 }
 
 /// Parses a generalized time (RFC 4517), without its fraction.
-fn unix_time(text: &str) -> Option<i64> {
+pub(super) fn unix_time(text: &str) -> Option<i64> {
     let (time, zone) = text.split_at(text.find(['Z', '+', '-'])?);
     let digits = time.split(['.', ',']).next()?;
     let parsed = DateTime::parse_from_str(&format!("{digits:0<14}{zone}"), "%Y%m%d%H%M%S%#z");
@@ -68,17 +78,23 @@ fn unix_time(text: &str) -> Option<i64> {
 /// server cannot refuse them itself.
 pub(super) fn ended_by(entry: &SearchEntry, now: i64) -> Option<&'static str> {
     let applies = |(attribute, ends): &(&str, Ends)| {
-        let mut attributes = entry.attrs.iter();
-        attributes.any(|(name, values)| {
-            name.eq_ignore_ascii_case(attribute) && values.iter().any(|value| ends(value, now))
-        })
+        all_values(entry, attribute).any(|value| ends(value, now))
     };
     ENDINGS.into_iter().find(applies).map(|(name, _)| name)
 }
 
-/// Returns an attribute that every user of Active Directory has, but that the server has withheld.
+/// Returns an attribute that can end this account, but that the server has withheld.
 pub(super) fn withheld(entry: &SearchEntry) -> Option<&'static str> {
     let has = |wanted: &str| entry.attrs.keys().any(|it| it.eq_ignore_ascii_case(wanted));
+    let mut classes = all_values(entry, CLASSES);
+    // FreeIPA hides the endings and the principal's name from anonymous searches, and its
+    // compatibility tree has neither.
+    let is_freeipa = classes.any(|class| class.eq_ignore_ascii_case("ipaObject"))
+        || entry.dn.to_lowercase().contains(",cn=users,cn=compat,");
+    if is_freeipa && !has(PRINCIPAL) {
+        return Some("nsAccountLock or krbPrincipalExpiration");
+    }
+    // Every user of Active Directory has these.
     let mut required = ["accountExpires", "userAccountControl"].into_iter();
     required.find(|attribute| has(super::primary_group::RID) && !has(attribute))
 }
@@ -128,6 +144,10 @@ mod tests {
             ("userAccountControl", "528", false),
             ("nsAccountLock", "TRUE", true),
             ("nsAccountLock", "false", false),
+            ("krbPrincipalExpiration", "20200101000000Z", true),
+            ("krbprincipalexpiration", "20200101000001Z", false),
+            ("krbPrincipalExpiration", "19700101000000Z", false),
+            ("krbPasswordExpiration", "20190101000000Z", false),
             ("shadowExpire", "18262", true),
             ("shadowExpire", "18263", false),
             ("shadowExpire", "-1", false),

@@ -2,7 +2,7 @@
 
 use ldap3::{Ldap, LdapError, Scope, SearchEntry, SearchOptions, SearchResult};
 
-use super::{primary_group, refusal, subject};
+use super::{inactivity, primary_group, refusal, subject};
 use crate::auth::limits::LDAP_ENTRIES_MAX;
 use crate::auth::password_changes;
 
@@ -13,6 +13,8 @@ pub(super) fn account_attributes() -> impl Iterator<Item = &'static str> {
         .into_iter()
         .chain(password_changes::ATTRIBUTES)
         .chain(subject::ATTRIBUTES)
+        .chain(inactivity::ATTRIBUTES)
+        .chain([refusal::CLASSES, refusal::PRINCIPAL])
         .chain(endings)
 }
 
@@ -54,13 +56,32 @@ pub(super) async fn matches_nothing(connection: &mut Ldap, base: &str, filter: &
     result.is_ok_and(|(entries, _)| entries.is_empty())
 }
 
-/// The values of the name attribute, however the server spells it.
+/// The values of the one attribute that a search requested, however the server spells it.
 pub(super) fn values(entry: &SearchEntry) -> impl Iterator<Item = &String> {
-    entry
-        .attrs
-        .iter()
-        .filter(|(name, _)| !account_attributes().any(|known| known.eq_ignore_ascii_case(name)))
-        .flat_map(|(_, values)| values)
+    entry.attrs.values().flatten()
+}
+
+/// The same for the name attribute of an entry that also has the [`account_attributes`].
+pub(super) fn user_names<'a>(
+    entry: &'a SearchEntry,
+    attribute: &str,
+) -> impl Iterator<Item = &'a String> {
+    let is_name = move |name: &str| {
+        name.eq_ignore_ascii_case(attribute)
+            || !account_attributes().any(|known| known.eq_ignore_ascii_case(name))
+    };
+    let attributes = entry.attrs.iter().filter(move |(name, _)| is_name(name));
+    attributes.flat_map(|(_, values)| values)
+}
+
+/// The text values of an attribute.
+pub(super) fn all_values<'a>(
+    entry: &'a SearchEntry,
+    attribute: &str,
+) -> impl Iterator<Item = &'a String> {
+    let attributes = entry.attrs.iter();
+    let matching = attributes.filter(move |(name, _)| name.eq_ignore_ascii_case(attribute));
+    matching.flat_map(|(_, values)| values)
 }
 
 /// `ldap3` stores a binary value as text if it happens to be valid UTF-8.

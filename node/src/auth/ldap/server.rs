@@ -12,9 +12,9 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use super::replicas::Replicas;
-use super::search::{account_attributes, matches_nothing, search, values};
+use super::search::{account_attributes, matches_nothing, search, user_names, values};
 use super::service_account::Refused;
-use super::{aliases, primary_group, refusal, subject};
+use super::{aliases, inactivity, primary_group, refusal, subject};
 use crate::auth::cache::{Cache, Fingerprint, fingerprint};
 use crate::auth::limits::{LDAP_CONNECTIONS_MAX, LDAP_WRONG_PASSWORD_TTL, SOURCE_TIMEOUT};
 use crate::auth::{User, password_changes};
@@ -53,7 +53,7 @@ impl Server {
             endings: Dependency::new(
                 board,
                 "expired or disabled LDAP accounts may keep their sessions and tokens",
-                "let `auth.ldap.binddn` read the attribute, and use port 636 or 389 instead of the global catalog",
+                "let `auth.ldap.binddn` read the attribute; with Active Directory, use port 636 or 389 instead of the global catalog, and with FreeIPA, search below `cn=users,cn=accounts`",
             ),
             user_names: Dependency::new(
                 board,
@@ -164,11 +164,18 @@ impl Server {
         self.found_users();
         // Servers also ignore spaces and Unicode forms. Each such spelling would be another
         // identity with its own allowance of guesses.
-        let Some(spelling) = values(entry).find(|value| value.to_lowercase() == name) else {
+        let spelling = user_names(entry, &config.username_attribute)
+            .find(|value| value.to_lowercase() == name);
+        let Some(spelling) = spelling else {
             return Ok(None);
         };
         self.report_withheld(entry);
-        if let Some(attribute) = refusal::ended_by(entry, (unix_ms() / 1_000).cast_signed()) {
+        let now = (unix_ms() / 1_000).cast_signed();
+        let ending = match refusal::ended_by(entry, now) {
+            None => inactivity::ended_by(connection, entry, now).await,
+            ending => ending,
+        };
+        if let Some(attribute) = ending {
             tracing::info!(
                 dn = entry.dn,
                 attribute,
