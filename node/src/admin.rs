@@ -337,7 +337,7 @@ impl Administration {
             CredentialsServer::new(credentials::Service(resources.clone(), accounts.clone()));
         let robots = RobotsServer::new(robots::Service(metadata.clone(), resources.clone()));
         let users = UsersServer::new(users::Service(metadata.clone(), resources.clone()));
-        let resources = ResourcesServer::new(resources::Service(resources))
+        let resources = ResourcesServer::new(resources::Service(resources, browser.clone()))
             .max_decoding_message_size(crate::manage::resources::limits::REQUEST_BYTES_MAX);
         let mut routes = Routes::new(Audited::new(service, &metadata))
             .add_service(Audited::new(event_log, &metadata))

@@ -36,6 +36,7 @@ pub(crate) mod robots;
 pub(crate) mod rules;
 mod scope;
 pub(crate) mod secret;
+pub(crate) mod sources;
 #[cfg(test)]
 mod tests;
 mod token;
@@ -52,3 +53,4 @@ pub(crate) use issuer::SERVICE;
 pub(crate) use principal::{Principal, Requirement, User};
 pub(crate) use replicated::{Intent, has_level};
 pub(crate) use scope::Scope;
+pub(crate) use users::Inquiry;

@@ -1,5 +1,6 @@
 //! Asks each question through every interface, and requires the same answer.
 
+mod access;
 mod configuration;
 mod images;
 mod space;

@@ -7,6 +7,7 @@ mod caching;
 mod domain_controller;
 mod external;
 pub(crate) mod fixture;
+mod leavers;
 mod lifecycle;
 mod limits;
 mod members;

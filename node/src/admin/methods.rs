@@ -230,6 +230,7 @@ pub(super) const SERVICES: &[(&str, Methods)] = &[
         ("GetResource", or_member(VIEWER), Any),
         ("DeleteResource", or_member(ADMIN), Any),
         ("ExplainProjectAccess", or_member(VIEWER), Any),
+        ("ListAccess", or_member(VIEWER), Any),
         ("ExportAccounts", ADMIN_LOGIN, Any),
         ("ApplyAccounts", ADMIN_LOGIN, Any),
     ]),

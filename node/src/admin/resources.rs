@@ -1,21 +1,25 @@
 //! The `Resources` service. The use cases decide what each caller may do.
 
+use std::sync::Arc;
+
 use roadstead_cluster::resources::kind_name;
 use roadstead_proto::rpc::resources::resource_result::Effect;
 use roadstead_proto::rpc::resources::{
-    AccountsExport, ApplyAccountsRequest, ApplyResourcesRequest, DeleteResourceRequest, Entry,
-    ExplainProjectAccessRequest, ExportAccountsRequest, GetResourceRequest, Kind,
-    ListResourcesRequest, ProjectAccess, ResourcePage, ResourceResults, resources_server,
+    AccessList, AccountsExport, ApplyAccountsRequest, ApplyResourcesRequest, DeleteResourceRequest,
+    Entry, ExplainProjectAccessRequest, ExportAccountsRequest, GetResourceRequest, Kind,
+    ListAccessRequest, ListResourcesRequest, ProjectAccess, ResourcePage, ResourceResults,
+    resources_server,
 };
 use tonic::{Request, Response};
 
 use super::members::principal;
 use super::{RpcResult, audit};
 use crate::base::format::time;
+use crate::manage::browse::Browser;
 use crate::manage::resources::Resources;
 
 #[derive(Debug)]
-pub(super) struct Service(pub(super) Resources);
+pub(super) struct Service(pub(super) Resources, pub(super) Option<Arc<Browser>>);
 
 #[tonic::async_trait]
 impl resources_server::Resources for Service {
@@ -105,6 +109,21 @@ impl resources_server::Resources for Service {
         request: Request<ExplainProjectAccessRequest>,
     ) -> RpcResult<ProjectAccess> {
         let (principal, request) = (principal(&request)?, request.into_inner());
-        Ok(Response::new(self.0.explain(&principal, &request).await?))
+        let mut access = self.0.explain(&principal, &request).await?.access;
+        // Without `with_rules`, the caller's own rules may still allow the account.
+        let may_be_allowed = access.is_allowed || !request.with_rules;
+        if let Some(browser) = &self.1
+            && may_be_allowed
+            && !request.reference.is_empty()
+        {
+            let prospect = Box::pin(browser.prospect(&request)).await;
+            access.image = Some(prospect.map_err(super::browse::failed)?.summary());
+        }
+        Ok(Response::new(access))
+    }
+
+    async fn list_access(&self, request: Request<ListAccessRequest>) -> RpcResult<AccessList> {
+        let (principal, request) = (principal(&request)?, request.into_inner());
+        Ok(Response::new(self.0.holders(&principal, &request).await?))
     }
 }

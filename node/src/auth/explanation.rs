@@ -9,12 +9,28 @@ use super::principal::Identity;
 use super::robots::{Robot, parse_grant};
 use super::rules::Subject;
 use super::{Principal, User};
-use crate::config::{Action, Grant, Rules};
+use crate::config::{Action, Grant, Rule, Rules};
+
+/// Users and groups of a rule that a sentence names.
+const SUBJECTS_NAMED_MAX: usize = 5;
 
 /// One rule, grant or membership that concerns the repository.
 pub(crate) struct Reason {
     pub(crate) is_allowed: bool,
+    /// Names a rule by its key in the configuration file.
     pub(crate) text: String,
+    /// The same for a page, which describes a rule instead.
+    pub(crate) words: String,
+}
+
+impl Reason {
+    pub(crate) fn new(is_allowed: bool, text: String) -> Self {
+        Self {
+            is_allowed,
+            words: text.clone(),
+            text,
+        }
+    }
 }
 
 pub(crate) struct Question<'a> {
@@ -35,20 +51,28 @@ impl Question<'_> {
         let all = rules.list.iter().enumerate();
         let matching = all.filter(|(_, rule)| rule.grant.matches(self.repository));
         let reasons = matching.map(|(index, rule)| {
+            let key = format!("access.rules[{index}]");
+            let pattern = rule.grant.pattern_for(self.repository).unwrap_or_default();
+            let title = format!("the access rule for `{pattern}`");
             let subject = match rules.subject(rule, user, resources) {
                 None => {
-                    let text = format!("access.rules[{index}] does not apply to {}", self.name);
+                    let (name, others) = (self.name, subjects_of(rule));
                     return Reason {
                         is_allowed: false,
-                        text,
+                        text: format!("{key} does not apply to {name}"),
+                        words: format!("{title} does not apply to {name}: it is for {others}"),
                     };
                 }
-                Some(Subject::Everyone) => "to everyone".to_owned(),
-                Some(Subject::User("*")) => "to every user".to_owned(),
-                Some(Subject::User(name)) => format!("to user {name}"),
-                Some(Subject::Group(name)) => format!("to group {name}"),
+                Some(Subject::Everyone) => "everyone".to_owned(),
+                Some(Subject::User(name)) => show_user(name),
+                Some(Subject::Group(name)) => format!("group {name}"),
             };
-            self.reason(&format!("access.rules[{index}]"), &rule.grant, &subject)
+            let effect = format!("{} to {subject}", self.effect(&rule.grant));
+            Reason {
+                is_allowed: rule.grant.includes(self.action),
+                text: format!("{key} {effect}"),
+                words: format!("{title} {effect}"),
+            }
         });
         reasons.collect()
     }
@@ -56,16 +80,38 @@ impl Question<'_> {
     /// Returns `None` if a robot's grant is for other repositories.
     pub(crate) fn by_grant(&self, pattern: &str, actions: &[String]) -> Option<Reason> {
         let grant = parse_grant(pattern, actions).ok()?;
-        let reason = || self.reason("the robot account", &grant, &format!("in {pattern}"));
-        grant.matches(self.repository).then(reason)
+        let text = format!("the robot account {} in {pattern}", self.effect(&grant));
+        let reason = Reason::new(grant.includes(self.action), text);
+        grant.matches(self.repository).then_some(reason)
     }
 
-    fn reason(&self, source: &str, grant: &Grant, scope: &str) -> Reason {
-        let is_allowed = grant.includes(self.action);
-        let only = if is_allowed { "" } else { "only " };
+    fn effect(&self, grant: &Grant) -> String {
+        let only = if grant.includes(self.action) {
+            ""
+        } else {
+            "only "
+        };
         let actions = Vec::from_iter(grant.actions.iter().map(|action| action.as_str()));
-        let text = format!("{source} grants {only}{} {scope}", actions.join(", "));
-        Reason { is_allowed, text }
+        format!("grants {only}{}", actions.join(", "))
+    }
+}
+
+fn show_user(name: &str) -> String {
+    match name {
+        "*" => "every user".to_owned(),
+        name => format!("user {name}"),
+    }
+}
+
+/// Names the first users and groups of a rule.
+fn subjects_of(rule: &Rule) -> String {
+    let users = rule.users.iter().map(|name| show_user(name));
+    let groups = rule.groups.iter().map(|name| format!("group {name}"));
+    let named = Vec::from_iter(users.chain(groups).take(SUBJECTS_NAMED_MAX));
+    match rule.users.len() + rule.groups.len() - named.len() {
+        0 if named.is_empty() => "nobody".to_owned(),
+        0 => named.join(", "),
+        others => format!("{} and {others} more", named.join(", ")),
     }
 }
 

@@ -26,6 +26,11 @@ pub(crate) fn covers(member: &Member, repository: &str) -> bool {
     patterns.len() == 0 || patterns.any(|it| wildcard::matches_repository(it, repository))
 }
 
+/// Returns whether a member's role allows an action in a repository of its project.
+pub(crate) fn entitles(member: &Member, action: Action, repository: &str) -> bool {
+    member.role() >= role_for(action) && covers(member, repository)
+}
+
 /// One client as projects see it.
 #[derive(Clone, Copy)]
 pub(crate) struct Standing<'a> {
@@ -89,7 +94,7 @@ impl Standing<'_> {
                 action == Action::Pull && distance == 0 && self.sees(project)
                     || self
                         .memberships(project)
-                        .any(|it| it.role() >= role_for(action) && covers(it, repository))
+                        .any(|member| entitles(member, action, repository))
             })
     }
 

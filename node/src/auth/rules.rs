@@ -10,9 +10,13 @@ use crate::config::{Action, Grant, Role, Rule, Rules};
 
 impl Grant {
     pub(crate) fn matches(&self, repository: &str) -> bool {
-        self.repositories
-            .iter()
-            .any(|glob| glob.matches(repository))
+        self.pattern_for(repository).is_some()
+    }
+
+    /// The first pattern that matches a repository.
+    pub(super) fn pattern_for(&self, repository: &str) -> Option<&str> {
+        let mut globs = self.repositories.iter();
+        Some(globs.find(|glob| glob.matches(repository))?.as_str())
     }
 
     /// `admin` includes every action. `push` includes `pull`, which clients need in order to push.
@@ -47,33 +51,39 @@ impl Rules {
         user: Option<&User>,
         resources: Option<&Snapshot>,
     ) -> Option<Subject<'a>> {
-        if rule.is_anonymous {
-            return Some(Subject::Everyone);
-        }
-        self.named(&rule.users, &rule.groups, user?, resources)
+        self.subjects(rule, user, resources).next()
     }
 
-    /// Which of `users` and `groups` names `user`, if any does.
+    /// Every reason why `rule` applies to `user`.
+    pub(super) fn subjects<'a>(
+        &self,
+        rule: &'a Rule,
+        user: Option<&User>,
+        resources: Option<&Snapshot>,
+    ) -> impl Iterator<Item = Subject<'a>> {
+        let everyone = rule.is_anonymous.then_some(Subject::Everyone);
+        let named = user.map(|user| self.named(&rule.users, &rule.groups, user, resources));
+        everyone.into_iter().chain(named.into_iter().flatten())
+    }
+
+    /// Those of `users` and `groups` that name `user`.
     fn named<'a>(
         &self,
         users: &'a [String],
         groups: &'a [String],
         user: &User,
         resources: Option<&Snapshot>,
-    ) -> Option<Subject<'a>> {
+    ) -> impl Iterator<Item = Subject<'a>> {
         // A public issuer, such as a CI service, signs tokens for all of its customers.
         let is_workload = matches!(Namespace::split(&user.name), Some((Namespace::Workload, _)));
-        if let Some(name) = users
+        let users = users
             .iter()
-            .find(|name| *name == "*" && !is_workload || **name == user.name)
-        {
-            return Some(Subject::User(name));
-        }
-        let is_member = |group: &&String| self.is_in_group(user, group, resources);
-        groups
+            .filter(move |name| *name == "*" && !is_workload || **name == user.name);
+        let groups = groups
             .iter()
-            .find(is_member)
-            .map(|group| Subject::Group(group))
+            .filter(move |group| self.is_in_group(user, group, resources));
+        let users = users.map(|name| Subject::User(name));
+        users.chain(groups.map(|name| Subject::Group(name)))
     }
 
     /// A group in the configuration hides a resource of the same name.
@@ -98,6 +108,7 @@ impl Rules {
         let grants_everything = |rule: &Rule| {
             let mut repositories = rule.grant.repositories.iter();
             self.named(&rule.users, &rule.groups, user, resources)
+                .next()
                 .is_some()
                 && rule.grant.includes(Action::Admin)
                 && repositories.any(|glob| glob.as_str() == "**")
@@ -106,8 +117,11 @@ impl Rules {
             return Some(Role::Admin);
         }
         let bindings = self.roles.iter();
-        let held =
-            bindings.filter(|it| self.named(&it.users, &it.groups, user, resources).is_some());
+        let held = bindings.filter(|it| {
+            self.named(&it.users, &it.groups, user, resources)
+                .next()
+                .is_some()
+        });
         held.map(|binding| binding.role).max()
     }
 

@@ -23,6 +23,7 @@ pub(crate) struct Users {
     /// The imported secrets of robots, which a person may have chosen.
     imported: Passwords,
     directory: Option<Directory>,
+    uses_certificates: bool,
     pub(crate) oidc: Option<Oidc>,
     /// The settings that users of `oidc` must satisfy.
     pub(super) admission: Option<Admission>,
@@ -37,6 +38,17 @@ pub(crate) struct Users {
     pub(crate) session_lifetime: Duration,
     /// The longest lifetime of a new personal token.
     pub(crate) personal_token_lifetime: Duration,
+}
+
+/// What the source of a name knows about it now.
+pub(crate) enum Inquiry {
+    Active(Arc<User>),
+    /// No local user has the name, or its source is not configured.
+    Missing,
+    /// The directory has no such entry, or has ended the account.
+    Inactive,
+    /// The source cannot be asked without the user, or it did not respond.
+    Unanswered,
 }
 
 impl Users {
@@ -54,6 +66,10 @@ impl Users {
                 .as_ref()
                 .map(|source| Directory::load(board, source))
                 .transpose()?,
+            uses_certificates: config
+                .access
+                .as_ref()
+                .is_some_and(|it| it.uses_certificates),
             oidc: sign_in
                 .oidc
                 .as_ref()
@@ -165,6 +181,32 @@ impl Users {
                 Box::pin(directory.user(name)).await
             }
             _ => Ok(None),
+        }
+    }
+
+    /// Asks the source of a name, in order to explain access.
+    pub(crate) async fn inquire(&self, name: &str) -> Inquiry {
+        match (Namespace::split(name), &self.directory) {
+            (None, _) => self.local(name).map_or(Inquiry::Missing, Inquiry::Active),
+            (Some((Namespace::Ldap, name)), Some(directory)) => {
+                match Box::pin(directory.refresh(name)).await {
+                    Ok(user) => user.map_or(Inquiry::Inactive, Inquiry::Active),
+                    Err(_) => Inquiry::Unanswered,
+                }
+            }
+            _ if self.has_source(name) => Inquiry::Unanswered,
+            _ => Inquiry::Missing,
+        }
+    }
+
+    /// Whether the source in the prefix of a user's or a group's name is configured.
+    pub(crate) fn has_source(&self, name: &str) -> bool {
+        match Namespace::split(name) {
+            None => false,
+            Some((Namespace::Certificate, _)) => self.uses_certificates,
+            Some((Namespace::Ldap, _)) => self.directory.is_some(),
+            Some((Namespace::Oidc, _)) => self.oidc.is_some(),
+            Some((Namespace::Workload, _)) => self.workloads.includes(name),
         }
     }
 

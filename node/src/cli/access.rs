@@ -1,19 +1,24 @@
-//! `roadstead access test`: explains an access decision.
+//! `roadstead access`: explains an access decision, and lists who has access.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::resources::explain_project_access_request::FileGroups;
-use roadstead_proto::rpc::resources::{ExplainProjectAccessRequest, ProjectAccess};
-use serde_json::json;
+use roadstead_proto::rpc::resources::{
+    AccessHolder, ExplainProjectAccessRequest, ListAccessRequest, ProjectAccess,
+};
+use roadstead_proto::{Reference, RepositoryName};
+use serde_json::{Value, json};
 use tonic::Code;
 
-use super::remote::{CliError, Node, Options, print_either};
+use super::remote::{CliError, Node, Options, Output, print_either};
+use super::table::{Table, left};
 use crate::auth::User;
 use crate::auth::explanation::{Question, Reason};
 use crate::config::sign_in::Namespace;
 use crate::config::{Action, ROBOT_PREFIX, Rules};
+use crate::manage::browse::{DENIED_ACCOUNT, parse_image};
+use crate::manage::resources::{show_holder, show_status};
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -28,7 +33,19 @@ enum Command {
     /// Explain whether access rules or projects allow an action. Exits with 0 if so and 8 if not.
     ///
     /// Asks a node. With a configuration file, it tests the rules of that file in place of the node's.
+    /// With a tag or a digest, it also checks that image, including the pull gate.
     Test(Test),
+    /// List who may push to a repository, or perform another action, and the source of each right.
+    List(List),
+}
+
+#[derive(Debug, Args)]
+struct List {
+    /// Repository name.
+    repository: RepositoryName,
+    /// One of pull, push, delete and admin.
+    #[arg(long, default_value = "push")]
+    action: Action,
 }
 
 #[derive(Debug, Args)]
@@ -37,9 +54,10 @@ struct Test {
     user: String,
     /// One of pull, push, delete and admin.
     action: Action,
-    /// Repository name.
-    repository: RepositoryName,
-    /// Add a group, such as ldap:developers. Repeatable.
+    /// Repository name, optionally with `:TAG` or `@DIGEST`.
+    #[arg(value_name = "REPOSITORY", value_parser = image)]
+    image: Image,
+    /// Assume this group, such as ldap:developers, instead of the user's own. Repeatable.
     #[arg(long = "group", value_name = "GROUP")]
     groups: Vec<String>,
     /// Configuration file [default: $REGISTRY_CONFIGURATION_PATH].
@@ -47,8 +65,28 @@ struct Test {
     config: Option<PathBuf>,
 }
 
+#[derive(Debug, Clone)]
+struct Image {
+    repository: RepositoryName,
+    reference: Option<Reference>,
+}
+
+fn image(text: &str) -> Result<Image, String> {
+    let (repository, reference) = parse_image(text).map_err(|error| error.to_string())?;
+    Ok(Image {
+        repository,
+        reference,
+    })
+}
+
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
-    let Command::Test(test) = command;
+    match command {
+        Command::Test(test) => run_test(&test, &options).await,
+        Command::List(list) => run_list(&list, &options).await,
+    }
+}
+
+async fn run_test(test: &Test, options: &Options) -> Result<(), CliError> {
     let loaded =
         super::load(test.config.clone()).map_err(|error| CliError::config(error.to_string()))?;
     let answer = match loaded.config.access {
@@ -56,29 +94,117 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             if test.config.is_none() {
                 super::note_implicit_file();
             }
-            test.with_file(&access.rules, &options).await?
+            test.with_file(&access.rules, options).await?
         }
         None if test.config.is_some() => {
             return Err(CliError::config(
                 "the configuration has no access section; omit --config to ask a node",
             ));
         }
-        None => test.ask_node(&options, None).await?,
+        None => test.ask_node(options, None).await?,
     };
-    let ProjectAccess {
-        is_allowed,
-        reasons,
-        ..
-    } = answer;
-    let verdict = if is_allowed { "allowed" } else { "denied" };
-    let document = json!({ "is_allowed": is_allowed, "reasons": reasons });
-    let text = format!("{verdict}\n  {}", reasons.join("\n  "));
-    print_either(options.output, &document, &text)?;
+    let has_reference = test.image.reference.is_some();
+    if has_reference && answer.is_allowed && answer.image.is_none() {
+        return Err(CliError::general(
+            "the node is too old to check an image; upgrade it, or omit the tag or digest",
+        ));
+    }
+    print_answer(options.output, answer, has_reference)
+}
+
+fn print_answer(
+    output: Output,
+    answer: ProjectAccess,
+    has_reference: bool,
+) -> Result<(), CliError> {
+    let image = answer.image.filter(|_| answer.is_allowed);
+    let is_allowed = answer.is_allowed && image.as_ref().is_none_or(|image| image.is_allowed);
+    let verdict = match &image {
+        Some(image) => Some(image.verdict.as_str()),
+        None => has_reference.then_some(DENIED_ACCOUNT),
+    };
+    let mut text = (if is_allowed { "allowed" } else { "denied" }).to_owned();
+    let image_reasons = image.iter().flat_map(|image| &image.reasons);
+    for reason in answer.reasons.iter().chain(image_reasons) {
+        text += &format!("\n  {reason}");
+    }
+    let document = json!({
+        "is_allowed": is_allowed,
+        "has_access": answer.is_allowed,
+        "verdict": verdict,
+        "reasons": answer.reasons,
+        "image": image.as_ref().map(|image| json!({ "result": image.result, "reasons": image.reasons })),
+        "groups_as_of_unix_ms": known_time(answer.groups_as_of_unix_ms),
+        "notes": answer.notes,
+    });
+    print_either(output, &document, &with_notes(text, &answer.notes))?;
     if is_allowed {
         Ok(())
     } else {
         Err(CliError::found())
     }
+}
+
+async fn run_list(list: &List, options: &Options) -> Result<(), CliError> {
+    let (repository, action) = (list.repository.as_str(), list.action.as_str());
+    let request = ListAccessRequest {
+        repository: repository.to_owned(),
+        action: action.to_owned(),
+    };
+    let node = Node::connect(options).await?;
+    let answer = node.resources().list_access(request).await;
+    let answer = answer.map_err(|status| node.failed(&status))?.into_inner();
+    let mut table = Table::new(&["WHO", "STATUS", "SOURCE"].map(left));
+    for holder in &answer.holders {
+        for source in &holder.sources {
+            let description = source.description.clone();
+            table.row([show_holder(holder), show_status(holder), description]);
+        }
+    }
+    let text = if answer.holders.is_empty() {
+        format!("No rule, project or grant allows {action} in {repository}.")
+    } else {
+        format!("Who has {action} access to {repository}:\n{table}")
+    };
+    let document = json!({
+        "repository": repository,
+        "action": action,
+        "holders": answer.holders.iter().map(holder_document).collect::<Value>(),
+        "is_complete": answer.is_complete,
+        "notes": answer.notes,
+    });
+    print_either(options.output, &document, &with_notes(text, &answer.notes))
+}
+
+fn holder_document(holder: &AccessHolder) -> Value {
+    let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    let sources = holder.sources.iter().map(|source| {
+        json!({
+            "kind": source.kind,
+            "description": source.description,
+            "rule_index": source.rule_index,
+            "project": given(&source.project),
+            "group": given(&source.group),
+        })
+    });
+    json!({
+        "kind": holder.kind,
+        "name": given(&holder.name),
+        "status": holder.status,
+        "groups_as_of_unix_ms": known_time(holder.groups_as_of_unix_ms),
+        "sources": sources.collect::<Value>(),
+    })
+}
+
+fn known_time(unix_ms: u64) -> Option<u64> {
+    (unix_ms > 0).then_some(unix_ms)
+}
+
+fn with_notes(mut text: String, notes: &[String]) -> String {
+    for note in notes {
+        text += &format!("\nnote: {note}");
+    }
+    text
 }
 
 impl Test {
@@ -106,7 +232,13 @@ impl Test {
             file_groups,
             groups: self.groups.clone(),
             action: self.action.as_str().to_owned(),
-            repository: self.repository.to_string(),
+            repository: self.image.repository.to_string(),
+            reference: self
+                .image
+                .reference
+                .iter()
+                .map(Reference::to_string)
+                .collect(),
             with_rules,
         };
         let node = Node::connect(options).await?;
@@ -125,24 +257,27 @@ impl Test {
 
     /// Applies the rules of a file in place of the node's.
     async fn with_file(&self, rules: &Rules, options: &Options) -> Result<ProjectAccess, CliError> {
-        let asked = self.ask_node(options, Some(rules)).await;
-        let mut answer = asked.unwrap_or_else(|error| {
-            // The rules can be tested before any node runs.
-            super::print_warning(&format!("projects were not checked: {}", error.message()));
-            ProjectAccess::default()
-        });
+        let mut answer = match self.ask_node(options, Some(rules)).await {
+            // The rules can be tested before any node runs, but an image cannot.
+            Err(error) if self.image.reference.is_none() => {
+                super::print_warning(&format!("projects were not checked: {}", error.message()));
+                ProjectAccess::default()
+            }
+            asked => asked?,
+        };
         if answer.is_disabled {
             return Ok(answer);
         }
         let question = Question {
             name: &self.user,
             action: self.action,
-            repository: self.repository.as_str(),
+            repository: self.image.repository.as_str(),
         };
         let reasons = match self.user.strip_prefix(ROBOT_PREFIX) {
             Some(name) => for_robot(&question, rules, name, options).await?,
             None => {
                 let groups = self.groups.iter().chain(&answer.groups);
+                let groups = groups.chain(&answer.source_groups);
                 let user = self.name().map(|name| User {
                     name,
                     groups: groups.map(|group| Namespace::canonical(group)).collect(),
@@ -152,7 +287,7 @@ impl Test {
             }
         };
         if reasons.is_empty() {
-            let text = format!("no rule matches {}", self.repository);
+            let text = format!("no rule matches {}", self.image.repository);
             answer.reasons.insert(0, text);
         }
         answer.is_allowed |= reasons.iter().any(|reason| reason.is_allowed);
@@ -180,8 +315,5 @@ async fn for_robot(
         }
         _ => format!("robot account {name} does not exist or has expired"),
     };
-    Ok(vec![Reason {
-        is_allowed: false,
-        text,
-    }])
+    Ok(vec![Reason::new(false, text)])
 }

@@ -122,7 +122,9 @@ user renew 3f2a9c1e --expires 30d
 user password
 user revoke alice
 user forget alice
+access test alice pull team/app:1.0
 access test alice push team/app --config /etc/roadstead/config.yml
+access list team/app --action pull
 doctor
 doctor --bundle support.json
 verify --hash

@@ -51,7 +51,7 @@ use tokio::time::{sleep, timeout};
 
 pub(crate) use self::context::Context;
 pub(crate) use self::error::ResourceError;
-pub(crate) use self::explain::Rights;
+pub(crate) use self::explain::{Explanation, Rights, show_holder, show_status};
 use self::limits::{ATTEMPTS_MAX, FIRST_CHANGE_TIMEOUT, RETRY_DELAY};
 pub(crate) use self::operation::{Operation, allows, require};
 pub(crate) use self::ownership::mark_of;

@@ -13,6 +13,7 @@ from world import DEVELOPER, World
 REPOSITORY = "local/app"
 # A node slows down guessing, so only the newest revoked credentials are tried.
 REVOKED_TRIED = 4
+UNKNOWN_UPLOAD = "00000000-0000-4000-8000-000000000000"
 
 
 def valid(world, site):
@@ -34,6 +35,26 @@ def check_access_test(world: World, site: Site, user: str, header: str, reposito
     for node in site.running():
         code = site.through(node, "access", "test", user, "pull", repository, allow=(PROBLEMS_FOUND,))
         require(code == expected, f"{node.name}: {user} gets {response} in {repository}, but `access test` exits with {code}")
+    if world.is_at_least(0, 6):
+        check_access_list(site, user, repository, "pull", is_allowed=not expected)
+        check_push_access(site, user, header, repository)
+
+
+def check_access_list(site: Site, user: str, repository: str, action: str, *, is_allowed: bool) -> None:
+    """`access list` must include the user exactly if a real request was allowed."""
+    holders = site.json("access", "list", repository, "--action", action)["holders"]
+    is_listed = any((it["name"] == user or it["kind"] == "everyone") and it["status"] == "active" for it in holders)
+    require(is_listed == is_allowed, f"{site.name}: {action} by {user} in {repository} is allowed={is_allowed}, unlike {holders}")
+
+
+def check_push_access(site: Site, user: str, header: str, repository: str) -> None:
+    """Asking for the state of an unknown upload needs the right to push, and changes nothing."""
+    response = site.client.request("GET", f"/v2/{repository}/blobs/uploads/{UNKNOWN_UPLOAD}", headers={"Authorization": header})
+    require(response.status in (401, 403, 404), f"{site.name} answers {user} in {repository} with {response}")
+    is_allowed = response.status == 404
+    check_access_list(site, user, repository, "push", is_allowed=is_allowed)
+    result = site.admin("access", "test", user, "push", f"{repository}:unused", "--output=json", allow=(PROBLEMS_FOUND,))
+    require(json.loads(result.stdout)["has_access"] == is_allowed, f"{site.name}: {user} gets {response}, unlike {result.stdout}")
 
 
 def sign_in(world, site, name, credential):

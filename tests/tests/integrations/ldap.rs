@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use roadstead_tests::cli::run_cli_json;
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::process::free_port;
 use roadstead_tests::tls::Authority;
 use roadstead_tests::visitor::{Visitor, exchange, push_status};
@@ -381,4 +381,54 @@ fn an_expired_or_locked_account_loses_its_password_token_and_session() {
         assert!(!visitor.is_signed_in(), "{attribute}");
         registry.wait_for_log(&["has expired", dn, attribute]);
     }
+}
+
+#[test]
+fn access_is_explained_with_the_current_groups_or_else_dated() {
+    let directory = Directory::start(TLS);
+    let registry = directory.registry(&json!({}));
+    Visitor::of(&registry)
+        .sign_in("alice", PASSWORD)
+        .expect(303);
+    let config = registry.config().display().to_string();
+    let check = |name: &str, is_allowed: bool| {
+        let user = format!("ldap:{name}");
+        for options in [&[][..], &["--config", &config]] {
+            let command = [&["access", "test", &user, "push", "app"], options].concat();
+            run_cli(&registry, &command).expect_exit(if is_allowed { 0 } else { 8 });
+        }
+        let status = push_status(&registry, &exchange(&registry, name, PASSWORD));
+        assert_eq!(status == 202, is_allowed, "{name}");
+    };
+    let listed = |registry: &Registry| {
+        let list = run_cli_json(registry, &["access", "list", "app"]);
+        assert_eq!(list["is_complete"], false);
+        let mut holders = list["holders"].as_array().unwrap().iter();
+        let alice = holders.find(|holder| holder["name"] == "ldap:alice");
+        alice.map(|holder| holder["status"].clone())
+    };
+    check("alice", true);
+    check("bob", false);
+    assert_eq!(listed(&registry), Some(json!("active")));
+
+    // Bob has never signed in to the web UI, and Alice's last sign-in had the group.
+    directory.replace("cn=developers,dc=test", "member", "cn=Bob,dc=test");
+    check("alice", false);
+    check("bob", true);
+    assert_eq!(listed(&registry), None);
+
+    directory.replace("cn=Alice (Ops),dc=test", "shadowExpire", "18000");
+    assert_eq!(listed(&registry), Some(json!("inactive")));
+
+    let mut registry = registry;
+    registry.restart();
+    drop(directory.server);
+    let answer = run_cli_json(&registry, &["access", "test", "ldap:alice", "push", "app"]);
+    assert!(answer["groups_as_of_unix_ms"].is_u64(), "{answer}");
+    assert!(
+        answer["notes"]
+            .to_string()
+            .contains("the directory did not respond")
+    );
+    assert_eq!(listed(&registry), Some(json!("unverified")));
 }

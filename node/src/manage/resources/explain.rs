@@ -1,28 +1,37 @@
-//! Explains who may do what, for `roadstead access test`.
+//! Explains who may do what, for `roadstead access` and the access pages.
+
+mod account;
+mod holders;
+mod list;
 
 use std::sync::Arc;
 
-use roadstead_cluster::metadata::accounts;
-use roadstead_cluster::read;
 use roadstead_cluster::resources::Snapshot;
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::peer::Authentication;
-use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{
     ExplainProjectAccessRequest, Kind, Member, Project, ProjectAccess,
 };
-use roadstead_proto::rpc::state::Robot;
 
+use self::account::{Account, Status};
+pub(crate) use self::holders::{show_holder, show_status};
 use super::operation::{Operation, allows, require};
 use super::{ResourceError, Resources};
 use crate::auth::explanation::{Question, Reason};
 use crate::auth::projects::{covers, role_for};
-use crate::auth::robots::is_expired;
 use crate::auth::{Principal, User};
 use crate::config::Rules;
 use crate::config::resources::{role_name, visibility_name};
 use crate::config::sign_in::Namespace;
 use crate::config::{Action, ROBOT_PREFIX, Role};
+
+const UNDECIDED: &str = "this node does not decide access: it uses a token server, or lacks the cluster's authentication";
+
+pub(crate) struct Explanation {
+    pub(crate) access: ProjectAccess,
+    /// The reasons for a page, without configuration keys or options.
+    pub(crate) words: Vec<String>,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Rights {
@@ -31,49 +40,77 @@ pub(crate) struct Rights {
     pub(crate) projects: Vec<(String, &'static str)>,
 }
 
+impl Explanation {
+    fn add(&mut self, reason: Reason) {
+        self.access.is_allowed |= reason.is_allowed;
+        self.access.reasons.push(reason.text);
+        self.words.push(reason.words);
+    }
+}
+
+/// Parses the action and checks the repository name of a request.
+fn parse(action: &str, repository: &str) -> Result<Action, ResourceError> {
+    let action = action.parse().map_err(ResourceError::Invalid)?;
+    let parsed = repository.parse::<RepositoryName>();
+    parsed.map_err(|error| ResourceError::Invalid(error.to_string()))?;
+    Ok(action)
+}
+
+fn may_examine(principal: &Principal, project: &str) -> bool {
+    allows(principal, Operation::ExplainAccess, Some(project))
+}
+
+/// Checks that the principal may learn who has access to a repository.
+fn require_examiner(
+    principal: &Principal,
+    snapshot: &Snapshot,
+    repository: &str,
+) -> Result<(), ResourceError> {
+    let mut projects = snapshot.projects_of(repository);
+    if projects.any(|(entry, _)| may_examine(principal, entry.name())) {
+        return Ok(());
+    }
+    require(principal, Operation::ExplainAccess, None)
+}
+
 impl Resources {
     /// Explains the access to a repository. It names only projects whose access the principal may examine.
     pub(crate) async fn explain(
         &self,
         principal: &Principal,
         request: &ExplainProjectAccessRequest,
-    ) -> Result<ProjectAccess, ResourceError> {
-        let action: Action = request.action.parse().map_err(ResourceError::Invalid)?;
+    ) -> Result<Explanation, ResourceError> {
         let repository = request.repository.as_str();
-        let parsed = repository.parse::<RepositoryName>();
-        parsed.map_err(|error| ResourceError::Invalid(error.to_string()))?;
+        let action = parse(&request.action, repository)?;
         // Access rules are older than the feature level of resources.
         let (principal, snapshot) = self.at_any_level(principal).await?;
-        let mut projects = Vec::from_iter(snapshot.projects_of(repository).enumerate());
-        projects.retain(|(_, (entry, _))| {
-            allows(&principal, Operation::ExplainAccess, Some(entry.name()))
-        });
-        if projects.is_empty() {
-            require(&principal, Operation::ExplainAccess, None)?;
-        }
-        let mut access = ProjectAccess {
-            has_rules: request.with_rules,
-            ..ProjectAccess::default()
+        require_examiner(&principal, &snapshot, repository)?;
+        let mut answer = Explanation {
+            access: ProjectAccess {
+                has_rules: request.with_rules,
+                ..ProjectAccess::default()
+            },
+            words: Vec::new(),
         };
         let rules = self.authenticator.as_ref().and_then(|known| known.rules());
         if rules.is_none() && !request.with_rules {
-            return Ok(access);
+            return Ok(answer);
         }
-        let user = self.assumed_user(request)?;
-        let rules = rules.map(|rules| with_file_groups(rules, request, &user));
-        let robot = match self.account(&user.name, &snapshot)? {
-            Account::Person => None,
-            Account::Robot(row) => Some(row),
-            // With a file, the caller reports this.
-            Account::Unusable(_) if !request.with_rules && user.name.starts_with(ROBOT_PREFIX) => {
-                return Ok(access);
+        let account = Box::pin(self.asked_account(request, &snapshot)).await?;
+        let Account { user, robot, .. } = &account;
+        if let Some(obstacle) = account.obstacle() {
+            // With a file, the caller reports this of a robot.
+            if request.with_rules || !user.name.starts_with(ROBOT_PREFIX) {
+                answer.add(Reason::new(false, obstacle));
+                answer.access.is_disabled = true;
             }
-            Account::Unusable(reason) => {
-                access.reasons.push(reason);
-                access.is_disabled = true;
-                return Ok(access);
+            if account.status == Status::Inactive {
+                let hint = "to test the rules without the directory, name the groups with --group";
+                answer.access.reasons.push(hint.to_owned());
             }
-        };
+            return Ok(answer);
+        }
+        let rules = rules.map(|rules| with_file_groups(rules, request, user));
         let name = match user.name.as_str() {
             "" => "anonymous",
             name => name,
@@ -83,7 +120,7 @@ impl Resources {
             action,
             repository,
         };
-        let assumed = Principal::assumed(&user, robot.as_deref(), rules, &snapshot);
+        let assumed = Principal::assumed(user, robot.as_ref(), rules, &snapshot);
         let mut found = Vec::new();
         if request.with_rules {
             found.extend(assumed.standing().into_iter().flat_map(|standing| {
@@ -98,10 +135,13 @@ impl Resources {
         if let Some(standing) = assumed.standing() {
             if principal.role().is_some() {
                 let is_member =
-                    |group: &&str| standing.rules.is_in_group(&user, group, Some(&snapshot));
+                    |group: &&str| standing.rules.is_in_group(user, group, Some(&snapshot));
                 let groups = snapshot.all(Kind::Group).map(|entry| entry.name());
-                access.groups = groups.filter(is_member).map(str::to_owned).collect();
+                answer.access.groups = groups.filter(is_member).map(str::to_owned).collect();
+                answer.access.source_groups.clone_from(&user.groups);
             }
+            let mut projects = Vec::from_iter(snapshot.projects_of(repository).enumerate());
+            projects.retain(|(_, (entry, _))| may_examine(&principal, entry.name()));
             for (distance, (entry, project)) in projects {
                 let mut members = Vec::from_iter(standing.memberships(project));
                 // Both parts of a delegated project can name one owner.
@@ -114,19 +154,20 @@ impl Resources {
                 let is_seen = standing.sees(project).then_some(distance == 0);
                 for (is_allowed, text) in reasons(project, members, is_seen, action, repository) {
                     let text = format!("project {} {text}", entry.name());
-                    found.push(Reason { is_allowed, text });
+                    found.push(Reason::new(is_allowed, text));
                 }
             }
         }
         if request.with_rules {
             self.conclude(&assumed, &question, &mut found)?;
         }
-        access.is_allowed = found.iter().any(|reason| reason.is_allowed);
-        access.reasons = found.into_iter().map(|reason| reason.text).collect();
-        if !access.is_allowed {
-            access.reasons.extend(unknown_groups(&user));
+        found.into_iter().for_each(|reason| answer.add(reason));
+        if !answer.access.is_allowed {
+            answer.access.reasons.extend(unknown_groups(&account));
         }
-        Ok(access)
+        answer.access.groups_as_of_unix_ms = account.groups_as_of_unix_ms;
+        answer.access.notes = self.notes(&principal, request, &account)?;
+        Ok(answer)
     }
 
     /// Returns a user's administrative role and projects. Groups are those of the last sign-in.
@@ -136,11 +177,7 @@ impl Resources {
         name: &str,
     ) -> Result<Rights, ResourceError> {
         require(principal, Operation::ExplainAccess, None)?;
-        let user = self.assumed_user(&ExplainProjectAccessRequest {
-            user: name.to_owned(),
-            with_rules: true,
-            ..ExplainProjectAccessRequest::default()
-        })?;
+        let user = self.as_last_seen(&Namespace::canonical(name))?.user;
         let rules = self.authenticator.as_ref().and_then(|known| known.rules());
         let snapshot = self.metadata.resources()?;
         let assumed = Principal::assumed(&user, None, rules, &snapshot);
@@ -153,43 +190,6 @@ impl Resources {
             role: assumed.role(),
             projects: projects.collect(),
         })
-    }
-
-    /// Unless the request names groups, a node that decides uses those of the user's last sign-in.
-    fn assumed_user(&self, request: &ExplainProjectAccessRequest) -> Result<User, ResourceError> {
-        let name = Namespace::canonical(&request.user);
-        let groups = if request.with_rules && request.groups.is_empty() {
-            let account = self
-                .metadata
-                .read_local(|view| accounts::get(view, &name))?;
-            account.unwrap_or_default().groups
-        } else {
-            let groups = request.groups.iter();
-            groups.map(|group| Namespace::canonical(group)).collect()
-        };
-        Ok(User {
-            name,
-            groups,
-            ..User::default()
-        })
-    }
-
-    fn account(&self, name: &str, snapshot: &Snapshot) -> Result<Account, ResourceError> {
-        let stored = snapshot
-            .get(Kind::User, name)
-            .and_then(|entry| entry.spec());
-        let reason = match name.strip_prefix(ROBOT_PREFIX) {
-            None if matches!(stored, Some(Spec::User(user)) if user.is_disabled) => {
-                format!("user {name} is disabled and cannot log in")
-            }
-            None => return Ok(Account::Person),
-            Some(robot) => match self.metadata.read_local(|view| read::robot(view, robot))? {
-                Some(row) if row.is_disabled => format!("robot account {robot} is disabled"),
-                Some(row) if !is_expired(&row) => return Ok(Account::Robot(Box::new(row))),
-                _ => format!("robot account {robot} does not exist or has expired"),
-            },
-        };
-        Ok(Account::Unusable(reason))
     }
 
     /// Makes the reasons agree with what a real request would get, and puts the deciding one first.
@@ -205,7 +205,7 @@ impl Resources {
         let authentication = self.metadata.board().facts().authentication;
         let (is_allowed, text) = match authentication {
             Authentication::TokenServer | Authentication::Missing => {
-                return Err(ResourceError::Invalid("this node does not decide access: it uses a token server, or lacks the cluster's authentication".to_owned()));
+                return Err(ResourceError::Invalid(UNDECIDED.to_owned()));
             }
             Authentication::Unset | Authentication::Disabled => (
                 question.action != Action::Admin,
@@ -219,22 +219,16 @@ impl Resources {
             _ if may => (true, "an enclosing project grants it"),
             _ => (false, "no rule, grant or project covers the repository"),
         };
-        found.insert(
-            0,
-            Reason {
-                is_allowed,
-                text: text.to_owned(),
-            },
-        );
+        found.insert(0, Reason::new(is_allowed, text.to_owned()));
         Ok(())
     }
 }
 
 /// An LDAP user can log in to the registry without ever signing in to the UI, which records groups.
-fn unknown_groups(user: &User) -> Option<String> {
-    let name = &user.name;
+fn unknown_groups(account: &Account) -> Option<String> {
+    let User { name, groups, .. } = &account.user;
     let is_ldap = matches!(Namespace::split(name), Some((Namespace::Ldap, _)));
-    (is_ldap && user.groups.is_empty()).then(|| {
+    (is_ldap && groups.is_empty() && account.status != Status::Active).then(|| {
         format!(
             "the LDAP groups of {name} were not checked and may allow it; add them with --group"
         )
@@ -254,14 +248,6 @@ fn with_file_groups(
         Arc::make_mut(&mut rules).groups = groups.members.iter().map(group).collect();
     }
     rules
-}
-
-enum Account {
-    /// Or an anonymous client.
-    Person,
-    Robot(Box<Robot>),
-    /// It cannot log in, for this reason.
-    Unusable(String),
 }
 
 /// `is_seen` is `Some(false)` if a nested project overrides a visibility that includes the client.

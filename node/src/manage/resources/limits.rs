@@ -54,6 +54,13 @@ pub(super) const PAGE_BYTES_MAX: usize = 2 << 20;
 /// Robots on one page. A page of the largest accounts still fits in a gRPC message.
 pub(super) const ROBOT_PAGE_MAX: usize = 150;
 
+/// Entries in the list of who has access to a repository. They fit in a gRPC message.
+pub(super) const HOLDERS_MAX: usize = 5_000;
+
+/// Users that this list looks up in the directory at a time, and the time for all of them.
+pub(super) const HOLDER_LOOKUPS_MAX: usize = 4;
+pub(super) const HOLDER_LOOKUPS_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Entries of each list in the preview of a policy.
 pub(super) const PREVIEW_LISTED_MAX: usize = 100;
 
