@@ -342,14 +342,11 @@ fn check(path: Option<PathBuf>) -> ExitCode {
         print_error(&message);
         return ExitCode::from(3);
     }
-    if let Some(Err(error)) = loaded
-        .config
-        .policies
-        .file
-        .as_deref()
-        .map(policy_document::load)
-    {
-        return config_error(&error);
+    if let Some(file) = &loaded.config.policies.file {
+        match policy_document::load_with_warnings(file) {
+            Ok((_, warnings)) => warnings.iter().for_each(|it| print_warning(it)),
+            Err(error) => return config_error(&error),
+        }
     }
     let keyring = crate::base::secrets::Keyring::load(&board, &loaded.config);
     if let Err(message) = keyring.and_then(|_| server::Remotes::new(&loaded.config)) {

@@ -42,6 +42,7 @@ pub(crate) mod limits;
 mod log;
 mod metrics;
 mod middleware;
+mod mistakes;
 mod nearest;
 mod notifications;
 mod parameters;
@@ -325,6 +326,7 @@ impl NodeConfig {
         environment::expand_names(&mut root);
         let environment: Vec<_> = environment.collect();
         let variables = environment::overlay(&mut root, environment.iter().cloned(), &report);
+        let written = root.clone();
         leniency::normalize(&mut root, &report);
         if unknown == UnknownKeys::IgnoreHarmless {
             leniency::remove_unknown(&mut root, &report);
@@ -342,6 +344,7 @@ impl NodeConfig {
         if let (Some(tls), Some(_)) = (&config.http.tls, &config.cluster.group) {
             tls.check_clustered(&report);
         }
+        mistakes::warn(&written, KEYS, &report);
         let warnings = report.close()?;
         let source = Source {
             file: path.map(Path::to_path_buf),

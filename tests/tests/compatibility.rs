@@ -7,5 +7,6 @@ mod exchanges;
 mod files;
 mod free_space;
 mod garbage_collect;
+mod mistakes;
 mod providers;
 mod requests;

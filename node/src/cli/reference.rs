@@ -22,7 +22,9 @@ const CONFIGURATION: &str = "\
 
 - Environment variables override the file. Their values are YAML, except that a string without quotes is literal. `N` is a list index from 0.
   Append a name to set one entry of a map. Unknown variables cause a warning.
-- Durations use Go syntax, such as `90s` or `1h30m`. Sizes are bytes, or have a unit such as `MiB`.
+- A value that is probably a mistake causes a warning: a key without a value, a variable such as `${NAME}`, curly quotes,
+  a pattern such as `stable.*`, or an age such as `6m`, which is six minutes. `apply` and `policy apply` warn of the same.
+- Durations have units from `ns` to `d`, such as `90s`, `1h30m` or `2d`. Sizes are bytes, or have a unit such as `MiB`.
 - A file must set `version` and exactly one storage driver.
 - A *cluster-wide* setting applies to the whole cluster when a node starts with it.
   Removing the key does not reset it.

@@ -1,4 +1,4 @@
-//! Durations in Go's syntax: `1h30m`, `250ms`, `1.5h`.
+//! Durations in Go's syntax, with days as a further unit: `1h30m`, `250ms`, `1.5h`, `2d`.
 //!
 //! Negative durations are rejected, because no setting needs one.
 
@@ -8,9 +8,9 @@ use super::limits::{DURATION_DIGITS_MAX, DURATION_NANOSECONDS_MAX};
 
 const NANOSECONDS_PER_SECOND: u128 = 1_000_000_000;
 
-/// Go's duration units and their lengths in nanoseconds. The first match wins, so no unit may be a
+/// The units and their lengths in nanoseconds. The first match wins, so no unit may be a
 /// prefix of a later one.
-const UNITS: [(&str, u128); 8] = [
+const UNITS: [(&str, u128); 9] = [
     ("ns", 1),
     ("us", 1_000),
     // The micro sign and the Greek letter mu.
@@ -20,9 +20,10 @@ const UNITS: [(&str, u128); 8] = [
     ("s", NANOSECONDS_PER_SECOND),
     ("m", 60 * NANOSECONDS_PER_SECOND),
     ("h", 3600 * NANOSECONDS_PER_SECOND),
+    ("d", 86_400 * NANOSECONDS_PER_SECOND),
 ];
 
-/// Parses a duration in Go's syntax. Returns `None` if Go would reject it or if it is negative.
+/// Parses a duration. Returns `None` if it is invalid or negative.
 pub(super) fn parse(text: &str) -> Option<Duration> {
     let mut rest = text.strip_prefix('+').unwrap_or(text);
     if rest == "0" {
@@ -145,7 +146,9 @@ mod tests {
             ("s", None),
             (".s", None),
             ("1 s", None),
-            ("1d", None),
+            ("1d", Some(86_400_000_000_000)),
+            ("1d12h", Some(129_600_000_000_000)),
+            ("1w", None),
             ("1s ", None),
             ("1e3s", None),
             ("\u{661}s", None),

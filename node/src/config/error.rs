@@ -74,6 +74,13 @@ impl Report {
             .push((origin.clone(), message.into()));
     }
 
+    /// Returns whether one of the latest warnings is about this key.
+    pub(super) fn has_warned(&self, origin: &Origin, key: &str) -> bool {
+        let warnings = self.warnings.borrow();
+        let mut latest = warnings.iter().rev().take(CONFIG_PROBLEMS_SHOWN_MAX);
+        latest.any(|(place, message)| place == origin && message.contains(key))
+    }
+
     /// Records a likely cause of problems. It is shown only if there are any.
     pub(super) fn hint(&self, origin: &Origin, message: String) {
         self.hints.borrow_mut().push((origin.clone(), message));

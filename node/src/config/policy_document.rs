@@ -6,7 +6,6 @@ mod validate;
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
 
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::policy::{ImmutabilityRule, Policy, Quota, RetentionRule};
@@ -18,7 +17,7 @@ use super::limits::{CONFIG_BYTES_MAX, POLICY_RULES_MAX};
 use super::reader::{Section, expected};
 use super::schema::{Key, Shape};
 use super::tree::{Node, Origin, Value};
-use super::{duration, signatures, size, text};
+use super::{duration, mistakes, signatures, size, text};
 
 /// The path that stands for standard input. Key files in a document read from it are relative to
 /// the working directory.
@@ -126,6 +125,7 @@ pub(super) fn read_global(tree: &Node, directory: Option<&Path>, report: &Report
     if let Err(reason) = validate::size(&policy) {
         report.error(&Origin::Whole, reason);
     }
+    mistakes::warn(tree, KEYS, report);
     policy
 }
 
@@ -248,16 +248,10 @@ fn quota(rule: &mut Section<'_>, seen: &mut BTreeSet<String>) -> Quota {
     }
 }
 
-/// Reads a duration in Go's syntax or in days. A bare number is rejected, because as nanoseconds it
+/// Reads a duration. A bare number is rejected, because as nanoseconds it
 /// would expire everything.
 fn window_ms(keep: &mut Section<'_>, key: &'static str) -> u64 {
-    let parse = |text: &str| match text.strip_suffix('d') {
-        Some(days) => Some(Duration::from_hours(
-            24 * u64::from(days.parse::<u16>().ok()?),
-        )),
-        None => duration::parse(text),
-    };
-    let window = keep.parsed(key, expected("a duration", "168h or 7d"), parse);
+    let window = keep.parsed(key, expected("a duration", "168h or 7d"), duration::parse);
     window.map_or(0, milliseconds)
 }
 

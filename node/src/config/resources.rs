@@ -31,7 +31,7 @@ use super::reader::{Section, expected};
 use super::schema::Key;
 pub(crate) use super::size::{bytes as parse_size, quota_warning, show as show_size};
 use super::tree::{Node, Origin, Value};
-use super::{policy_document, text, yaml};
+use super::{mistakes, policy_document, text, yaml};
 
 /// Begins the description of a project whose members only match with `usernameclaim: sub`.
 pub(crate) const BY_SUBJECT: &str = "Users are named by their OIDC subject";
@@ -173,7 +173,10 @@ pub(crate) fn policy_from_text(text: &str) -> Result<(Policy, Vec<String>), Conf
     }
     let policy = trees.first().map(|tree| {
         let mut root = Section::root(tree, policy_document::KEYS, &report);
-        policy_document::read(&mut root, None)
+        let policy = policy_document::read(&mut root, None);
+        drop(root);
+        mistakes::warn(tree, policy_document::KEYS, &report);
+        policy
     });
     report
         .close()
@@ -255,6 +258,7 @@ fn read(node: &Node, directory: Option<&Path>, report: &Report) -> Option<Docume
         );
     }
     let declared = format.keys.iter().chain(settings::keys(kind_of(&resource)));
+    mistakes::warn(node, declared.clone(), report);
     let has_value = |key: &&Key| match &node.value {
         Value::Map(map) => map.get(key.name).is_some_and(|entry| !entry.node.is_null()),
         _ => false,

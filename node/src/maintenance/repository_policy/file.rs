@@ -50,12 +50,22 @@ impl Policies {
 pub(crate) async fn watch(policies: Policies, path: PathBuf) {
     let status = policies.metadata.board().reload("policy.file");
     let mut changes = Changes::new(None);
+    let mut warned = Vec::new();
     loop {
         let file = path.clone();
-        let Ok(loaded) = spawn_blocking(move || policy_document::load(&file)).await else {
+        let loading = spawn_blocking(move || policy_document::load_with_warnings(&file));
+        let Ok(loaded) = loading.await else {
             return;
         };
-        changes.observe(Some(loaded));
+        if let Ok((_, warnings)) = &loaded
+            && *warnings != warned
+        {
+            for warning in warnings {
+                tracing::warn!("{warning}");
+            }
+            warned.clone_from(warnings);
+        }
+        changes.observe(Some(loaded.map(|(document, _)| document)));
         let is_leader = policies.metadata.status().is_leader;
         let is_invalid = is_leader && matches!(changes.current(), Some(Err(_)));
         policies.counts.file_invalid.set(is_invalid.into());

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value as Json};
 
+use crate::config::duration;
 use crate::config::schema::{Key, Shape};
 use crate::config::tree::{Kind, Node, Value};
 
@@ -39,6 +40,11 @@ fn convert(node: &Node, shape: &Shape) -> Json {
             ("boolean", Some(Kind::Boolean(value))) => value.into(),
             ("integer", Some(Kind::Integer(value))) => value.into(),
             ("duration", Some(Kind::Integer(value))) if value != 0 => value.into(),
+            // Earlier releases read what is stored, and have no unit for days.
+            ("duration", _) if scalar.text.contains('d') => {
+                let hours = duration::parse(&scalar.text).map(duration::show);
+                hours.unwrap_or_else(|| scalar.text.clone()).into()
+            }
             _ => scalar.text.as_str().into(),
         },
         _ => Json::Null,

@@ -19,7 +19,7 @@ http:
   addr: "::1:5000"
   prefix: /a//b/
   host: ftp://example.com
-  draintimeout: 1d
+  draintimeout: 1w
   headers:
     X Y: [a]
     X-A: "nosniff"
