@@ -3,6 +3,7 @@
 //! Raft, RocksDB and the storage drivers run on a multi-threaded Tokio runtime. Actix's workers and
 //! arbiters run separately and reach them through handles that only send messages.
 
+mod access_record;
 mod blob_cache;
 pub mod bootstrap;
 mod ca_files;

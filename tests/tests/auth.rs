@@ -2,6 +2,7 @@
 
 mod active_directory;
 mod audit;
+mod auditor;
 mod ber;
 mod caching;
 mod domain_controller;

@@ -161,6 +161,9 @@ pub(super) fn event(kind: Kind, repository: &str, digest: &str) -> Event {
 pub(super) const CHANGE_DESCRIPTION: &str = "ChangeDescription";
 pub(super) const PURGE_CONTENT: &str = "PurgeContent";
 
+/// The method of the audit entries that list who has access.
+pub const RECORD_ACCESS: &str = "RecordAccess";
+
 /// Returns the audit entry for a change to a repository that no other event reports.
 pub(super) fn repository_call(repository: &str, method: &str, arguments: String) -> Event {
     Event {

@@ -69,7 +69,11 @@ impl<S> Audited<S> {
     }
 
     fn caller(&self, request: &Request<Body>) -> Caller {
-        let caller: Caller = request.extensions().get().cloned().unwrap_or_default();
+        let mut caller: Caller = request.extensions().get().cloned().unwrap_or_default();
+        // The ID ties the entry of a call to the entries of its changes.
+        if caller.request_id.is_empty() {
+            caller.request_id = uuid::Uuid::new_v4().to_string();
+        }
         Caller {
             node_instance: crate::base::agent::instance_of(&self.metadata),
             ..caller
@@ -173,5 +177,21 @@ async fn archive(metadata: &Metadata) {
     if status.is_some_and(|status| status.is_synchronous) {
         // The archiver reports a failure. The calls that free space must work on a full store.
         let _ = metadata.archived().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::methods::SERVICES;
+    use super::is_query;
+    use crate::content::audit::phrases::phrase;
+
+    #[test]
+    fn every_recorded_method_has_a_phrase() {
+        let methods = SERVICES.iter().flat_map(|(_, methods)| *methods);
+        let recorded = methods.filter(|(name, need, _)| need.role.is_some() && !is_query(name));
+        let mut actions = Vec::from_iter(recorded.map(|(name, ..)| format!("admin.{name}")));
+        actions.retain(|action| phrase(action, "").is_none());
+        assert_eq!(actions, [""; 0], "add them to content/audit/phrases.rs");
     }
 }

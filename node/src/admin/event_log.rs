@@ -139,12 +139,13 @@ impl Events for Service {
             repository: parse_optional(&request.repository)?,
             user: parse_optional(&request.user)?,
             action: request.action.to_lowercase(),
+            matches_wording: request.matches_wording,
             hides_layers: false,
             hides_scanner: false,
             unix_ms: request.since_unix_ms..request.until_unix_ms.unwrap_or(u64::MAX),
         };
-        let limit = page_length(request.limit);
-        if let Some(member) = member {
+        let (metadata, limit) = (&self.tools.metadata, page_length(request.limit));
+        let found = if let Some(member) = member {
             let (principal, operation) = (&member.principal, Operation::ReadAudit);
             let (project, is_part) = self
                 .resources
@@ -154,10 +155,15 @@ impl Events for Service {
             let found = self
                 .resources
                 .audit(principal, &project, &filter, request.before, limit);
-            return Ok(page(found.await?));
-        }
-        let found = audit::search(&self.tools.metadata, &filter, request.before, limit);
-        found.await.map(page).map_err(status::of_metadata)
+            found.await?
+        } else {
+            let found = audit::search(metadata, &filter, request.before, limit);
+            found.await.map_err(status::of_metadata)?
+        };
+        let mut response = page(found);
+        let begins = audit::begins_unix_ms(metadata).map_err(status::of_metadata)?;
+        response.get_mut().begins_at_unix_ms = begins;
+        Ok(response)
     }
 
     async fn list_tag_history(
@@ -239,5 +245,6 @@ fn page(page: Page) -> Response<AuditPage> {
     Response::new(AuditPage {
         entries: page.events.into_iter().map(audit::entry).collect(),
         next: page.next,
+        ..AuditPage::default()
     })
 }

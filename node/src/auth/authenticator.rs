@@ -110,6 +110,12 @@ impl Authenticator {
         }
     }
 
+    /// Changes with each reload of the htpasswd file. It is `None` without such a file.
+    pub(crate) fn htpasswd_generation(&self) -> Option<u64> {
+        let file = self.backend.users().and_then(|it| it.file.as_ref());
+        file.map(Passwords::generation)
+    }
+
     pub(crate) fn htpasswd_users(&self) -> Vec<String> {
         let file = self.backend.users().and_then(|it| it.file.as_ref());
         file.map(Passwords::names).unwrap_or_default()

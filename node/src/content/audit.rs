@@ -1,7 +1,16 @@
 //! The audit log and tag history, which are views of the event log, and the log's retention.
 
+pub(crate) mod access;
+mod arguments;
+mod cause;
+mod coverage;
 mod entry;
+pub(crate) mod phrases;
+mod rows;
+mod sentence;
 mod shares;
+#[cfg(test)]
+mod tests;
 mod trimmer;
 
 use std::ops::Range;
@@ -10,7 +19,7 @@ use prost::Message;
 use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View, project_events};
 use roadstead_cluster::resources::is_within;
-use roadstead_cluster::{CommandError, Error, Metadata, events, read};
+use roadstead_cluster::{CommandError, Error, Metadata, events, read, unix_ms};
 use roadstead_proto::rpc::metadata::SetTag;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -18,7 +27,11 @@ use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{Caller, Event};
 use roadstead_proto::{RepositoryGlob, RepositoryName, Tag};
 
+pub(crate) use self::cause::{Cause, http_method};
+pub(crate) use self::coverage::Search;
 pub(crate) use self::entry::entry;
+pub(crate) use self::rows::{Row, Rows};
+pub(crate) use self::sentence::Sentence;
 pub(crate) use self::trimmer::Trimmer;
 use crate::auth::Principal;
 use crate::base::error::RegistryError;
@@ -74,6 +87,8 @@ pub(crate) struct Filter {
     pub(crate) unix_ms: Range<u64>,
     /// Text that the action contains, in lower case.
     pub(crate) action: String,
+    /// Whether the search is for sentences, whose words `action` then matches too.
+    pub(crate) matches_wording: bool,
     pub(crate) hides_layers: bool,
     pub(crate) hides_scanner: bool,
 }
@@ -83,19 +98,51 @@ impl Filter {
         let user = event.caller.as_ref().map(|caller| &caller.user);
         let is_in =
             |glob: &RepositoryGlob| !event.repository.is_empty() && glob.matches(&event.repository);
+        let credential = event
+            .caller
+            .as_ref()
+            .map_or("", |it| it.credential.as_str());
+        // The mounts of a copy name its source.
+        let is_layer = matches!(event.kind(), Kind::BlobPush | Kind::BlobMount)
+            && !(self.matches_wording && Cause::of(event).is_some());
         self.unix_ms.contains(&event.at_unix_ms)
-            && !(self.hides_layers && matches!(event.kind(), Kind::BlobPush | Kind::BlobMount))
-            && !(self.hides_scanner && is_from_scanner(event))
-            && (self.action.is_empty() || action(event).to_lowercase().contains(&self.action))
+            && !(self.hides_layers && is_layer)
             && self.user.as_ref().is_none_or(|wanted| user == Some(wanted))
             && self.repository.as_ref().is_none_or(is_in)
+            && !(self.hides_scanner && is_scanner(&action(event), credential))
+            && (self.action.is_empty() || self.matches_action(event))
+    }
+
+    fn matches_action(&self, event: &Event) -> bool {
+        let (action, cause) = (action(event), Cause::of(event).map(Cause::as_str));
+        if action.to_lowercase().contains(&self.action) {
+            return true;
+        }
+        // Only the admin API records a call, which the search would find instead of its changes.
+        let has_call = (event.caller.as_ref()).is_some_and(|it| http_method(it).is_empty());
+        if !self.matches_wording && (has_call || cause.is_none()) {
+            return false;
+        }
+        let detail = event
+            .admin_call
+            .as_ref()
+            .map_or("", |it| it.arguments.as_str());
+        let phrase = phrases::phrase(cause.unwrap_or(&action), detail);
+        cause.is_some_and(|cause| cause.contains(&self.action))
+            || phrase.is_some_and(|phrase| phrases::mentions(&phrase, &self.action))
     }
 }
 
-fn is_from_scanner(event: &Event) -> bool {
-    let (caller, notice) = (event.caller.as_ref(), event.notice.as_ref());
-    caller.is_some_and(|caller| caller.credential == SCANNER)
-        || notice.is_some_and(|notice| notice.action.starts_with("scan."))
+/// Returns whether an entry is the scanner's work, which people see only if they ask for it.
+pub(crate) fn is_scanner(action: &str, credential: &str) -> bool {
+    credential == SCANNER || action.starts_with("scan.")
+}
+
+/// Returns the time of the oldest entry, or the current time if there is none.
+pub(crate) fn begins_unix_ms(metadata: &Metadata) -> Result<u64, Error> {
+    let oldest = |view: &dyn View| events::after(view, events::bounds(view)?.trimmed, 1);
+    let oldest = metadata.read_local(oldest)?;
+    Ok(oldest.first().map_or_else(unix_ms, |it| it.at_unix_ms))
 }
 
 /// Events, newest first.
@@ -313,7 +360,8 @@ pub(crate) async fn restore_tag(
         tag: tag.to_string(),
         digest: digest.to_owned(),
     };
-    match metadata.execute(Action::SetTag(set)).await {
+    let restored = metadata.execute(Action::SetTag(set));
+    match Cause::Rollback.scope(restored).await {
         Ok(()) => Ok(()),
         Err(error) if error.reason() == Some(Reason::ManifestUnknown) => {
             Err(RegistryError::ManifestUnknown(digest.to_owned()))

@@ -75,7 +75,7 @@ impl Guard {
         authenticator.is_some_and(Authenticator::allows_anonymous_writes)
     }
 
-    pub(super) fn check_open(&self) -> Result<(), RegistryError> {
+    pub(crate) fn check_open(&self) -> Result<(), RegistryError> {
         if self.is_closed {
             return Err(RegistryError::Unavailable {
                 what: "this node, which lacks the authentication settings of its cluster,",

@@ -201,6 +201,13 @@ pub const QUOTED_METHOD_MAX: usize = 20;
 /// Maximum number of audit log search windows that one page of the UI examines.
 pub(super) const AUDIT_WINDOWS_MAX: usize = 10;
 
+/// Audit entries that the UI reads at a time, and the number of such reads for one page.
+pub(super) const AUDIT_ENTRIES_PER_READ: usize = 500;
+pub(super) const AUDIT_READS_MAX: usize = 40;
+
+/// Entries that the UI lists for one action.
+pub(super) const AUDIT_STEPS_MAX: usize = 100;
+
 /// Maximum size of a request to the JSON API, in bytes.
 pub(super) const API_BODY_BYTES_MAX: usize = 1 << 20;
 

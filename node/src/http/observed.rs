@@ -32,6 +32,8 @@ pub(super) struct Finished {
     // Taken when the request completes.
     pub(super) in_flight: Option<RequestInFlight>,
     pub(super) trace: Option<opentelemetry::Context>,
+    // The digest of the manifest that was served or stored.
+    pub(super) manifest: Option<HeaderValue>,
 }
 
 impl Finished {
@@ -112,6 +114,7 @@ impl Drop for Observed {
             shared,
             request,
             received_at,
+            manifest,
             ..
         } = &self.finished;
         // Small bodies are handed over whole and never polled.
@@ -135,6 +138,7 @@ impl Drop for Observed {
             .get(header::REFERER)
             .map(|value| String::from_utf8_lossy(value.as_bytes()));
         let referer = referer.as_deref().map(redact::url);
+        let referer = referer.as_deref().map(str::as_bytes);
         shared.access_log.record(&Entry {
             remote: Some(shared.guard.client(request).0),
             user: request.extensions().get().and_then(Principal::name),
@@ -144,7 +148,8 @@ impl Drop for Observed {
             protocol: protocol(request.version()),
             status: self.status,
             bytes: response_bytes,
-            referer: referer.as_deref().map(str::as_bytes),
+            // Parsers of the combined format refuse a further field, but accept any text in this one.
+            referer: manifest.as_ref().map(HeaderValue::as_bytes).or(referer),
             user_agent: headers.get(header::USER_AGENT).map(HeaderValue::as_bytes),
         });
     }

@@ -204,6 +204,8 @@ pub(super) async fn serve(
     if let Ok(value) = HeaderValue::from_str(&id) {
         headers.insert(REQUEST_ID, value);
     }
+    let digest = headers.get(super::response::CONTENT_DIGEST);
+    let manifest = digest.filter(|_| handler == Handler::Manifest).cloned();
     let sent = response.extensions_mut().remove::<Sent>();
     let finished = Finished {
         shared,
@@ -211,6 +213,7 @@ pub(super) async fn serve(
         received_at,
         in_flight: Some(in_flight),
         trace,
+        manifest,
     };
     response.map_body(|head, body| {
         BoxBody::new(Observed {

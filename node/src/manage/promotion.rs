@@ -31,6 +31,7 @@ use crate::auth::Principal;
 use crate::base::error::policy::conceal_quota;
 use crate::base::error::{OperationError, RegistryError, with_causes};
 use crate::config::Action;
+use crate::content::audit::Cause;
 use crate::content::image_deletion::{Target, Version};
 use crate::content::registry::limits::CAPACITY_TIMEOUT;
 use crate::content::registry::{Registry, Transfers};
@@ -172,9 +173,8 @@ impl Promoter {
             if !may(principal, Action::Pull, &source.repository) {
                 return Err(not_found(source).into());
             }
-            let mut copied = self
-                .run(principal, (source, version), (name, tag), options)
-                .await;
+            let copy = self.run(principal, (source, version), (name, tag), options);
+            let mut copied = Cause::Copy.scope(Box::pin(copy)).await;
             if let Err(OperationError::Registry(error)) = &mut copied {
                 conceal_quota(error, |prefix| principal.may_see_usage(prefix));
             }

@@ -103,3 +103,13 @@ pub(super) const HANDOVER_DELAY_MAX: Duration = Duration::from_mins(10);
 
 /// How long a member that has failed keeps responding, so that its peers learn the cause.
 pub(super) const LAST_REPORT_TIME: Duration = Duration::from_millis(1_200);
+
+/// Time after which unchanged access settings are recorded again, so that the audit log has them
+/// after the earlier record has expired.
+pub(super) const ACCESS_RECORD_INTERVAL: Duration = Duration::from_hours(7 * 24);
+
+/// Delay between attempts to record the access settings.
+pub(super) const ACCESS_RECORD_RETRY: Duration = Duration::from_secs(1);
+
+/// Changes of the access settings that wait for a quorum. Further ones are recorded as one.
+pub(super) const ACCESS_RECORDS_WAITING: usize = 16;

@@ -169,6 +169,7 @@ impl Serving {
             runtime.spawn_boxed(spare::create_when_possible(directories.metadata.clone()));
         }
 
+        super::access_record::start(environment, &metadata, &http_guard);
         let events = super::events::start(environment, &metadata, &listeners.http.socket);
         let tools = admin::Tools {
             metadata: metadata.clone(),

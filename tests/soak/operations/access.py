@@ -5,7 +5,7 @@ import json
 
 import credentials
 from browser import Browser, attribute
-from failure import require
+from failure import require, until
 from operations import SKIPPED, carrier, invariant, operation
 from servers import NOT_FOUND, PROBLEMS_FOUND, Site
 from world import DEVELOPER, World
@@ -113,6 +113,20 @@ def revoke(world, rng):
             sign_in(world, site, name, json.loads(result.stdout))
     else:
         site.admin("robot", "revoke", name, allow=(NOT_FOUND,))
+
+
+@operation("access")
+def audit_access(world, rng):
+    """After any restart, restore or upgrade, the audit log must say who has access."""
+    site = rng.choice(world.sites)
+    if not world.is_at_least(0, 6) or site.status()["feature_level"] < 2:
+        return SKIPPED
+    world.log(f"  {site.name} audit list --action RecordAccess")
+    entries = until(f"{site.name} records access", lambda: site.json("audit", "list", "--action=RecordAccess")["entries"])
+    record = json.loads(entries[0]["detail"].partition(" settings=")[2])
+    require(DEVELOPER in record["htpasswd"] and record["access"]["rules"], f"{site.name} recorded {record}")
+    require(credentials.HASH not in json.dumps(entries), f"{site.name} recorded a password hash")
+    return None
 
 
 @carrier

@@ -150,10 +150,20 @@ def restore(world, site, arguments, selected, *more_repositories):
         require(all(has_quota and "quota" in it for it in own), f"{site.name} cannot restore: {own}")
         site.verified.pop(name, None)
         now = record_tags(world, site, name, tags[name])
+        if now.keys() - tags[name].keys():
+            check_audited(world, site, name)
         for item in [] if own else [it for it in selected if it["repository"] == name]:
             require(not item["tag"] or item["tag"] in now, f"{site.name} did not restore {name}:{item['tag']}")
             check_whole(world, site, name, item["digest"], absent[name], now)
     world.settle()
+
+
+def check_audited(world, site, repository):
+    """The audit log must name a restore as one. Replication or a cache can also bring back a tag."""
+    is_copied = any(flow.covers(repository) for flow in world.ledger.flows)
+    if world.is_at_least(0, 6) and repository.startswith("local/") and not is_copied:
+        table = site.admin("audit", "list", "--action", "restore", "--repository", repository).stdout
+        require("from the trash" in table, f"{site.name} has no row for the restore in {repository}: {table}")
 
 
 def restore_command(world, site, arguments):

@@ -126,7 +126,8 @@ fn policy_changes_list_the_rules_that_differ() {
 fn a_flood_evicts_only_its_own_entries_and_undelivered_events() {
     let receiver = Receiver::start(500);
     let endpoints = format!("endpoints: [{{name: ci, url: '{}'}}]", receiver.url());
-    let setup = Setup::default().with("audit", "maxentries: 20");
+    // Each start adds a record of who has access.
+    let setup = Setup::default().with("audit", "maxentries: 21");
     let mut registry = start(
         setup
             .with("access", RULES)
@@ -134,7 +135,7 @@ fn a_flood_evicts_only_its_own_entries_and_undelivered_events() {
     );
     let trimmed = |registry: &Registry| {
         until("the log is at its limit", LONG, || {
-            (entries(registry, "audit list").len() == 20).then_some(())
+            (entries(registry, "audit list").len() == 21).then_some(())
         });
     };
     let dropped = |registry: &Registry| {
@@ -160,7 +161,7 @@ fn a_flood_evicts_only_its_own_entries_and_undelivered_events() {
     assert_eq!(entries(&registry, "tag history team/app:t0").len(), 1);
     registry.restart();
     receiver.respond_with(200);
-    let delivered = receiver.wait_for(20);
+    let delivered = receiver.wait_for(19);
     assert!(
         delivered[..8]
             .iter()

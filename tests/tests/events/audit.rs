@@ -81,7 +81,7 @@ fn failed_calls_are_recorded_and_their_text_is_escaped() {
     run_cli(&registry, &["notifications", "skip", "a\n\x1b[2J\u{202e}"]).expect_exit(5);
     let table = run_cli(&registry, &["audit", "list"]).expect_exit(0).stdout;
     assert!(
-        table.contains(r"endpoint=a\n\u{1b}[2J\u{202e} all=false failed: NotFound"),
+        table.contains(r"of the webhook a\n\u{1b}[2J\u{202e}, but failed: not found"),
         "{table}"
     );
     registry.wait_for_log(&["administration call"]);
@@ -221,13 +221,13 @@ fn users_and_robot_accounts_are_recorded_but_denied_requests_are_not() {
     let all = entries(&registry, "audit list");
     assert_eq!(
         column(&all, "/action"),
-        ["admin.CreateRobot", "manifest.push"]
+        ["admin.CreateRobot", "manifest.push", "admin.RecordAccess"]
     );
     assert_eq!(
         all[0]["detail"],
         "robot=ci lifetime=7776000s grant=app:pull"
     );
-    assert_eq!(entries(&registry, "audit list --user alice"), all[1..]);
+    assert_eq!(entries(&registry, "audit list --user alice"), all[1..2]);
     // No proxy is trusted, so the forwarded address is ignored.
     assert!(column(&all, "/address")[1].starts_with("127.0.0.1:"));
 }

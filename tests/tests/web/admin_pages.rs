@@ -260,6 +260,13 @@ fn the_audit_page_hides_the_scanner_and_the_search_finds_a_cve() {
         ],
         [1, 0, 0]
     );
+    let table = |options: &[&str]| {
+        let command = [&["audit", "list", "--repository", "app"], options].concat();
+        roadstead_tests::cli::run_cli(&registry, &command).stdout
+    };
+    assert_eq!(table(&[]).lines().count(), 2);
+    assert!(table(&["--action", "scan"]).contains("The scanner finished a scan of app@"));
+    assert!(table(&["--output", "json"]).contains("scan.finished"));
     visitor.get("/ui/admin/audit?since=yesterday").expect(400);
 
     let overview = admin_json(&registry, "vulnerabilities overview");

@@ -249,9 +249,13 @@ fn named_since_fork(view: &dyn View, later: Later<'_>) -> Result<BTreeSet<String
         if restore_call(&event).is_some() {
             continue;
         }
-        let arguments = event.admin_call.unwrap_or_default().arguments;
+        let call = event.admin_call.unwrap_or_default();
+        // A user or a group in that list can have the name of a robot.
+        if call.method == events::RECORD_ACCESS {
+            continue;
+        }
         words.extend(
-            arguments
+            call.arguments
                 .split(|it: char| !it.is_alphanumeric() && !"+/._-".contains(it))
                 .map(str::to_owned),
         );

@@ -35,7 +35,7 @@ pub struct Entry<'a> {
     pub status: u16,
     /// The number of response body bytes sent.
     pub bytes: u64,
-    /// The `Referer` header.
+    /// The digest of the manifest that was served or stored, or else the `Referer` header.
     pub referer: Option<&'a [u8]>,
     /// The `User-Agent` header.
     pub user_agent: Option<&'a [u8]>,

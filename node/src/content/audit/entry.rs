@@ -5,12 +5,14 @@ use roadstead_proto::rpc::state::Event;
 
 pub(crate) fn entry(event: Event) -> AuditEntry {
     let action = super::action(&event);
+    let cause = super::Cause::of(&event).map_or("", super::Cause::as_str);
     let caller = event.caller.unwrap_or_default();
     let call = event.admin_call.unwrap_or_default();
     AuditEntry {
         sequence: event.sequence,
         at_unix_ms: event.at_unix_ms,
         action,
+        cause: cause.to_owned(),
         repository: event.repository,
         tag: event.tag,
         digest: event.digest,

@@ -87,7 +87,9 @@ pub(super) async fn rescue(
     let command = |repository, items| Action::RestoreTrash(RestoreTrash { repository, items });
     // Of several values of one tag, the last gets the name.
     let returning = found.iter().rev().filter(|it| it.may_return()).collect();
-    context.scope(propose(metadata, returning, command)).await?;
+    let restored =
+        crate::content::audit::Cause::Restore.scope(propose(metadata, returning, command));
+    context.scope(restored).await?;
 
     metadata.read(|_| Ok(())).await?;
     let (mut restored, mut kept) = (Vec::new(), Vec::new());

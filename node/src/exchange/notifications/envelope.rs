@@ -93,7 +93,7 @@ pub(super) fn body(event: &Event, references: Vec<Value>) -> Bytes {
             "id": caller.request_id,
             "addr": caller.address,
             "host": caller.host,
-            "method": caller.method,
+            "method": crate::content::audit::http_method(caller),
             "useragent": caller.user_agent,
         })),
         "actor": omit_empty(json!({ "name": caller.user })),

@@ -14,17 +14,15 @@ use actix_web::HttpResponse;
 use askama::Template;
 
 use super::feedback::Feedback;
-use super::format::DigestText;
 use super::{Layout, Visit, WebError, access, audit};
-use crate::http::web::console::{AuditEntry, Console};
-use crate::manage::browse::Batch;
+use crate::http::web::console::Console;
 
 #[derive(Template)]
 #[template(path = "admin/audit.html")]
 struct AuditPage<'a> {
     layout: Layout,
     feedback: &'a Feedback<'a>,
-    entries: Option<Batch<AuditEntry>>,
+    entries: Option<audit::Log>,
 }
 
 #[derive(Template)]

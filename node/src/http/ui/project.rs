@@ -12,14 +12,13 @@ use roadstead_proto::rpc::resources::{Kind, Project};
 
 use super::confirm::Question;
 use super::feedback::{Changed, Feedback};
-use super::format::{DigestText, Number};
+use super::format::Number;
 use super::{Layout, Visit, WebError, access, audit, render};
 use crate::base::error::RegistryError;
 use crate::config::Action;
 use crate::config::resources::{parse_size, parse_visibility, show_size, visibility_name};
-use crate::http::web::console::AuditEntry;
 use crate::http::web::projects::ProjectSummary;
-use crate::manage::browse::{self, Batch, Listing, Page, Repository, Sort, present};
+use crate::manage::browse::{self, Listing, Page, Repository, Sort, present};
 use crate::manage::resources::{Operation, allows, require};
 
 /// Each tab's parameter and label, and the operation that makes it useful.
@@ -59,7 +58,7 @@ struct AuditPage<'a> {
     layout: Layout,
     frame: &'a Frame<'a>,
     feedback: &'a Feedback<'a>,
-    entries: Option<Batch<AuditEntry>>,
+    entries: Option<audit::Log>,
 }
 
 #[derive(Template)]

@@ -23,6 +23,7 @@ pub(in crate::http) fn filter(query: &Query, hides_layers: bool) -> Result<Filte
         unix_ms: 0..u64::MAX,
         hides_layers: hides_layers && !action.starts_with("blob"),
         hides_scanner: false,
+        matches_wording: false,
         action,
     })
 }
@@ -37,22 +38,31 @@ impl Web {
         paging: &Parameters<'_>,
     ) -> Result<Batch<AuditEntry>, WebError> {
         let (before, limit) = (paging.sequence()?, paging.limit()?);
-        let page = match project {
-            Some(project) => {
-                let resources = &self.resources;
-                let page = resources.audit(principal, project, filter, before, limit);
-                page.await?
-            }
-            None => {
-                require(principal, Operation::ReadAudit, None)?;
-                self.search_log(filter, before, limit).await?
-            }
-        };
+        let page = self.audit_page(principal, project, filter, before, limit);
+        let page = page.await?;
         let entries = page.events.into_iter().map(audit::entry);
         Ok(Batch {
             items: entries.map(AuditEntry::from).collect(),
             next: page.next.map(|sequence| sequence.to_string()),
         })
+    }
+
+    /// Like [`Self::audit`], with the events themselves.
+    pub(in crate::http) async fn audit_page(
+        &self,
+        principal: &Principal,
+        project: Option<&str>,
+        filter: &Filter,
+        before: Option<u64>,
+        limit: usize,
+    ) -> Result<Page, WebError> {
+        if let Some(project) = project {
+            let resources = &self.resources;
+            let page = resources.audit(principal, project, filter, before, limit);
+            return Ok(page.await?);
+        }
+        require(principal, Operation::ReadAudit, None)?;
+        self.search_log(filter, before, limit).await
     }
 
     async fn search_log(

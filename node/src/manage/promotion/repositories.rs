@@ -22,6 +22,7 @@ use crate::base::error::policy::conceal_quota;
 use crate::base::error::{OperationError, RegistryError};
 use crate::base::remote_registry::sites::TagTimes;
 use crate::config::Action;
+use crate::content::audit::Cause;
 use crate::manage::resources::ResourceError;
 
 /// A copy whose names and permissions have been checked.
@@ -155,21 +156,19 @@ impl Promoter {
                 {
                     continue;
                 }
-                let (action, reason) =
-                    match self.copy_dated(copy, [from, to], &reference).boxed().await {
-                        Err(OperationError::Conflict(reason)) => ("fail", reason),
-                        Err(OperationError::Registry(
-                            mut error @ (RegistryError::Denied(_)
-                            | RegistryError::ManifestForbidden(_)
-                            | RegistryError::ManifestBlobsUnknown(_)),
-                        )) => {
-                            conceal_quota(&mut error, |prefix| {
-                                copy.principal.may_see_usage(prefix)
-                            });
-                            ("fail", error.to_string())
-                        }
-                        outcome => outcome?,
-                    };
+                let copied = self.copy_dated(copy, [from, to], &reference).boxed();
+                let (action, reason) = match Cause::Copy.scope(copied).await {
+                    Err(OperationError::Conflict(reason)) => ("fail", reason),
+                    Err(OperationError::Registry(
+                        mut error @ (RegistryError::Denied(_)
+                        | RegistryError::ManifestForbidden(_)
+                        | RegistryError::ManifestBlobsUnknown(_)),
+                    )) => {
+                        conceal_quota(&mut error, |prefix| copy.principal.may_see_usage(prefix));
+                        ("fail", error.to_string())
+                    }
+                    outcome => outcome?,
+                };
                 let progress = CopyProgress {
                     action: action.to_owned(),
                     target: attachments::describe(to, &reference),

@@ -17,6 +17,7 @@ use super::limits::{JUDGED_MAX, PROBLEMS_MAX};
 use super::{expand, finished, not_found, propose_all, target_not_found, warnings};
 use crate::auth::Principal;
 use crate::base::error::{OperationError, RegistryError};
+use crate::content::audit::Cause;
 use crate::content::image_deletion::{Target, Version};
 use crate::content::registry::WriteAccess;
 use crate::maintenance::verify::images::lacking;
@@ -154,7 +155,7 @@ impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
             let repository = repository.to_owned();
             Action::RestoreTrash(RestoreTrash { repository, items })
         };
-        propose_all(self.metadata, items, command, |changed| {
+        let proposed = propose_all(self.metadata, items, command, |changed| {
             self.totals.tags += changed.tags;
             self.totals.manifests += changed.manifests;
             for problem in changed.problems {
@@ -171,8 +172,8 @@ impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
                 }
             }
             (self.progress)(&self.totals);
-        })
-        .await?;
+        });
+        Cause::Restore.scope(proposed).await?;
         let room = JUDGED_MAX.saturating_sub(self.restored.values().map(BTreeMap::len).sum());
         let is_image = |it: &&TrashItem| {
             !it.digest.is_empty()

@@ -120,6 +120,7 @@ async fn restorable(visit: &Visit<'_>) -> Result<Restorable, WebError> {
         user: None,
         unix_ms: times.last().map_or(0, |oldest| *oldest.start())..u64::MAX,
         action: "admin.freespace".to_owned(),
+        matches_wording: false,
         hides_layers: false,
         hides_scanner: false,
     };
