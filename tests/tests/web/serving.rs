@@ -40,6 +40,24 @@ fn every_link_and_asset_works_under_a_prefix() {
     }
 }
 
+/// `make api-clients` runs the generators themselves.
+#[test]
+fn the_description_suits_client_generators() {
+    let registry = Registry::start(Setup::default());
+    let description = api(&registry.client(), "openapi.json");
+    let schemas = description["components"]["schemas"].as_object().unwrap();
+    for name in schemas.keys() {
+        // Go's constructors and TypeScript's parameter types have these names.
+        assert!(!schemas.contains_key(&format!("New{name}")), "New{name}");
+        assert!(!name.ends_with("Request"), "{name}");
+    }
+    let body = &description["paths"]["/robots/{name}/secret"]["post"]["requestBody"];
+    assert_ne!(body["required"], true);
+    assert!(body["content"]["application/json"]["schema"]["$ref"].is_string());
+    let version = &schemas["ProjectResource"]["properties"]["version"];
+    assert_eq!(version["format"], "int64");
+}
+
 #[test]
 fn disabling_the_ui_keeps_the_commands() {
     let registry = Registry::start(Setup::default().with("ui", "enabled: false"));

@@ -32,7 +32,7 @@ struct Description {
 }
 
 #[derive(Deserialize, ToSchema)]
-struct NewDescription {
+struct DescriptionUpdate {
     /// At most 32 KiB of Markdown. An empty text removes the description.
     text: String,
     /// The version that the description must have, like `If-Match`.
@@ -108,12 +108,12 @@ pub(super) async fn description(call: &Call<'_>) -> Result<Reply, WebError> {
 }
 
 /// Replaces the description of a repository.
-#[utoipa::path(put, path = "/description", request_body = NewDescription, responses((status = OK, body = Description)), params(
+#[utoipa::path(put, path = "/description", request_body = DescriptionUpdate, responses((status = OK, body = Description)), params(
     ("repository" = String, Query, example = "team/app"),
     IfMatch,
 ))]
 pub(super) async fn set_description(call: &Call<'_>, body: &[u8]) -> Result<Reply, WebError> {
-    let (name, new): (_, NewDescription) = (call.repository()?, parse(body)?);
+    let (name, new): (_, DescriptionUpdate) = (call.repository()?, parse(body)?);
     let version = expected_version(call.request.headers(), new.version)?;
     let access = call.shared.registry.policy().write_access()?;
     let (metadata, principal) = (&call.web.metadata, &call.principal);

@@ -1,5 +1,6 @@
 //! The OpenAPI document: the annotated operations and their shared definitions.
 
+mod generators;
 mod resources;
 
 use serde::Serialize;
@@ -75,5 +76,6 @@ pub(super) fn document(base_url: &str) -> Value {
                 json!({ "description": "Failure", "content": { "application/json": problems } });
         }
     }
+    generators::adapt(&mut document);
     document
 }

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use utoipa::{OpenApi, ToSchema};
 
 use super::description::Paging;
-use super::reply::parse;
+use super::reply::{parse, parse_optional};
 use super::{Call, Reply};
 use crate::config::resources::{check_types, json_schema, policy_from_text};
 use crate::http::limits::ROBOT_LIFETIME_MS_MAX;
@@ -35,7 +35,7 @@ pub(super) struct Operations;
 
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-struct NewSecret {
+struct SecretOptions {
     /// At most 65,535 days; 0 means no expiry. If absent, the robot's expiry time is unchanged.
     lifetime_ms: Option<u64>,
     /// How long the previous secret stays valid; at most 65,535 days.
@@ -154,7 +154,7 @@ pub(super) async fn robot_accounts(call: &Call<'_>) -> Result<Reply, WebError> {
 }
 
 /// Issues a new secret for a robot. Its previous secret stops working after the overlap, if any.
-#[utoipa::path(post, path = "/robots/{name}/secret", request_body = Option<NewSecret>, responses((status = OK, body = Secret)), params(
+#[utoipa::path(post, path = "/robots/{name}/secret", request_body = Option<SecretOptions>, responses((status = OK, body = Secret)), params(
     ("name" = String, Path, example = "team+ci"),
 ))]
 pub(super) async fn issue_secret(
@@ -162,8 +162,7 @@ pub(super) async fn issue_secret(
     name: &str,
     body: &[u8],
 ) -> Result<Reply, WebError> {
-    let new: Option<NewSecret> = present(body).map(parse).transpose()?;
-    let new = new.unwrap_or_default();
+    let new: SecretOptions = parse_optional(body)?;
     let (lifetime_ms, overlap_ms) = (
         bounded("lifetime_ms", new.lifetime_ms)?,
         bounded("overlap_ms", new.overlap_ms)?,
@@ -194,8 +193,8 @@ pub(super) async fn renew_robot(
     name: &str,
     body: &[u8],
 ) -> Result<Reply, WebError> {
-    let new: Option<NewLifetime> = present(body).map(parse).transpose()?;
-    let lifetime_ms = bounded("lifetime_ms", new.unwrap_or_default().lifetime_ms)?;
+    let new: NewLifetime = parse_optional(body)?;
+    let lifetime_ms = bounded("lifetime_ms", new.lifetime_ms)?;
     let end = call
         .web
         .resources

@@ -75,6 +75,14 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, WebError> {
     serde_json::from_slice(body).map_err(|error| invalid(&error.to_string()))
 }
 
+/// Parses a body that may be absent. Generated Go clients then send `null`.
+pub(super) fn parse_optional<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, WebError> {
+    if body.is_empty() || body.trim_ascii() == b"null" {
+        return Ok(T::default());
+    }
+    parse(body)
+}
+
 /// Returns the version that a write requires, from its headers or its body. 0 means that nothing may
 /// exist yet.
 pub(super) fn expected_version(

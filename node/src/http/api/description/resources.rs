@@ -2,7 +2,7 @@
 
 use roadstead_cluster::resources::{KINDS, kind_name};
 use roadstead_proto::rpc::resources::Kind;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use utoipa::IntoParams;
 
 use super::{IfMatch, Paging};
@@ -11,7 +11,7 @@ use crate::http::api::route::collection;
 
 /// Adds the paths and schemas of all kinds to the OpenAPI document.
 pub(super) fn describe(document: &mut Value) {
-    let mut any = Vec::new();
+    let (mut any, mut by_kind) = (Vec::new(), Map::new());
     for &kind in KINDS {
         // The plain name of a kind may be taken, as by the `Robot` of `/admin/robots`.
         let name = format!("{}Resource", kind_name(kind));
@@ -20,14 +20,19 @@ pub(super) fn describe(document: &mut Value) {
         schema["properties"]["status"] = reference("ResourceStatus");
         schema["properties"]["status"]["readOnly"] = true.into();
         document["components"]["schemas"][&name] = schema;
-        any.push(json!({ "allOf": [reference(&name), { "required": ["kind", "name"] }] }));
+        any.push(reference(&name));
+        by_kind.insert(kind_name(kind).to_owned(), reference(&name)["$ref"].take());
 
         let path = format!("/{}", collection(kind));
         document["paths"][&path] = json!({ "get": list(kind, &reference(&name)) });
         document["paths"][format!("{path}/{{name}}")] = item(kind, &reference(&name));
     }
     let schemas = &mut document["components"]["schemas"];
-    schemas["Apply"]["properties"]["resources"]["items"] = json!({ "oneOf": any });
+    schemas["Apply"]["properties"]["resources"]["items"] = json!({
+        "oneOf": any,
+        "required": ["kind", "name"],
+        "discriminator": { "propertyName": "kind", "mapping": by_kind },
+    });
     let policy = &mut schemas["ProjectResource"]["properties"]["policy"];
     let policy = std::mem::replace(policy, reference("Policy"));
     schemas["Policy"] = policy;
