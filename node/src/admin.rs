@@ -9,6 +9,7 @@
 
 mod audit;
 pub(crate) mod backlogs;
+mod backup;
 mod browse;
 mod cache;
 mod cluster;
@@ -49,6 +50,7 @@ mod uploads;
 mod users;
 mod verify;
 mod vulnerabilities;
+mod web_login;
 
 use std::io;
 use std::sync::Arc;
@@ -68,6 +70,7 @@ use roadstead_proto::rpc::admin::sessions_server::SessionsServer;
 use roadstead_proto::rpc::admin::space_server::SpaceServer;
 use roadstead_proto::rpc::admin::store_moves_server::StoreMovesServer;
 use roadstead_proto::rpc::admin::users_server::UsersServer;
+use roadstead_proto::rpc::admin::web_login_server::WebLoginServer;
 use roadstead_proto::rpc::events::events_server::EventsServer;
 use roadstead_proto::rpc::peer::departures_server::DeparturesServer;
 use roadstead_proto::rpc::peer::relay_server::RelayServer;
@@ -180,6 +183,8 @@ pub(crate) struct Exposure {
     pub(crate) drain_notice: Duration,
     /// Where commands reach the registry API.
     pub(crate) registry_url: String,
+    /// `ui.enabled`
+    pub(crate) has_ui: bool,
 }
 
 /// Returns the page length for a requested limit. A limit of 0 selects the maximum.
@@ -248,6 +253,7 @@ impl Administration {
             traffic,
             drain_notice,
             registry_url,
+            has_ui,
         } = exposure;
         let Features {
             notifier,
@@ -374,12 +380,18 @@ impl Administration {
             let service = CacheServer::new(cache::Service { warmer, stopped });
             routes = routes.add_service(Audited::new(service, &metadata));
         }
+        let web_login = WebLoginServer::new(web_login::Service {
+            authenticator: identities.authenticator.clone(),
+            registry_url: registry_url.clone(),
+            has_ui,
+        });
         let routes = routes.add_service(SessionsServer::new(sessions::Service {
             accounts,
             registry_url,
         }));
         let probe = ProbeServer::new(sessions::Quorum(metadata.clone()));
         let routes = reflection::add_to(routes)
+            .add_service(web_login.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX))
             .add_service(probe.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX))
             .add_service(health_service.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX));
         let services = Gateway::new(routes, metadata.clone(), identities, traffic.clone());

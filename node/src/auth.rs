@@ -43,6 +43,7 @@ mod token;
 mod trust;
 mod upkeep;
 mod users;
+pub(crate) mod web_login;
 
 pub(crate) use authenticator::{Authenticator, Challenge};
 pub(crate) use backend::Backend;

@@ -39,6 +39,7 @@ mod unprivileged;
 pub mod visitor;
 pub mod volume;
 pub mod wait;
+pub mod web_login;
 
 pub use bucket::Bucket;
 pub use bucket_root::BucketRoot;

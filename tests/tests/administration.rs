@@ -1,10 +1,11 @@
 //! The gRPC admin API and the CLI commands that use it.
 
+mod backup;
 mod collection;
 mod commands;
 mod descriptor;
 mod forwarding;
-mod grpc;
+pub(crate) mod grpc;
 mod login;
 pub(crate) mod remote;
 mod repositories;

@@ -22,4 +22,5 @@ mod routes;
 mod rules;
 mod sessions;
 mod token_server;
+mod web_login;
 mod workloads;

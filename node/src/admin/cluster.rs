@@ -1,14 +1,12 @@
-//! Admin calls for cluster status, membership, leadership and backups.
+//! Admin calls for cluster status, membership and leadership.
 
 mod differences;
 
-use futures::StreamExt;
-use futures::stream::BoxStream;
 use roadstead_cluster::Members;
 use roadstead_cluster::Metadata;
 use roadstead_cluster::conditions::node_name;
 use roadstead_proto::rpc::admin::{
-    AddNodeResponse, BackupPiece, ClusterStatus, Member, StateHash, TakeSnapshotResponse,
+    AddNodeResponse, ClusterStatus, Member, StateHash, TakeSnapshotResponse,
     TransferLeadershipResponse,
 };
 use roadstead_proto::rpc::metadata::RaiseFeatureLevel;
@@ -183,14 +181,4 @@ pub(super) async fn hash_state(tools: &Tools) -> Result<StateHash, Status> {
     let (index, hash) = hashed.map_err(|fault| status::of_metadata(fault.into()))?;
     let hash = hash.to_string();
     Ok(StateHash { index, hash })
-}
-
-/// A stream of backup chunks, produced as fast as the client reads them.
-pub(super) type Backup = BoxStream<'static, Result<BackupPiece, Status>>;
-
-pub(super) async fn back_up(tools: &Tools) -> Result<Backup, Status> {
-    tracing::info!("backup requested");
-    let pieces = tools.metadata.backup().await;
-    let pieces = pieces.map_err(status::of_metadata)?;
-    Ok(pieces.map(Ok).boxed())
 }

@@ -180,8 +180,8 @@ impl Gateway {
                 let role = principal.role();
                 if role >= Some(required) && principal.uses_token() && !need.accepts_tokens {
                     return Err(Status::permission_denied(
-                        "a token cannot create credentials; log in with a password, or use the \
-                         web UI",
+                        "a token cannot create credentials; log in with a password or with \
+                         `roadstead login --web`, or use the web UI",
                     ));
                 }
                 head.extensions.insert(principal.clone());

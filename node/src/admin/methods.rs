@@ -97,6 +97,7 @@ pub(super) const SERVICES: &[(&str, Methods)] = &[
         ("RaiseFeatureLevel", ADMIN, Any),
         ("SetLogLevel", OPERATOR, This),
         ("Backup", OPERATOR, Any),
+        ("DownloadBackup", OPERATOR, Any),
         ("HashState", OPERATOR, This),
     ]),
     ("roadstead.admin.v1.Browse", &[
@@ -186,6 +187,10 @@ pub(super) const SERVICES: &[(&str, Methods)] = &[
         ("GetUser", or_member(ADMIN), Any),
         ("RevokeUserCredentials", or_member(ADMIN), Any),
         ("ForgetUser", ADMIN, Any),
+    ]),
+    ("roadstead.admin.v1.WebLogin", &[
+        ("GetLoginPage", PUBLIC, Any),
+        ("RedeemLoginCode", PUBLIC, Any),
     ]),
     ("roadstead.events.v1.Events", &[
         ("ListEndpoints", VIEWER, Any),

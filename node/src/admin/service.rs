@@ -4,7 +4,7 @@ use roadstead_proto::rpc::admin::administration_server::Administration as Rpc;
 use roadstead_proto::rpc::admin::{
     AddNodeRequest, AddNodeResponse, BackupRequest, CancelUploadRequest, CancelUploadResponse,
     ClusterStatus, CollectionProgress, CollectionStatus, DeleteRepositoryRequest, DeletionProgress,
-    DrainNodeRequest, DrainNodeResponse, ExplainDigestRequest, Explanation,
+    DownloadBackupRequest, DrainNodeRequest, DrainNodeResponse, ExplainDigestRequest, Explanation,
     GetClusterStatusRequest, GetCollectionStatusRequest, HashStateRequest, ListRepositoriesRequest,
     ListUploadsRequest, PauseCollectionRequest, PauseCollectionResponse, PromoteNodeRequest,
     PromoteNodeResponse, RaiseFeatureLevelRequest, RaiseFeatureLevelResponse, RemoveNodeRequest,
@@ -18,7 +18,7 @@ use tonic::{Request, Response};
 
 use super::events::Events;
 use super::{
-    RpcResult, Service, audit, cluster, collection, forward, repositories, uploads, verify,
+    RpcResult, Service, audit, backup, cluster, collection, forward, repositories, uploads, verify,
 };
 
 #[tonic::async_trait]
@@ -26,7 +26,8 @@ impl Rpc for Service {
     type RunCollectionStream = Events<CollectionProgress>;
     type DeleteRepositoryStream = Events<DeletionProgress>;
     type VerifyStream = Events<VerifyEvent>;
-    type BackupStream = cluster::Backup;
+    type BackupStream = backup::Pieces;
+    type DownloadBackupStream = backup::File;
 
     async fn get_collection_status(
         &self,
@@ -184,7 +185,15 @@ impl Rpc for Service {
     }
 
     async fn backup(&self, _request: Request<BackupRequest>) -> RpcResult<Self::BackupStream> {
-        cluster::back_up(&self.tools).await.map(Response::new)
+        backup::pieces(&self.tools).await.map(Response::new)
+    }
+
+    async fn download_backup(
+        &self,
+        _request: Request<DownloadBackupRequest>,
+    ) -> RpcResult<Self::DownloadBackupStream> {
+        let pieces = backup::pieces(&self.tools).await?;
+        Ok(Response::new(backup::file(pieces)))
     }
 
     async fn hash_state(&self, _request: Request<HashStateRequest>) -> RpcResult<StateHash> {

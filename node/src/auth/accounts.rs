@@ -298,7 +298,7 @@ impl Accounts {
         }))
     }
 
-    async fn account(&self, name: &str) -> Result<Account, RegistryError> {
+    pub(super) async fn account(&self, name: &str) -> Result<Account, RegistryError> {
         let account = self.metadata.read(|view| accounts::get(view, name));
         let account = Box::pin(account).await.map_err(RegistryError::metadata)?;
         Ok(account.unwrap_or_default())
@@ -317,6 +317,20 @@ impl Accounts {
         }
     }
 
+    /// Returns the secret and the record of a session that has yet to be stored.
+    pub(super) fn new_session(
+        &self,
+        user: &str,
+        stamp: &str,
+        agent: Agent,
+    ) -> Result<(String, Credential), RegistryError> {
+        let mut digits = random::<SECRET_BYTES>()?;
+        if agent == Agent::Cli {
+            digits.make_ascii_uppercase();
+        }
+        Kind::Session.generate(user, stamp, self.users.session_lifetime, &digits)
+    }
+
     /// Starts a session and returns its secret.
     pub(crate) async fn sign_in(
         &self,
@@ -333,12 +347,7 @@ impl Accounts {
             ),
             Login::Oidc(subject) => (subject, String::new()),
         };
-        let mut digits = random::<SECRET_BYTES>()?;
-        if agent == Agent::Cli {
-            digits.make_ascii_uppercase();
-        }
-        let (secret, session) =
-            Kind::Session.generate(&user.name, &stamp, self.users.session_lifetime, &digits)?;
+        let (secret, session) = self.new_session(&user.name, &stamp, agent)?;
         let sign_in = SignIn {
             subject,
             groups: user.groups.clone(),

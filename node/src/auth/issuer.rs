@@ -13,7 +13,7 @@ use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, get_current_time
 use roadstead_cluster::{Metadata, read};
 use roadstead_proto::rpc::metadata::PublishSigningKey;
 use roadstead_proto::rpc::metadata::command::Action;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::principal::{Identity, Proof};
 use super::replicated::{self, Intent};
@@ -128,10 +128,13 @@ impl Issuer {
             }
             _ => {}
         }
+        Ok((self.sign(&claims)?, lifetime))
+    }
+
+    pub(super) fn sign(&self, claims: &Value) -> Result<String, RegistryError> {
         let mut header = Header::new(Algorithm::EdDSA);
         header.kid = Some(self.key_id.clone());
-        jsonwebtoken::encode(&header, &claims, &self.private_key)
-            .map(|token| (token, lifetime))
+        jsonwebtoken::encode(&header, claims, &self.private_key)
             .map_err(|error| RegistryError::Internal(error.into()))
     }
 
@@ -141,9 +144,14 @@ impl Issuer {
             self.public_key(&claims.key_id).await?;
             return Ok(claims);
         }
-        let key_id = jsonwebtoken::decode_header(token)?.kid.ok_or(UNTRUSTED)?;
-        let key = DecodingKey::from_ed_der(&self.public_key(&key_id).await?);
+        let key = self.key_of(token).await?;
         self.verifier.verify(token, &key, Algorithm::EdDSA)
+    }
+
+    /// Returns the public key of the member that a token names as its signer.
+    pub(super) async fn key_of(&self, token: &str) -> Result<DecodingKey, AuthError> {
+        let key_id = jsonwebtoken::decode_header(token)?.kid.ok_or(UNTRUSTED)?;
+        Ok(DecodingKey::from_ed_der(&self.public_key(&key_id).await?))
     }
 
     async fn public_key(&self, id: &str) -> Result<Bytes, AuthError> {

@@ -72,6 +72,9 @@ pub(super) const OIDC_EXCHANGES_MAX: usize = 64;
 /// Time to sign in at an OpenID Connect provider.
 pub(crate) const OIDC_FLOW_LIFETIME: Duration = Duration::from_mins(15);
 
+/// Time to paste the code of `roadstead login --web`.
+pub(crate) const LOGIN_CODE_LIFETIME: Duration = Duration::from_mins(5);
+
 /// Bytes in the address of the page to return to after signing in. It must fit in a cookie.
 pub(crate) const RETURN_PATH_BYTES_MAX: usize = 2_048;
 

@@ -1,5 +1,7 @@
 //! `roadstead login`, `logout` and `context`: saved connections to the admin API.
 
+mod web;
+
 use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 
@@ -9,7 +11,7 @@ use clap::{Args, Subcommand};
 use console::Term;
 use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
 use roadstead_proto::rpc::admin::{
-    CallerIdentity, GetIdentityRequest, SignInRequest, SignOutRequest,
+    CallerIdentity, GetIdentityRequest, SignInRequest, SignInResponse, SignOutRequest,
 };
 use serde_json::json;
 
@@ -34,6 +36,9 @@ pub(super) struct Login {
     /// Read the password, personal token or robot secret from standard input.
     #[arg(long)]
     password_stdin: bool,
+    /// Sign in with a browser, as with OpenID Connect, and paste the code that it shows.
+    #[arg(long, conflicts_with_all = ["username", "password_stdin"])]
+    web: bool,
     /// CA certificate of the server [default: the one saved for this address, or the system's CAs].
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
@@ -175,32 +180,15 @@ pub(super) async fn login(arguments: Login) -> Result<(), CliError> {
         }
     }
     drop(target.connect().await?);
-    if arguments.certificate.is_none() || arguments.username.is_some() || arguments.password_stdin {
-        target.authorization = Some(arguments.basic_credentials()?);
-    }
-    let node = Node::open(&target).await?;
-    let response = SessionsClient::new(node.channel.clone())
-        .sign_in(SignInRequest {})
-        .await;
-    let response = response.map_err(|status| match status.code() {
-        tonic::Code::Unauthenticated => CliError::refused(status.message()),
-        // The port has accepted a connection, but does not speak gRPC without TLS.
-        _ if !target.tls && std::error::Error::source(&status).is_some() => {
-            CliError::unreachable(format!(
-                "{} is not an admin API endpoint; instead of the registry's port, use that of \
-                 `cluster.admin.addr`, usually http://127.0.0.1:{ADMINISTRATION_PORT}. From other \
-                 machines, use that of `cluster.admin.listen`, usually https://HOST:{REMOTE_ADMIN_PORT}",
-                target.url()
-            ))
+    let response = if arguments.web {
+        web::sign_in(&target).await?
+    } else {
+        let has_user = arguments.username.is_some() || arguments.password_stdin;
+        if has_user || arguments.certificate.is_none() {
+            target.authorization = Some(arguments.basic_credentials()?);
         }
-        tonic::Code::Unavailable if target.certificate.is_none() => {
-            let mut error = node.failed(&status);
-            error.message += RECOVERY_HINT;
-            error
-        }
-        _ => node.failed(&status),
-    });
-    let response = response?.into_inner();
+        sign_in(&target).await?
+    };
     let identity = response.identity.unwrap_or_default();
     // A password is never saved. A port that needs no credentials has not checked what was sent.
     let is_token = ["token:", "secret:", "workload-token"]
@@ -223,6 +211,36 @@ pub(super) async fn login(arguments: Login) -> Result<(), CliError> {
         Ok(())
     })?;
     print(&text)
+}
+
+async fn sign_in(target: &Target) -> Result<SignInResponse, CliError> {
+    let node = Node::open(target).await?;
+    let mut client = SessionsClient::new(node.channel.clone());
+    let response = client.sign_in(SignInRequest {}).await;
+    let response = response.map_err(|status| failed(&node, target, &status))?;
+    Ok(response.into_inner())
+}
+
+/// Explains why a call of a login failed.
+fn failed(node: &Node, target: &Target, status: &tonic::Status) -> CliError {
+    match status.code() {
+        tonic::Code::Unauthenticated => CliError::refused(status.message()),
+        // The port has accepted a connection, but does not speak gRPC without TLS.
+        _ if !target.tls && std::error::Error::source(status).is_some() => {
+            CliError::unreachable(format!(
+                "{} is not an admin API endpoint; instead of the registry's port, use that of \
+                 `cluster.admin.addr`, usually http://127.0.0.1:{ADMINISTRATION_PORT}. From other \
+                 machines, use that of `cluster.admin.listen`, usually https://HOST:{REMOTE_ADMIN_PORT}",
+                target.url()
+            ))
+        }
+        tonic::Code::Unavailable if target.certificate.is_none() => {
+            let mut error = node.failed(status);
+            error.message += RECOVERY_HINT;
+            error
+        }
+        _ => node.failed(status),
+    }
 }
 
 fn describe(CallerIdentity { user, role, .. }: &CallerIdentity) -> String {

@@ -145,7 +145,7 @@ async fn discover(target: &Target) -> Result<Url, CliError> {
 }
 
 /// Replaces a host that has a meaning only on the node with the host of its admin API.
-fn reachable(reported: &str, admin: &str) -> Option<Url> {
+pub(super) fn reachable(reported: &str, admin: &str) -> Option<Url> {
     let (mut url, admin) = (parse_url(reported).ok()?, Url::parse(admin).ok()?);
     let is_wildcard = match url.host()? {
         Host::Ipv4(address) => IpAddr::from(address).is_unspecified(),

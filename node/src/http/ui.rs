@@ -10,6 +10,7 @@ mod assets;
 mod audit;
 mod block;
 mod chart;
+mod cli_login;
 mod conditions;
 mod confirm;
 mod copy;
@@ -117,6 +118,7 @@ async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     match visit.path.split_once('/').unwrap_or((visit.path, "")) {
         ("login", page) => Box::pin(sign_in::serve(visit, page)).await,
         ("logout", "") if visit.is_post() => sign_in::sign_out(visit).await,
+        ("cli-login", "") => Box::pin(cli_login::serve(visit)).await,
         ("password", "") => Box::pin(password::serve(visit)).await,
         ("tokens", page) => tokens::serve(visit, page).await,
         ("admin", page) => admin::serve(visit, page).await,

@@ -255,6 +255,7 @@ impl Serving {
                 .as_ref()
                 .map_or(Duration::ZERO, |group| group.drain.notice),
             registry_url: super::listeners::registry_url(&config.http, &listeners.http),
+            has_ui: config.ui.is_enabled,
         };
         let administration = Administration::start_with(
             listeners.administration,

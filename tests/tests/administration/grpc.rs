@@ -5,7 +5,7 @@ use roadstead_tests::Registry;
 use tonic::transport::{Channel, Endpoint};
 
 /// Runs a future to completion on a new runtime.
-pub(super) fn wait<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn wait<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
@@ -13,7 +13,7 @@ pub(super) fn wait<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Connects to a node's admin API.
-pub(super) async fn channel(registry: &Registry) -> Channel {
+pub(crate) async fn channel(registry: &Registry) -> Channel {
     let uri = format!("http://{}", registry.admin_address());
     let endpoint = Endpoint::from_shared(uri).expect("an address");
     endpoint.connect().await.expect("it answers")

@@ -15,7 +15,7 @@ use super::remote::{self, ACCESS, Operator, PASSWORD, basic, probe};
 
 /// The methods that need no role, the viewer role and the operator role.
 const METHODS_BY_RANK: [&str; 3] = [
-    "Check Watch ServerReflectionInfo GetQuorum",
+    "Check Watch ServerReflectionInfo GetQuorum GetLoginPage RedeemLoginCode",
     "ChangePassword ExplainDigest ExplainProjectAccess GetCacheStatus GetClusterStatus \
      GetCollectionStatus GetDescription GetDiagnostics GetIdentity GetImage GetImageScans \
      GetImportStatus GetMoveStatus GetOverview GetPendingGarbage GetPolicy GetResource \
@@ -23,7 +23,8 @@ const METHODS_BY_RANK: [&str; 3] = [
      ListExpiredTags ListImages ListImagesInUse ListReplicationRules ListRepositories \
      ListResources ListSearchResults ListSources ListTagHistory ListTags ListTrash ListUploads \
      ListUsage ListAccess RenewToken SignIn SignOut",
-    "Backup CancelUpload DrainNode ExplainReplicationResume HashState ListAuditEntries \
+    "Backup DownloadBackup \
+     CancelUpload DrainNode ExplainReplicationResume HashState ListAuditEntries \
      ListDeliveries PauseCollection PauseMove ResumeCollection RunCollection RunReplication \
      RunRetention ScanAllImages ScanImage SetLogLevel SkipEvents TakeSnapshot TestEndpoint \
      TransferLeadership Verify WarmCache CheckReplication",

@@ -5,11 +5,12 @@ use std::process::Command;
 use std::time::Duration;
 use std::{env, fs};
 
-use roadstead_tests::Client;
-use roadstead_tests::cli::run_cli_json;
-use roadstead_tests::process::free_port;
+use roadstead_tests::cli::{CliOutput, run_cli_json};
+use roadstead_tests::process::{self, free_port};
 use roadstead_tests::visitor::{Visitor, attribute, exchange, push_status};
 use roadstead_tests::wait::until;
+use roadstead_tests::web_login::WebLogin;
+use roadstead_tests::{Client, Registry};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -32,12 +33,12 @@ fn realm() -> Value {
         "config": {"claim.name": "groups", "full.path": "true", "id.token.claim": "true"},
     });
     json!({
-        "realm": "company", "enabled": true, "groups": [{"name": "developers"}],
+        "realm": "company", "enabled": true, "groups": [{"name": "developers"}, {"name": "platform"}],
         "clients": [{
             "clientId": "registry", "secret": "secret", "protocolMappers": [mapper],
             "redirectUris": [format!("{HOST}/ui/login/callback")],
         }],
-        "users": [user("alice", &["developers"]), user("bob", &[])],
+        "users": [user("alice", &["developers"]), user("bob", &[]), user("carol", &["platform"])],
     })
 }
 
@@ -62,6 +63,53 @@ fn start(directory: &TempDir, port: u16) -> Service {
     Service::spawn(&mut command)
 }
 
+/// Follows a sign-in link through Keycloak's form, and returns the page that it leads back to.
+fn sign_in(visitor: &mut Visitor, keycloak: &Client, link: &str, name: &str) -> String {
+    let mut provider = Visitor {
+        client: keycloak.clone(),
+        cookies: BTreeMap::new(),
+    };
+    let redirect = visitor.get(link).expect(303);
+    let form = provider.get(redirect.header("location")).expect(200);
+    let action = attribute(&form, " action").replace("&amp;", "&");
+    let submitted = provider
+        .post(&action, &[("username", name), ("password", "hunter2")])
+        .expect(302);
+    let callback = submitted.header("location").strip_prefix(HOST);
+    let back = visitor.get(callback.expect("the public URL")).expect(303);
+    back.header("location").to_owned()
+}
+
+/// Carol is an administrator only through her group at Keycloak.
+fn create_a_robot_from_the_cli(registry: &Registry, keycloak: &Client) {
+    let command = |line: &str| {
+        let mut command = process::command();
+        command.env(
+            "ROADSTEAD_CONTEXTS",
+            registry.directory().join("carol.json"),
+        );
+        command.args(line.split(' '));
+        command
+    };
+    let address = registry.admin_address();
+    let login = WebLogin::start(command(&format!("login --web http://{address}")));
+    assert_eq!(login.url.as_str(), format!("{HOST}{}", login.page()));
+    let mut browser = Visitor::of(registry);
+    let redirect = browser.get(&login.page()).expect(303);
+    let choice = browser.get(redirect.header("location")).expect(200);
+    let link = attribute(&choice, "class=\"button wide primary\" href");
+    let page = sign_in(&mut browser, keycloak, &link, "carol");
+    assert_eq!(page, login.page());
+    let code = login.confirm(&mut browser);
+    let output = login.paste(&code).expect_exit(0);
+    assert!(output.stdout.contains("oidc:carol (admin)"), "{output:?}");
+
+    let created = command("robot create ci --grant team/**:pull").output();
+    CliOutput::from(created.expect("the binary can be started")).expect_exit(0);
+    let robots = run_cli_json(registry, &["robot", "list"]);
+    assert_eq!(robots["robots"][0]["created_by"], "oidc:carol");
+}
+
 #[test]
 #[ignore = "Keycloak takes minutes to start; run `make keycloak`"]
 fn the_example_signs_in_users_with_their_groups() {
@@ -79,6 +127,10 @@ fn the_example_signs_in_users_with_their_groups() {
         "Keycloak",
         &format!("http://127.0.0.1:{port}/realms/company"),
     );
+    registry.variable(
+        "REGISTRY_ACCESS_ROLES",
+        "admin: {groups: ['oidc:/platform']}",
+    );
     registry.run();
     // Bob has no groups claim, so his sign-in also queries UserInfo.
     for (name, groups, status) in [
@@ -86,21 +138,11 @@ fn the_example_signs_in_users_with_their_groups() {
         ("bob", json!([]), 403),
     ] {
         let mut visitor = Visitor::of(&registry);
-        let mut provider = Visitor {
-            client: client.clone(),
-            cookies: BTreeMap::new(),
-        };
-        let redirect = visitor.get("/ui/login/oidc").expect(303);
-        let form = provider.get(redirect.header("location")).expect(200);
-        let action = attribute(&form, " action").replace("&amp;", "&");
-        let submitted = provider
-            .post(&action, &[("username", name), ("password", "hunter2")])
-            .expect(302);
-        let callback = submitted.header("location").strip_prefix(HOST).unwrap();
-        visitor.get(callback).expect(303);
+        sign_in(&mut visitor, &client, "/ui/login/oidc", name);
         let account = run_cli_json(&registry, &["user", "show", &format!("oidc:{name}")]);
         assert_eq!(account["groups"], groups);
         let issued = exchange(&registry, "token", &visitor.create_token("3600"));
         assert_eq!(push_status(&registry, &issued), status);
     }
+    create_a_robot_from_the_cli(&registry, &client);
 }

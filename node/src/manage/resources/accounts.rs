@@ -298,7 +298,8 @@ impl Handler for Groups {
 pub(super) fn refuse_token(principal: &Principal) -> Result<(), ResourceError> {
     if principal.uses_token() {
         return Err(ResourceError::Forbidden(
-            "a token cannot create credentials; log in with a password, or use the web UI"
+            "a token cannot create credentials; log in with a password or with \
+             `roadstead login --web`, or use the web UI"
                 .to_owned(),
         ));
     }
