@@ -225,6 +225,11 @@ clients: ## Push and pull with docker, podman, containerd, crane, oras and other
 	$(build_test)
 	$(with_test_binary) tests/clients/run $(ONLY)
 
+api-clients: ## Generate Go, Python and TypeScript clients for the JSON and gRPC APIs, and run them
+	@deploy/setup api-clients $(if $(ROADSTEAD),,build)
+	$(build_test)
+	tests/api-clients/run $(addprefix -k ,$(ONLY))
+
 mirror: ## Test the cache and replication with Docker, containerd, cosign and Distribution; requires root
 	@deploy/setup mirror
 	$(build_test)
@@ -371,6 +376,7 @@ nightly-stores: ## Test every object store
 
 nightly-clients: ## Test with clients, browsers, scanners, Keycloak and Samba
 	$(MAKE) clients
+	$(MAKE) api-clients
 	$(MAKE) browser
 	$(MAKE) supply-chain
 	$(MAKE) bundles FULL=1

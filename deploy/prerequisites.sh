@@ -202,6 +202,18 @@ needs_clients() {
     need "has mvn java" "Maven and Java, to run Jib" maven
     afterwards install_docker_client
 }
+needs_api_clients() {
+    need_python
+    need_go has_go_for_clients_or_venv
+    need "has curl" "curl, a test client" curl
+    need "has openssl" "OpenSSL, to create test certificates" openssl
+    need "has mvn java" "Maven and Java, to install and run OpenAPI Generator" maven
+    need "has npm" "npm, to install TypeScript" npm
+    need has_venv "Python's venv module, to install gRPC and ORAS" python3-venv python3 python
+    afterwards install_openapi_generator
+    afterwards install_python_clients
+    afterwards "install_npm typescript typescript 5.9.3"
+}
 needs_mirror() {
     needs_clients
     need_distribution
