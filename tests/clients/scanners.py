@@ -27,6 +27,8 @@ class Advisory:
     id: str = ""
     provider: str = "debian"
     severity: str = "high"
+    # The RPM module that is affected, such as `nodejs:18`.
+    module: str = ""
 
 
 def debian(*packages: str, release: str = "12", source: str = "") -> dict[str, bytes]:
@@ -54,6 +56,7 @@ def rpm(package: str, source: str) -> dict[str, bytes]:
 
 
 AMAZON = {"etc/os-release": b'ID=amzn\nVERSION_ID="2"\n', "etc/system-release": b"Amazon Linux release 2 (Karoo)\n"}
+RHEL = {"etc/os-release": b'ID=rhel\nVERSION_ID="8.10"\n'}
 SUSE = {"etc/os-release": b'ID=sles\nVERSION_ID="15.6"\n'}
 
 
@@ -173,18 +176,20 @@ create table db_metadata (build_timestamp datetime not null, model integer not n
 insert into db_metadata values ('BUILT', 6, 1, 4);
 """
 GRYPE_SYSTEMS = """
-insert into providers (id) values ('debian'), ('amazon'), ('alpine'), ('github'), ('go'), ('maven'), ('ubuntu');
+insert into providers (id) values ('debian'), ('amazon'), ('alpine'), ('github'), ('go'), ('maven'), ('ubuntu'), ('rhel');
 insert into operating_systems (id, name, release_id, major_version, minor_version, channel, eol_date) values
   (1, 'debian', 'debian', '12', '', '', null),
   (2, 'amazonlinux', 'amzn', '2', '', '', null),
   (3, 'alpine', 'alpine', '3', '22', '', null),
   (4, 'debian', 'debian', '9', '', '', '2022-06-30 00:00:00+00:00'),
-  (5, 'ubuntu', 'ubuntu', '16', '4', '', null);
+  (5, 'ubuntu', 'ubuntu', '16', '4', '', null),
+  (6, 'redhat', 'rhel', '8', '', '', null);
 """
 # The operating system, the package type, the version format and the fixed version of each provider.
 GRYPE_PROVIDERS = {
     "debian": (1, "deb", "dpkg", "1.1-1"),
     "amazon": (2, "rpm", "rpm", "0:1.1-1"),
+    "rhel": (6, "rpm", "rpm", "0:1.1-1"),
     "alpine": (3, "apk", "apk", "1.1-r1"),
     "ubuntu": (5, "deb", "dpkg", "1.1-1"),
     "github": (None, "npm", "semver", "1.1.0"),
@@ -215,7 +220,8 @@ def add_to_grype(database: sqlite3.Connection, advisory: Advisory) -> None:
         blob = insert("blobs", value=json.dumps({"id": name, "aliases": cves, "severities": severities}))
         row = {"name": name, "status": "active", "provider_id": advisory.provider, "blob_id": blob}
         record = insert("vulnerability_handles", **row)
-        blob = insert("blobs", value=json.dumps({"cves": cves, "ranges": ranges}))
+        qualifiers = {"qualifiers": {"rpm_modularity": advisory.module}} if advisory.module else {}
+        blob = insert("blobs", value=json.dumps({"cves": cves, "ranges": ranges, **qualifiers}))
         links = {"vulnerability_id": record, "operating_system_id": system, "package_id": package, "blob_id": blob}
         insert("affected_package_handles", **links)
 

@@ -112,6 +112,16 @@ class Rescans(ScanningCase):
         self.serve("grype")
         self.check("grype", "owned", "derived", "eus")
 
+    def test_grype_reports_no_advisory_for_a_module_that_is_not_installed(self) -> None:
+        self.serve("grype")
+        images = {"rhel": self.push(layer=content.layer({**scanners.RHEL, **scanners.rpm("nodejs", "nodejs")}))}
+        self.start_worker("grype", Advisory("another"))
+        self.rescanned("grype", images, 1, rounds=1)
+        in_module = Advisory("nodejs", cves=("CVE-2099-0002",), provider="rhel", module="nodejs:18")
+        self.publish("grype", Advisory("nodejs", provider="rhel"), in_module, day=2)
+        self.assertEqual(self.rescanned("grype", images, 2, rounds=2), {"rhel"})
+        self.assertEqual([it["id"] for it in self.findings(images["rhel"])], [scanners.VULNERABILITY])
+
     def test_trivy_names_the_cves_of_suse_and_what_has_no_packages(self) -> None:
         self.serve("trivy")
         suse = self.push(layer=content.layer({**scanners.SUSE, **scanners.rpm("libopenssl3", "openssl-3")}))

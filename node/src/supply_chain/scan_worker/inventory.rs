@@ -17,6 +17,9 @@ const SYSTEM_TYPES: [&str; 5] = ["alpm", "apk", "deb", "ebuild", "rpm"];
 /// The IDs of `os-release` that Grype knows, but reports under another name.
 const RENAMED_SYSTEMS: [&str; 6] = ["amzn", "arch", "ol", "opensuse-leap", "rhel", "rocky"];
 
+/// The IDs of the systems whose advisories can be about an RPM module.
+const MODULAR_SYSTEMS: [&str; 6] = ["almalinux", "centos", "fedora", "ol", "rhel", "rocky"];
+
 /// Where an operating system's packages install files, and the exceptions.
 const SYSTEM_PATHS: [&str; 4] = ["/bin/", "/lib", "/sbin/", "/usr/"];
 const LOCAL_PATHS: [&str; 2] = ["/usr/local/", "/usr/src/"];
@@ -148,6 +151,15 @@ impl Inventory {
             .components()
             .filter_map(|it| property(it, "syft:distro:id"));
         !taken_for.is_empty() && ids.any(|it| it != taken_for && !RENAMED_SYSTEMS.contains(&it))
+    }
+
+    /// Returns whether Grype needs to know that a package is in no RPM module. Its document omits the
+    /// empty label that says so, and a package without a label matches the advisories of every module.
+    pub(super) fn may_have_modules(&self) -> bool {
+        let mut ids = self
+            .components()
+            .filter_map(|it| property(it, "syft:distro:id"));
+        ids.any(|it| MODULAR_SYSTEMS.contains(&it))
     }
 
     /// Returns whether Grype has listed a library that a system package may have installed. It leaves

@@ -22,7 +22,8 @@ impl Worker {
         let stored = timeout_at(self.deadline(), self.stored_inventory(job, directory)).await;
         let (mut needs_sbom, stored) = (job.needs_sbom, stored.unwrap_or_default());
         match stored {
-            Some((inventory, stamp)) if stamp.is_complete => {
+            // An earlier release may have stamped such an inventory as complete.
+            Some((inventory, stamp)) if stamp.is_complete && !inventory.may_have_modules() => {
                 if let Some(scanned) = self.rescan(job, &inventory, &stamp).await {
                     let sbom = Some(inventory.undated());
                     return Ok(outcome(job, scanned, sbom, &stamp, needs_sbom));
@@ -91,6 +92,7 @@ impl Worker {
             && !inventory.has_nameless_packages()
             && !inventory.has_derived_system(&full.report)
             && !inventory::has_extended_support(&full.report)
+            && !inventory.may_have_modules()
             && !inventory.may_have_owned_libraries()
             && (!inventory.is_alpine() || self.program.follows_alpine_release(directory).await);
         stamp.origin = origin.unwrap_or_default();
