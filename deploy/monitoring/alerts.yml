@@ -240,6 +240,14 @@ groups:
           summary: A source has stopped reporting its images in use.
           runbook_url: docs/runbook.md#roadsteadinusesourcesilent
 
+      - alert: RoadsteadRunningImageRefused
+        expr: max by (job, project, image, cause) (roadstead_in_use_refused) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.cause }}.'
+          runbook_url: docs/runbook.md#roadsteadrunningimagerefused
+
       # Each failed scan has a retry in the queue, which is not a backlog. A rescan that progresses does not alert.
       - alert: RoadsteadScanBacklog
         expr: |

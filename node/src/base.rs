@@ -13,6 +13,7 @@ pub mod integrity;
 pub(crate) mod live_settings;
 pub(crate) mod mutex;
 pub mod net;
+pub(crate) mod reminders;
 pub(crate) mod remote_registry;
 pub mod runtime;
 pub(crate) mod secrets;

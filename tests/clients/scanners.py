@@ -215,7 +215,8 @@ def add_to_grype(database: sqlite3.Connection, advisory: Advisory) -> None:
             fix["detail"] = {"references": [{"id": advisory.id, "url": f"https://example.test/{advisory.id}"}]}
     ranges = [{"version": {"type": version_format, "constraint": f"< {fixed}"}, "fix": fix}]
     severities = [{"scheme": "CHMLN", "value": advisory.severity, "rank": 1}]
-    package = insert("packages", ecosystem=ecosystem, name=advisory.package)
+    known = database.execute("select id from packages where ecosystem = ? and name = ?", (ecosystem, advisory.package)).fetchone()
+    package = known[0] if known else insert("packages", ecosystem=ecosystem, name=advisory.package)
     for name, cves in records.items():
         blob = insert("blobs", value=json.dumps({"id": name, "aliases": cves, "severities": severities}))
         row = {"name": name, "status": "active", "provider_id": advisory.provider, "blob_id": blob}

@@ -447,6 +447,20 @@ tests:
               summary: A source has stopped reporting its images in use.
               runbook_url: docs/runbook.md#roadsteadinusesourcesilent
 
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_in_use_refused{job="roadstead-ok",instance="a",image="app@d",cause="app is refused"}', values: '_x57 1x2'}
+      - {series: 'roadstead_in_use_refused{job="roadstead-bad",instance="a",image="app@d",cause="app is refused"}', values: '1x90'}
+      - {series: 'roadstead_in_use_refused{job="roadstead-bad",instance="b",image="app@d",cause="app is refused"}', values: '1x90'}
+    alert_rule_test:
+      - alertname: RoadsteadRunningImageRefused
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, image: app@d, cause: app is refused, severity: warning}
+            exp_annotations:
+              summary: app is refused.
+              runbook_url: docs/runbook.md#roadsteadrunningimagerefused
+
   # A rescan that progresses or has just begun, retries, and the stale values of a node that is cut off do not alert.
   - interval: 1m
     input_series:

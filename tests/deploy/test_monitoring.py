@@ -104,6 +104,12 @@ class Cluster(unittest.TestCase):
         self.assertEqual(client.push(), client.pull())
         self.assertEqual(query('ALERTS{alertstate="firing"}'), [])
 
+        client.push("running")
+        (files / "report").write_text("app:running")
+        run(BINARY, "in-use", "report", "--source=prod", files / "report", "--address=127.0.0.1:5013")
+        run(BINARY, "image", "block", "app:running", "--reason=leaked", "--address=127.0.0.1:5013")
+        wait_for("a refused image", lambda: query('ALERTS{alertname="RoadsteadRunningImageRefused",cause=~"app:running@.*"}'))
+
         shutil.rmtree(self.data / "blobs/roadstead/v1/objects")
         self.assertRaises(AssertionError, client.pull)
         self.assert_alert("RoadsteadDamagedBlobs")

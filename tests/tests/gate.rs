@@ -5,6 +5,7 @@ mod blocking;
 mod blocklist;
 mod clients;
 mod document;
+mod exceptions;
 mod fixture;
 mod projects;
 mod verdicts;

@@ -9,6 +9,12 @@ pub(crate) fn required_by(action: &Action) -> u64 {
     match action {
         Action::CopyAccounts(_) => level::ACCOUNT_EXPORTS,
         Action::RecordComparison(_) => level::COMPARISONS,
+        Action::SetPolicy(policy) if super::policy::has_scoped_exceptions(policy) => {
+            level::EXCEPTIONS
+        }
+        Action::ChangeResources(command) if super::resources::has_scoped_exceptions(command) => {
+            level::EXCEPTIONS
+        }
 
         Action::ChangeResources(command) if super::resources::needs_level_5(command) => 5,
         Action::FinishScan(finish) if super::scans::commands::has_coverage(finish) => {

@@ -113,3 +113,5 @@ pub const ACCOUNT_EXPORTS: u64 = 6;
 pub const COMPARISONS: u64 = 6;
 /// An upstream resource can keep the tags that its registry has deleted.
 pub const KEPT_TAGS: u64 = 6;
+/// An exception to a vulnerability rule can name repositories, and webhooks can select the gate's notices.
+pub const EXCEPTIONS: u64 = 6;

@@ -28,12 +28,20 @@ pub const SCAN_FINISHED: &str = "scan.finished";
 /// A robot or a personal token that is in use will expire soon, or has just expired.
 pub const CREDENTIAL_EXPIRING: &str = "credential.expiring";
 
+/// An exception to a vulnerability rule that images need will expire soon, or has just expired.
+pub const EXCEPTION_EXPIRING: &str = "exception.expiring";
+
+/// The pull gate refuses an image that is in use.
+pub const IMAGE_REFUSED: &str = "image.refused";
+
 /// The actions that webhooks can select.
 pub const ACTIONS: &[&str] = &[
     QUOTA_EXCEEDED,
     REPLICATION_FAILED,
     SCAN_FINISHED,
     CREDENTIAL_EXPIRING,
+    EXCEPTION_EXPIRING,
+    IMAGE_REFUSED,
 ];
 
 /// Adds a notice to the event log. Does nothing below [`level::NOTICES`].

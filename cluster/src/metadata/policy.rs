@@ -38,6 +38,12 @@ pub fn needs_level_4(policy: &Policy) -> bool {
         || policy.retention.iter().any(|it| it.keeps_aliases)
 }
 
+/// Returns whether an exception names repositories, which requires [`level::EXCEPTIONS`].
+pub fn has_scoped_exceptions(policy: &Policy) -> bool {
+    let mut rules = policy.vulnerabilities.iter();
+    rules.any(|rule| !rule.scoped_allow.is_empty())
+}
+
 /// Returns the revision of the document, or 0 if none was ever applied.
 pub fn revision<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
     Ok(view.row(&keys::revision())?.unwrap_or_default().value)

@@ -146,6 +146,18 @@ pub(super) fn check<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) ->
 /// Stands for the creation time of a robot that becomes a member in the command that creates it.
 pub const CREATED_NOW: u64 = u64::MAX;
 
+/// Returns whether a command needs [`crate::metadata::level::EXCEPTIONS`].
+pub fn has_scoped_exceptions(command: &rpc::ChangeResources) -> bool {
+    let mut resources = command.changes.iter().flat_map(|change| &change.resource);
+    resources.any(|resource| match &resource.spec {
+        Some(Spec::Project(project)) => {
+            let policy = project.policy.as_ref();
+            policy.is_some_and(super::policy::has_scoped_exceptions)
+        }
+        _ => false,
+    })
+}
+
 /// Returns whether a command needs [`crate::metadata::level::TEAMS`].
 pub fn needs_level_4(command: &rpc::ChangeResources) -> bool {
     command.changes.iter().any(|change| {

@@ -9,7 +9,8 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, Command};
 use roadstead_proto::rpc::policy::{
-    Allowance, BlockRule, MinimumAgeRule, Policy, RecordSighting, VulnerabilityRule,
+    Allowance, BlockRule, MinimumAgeRule, Policy, RecordSighting, ScopedAllowance,
+    VulnerabilityRule,
 };
 use roadstead_proto::rpc::state::Counter;
 
@@ -40,6 +41,7 @@ fn documents() -> [Policy; 3] {
             expires_at_unix_ms: 2,
             reason: "r".into(),
         }],
+        scoped_allow: Vec::new(),
     });
     documents[1].blocklist.push(BlockRule {
         repositories: vec!["a".into()],
@@ -116,6 +118,30 @@ fn the_sections_and_sightings_are_refused_below_level_3() {
         };
         assert_eq!([reason(2), reason(3)], [Some(Reason::FeatureLevel), None]);
     }
+}
+
+#[test]
+fn an_exception_for_some_repositories_keeps_its_encoding_and_needs_level_6() {
+    let rule = VulnerabilityRule {
+        scoped_allow: vec![ScopedAllowance {
+            repositories: vec!["a".into()],
+            allowance: Some(Allowance {
+                id: "i".into(),
+                ..Allowance::default()
+            }),
+        }],
+        ..VulnerabilityRule::default()
+    };
+    expect!["4a080a016112030a0169"].assert_eq(&encoded(&rule));
+    let action = Action::SetPolicy(Policy {
+        vulnerabilities: vec![rule],
+        ..Policy::default()
+    });
+    let reason = |level| match run(level, vec![action.clone()]).1 {
+        Some(Outcome::Refusal(refusal)) => Some(refusal.reason()),
+        _ => None,
+    };
+    assert_eq!([reason(5), reason(6)], [Some(Reason::FeatureLevel), None]);
 }
 
 #[test]

@@ -183,6 +183,9 @@ fn pull_fields(pull: &Value) -> Vec<(&'static str, String)> {
         fields.push(("rule", format!("{check} ({result}): the manifest {reason}")));
         fields.push(("what to do", text(&violation["remedy"])));
     }
+    for rule in pull["rules"].as_array().into_iter().flatten() {
+        fields.push(("policy", text(rule)));
+    }
     fields
 }
 

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use roadstead_cluster::policy::needs_level_4;
+use roadstead_cluster::metadata::level;
+use roadstead_cluster::policy::{has_scoped_exceptions, needs_level_4};
 use roadstead_cluster::retention::needs_level_3;
-use roadstead_proto::rpc::admin::ListSourcesRequest;
 use roadstead_proto::rpc::admin::in_use_client::InUseClient;
+use roadstead_proto::rpc::admin::{GetClusterStatusRequest, ListSourcesRequest};
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
 use roadstead_proto::rpc::policy::{
     ApplyPolicyRequest, ApplyPolicyResponse, GetPolicyRequest, ListExpiredTagsRequest, Policy,
@@ -93,6 +94,17 @@ pub(super) async fn check_support(node: &Node, policy: &Policy) -> Result<(), Cl
             && status.code() == tonic::Code::Unimplemented
         {
             return Err(node.failed(&status));
+        }
+    }
+    if has_scoped_exceptions(policy) {
+        let mut client = node.client.clone();
+        let status = client.get_cluster_status(GetClusterStatusRequest {}).await;
+        if status.is_ok_and(|it| it.get_ref().feature_level < level::EXCEPTIONS) {
+            let level = level::EXCEPTIONS;
+            return Err(node.failed(&tonic::Status::failed_precondition(format!(
+                "`repositories` in an `allow` entry requires feature level {level}; upgrade every \
+                 node, and run `roadstead cluster raise-feature-level {level}`"
+            ))));
         }
     }
     Ok(())

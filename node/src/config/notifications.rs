@@ -70,8 +70,8 @@ pub(super) const ENDPOINT: &[Key] = &[
     Key::strings(
         "actions",
         "Actions to send: `push`, `pull`, `mount`, `delete`, `quota.exceeded`, \
-         `replication.failed`, `scan.finished` or `credential.expiring`. With a `format` other \
-         than `distribution`, the default is `push`.",
+         `replication.failed`, `scan.finished`, `credential.expiring`, `exception.expiring` or \
+         `image.refused`. With a `format` other than `distribution`, the default is `push`.",
     )
     .default("the first four"),
     Key::strings("ignoredmediatypes", "Same as `ignore.mediatypes`."),

@@ -10,6 +10,7 @@ use std::path::Path;
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::policy::{ImmutabilityRule, Policy, Quota, RetentionRule};
 
+pub(crate) use self::gate::{exception, exceptions, push_exception, show_expiry};
 pub(crate) use self::render::{block, prune, retention_reason, to_json, to_yaml, untagged_reason};
 pub(crate) use self::validate::{prefix as validate_prefix, validate};
 use super::error::{ConfigError, Report};

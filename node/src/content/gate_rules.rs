@@ -6,6 +6,8 @@
 mod limits;
 pub(crate) mod metrics;
 mod rule;
+mod vulnerabilities;
+pub(crate) mod words;
 
 use std::sync::{Arc, Mutex};
 
@@ -18,7 +20,8 @@ use roadstead_proto::{Digest, RepositoryName};
 
 use self::limits::PROJECTS_CACHED;
 use self::metrics::{Counters, Outcome};
-pub(crate) use self::rule::{Check, Condition, Rule, Rules, Vulnerabilities, parse};
+pub(crate) use self::rule::{Check, Condition, Rule, Rules, parse};
+pub(crate) use self::vulnerabilities::{Exception, Vulnerabilities, excuse};
 use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
 
@@ -66,13 +69,25 @@ impl PullRules {
         let resources = self.metadata.resources();
         let resources = resources.map_err(RegistryError::metadata)?;
         for (entry, project) in resources.projects_of(repository) {
-            if let Some(policy) = &project.policy
-                && (policy::has_gate_rules(policy) || !policy.signatures.is_empty())
-            {
+            if let Some(policy) = project.policy.as_ref().filter(|it| has_rules(it)) {
                 add(Some(entry.name()), &self.of_project(entry, policy)?);
             }
         }
         Ok(())
+    }
+
+    /// Returns the rules of all policies that are not in audit mode.
+    pub(crate) fn enforced(&self) -> Result<Vec<Arc<Rule>>, RegistryError> {
+        let mut rules = self.global()?.1.to_vec();
+        let resources = self.metadata.resources();
+        let resources = resources.map_err(RegistryError::metadata)?;
+        for (entry, project) in resources.projects() {
+            if let Some(policy) = project.policy.as_ref().filter(|it| has_rules(it)) {
+                rules.extend_from_slice(&self.of_project(entry, policy)?);
+            }
+        }
+        rules.retain(|rule| !rule.is_audit);
+        Ok(rules)
     }
 
     fn global(&self) -> Result<Arc<(u64, Rules)>, RegistryError> {
@@ -83,7 +98,7 @@ impl PullRules {
         }
         let stored = self.metadata.read_local(|view| policy::current(view));
         let stored = stored.map_err(RegistryError::metadata)?;
-        let rules = parse(&stored.policy.unwrap_or_default())?;
+        let rules = parse(&stored.policy.unwrap_or_default(), None)?;
         let current = Arc::new((stored.revision, rules));
         self.global.store(Arc::clone(&current));
         Ok(current)
@@ -95,7 +110,7 @@ impl PullRules {
         {
             return Ok(Arc::clone(rules));
         }
-        let rules = parse(policy)?;
+        let rules = parse(policy, Some(entry.name()))?;
         let parsed = (Arc::clone(entry), Arc::clone(&rules));
         lock(&self.projects).put(entry.name().to_owned(), parsed);
         Ok(rules)
@@ -138,6 +153,10 @@ impl PullRules {
         }
         Ok(())
     }
+}
+
+fn has_rules(policy: &Policy) -> bool {
+    policy::has_gate_rules(policy) || !policy.signatures.is_empty()
 }
 
 /// Adds to a refusal that it is about an attachment. `label` is its type or tag.

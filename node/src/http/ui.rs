@@ -16,6 +16,7 @@ mod confirm;
 mod copy;
 mod delete;
 mod description;
+mod exception;
 mod feedback;
 mod fields;
 mod format;
@@ -126,6 +127,11 @@ async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
         ("p", name) => Box::pin(project::serve(visit, name.trim_end_matches('/'))).await,
         ("block", image) => Box::pin(block::block(visit, image)).await,
         ("unblock", image) => Box::pin(block::unblock(visit, image)).await,
+        ("exception", image) => match parse_target(image)? {
+            (name, Some(reference)) => Box::pin(exception::serve(visit, &name, &reference)).await,
+            (_, None) => Err(WebError::NotFound),
+        },
+        ("rescan", image) if visit.is_post() => vulnerabilities::rescan(visit, image).await,
         ("copy", source) => Box::pin(copy::serve(visit, source)).await,
         ("describe", name) => Box::pin(description::edit(visit, &name.parse()?)).await,
         ("delete", target) => match parse_target(target)? {

@@ -80,6 +80,10 @@ impl Policies {
                 .await;
             level.map_err(RegistryError::metadata)?;
         }
+        if policy::has_scoped_exceptions(&document) {
+            let level = self.metadata.require_feature_level(level::EXCEPTIONS).await;
+            level.map_err(RegistryError::metadata)?;
+        }
         self.metadata
             .execute::<()>(Action::SetPolicy(document))
             .await?;

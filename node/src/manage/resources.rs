@@ -38,7 +38,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use roadstead_cluster::metadata::level;
-use roadstead_cluster::resources::{Snapshot, needs_level_4};
+use roadstead_cluster::resources::{Snapshot, has_scoped_exceptions, needs_level_4};
 use roadstead_cluster::{Metadata, Opaque};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -256,6 +256,7 @@ impl Resources {
                 .changes
                 .iter()
                 .filter_map(settings::required_level)
+                .chain(has_scoped_exceptions(&command).then_some(level::EXCEPTIONS))
                 .max();
             if let Some(needed) = needed {
                 Box::pin(self.metadata.require_feature_level(needed)).await?;

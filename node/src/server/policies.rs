@@ -55,6 +55,7 @@ pub(super) fn start(
     replicator: Replicator,
 ) -> Policies {
     let (config, runtime) = (&environment.config, environment.runtime);
+    runtime.spawn_boxed(crate::supply_chain::gate::watch(registry.clone()));
     let policies = Policies::new(metadata.clone(), config.policies.file.clone())
         .with_images(registry, replicator);
     policies.export_metrics(&environment.metrics);

@@ -11,8 +11,10 @@ mod image;
 mod limits;
 mod preview;
 mod results;
+mod rulings;
 mod upgrade;
 mod vulnerabilities;
+mod watch;
 
 use std::sync::Arc;
 
@@ -26,7 +28,9 @@ pub(crate) use self::image::missing_platforms;
 use self::limits::SIGHTINGS_IN_FLIGHT_MAX;
 pub(crate) use self::preview::Preview;
 use self::results::{Proof, Results, Subject};
+pub(crate) use self::rulings::{Ruling, Rulings};
 pub(crate) use self::upgrade::{find_fallback, judge_upgrade};
+pub(crate) use self::watch::watch;
 use crate::base::error::{RegistryError, with_causes};
 use crate::base::telemetry::Metrics;
 use crate::content::gate_rules::metrics::{Counters, Outcome};
@@ -212,9 +216,9 @@ impl Gate {
                 .registry
                 .read_local(|view| image::judge_blocklist(view, rule, repository, digest, now))?,
             Condition::MinimumAge(age_ms) => self.judge_age(*age_ms, subject, now)?,
-            Condition::Vulnerabilities(limits) => self
-                .registry
-                .read_local(|view| vulnerabilities::judge(view, limits, repository, digest, now))?,
+            Condition::Vulnerabilities(limits) => self.registry.read_local(|view| {
+                vulnerabilities::judge_for(view, limits, repository, digest, subject.place(), now)
+            })?,
             Condition::Signatures(signers) => {
                 let target = Target::new(rule.id, signers, subject.repository, digest);
                 match Box::pin(self.verifier.verify(&target, &is_known)).await? {

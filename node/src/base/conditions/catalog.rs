@@ -165,6 +165,10 @@ kinds! {
     IN_USE_TRASHED: "in_use_trashed", "blobs", Warning,
         "A source reports an image that was deleted. It cannot be pulled, and does not expire.",
         "restore it with `roadstead trash restore`, or stop the workloads that use it";
+    IN_USE_REFUSED: "in_use_refused", "blobs", Warning,
+        "The pull gate refuses an image that a source reports, so its workloads cannot start on \
+         another node. It is a project's condition if only that project's rules refuse the image.",
+        "replace the image, or change the rule; `roadstead image inspect` shows the reason";
     IN_USE_INCOMPLETE: "in_use_incomplete", "blobs", Warning,
         "A report has objects whose images could not be read, and so are not protected.",
         "report their images in a list under another source, and leave these objects out";
@@ -232,6 +236,11 @@ kinds! {
         "A robot or a personal token that is in use expires within 14 days, or has expired in the \
          last 7. A secret in use after its rotation counts too. The project of a token is `user:NAME`.",
         "run `roadstead robot renew` or `roadstead user renew`, or revoke it";
+    EXCEPTION_EXPIRING: "exception_expiring", "access", Warning,
+        "An `allow` entry of a vulnerability rule expires within 14 days or has expired in the last \
+         7, and a stored image depends on it.",
+        "find the images with `roadstead vulnerabilities search ID`; replace them and remove the \
+         exception, or extend it on an image's page or in the policy";
     REGISTRY_OPEN: "registry_open", "access", Error,
         "Other machines can push without credentials. A warning with `auth: none`.",
         "configure `auth` and `access` (docs/guides/security.md), or bind `http.addr` to \

@@ -8,6 +8,7 @@ use roadstead_cluster::conditions::Board;
 use roadstead_proto::rpc::peer::Condition;
 
 use super::metrics::{Metrics, Scrape};
+use crate::base::conditions::catalog::IN_USE_REFUSED;
 use crate::base::conditions::{CLUSTER, severity};
 
 pub(crate) fn register(metrics: &Metrics, board: Board) {
@@ -24,18 +25,41 @@ fn encode(scrape: &mut Scrape<'_>, conditions: &[Condition]) -> fmt::Result {
             ("name", it.name.clone()),
             ("severity", severity(it).to_owned()),
             ("node", node.unwrap_or_default()),
-            // The encoder escapes nothing.
-            ("project", it.project.replace(['"', '\\', '\n'], "_")),
+            ("project", label(&it.project)),
         ];
         counts.get_or_create(&labels).inc();
     }
     let help = "Number of current conditions in the cluster, as this node sees it";
-    scrape.metric("roadstead_condition", help, &counts)
+    scrape.metric("roadstead_condition", help, &counts)?;
+
+    let refused = Family::<[(&str, String); 3], Gauge>::default();
+    for it in conditions
+        .iter()
+        .filter(|it| it.name == IN_USE_REFUSED.name)
+    {
+        let labels = [
+            ("image", label(&it.key)),
+            ("project", label(&it.project)),
+            ("cause", label(&it.cause)),
+        ];
+        refused.get_or_create(&labels).set(1);
+    }
+    let help = "1 for each image in use that the pull gate refuses. The cause names its workloads and the rule";
+    scrape.metric("roadstead_in_use_refused", help, &refused)
+}
+
+/// The encoder escapes nothing.
+fn label(text: &str) -> String {
+    text.replace(['"', '\\', '\n'], "_")
 }
 
 #[cfg(test)]
 pub(crate) fn sample_metrics(metrics: &Metrics) {
     metrics.set_source("conditions", |scrape| {
-        encode(scrape, &[Condition::default()])
+        let refused = Condition {
+            name: IN_USE_REFUSED.name.to_owned(),
+            ..Condition::default()
+        };
+        encode(scrape, &[refused])
     });
 }

@@ -2,7 +2,9 @@
 
 use chrono::{DateTime, Datelike, NaiveDate, NaiveTime, SecondsFormat};
 use roadstead_proto::Digest;
-use roadstead_proto::rpc::policy::{Allowance, BlockRule, MinimumAgeRule, VulnerabilityRule};
+use roadstead_proto::rpc::policy::{
+    Allowance, BlockRule, MinimumAgeRule, ScopedAllowance, VulnerabilityRule,
+};
 use serde_json::{Value, json};
 
 use super::render::window;
@@ -39,6 +41,10 @@ pub(super) const VULNERABILITIES: &[Key] = &[
 const ALLOWANCE: &[Key] = &[
     Key::string("id", "The ID of a vulnerability or an advisory."),
     Key::string("until", "The last day on which it is ignored, or a time."),
+    Key::strings(
+        "repositories",
+        "Where it is ignored; by default, in the whole rule.",
+    ),
     REASON,
 ];
 
@@ -65,7 +71,7 @@ pub(super) fn read_vulnerabilities(rule: &mut Section<'_>) -> VulnerabilityRule 
         Some(text.to_ascii_lowercase()).filter(|it| SEVERITIES.contains(&it.as_str()))
     });
     let allows_in_use = allows(rule, "inuse");
-    VulnerabilityRule {
+    let mut read = VulnerabilityRule {
         repositories: repositories(rule),
         audit: is_audit(rule),
         exempt: exempt(rule),
@@ -74,29 +80,79 @@ pub(super) fn read_vulnerabilities(rule: &mut Section<'_>) -> VulnerabilityRule 
         deny: deny.unwrap_or_default(),
         only_fixable: rule.boolean("fixable", false),
         allows_unscanned: allows(rule, "unscanned"),
-        allow: rules(rule, "allow", read_allowance),
+        ..VulnerabilityRule::default()
+    };
+    for (repositories, entry) in rules(rule, "allow", read_allowance) {
+        push_exception(&mut read, repositories, entry);
     }
+    read
 }
 
-fn read_allowance(entry: &mut Section<'_>) -> Allowance {
+fn read_allowance(entry: &mut Section<'_>) -> (Vec<String>, Allowance) {
     require(entry, "id", "CVE-2099-0001");
     require(entry, "until", "2027-03-01");
     let until = expected("a date or an RFC 3339 time", "2027-03-01");
-    Allowance {
+    let allowance = Allowance {
         id: text(entry, "id", "CVE-2099-0001", check_id),
         expires_at_unix_ms: entry.parsed("until", until, expiry).unwrap_or_default(),
         reason: reason(entry),
+    };
+    (optional_repositories(entry), allowance)
+}
+
+/// Adds an `allow` entry. Without `repositories`, it applies to the whole rule.
+pub(crate) fn push_exception(
+    rule: &mut VulnerabilityRule,
+    repositories: Vec<String>,
+    entry: Allowance,
+) {
+    if repositories.is_empty() {
+        rule.allow.push(entry);
+    } else {
+        rule.scoped_allow.push(ScopedAllowance {
+            repositories,
+            allowance: Some(entry),
+        });
     }
+}
+
+/// Returns the `allow` entries of a rule, each with its `repositories`.
+pub(crate) fn exceptions(
+    rule: &VulnerabilityRule,
+) -> impl Iterator<Item = (&[String], &Allowance)> {
+    let everywhere = rule.allow.iter().map(|entry| (&[][..], entry));
+    let scoped = rule
+        .scoped_allow
+        .iter()
+        .filter_map(|scoped| Some((scoped.repositories.as_slice(), scoped.allowance.as_ref()?)));
+    everywhere.chain(scoped)
+}
+
+/// Makes an `allow` entry from the fields of a form.
+pub(crate) fn exception(id: &str, until: &str, reason: &str) -> Result<Allowance, String> {
+    let reason = Vec::from_iter(reason.split_whitespace()).join(" ");
+    check_id(id)?;
+    check_text(&reason).map_err(|problem| format!("the reason is invalid: {problem}"))?;
+    Ok(Allowance {
+        id: id.to_owned(),
+        expires_at_unix_ms: expiry(until)
+            .ok_or("the last day must be a date, such as 2027-03-01")?,
+        reason,
+    })
+}
+
+fn optional_repositories(section: &mut Section<'_>) -> Vec<String> {
+    // An unset template variable must not widen the entry to every repository.
+    if section.entry("repositories").is_some() {
+        require(section, "repositories", "[\"team/**\"]");
+    }
+    patterns(section, "repositories", validate::repository_pattern)
 }
 
 pub(super) fn read_block(rule: &mut Section<'_>) -> BlockRule {
     require(rule, "digest", "sha256:...");
-    // An unset template variable must not widen the entry to every repository.
-    if rule.entry("repositories").is_some() {
-        require(rule, "repositories", "[\"team/**\"]");
-    }
     BlockRule {
-        repositories: patterns(rule, "repositories", validate::repository_pattern),
+        repositories: optional_repositories(rule),
         audit: is_audit(rule),
         digest: text(rule, "digest", "sha256:...", check_digest),
         reason: reason(rule),
@@ -189,7 +245,7 @@ fn expiry(text: &str) -> Option<u64> {
 }
 
 /// The inverse of [`expiry`]. Returns `None` for a time that it cannot read back.
-fn show_expiry(unix_ms: u64) -> Option<String> {
+pub(crate) fn show_expiry(unix_ms: u64) -> Option<String> {
     let is_date = unix_ms.is_multiple_of(DAY_MS);
     let last = i64::try_from(unix_ms.checked_sub(is_date.into())?).ok()?;
     let time = DateTime::from_timestamp_millis(last).filter(|it| it.year() <= 9999)?;
@@ -207,7 +263,14 @@ pub(super) fn check_vulnerabilities(rule: &VulnerabilityRule) -> Checked {
     if !SEVERITIES.contains(&rule.deny.as_str()) {
         return Err(format!("deny must be one of {}", SEVERITIES.join(", ")));
     }
-    validate::each("allow", &rule.allow, |entry| {
+    for scoped in &rule.scoped_allow {
+        validate::repositories(&scoped.repositories)
+            .map_err(|reason| format!("allow: {reason}"))?;
+        if scoped.allowance.is_none() {
+            return Err("allow: id is missing".to_owned());
+        }
+    }
+    validate::each("allow", &Vec::from_iter(exceptions(rule)), |(_, entry)| {
         check_id(&entry.id)?;
         show_expiry(entry.expires_at_unix_ms).ok_or("until is missing or out of range")?;
         check_text(&entry.reason)
@@ -279,9 +342,13 @@ fn check_text(text: &str) -> Checked {
 }
 
 pub(super) fn show_vulnerabilities(rule: &VulnerabilityRule) -> Value {
-    let allow = rule.allow.iter().map(|entry| {
-        let until = show_expiry(entry.expires_at_unix_ms);
-        json!({ "id": entry.id, "until": until, "reason": present(&entry.reason) })
+    let allow = exceptions(rule).map(|(repositories, entry)| {
+        json!({
+            "id": entry.id,
+            "repositories": repositories,
+            "until": show_expiry(entry.expires_at_unix_ms),
+            "reason": present(&entry.reason),
+        })
     });
     json!({
         "repositories": rule.repositories,

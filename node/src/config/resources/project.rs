@@ -341,7 +341,11 @@ pub(crate) fn validate_policy(project: &str, policy: &Policy) -> Checked {
     let document = policy_document::to_json(policy);
     for (section, rules) in document.as_object().into_iter().flatten() {
         for (index, rule) in rules.as_array().into_iter().flatten().enumerate() {
-            let patterns = rule["repositories"].as_array().into_iter().flatten();
+            let entries = rule["allow"].as_array().into_iter().flatten();
+            let lists = std::iter::once(rule).chain(entries);
+            let patterns = lists
+                .filter_map(|it| it["repositories"].as_array())
+                .flatten();
             let mut names = patterns.chain(rule.get("prefix")).filter_map(Json::as_str);
             names
                 .try_for_each(|name| validate_pattern(project, name))

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use roadstead_proto::rpc::policy::{Policy, VulnerabilityRule};
-use roadstead_proto::rpc::scans::Severity;
+use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::wildcard;
 
+use super::vulnerabilities::Vulnerabilities;
+use super::words;
 use crate::base::error::RegistryError;
 use crate::config::signatures;
 
@@ -61,38 +62,15 @@ pub(crate) enum Condition {
 }
 
 #[derive(Debug)]
-pub(crate) struct Vulnerabilities {
-    pub(crate) deny: Severity,
-    pub(crate) only_fixable: bool,
-    pub(crate) allows_unscanned: bool,
-    /// When each allowance expires, by ID in upper case.
-    pub(crate) allowed_until_unix_ms: HashMap<String, u64>,
-}
-
-impl Vulnerabilities {
-    fn parse(rule: &VulnerabilityRule) -> Result<Self, RegistryError> {
-        let mut allowed_until_unix_ms = HashMap::<_, u64>::new();
-        for entry in &rule.allow {
-            let until = allowed_until_unix_ms.entry(entry.id.to_ascii_uppercase());
-            let until = until.or_default();
-            *until = entry.expires_at_unix_ms.max(*until);
-        }
-        let deny = Severity::from_str_name(&rule.deny.to_ascii_uppercase());
-        Ok(Self {
-            deny: deny.ok_or_else(|| RegistryError::internal("a rule has an unknown severity"))?,
-            only_fixable: rule.only_fixable,
-            allows_unscanned: rule.allows_unscanned,
-            allowed_until_unix_ms,
-        })
-    }
-}
-
-#[derive(Debug)]
 pub(crate) struct Rule {
     /// Unique in this process, so that no cached result outlives a change of the rule.
     pub(crate) id: u64,
+    /// The project whose policy has the rule. `None` for the registry's policy.
+    pub(crate) project: Option<String>,
     /// Empty for all repositories.
-    repositories: Vec<String>,
+    pub(crate) repositories: Vec<String>,
+    /// What it does, in words.
+    effect: String,
     pub(crate) is_audit: bool,
     pub(crate) exempt: Vec<String>,
     /// The sources whose started images are exempt. Empty for all, and `None` for none.
@@ -104,11 +82,13 @@ pub(crate) struct Rule {
 pub(crate) type Rules = Arc<[Arc<Rule>]>;
 
 impl Rule {
-    fn new(repositories: &[String], is_audit: bool, condition: Condition) -> Self {
+    fn new(repositories: &[String], is_audit: bool, condition: Condition, effect: String) -> Self {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            project: None,
             repositories: repositories.to_vec(),
+            effect,
             is_audit,
             exempt: Vec::new(),
             in_use_sources: None,
@@ -134,8 +114,23 @@ impl Rule {
     }
 
     pub(crate) fn covers(&self, repository: &str) -> bool {
-        let matches = |pattern: &String| wildcard::matches_repository(pattern, repository);
-        self.repositories.is_empty() || self.repositories.iter().any(matches)
+        covers(&self.repositories, repository)
+    }
+
+    /// States the rule for those who use a repository. It names no other repository and no account.
+    pub(crate) fn describe(&self, repository: &str) -> String {
+        let all = self.repositories.iter();
+        let own = words::patterns(all.filter(|it| wildcard::matches_repository(it, repository)));
+        let place = match own.as_str() {
+            "" => "every repository",
+            patterns => patterns,
+        };
+        let exemption = match self.in_use_sources {
+            Some(_) => ", unless they already run",
+            None => "",
+        };
+        let policy = words::policy(self.project.as_deref());
+        format!("{policy} says: in {place}, {}{exemption}", self.effect)
     }
 
     /// Returns `: REASON`, or an empty text, if the rule is a block list that names the digest.
@@ -147,8 +142,14 @@ impl Rule {
     }
 }
 
+/// Returns whether a repository matches one of the patterns, or there is none.
+pub(super) fn covers(patterns: &[String], repository: &str) -> bool {
+    let matches = |pattern: &String| wildcard::matches_repository(pattern, repository);
+    patterns.is_empty() || patterns.iter().any(matches)
+}
+
 /// Parses a validated document. Block list entries with the same scope and mode become one rule.
-pub(crate) fn parse(policy: &Policy) -> Result<Rules, RegistryError> {
+pub(crate) fn parse(policy: &Policy, project: Option<&str>) -> Result<Rules, RegistryError> {
     let mut lists = BTreeMap::<_, HashMap<_, _>>::new();
     for entry in &policy.blocklist {
         let suffix = match entry.reason.as_str() {
@@ -164,25 +165,32 @@ pub(crate) fn parse(policy: &Policy) -> Result<Rules, RegistryError> {
             repositories,
             is_audit,
             Condition::Blocklist(digests),
+            words::blocklist(is_audit),
         ));
     }
     for rule in &policy.signatures {
         let signers = signatures::Rule::try_from(rule).map_err(RegistryError::internal)?;
         let condition = Condition::Signatures(Arc::new(signers));
-        let parsed = Rule::new(&rule.repositories, rule.audit, condition);
+        let effect = words::signatures(rule);
+        let parsed = Rule::new(&rule.repositories, rule.audit, condition, effect);
         rules.push(parsed.exempting(&rule.exempt, None));
     }
     for rule in &policy.minimum_age {
         let condition = Condition::MinimumAge(rule.age_ms);
-        let parsed = Rule::new(&rule.repositories, rule.audit, condition);
+        let effect = words::minimum_age(rule.audit, rule.age_ms);
+        let parsed = Rule::new(&rule.repositories, rule.audit, condition, effect);
         let sources = rule.allows_in_use.then_some(&*rule.in_use_sources);
         rules.push(parsed.exempting(&rule.exempt, sources));
     }
     for rule in &policy.vulnerabilities {
         let condition = Condition::Vulnerabilities(Vulnerabilities::parse(rule)?);
-        let parsed = Rule::new(&rule.repositories, rule.audit, condition);
+        let effect = words::vulnerabilities(rule);
+        let parsed = Rule::new(&rule.repositories, rule.audit, condition, effect);
         let sources = rule.allows_in_use.then_some(&*rule.in_use_sources);
         rules.push(parsed.exempting(&rule.exempt, sources));
+    }
+    for rule in &mut rules {
+        rule.project = project.map(str::to_owned);
     }
     Ok(rules.into_iter().map(Arc::new).collect())
 }

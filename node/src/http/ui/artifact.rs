@@ -1,17 +1,21 @@
 //! The page of an image, index, chart or other artifact.
 
+use std::collections::BTreeMap;
+
 use actix_web::HttpResponse;
 use askama::Template;
 use roadstead_proto::rpc::state::InUseImage;
 use roadstead_proto::{Reference, RepositoryName};
 
+use super::exception::Status;
 use super::format::{DigestText, Number};
 use super::{Layout, Visit, WebError, delete, render};
 use crate::base::error::RegistryError;
-use crate::config::Action;
+use crate::config::{Action, Role};
 use crate::manage::browse::{
     Artifact, Batch, ChartFile, ChartText, Child, Kind, Layer, Pair, Sbom, Scan, TagChange,
 };
+use crate::supply_chain::scan_queue;
 use crate::supply_chain::vulnerabilities::Packages;
 
 #[derive(Template)]
@@ -22,6 +26,10 @@ struct ArtifactPage<'a> {
     tab: &'a str,
     artifact: Artifact,
     scans: Vec<Scan>,
+    /// By the ID of a finding, in upper case.
+    statuses: BTreeMap<String, Status>,
+    is_scan_pending: bool,
+    may_rescan: bool,
     sboms: Vec<Sbom>,
     /// The position in `sboms` of the one whose packages are listed.
     shown_sbom: usize,
@@ -49,6 +57,9 @@ pub(super) async fn show(
         tab: visit.query.get("tab").unwrap_or("overview"),
         artifact: browser.artifact(principal, name, reference).await?,
         scans: Vec::new(),
+        statuses: BTreeMap::new(),
+        is_scan_pending: false,
+        may_rescan: principal.role() >= Some(Role::Operator) && visit.editor().is_ok(),
         sboms: Vec::new(),
         shown_sbom: 0,
         packages: None,
@@ -75,8 +86,16 @@ pub(super) async fn show(
         .parse()
         .map_err(RegistryError::reference)?;
     match (page.tab, reference) {
-        ("overview" | "vulnerabilities", _) => {
-            page.scans = browser.scans(principal, name, &digest).await?
+        ("overview", _) => page.scans = browser.scans(principal, name, &digest).await?,
+        ("vulnerabilities", _) => {
+            page.scans = browser.scans(principal, name, &digest).await?;
+            let digest = &page.artifact.summary.digest;
+            let rulings = browser.rulings(principal, name, digest)?.into_iter();
+            page.statuses = rulings
+                .map(|(id, it)| (id, Status::of(visit, &it)))
+                .collect();
+            let queued = scan_queue::describe(&visit.web.metadata, name, digest).await?;
+            page.is_scan_pending = queued.iter().any(|scan| scan.is_pending);
         }
         ("sbom", _) => {
             page.sboms = browser.sboms(principal, name, &digest).await?;
@@ -131,6 +150,21 @@ impl ArtifactPage<'_> {
         shown
             .map(|(id, label, _)| (id, label, id == self.tab))
             .collect()
+    }
+
+    /// The repository with the tag or the digest.
+    fn image(&self) -> String {
+        let summary = &self.artifact.summary;
+        match &summary.tag {
+            Some(tag) => format!("{}:{tag}", self.name),
+            None => format!("{}@{}", self.name, summary.digest),
+        }
+    }
+
+    /// The gate ignores the findings of attached reports.
+    fn status(&self, scan: &Scan, id: &str) -> Option<&Status> {
+        let status = self.statuses.get(&id.to_ascii_uppercase());
+        status.filter(|_| scan.is_verified)
     }
 
     fn is_clean(&self) -> bool {

@@ -35,8 +35,13 @@ impl Condition {
         } else if is(&[kinds::WEBHOOK_FAILING]) {
             let path = tab("webhooks");
             link("Open webhooks", path.as_deref().unwrap_or("admin/delivery"))
-        } else if is(&[kinds::SCANNER_MISSING]) {
-            link("Open the policy", "admin/policy")
+        } else if is(&[kinds::IN_USE_REFUSED]) {
+            let image = self.cause.split(' ').next()?;
+            let (repository, digest) = (image.split([':', '@']).next()?, image.split_once('@')?.1);
+            link("Open the image", &format!("r/{repository}@{digest}"))
+        } else if is(&[kinds::SCANNER_MISSING, kinds::EXCEPTION_EXPIRING]) {
+            let path = tab("policy");
+            link("Open the policy", path.as_deref().unwrap_or("admin/policy"))
         } else if !is_admin {
             None
         } else if is(&[kinds::REPLICATION_FAILING]) {

@@ -1,16 +1,19 @@
-//! The overview of vulnerabilities, the search for one, and the download of an SBOM or a report.
+//! The overview of vulnerabilities, the search for one, a new scan, and the download of an SBOM or a
+//! report.
 
 use actix_web::HttpResponse;
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, HeaderValue};
 use askama::Template;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 
+use super::exception::Status;
 use super::format::{DigestText, Number};
 use super::{Layout, Visit, WebError, render};
 use crate::base::error::RegistryError;
 use crate::http::scanner;
+use crate::http::web::console::Console;
 use crate::http::web::overview;
-use crate::manage::browse::{Affected, Overview, Sort};
+use crate::manage::browse::{Affected, AffectedImage, Overview, Sort};
 
 #[derive(Template)]
 #[template(path = "vulnerabilities.html")]
@@ -18,6 +21,8 @@ struct SearchPage {
     layout: Layout,
     /// `None` before a search.
     affected: Option<Affected>,
+    /// For each affected image, if the search is for one finding and a rule counts that.
+    statuses: Vec<Option<Status>>,
     /// `None` after a search.
     overview: Option<Overview>,
 }
@@ -27,6 +32,7 @@ pub(super) async fn search(visit: &Visit<'_>) -> Result<HttpResponse, WebError> 
     let mut page = SearchPage {
         layout: visit.layout("Vulnerabilities"),
         affected: None,
+        statuses: Vec::new(),
         overview: None,
     };
     if query.text("q").trim().is_empty() {
@@ -48,9 +54,37 @@ pub(super) async fn search(visit: &Visit<'_>) -> Result<HttpResponse, WebError> 
             .web
             .browser
             .affected(principal, listing, pattern, only_in_use);
-        page.affected = Some(found.await?);
+        let (found, id) = (found.await?, page.id());
+        for image in &found.images.items {
+            let name = image.repository.parse()?;
+            let rulings = visit.web.browser.rulings(principal, &name, &image.digest)?;
+            let status = rulings.get(&id).map(|ruling| Status::of(visit, ruling));
+            page.statuses.push(status);
+            tokio::task::coop::consume_budget().await;
+        }
+        page.affected = Some(found);
     }
     render(&page)
+}
+
+impl SearchPage {
+    /// The text of the search, as the ID of a finding.
+    fn id(&self) -> String {
+        self.layout.parameter("q").trim().to_ascii_uppercase()
+    }
+
+    fn rows<'a>(&'a self, affected: &'a Affected) -> Vec<(&'a AffectedImage, Option<&'a Status>)> {
+        let statuses = self.statuses.iter().map(Option::as_ref);
+        affected.images.items.iter().zip(statuses).collect()
+    }
+}
+
+/// Requests a scan, as `roadstead vulnerabilities scan` does.
+pub(super) async fn rescan(visit: &Visit<'_>, image: &str) -> Result<HttpResponse, WebError> {
+    visit.editor()?;
+    let console = Console::open(visit.shared, visit.web, visit.principal()?)?;
+    Box::pin(console.scan(image.to_owned())).await?;
+    Ok(visit.redirect(&format!("r/{image}?tab=vulnerabilities")))
 }
 
 /// Serves the file of the SBOM or the report whose manifest is `reference`.

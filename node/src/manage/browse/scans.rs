@@ -12,8 +12,9 @@ use utoipa::ToSchema;
 use super::attachments::Attachments;
 use super::document::Document;
 use super::limits::{ENTRIES_MAX, REPORTS_MAX, STORE_TIMEOUT};
-use super::{Browser, Error, Kind, Summary};
+use super::{Browser, Error, Kind, Summary, authorize};
 use crate::auth::Principal;
+use crate::supply_chain::gate::Rulings;
 use crate::supply_chain::vulnerabilities::{self, Report};
 
 /// The verdict of a scanner on a manifest, or the newest attached report of one scanner.
@@ -51,6 +52,17 @@ impl Browser {
             }
         }
         Ok(scans)
+    }
+
+    /// Returns what the vulnerability rules make of the findings. It reads local state.
+    pub(crate) fn rulings(
+        &self,
+        principal: &Principal,
+        name: &RepositoryName,
+        digest: &str,
+    ) -> Result<Rulings, Error> {
+        authorize(principal, name)?;
+        Ok(self.gate.rulings(name, digest)?)
     }
 
     async fn report(&self, name: &RepositoryName, digest: &str) -> Result<Report, String> {

@@ -1,41 +1,35 @@
 //! Warns of robots and personal tokens that are in use and about to expire.
 
-use std::collections::BTreeMap;
-use std::time::Instant;
-
 use roadstead_cluster::metadata::limits::ROBOTS_MAX;
 use roadstead_cluster::metadata::{accounts, notices};
 use roadstead_cluster::resources::{project_of, robots_in};
 use roadstead_cluster::{Error, Metadata, milliseconds, read, unix_ms};
 use roadstead_proto::rpc::admin;
-use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::state::{Account, Credential, Notice, Robot};
 
 use super::limits::{
-    COUNTED_ROWS, EXPIRED_WARNING, EXPIRY_INTERVAL, EXPIRY_INTERVAL_EACH, EXPIRY_REMINDER,
-    EXPIRY_WARNING, IN_USE_FOR, PREVIOUS_IN_USE_FOR,
+    COUNTED_ROWS, EXPIRY_INTERVAL, EXPIRY_INTERVAL_EACH, IN_USE_FOR, PREVIOUS_IN_USE_FOR,
 };
 use crate::auth::robots::lacks_secret;
 use crate::base::conditions::catalog::CREDENTIAL_EXPIRING;
 use crate::base::conditions::{self, CLUSTER, Found, Job};
 use crate::base::format::time;
+use crate::base::reminders::{Reminders, expiry_window};
 
 const NAME: &str = "search for expiring credentials";
 
 /// Returns whether a credential is in use, and expires soon or has just expired.
 pub(crate) fn is_expiring(expires_at_unix_ms: u64, last_used_unix_ms: u64) -> bool {
     let now = unix_ms();
-    let window =
-        now.saturating_sub(milliseconds(EXPIRED_WARNING))..now + milliseconds(EXPIRY_WARNING);
-    window.contains(&expires_at_unix_ms)
+    expiry_window(now).contains(&expires_at_unix_ms)
         && now.saturating_sub(last_used_unix_ms) < milliseconds(IN_USE_FOR)
 }
 
 /// Returns whether clients still use the secret that a rotation replaced, and its overlap ends soon.
 fn is_overlap_ending(previous: &Credential) -> bool {
     let now = unix_ms();
-    (now..now + milliseconds(EXPIRY_WARNING)).contains(&previous.expires_at_unix_ms)
+    (now..expiry_window(now).end).contains(&previous.expires_at_unix_ms)
         && now.saturating_sub(previous.last_used_unix_ms) < milliseconds(PREVIOUS_IN_USE_FOR)
 }
 
@@ -54,7 +48,7 @@ pub(crate) fn overlap_warning(robot: &admin::Robot) -> Option<String> {
     })
 }
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone)]
 struct Expiring {
     /// The robot, or the user who has the token.
     name: String,
@@ -187,9 +181,9 @@ pub(super) fn refresh(metadata: &Metadata, project: &str, found: &mut Found) -> 
 
 /// Raises the conditions and records the webhook events while this node is the leader.
 pub(crate) async fn watch(metadata: Metadata) {
-    let mut announced = BTreeMap::new();
+    let mut reminders = Reminders::default();
     while metadata.leading().await.is_ok() {
-        let examined = Box::pin(report(&metadata, &mut announced)).await;
+        let examined = Box::pin(report(&metadata, &mut reminders)).await;
         Job::of_leader(metadata.board(), NAME).record(&examined);
         tokio::time::sleep(EXPIRY_INTERVAL + EXPIRY_INTERVAL_EACH * examined.unwrap_or(0)).await;
         if !metadata.status().is_leader {
@@ -199,10 +193,7 @@ pub(crate) async fn watch(metadata: Metadata) {
 }
 
 /// Returns the number of robots and users that it examined.
-async fn report(
-    metadata: &Metadata,
-    announced: &mut BTreeMap<Expiring, Instant>,
-) -> Result<u32, Error> {
+async fn report(metadata: &Metadata, reminders: &mut Reminders) -> Result<u32, Error> {
     let robots = metadata
         .read_local(|view| read::robots(view, None, ROBOTS_MAX as usize))?
         .items;
@@ -220,19 +211,7 @@ async fn report(
     all.iter().for_each(|it| it.add_to(&mut found));
     conditions::raise(metadata.board(), NAME, found);
 
-    announced.retain(|_, at| at.elapsed() < EXPIRY_REMINDER);
-    all.retain(|it| !announced.contains_key(it));
-    if !all.is_empty()
-        && crate::base::integrity::ownership::check(metadata)
-            .await
-            .is_ok()
-    {
-        for credential in all {
-            metadata
-                .propose(Action::RecordNotice(credential.notice()))
-                .await?;
-            announced.insert(credential, Instant::now());
-        }
-    }
+    let notices = all.iter().map(|it| (format!("{it:?}"), it.notice()));
+    reminders.send(metadata, Vec::from_iter(notices)).await?;
     Ok(examined as u32)
 }

@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::{Error, Metadata, in_use, read};
 use roadstead_proto::rpc::policy::Policy;
+use roadstead_proto::wildcard;
+
+use crate::config::policy_document::exceptions;
 
 pub(super) fn warnings(metadata: &Metadata, policy: &Policy) -> Result<Vec<String>, Error> {
     let resources = metadata.resources()?;
@@ -22,6 +25,7 @@ pub(super) fn warnings(metadata: &Metadata, policy: &Policy) -> Result<Vec<Strin
                 ));
             }
         }
+        warnings.extend(stray_exceptions(policy));
         for (section, source) in sources(policy) {
             if in_use::source(view, source)?.is_none() {
                 warnings.push(format!(
@@ -32,6 +36,26 @@ pub(super) fn warnings(metadata: &Metadata, policy: &Policy) -> Result<Vec<Strin
         }
         Ok(warnings)
     })
+}
+
+/// Finds the exceptions that name a repository to which their rule does not apply.
+fn stray_exceptions(policy: &Policy) -> BTreeSet<String> {
+    let mut warnings = BTreeSet::new();
+    for rule in &policy.vulnerabilities {
+        for (patterns, entry) in exceptions(rule) {
+            for name in patterns.iter().filter(|it| !it.contains(['*', '?'])) {
+                let mut covering = rule.repositories.iter();
+                if !covering.any(|pattern| wildcard::matches_repository(pattern, name)) {
+                    warnings.insert(format!(
+                        "vulnerabilities: the exception for {} names `{name}`, to which its rule \
+                         does not apply; write the repository's full name",
+                        entry.id
+                    ));
+                }
+            }
+        }
+    }
+    warnings
 }
 
 fn has_children(view: &dyn View, name: &str) -> Result<bool, Fault> {
@@ -68,6 +92,11 @@ fn patterns(policy: &Policy) -> BTreeSet<(&'static str, &str)> {
     add(&mut all, "vulnerabilities", &policy.vulnerabilities, |it| {
         &it.repositories
     });
+    for rule in &policy.vulnerabilities {
+        add(&mut all, "vulnerabilities", &rule.scoped_allow, |it| {
+            &it.repositories
+        });
+    }
     add(&mut all, "blocklist", &policy.blocklist, |it| {
         &it.repositories
     });

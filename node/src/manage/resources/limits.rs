@@ -76,18 +76,11 @@ pub(super) const AUDIT_SEARCHES_MAX: usize = 50;
 /// Rows in one read while the tags of a project are counted.
 pub(super) const COUNTED_ROWS: usize = 1_000;
 
-/// How long before its expiry a credential is reported, and how long after it.
-pub(super) const EXPIRY_WARNING: Duration = Duration::from_hours(14 * 24);
-pub(super) const EXPIRED_WARNING: Duration = Duration::from_hours(7 * 24);
-
 /// A credential counts as in use for this long after its last use.
 pub(super) const IN_USE_FOR: Duration = Duration::from_hours(35 * 24);
 
 /// The same for a secret that a rotation has replaced. It covers a daily job.
 pub(super) const PREVIOUS_IN_USE_FOR: Duration = Duration::from_hours(26);
-
-/// Time between webhook events about one expiring credential.
-pub(super) const EXPIRY_REMINDER: Duration = Duration::from_hours(24);
 
 /// Time between searches for expiring credentials, and what each credential adds to it.
 pub(super) const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);

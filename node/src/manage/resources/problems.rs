@@ -1,6 +1,6 @@
 //! What the members of a project should know about, each with its remedy.
 
-use roadstead_cluster::resources::project_of;
+use roadstead_cluster::resources::{is_within, project_of};
 use roadstead_cluster::{Error, Metadata, read, usage};
 use roadstead_proto::rpc::policy::{Policy, Quota};
 use roadstead_proto::rpc::resources::Kind;
@@ -8,7 +8,7 @@ use roadstead_proto::rpc::resources::Kind;
 use super::limits::QUOTA_WARNING_PERCENT;
 use super::{expiry, idle_rules, quotas};
 use crate::base::conditions::Found;
-use crate::base::conditions::catalog::ALLOWANCE_FULL;
+use crate::base::conditions::catalog::{ALLOWANCE_FULL, IN_USE_REFUSED};
 use crate::base::format::size;
 use crate::base::integrity::ownership::{self, Refusal};
 use crate::config::resources::quota_warning;
@@ -17,6 +17,7 @@ use crate::supply_chain::scan_queue::health;
 
 pub(super) fn of_project(metadata: &Metadata, project: &str) -> Result<Vec<String>, Error> {
     let mut found = Found(metadata.board().facts().current.clone());
+    let refused = take_refused_images(project, &mut found);
     found.0.retain(|condition| condition.project == project);
     expiry::refresh(metadata, project, &mut found)?;
     // The cluster's list lags behind a push.
@@ -27,6 +28,7 @@ pub(super) fn of_project(metadata: &Metadata, project: &str) -> Result<Vec<Strin
     quotas::check(project, project, own.into(), &mut found);
     let found = found.0.iter();
     let mut problems = Vec::from_iter(found.map(|it| format!("{}; {}", it.cause, it.remedy)));
+    problems.extend(refused);
     problems.extend(suspended_webhooks(metadata, project)?);
     // Members cannot see the usage of what is around their project.
     for prefix in usage::prefixes_of(project).filter(|it| *it != project) {
@@ -51,6 +53,20 @@ pub(super) fn of_project(metadata: &Metadata, project: &str) -> Result<Vec<Strin
         }
     }
     Ok(problems)
+}
+
+/// A project is told of its images, whichever policy refuses them. A guest may not see their workloads.
+fn take_refused_images(project: &str, found: &mut Found) -> Vec<String> {
+    let refused = found.0.extract_if(.., |it| it.name == IN_USE_REFUSED.name);
+    let is_own = |image: &str| {
+        let parts = image.split_once('@');
+        parts.is_some_and(|(repository, _)| is_within(repository, project))
+    };
+    let own = refused.filter(|condition| is_own(&condition.key));
+    Vec::from_iter(own.map(|condition| {
+        let (image, remedy) = (condition.key, condition.remedy);
+        format!("`{image}` is in use, but the pull gate refuses it: {remedy}")
+    }))
 }
 
 /// Returns why rules of a policy may not work as intended.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, keys, level};
+use roadstead_cluster::metadata::{Fault, View, keys, level, notices};
 use roadstead_cluster::read;
 use roadstead_cluster::resources::{is_within, kind_name, project_of, pushed_in_trash};
 use roadstead_proto::rpc::resources::{Change, Kind, Resource, Settings};
@@ -42,6 +42,10 @@ fn keys_of(resource: &Resource) -> Option<&Settings> {
 pub(super) fn required_level(change: &Change) -> Option<u64> {
     let stored = keys_of(change.resource.as_ref()?)?;
     let keys: Value = serde_json::from_str(&stored.json).ok()?;
+    let mut actions = keys["actions"].as_array().into_iter().flatten();
+    if actions.any(|it| *it == notices::EXCEPTION_EXPIRING || *it == notices::IMAGE_REFUSED) {
+        return Some(level::EXCEPTIONS);
+    }
     let newest_first = [
         ("keepdeleted", level::KEPT_TAGS),
         ("ca", level::INLINE_CA),

@@ -30,6 +30,10 @@ pub(crate) struct Decision {
     #[schema(value_type = String)]
     pub(crate) result: Admission,
     pub(crate) violations: Vec<Breach>,
+    /// The violated rules in words, each with the policy that has it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub(crate) rules: Vec<String>,
     /// The platforms that an index lists, but that are not stored. If a cache has yet to fetch and scan
     /// them, the result is `unknown` at best.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -65,12 +69,19 @@ pub(crate) struct Breach {
     /// The digest of that platform's manifest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) manifest: Option<String>,
+    /// The rule in words.
+    #[serde(skip)]
+    pub(crate) rule: String,
+    /// The project whose policy has the rule.
+    #[serde(skip)]
+    pub(crate) project: Option<String>,
 }
 
 impl Decision {
     pub(crate) const UNKNOWN: Self = Self {
         result: Admission::Unknown,
         violations: Vec::new(),
+        rules: Vec::new(),
         missing_platforms: Vec::new(),
     };
 
@@ -81,9 +92,12 @@ impl Decision {
             Some(_) => Admission::Audited,
             None => Admission::Allowed,
         };
+        let mut rules = Vec::from_iter(violations.iter().map(|breach| breach.rule.clone()));
+        rules.dedup();
         Self {
             result,
             violations,
+            rules,
             missing_platforms: Vec::new(),
         }
     }
@@ -105,7 +119,7 @@ impl Decision {
     }
 
     /// The violations that determine the result.
-    fn deciding(&self) -> impl Iterator<Item = &Breach> {
+    pub(super) fn deciding(&self) -> impl Iterator<Item = &Breach> {
         let worst = self.violations.iter().map(|breach| breach.result).max();
         let violations = self.violations.iter();
         violations.filter(move |breach| Some(breach.result) == worst)
@@ -324,7 +338,7 @@ impl Gate {
         reference: &Reference,
     ) -> Result<Option<Breach>, RegistryError> {
         let violation = self.decide(rule, subject, reference).await?.err();
-        Ok(violation.map(|violation| Breach::of(rule, &violation)))
+        Ok(violation.map(|violation| Breach::of(rule, subject.place(), &violation)))
     }
 }
 
@@ -349,7 +363,7 @@ pub(crate) fn ask<'a>(
 }
 
 impl Breach {
-    pub(super) fn of(rule: &Rule, violation: &Violation) -> Self {
+    pub(super) fn of(rule: &Rule, repository: &str, violation: &Violation) -> Self {
         Self {
             check: rule.check().as_str(),
             result: outcome_of(rule, violation),
@@ -357,6 +371,8 @@ impl Breach {
             remedy: remedy(rule.check(), violation),
             platform: None,
             manifest: None,
+            rule: rule.describe(repository),
+            project: rule.project.clone(),
         }
     }
 }

@@ -135,7 +135,7 @@ impl Gate {
         violation: &Violation,
     ) -> Result<Option<Outcome>, RegistryError> {
         let (registry, repository) = (&self.registry, subject.repository);
-        let place = subject.destination.unwrap_or(repository).as_str();
+        let place = subject.place();
         if rule.in_use_sources.is_some()
             && registry.read_local(|view| is_running(view, rule, place, subject.digest))?
         {

@@ -80,7 +80,9 @@ impl Gate {
         let exemption = self
             .exempt_content(rule, &subject, &reference, &violation)
             .await?;
-        Ok(exemption.is_none().then(|| Breach::of(rule, &violation)))
+        Ok(exemption
+            .is_none()
+            .then(|| Breach::of(rule, target.as_str(), &violation)))
     }
 
     /// Applies the rules of `target` to an image that a client has described. Its age and its verdict
@@ -119,7 +121,7 @@ impl Gate {
                     .then(|| Violation::Waiting(Vec::new(), None)),
                 _ => None,
             };
-            violations.extend(violation.map(|it| Breach::of(&rule, &it)));
+            violations.extend(violation.map(|it| Breach::of(&rule, target.as_str(), &it)));
         }
         Ok(Decision::of(violations))
     }

@@ -1,6 +1,7 @@
 //! Bounds on the pull gate. Exceeding one never admits a pull.
 
 use std::num::NonZeroUsize;
+use std::time::Duration;
 
 /// Passes that a node caches. Each is for one rule and one manifest.
 pub(super) const RESULTS_CACHED: NonZeroUsize = NonZeroUsize::new(65_536).expect("not zero");
@@ -25,3 +26,11 @@ pub(super) const PREVIEW_TAGS_MAX: usize = 10;
 
 /// Repositories among which a forecast looks for a readable copy of an image.
 pub(super) const HOLDERS_SEARCHED_MAX: usize = 100;
+
+/// The pause between the leader's searches for refused images and expiring exceptions. It is the time
+/// that the last search took, multiplied by the factor and kept within these bounds.
+pub(super) const WATCH_PAUSE_MIN: Duration = Duration::from_secs(2);
+pub(super) const WATCH_PAUSE_MAX: Duration = Duration::from_mins(15);
+pub(super) const WATCH_PAUSE_FACTOR: u32 = 20;
+/// Repositories or sources that one warning names.
+pub(super) const WARNING_NAMES_MAX: usize = 5;

@@ -37,8 +37,8 @@ impl Preview {
         policy: &Policy,
         project: &str,
     ) -> Result<Self, RegistryError> {
-        let rules = parse(policy)?;
         let project = Some(project).filter(|name| !name.is_empty());
+        let rules = parse(policy, project)?;
         let prefix = project.map(|name| format!("{name}/"));
         Ok(Self {
             gate: Gate::with(registry, &Counters::default()),

@@ -20,7 +20,7 @@ pub(super) struct Subject<'a> {
     pub(super) digest: &'a str,
     /// Whether a client has asked for it. Only then is its sighting recorded.
     pub(super) is_pulled: bool,
-    /// The repository that it is about to be copied to, whose workloads count instead.
+    /// The repository that it is about to be copied to, whose workloads and exceptions count instead.
     pub(super) destination: Option<&'a RepositoryName>,
     /// Shared by the cache entries of all rules.
     key: Arc<str>,
@@ -38,10 +38,20 @@ impl<'a> Subject<'a> {
     }
 
     pub(super) fn bound_for(self, destination: Option<&'a RepositoryName>) -> Self {
+        let key = match destination {
+            Some(destination) => [&self.key, destination.as_str()].join(">").into(),
+            None => self.key,
+        };
         Self {
             destination,
+            key,
             ..self
         }
+    }
+
+    /// The repository from which clients will pull it.
+    pub(super) fn place(&self) -> &'a str {
+        self.destination.unwrap_or(self.repository).as_str()
     }
 
     pub(super) fn pulled(repository: &'a RepositoryName, digest: &'a str) -> Self {

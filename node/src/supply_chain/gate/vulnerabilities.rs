@@ -1,26 +1,40 @@
 //! Judges an image by the summaries of the built-in scanner. Attached reports never count.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::read;
 use roadstead_cluster::scans::{self, Finding, State};
-use roadstead_proto::rpc::scans::{Severity, Summary};
+use roadstead_proto::rpc::scans::Severity;
 
 use super::Violation;
 use super::image::Image;
 use super::limits::{FINDINGS_NAMED_MAX, PRIORITIZED_MAX};
 use super::results::Proof;
-use crate::content::gate_rules::Vulnerabilities;
+use crate::content::gate_rules::{Exception, Vulnerabilities};
 
-/// A finding in any platform fails an index. A missing scan fails it only if no platform could be
-/// pulled, because each platform is judged again when a client requests it.
+/// Judges an image in the repository that has it.
 pub(super) fn judge(
     view: &dyn View,
     rule: &Vulnerabilities,
     repository: &str,
     digest: &str,
+    now_unix_ms: u64,
+) -> Result<Result<Proof, Violation>, Fault> {
+    judge_for(view, rule, repository, digest, repository, now_unix_ms)
+}
+
+/// Applies the exceptions of `place`, from which clients will pull the image.
+///
+/// A finding in any platform fails an index. A missing scan fails it only if no platform could be
+/// pulled, because each platform is judged again when a client requests it.
+pub(super) fn judge_for(
+    view: &dyn View,
+    rule: &Vulnerabilities,
+    repository: &str,
+    digest: &str,
+    place: &str,
     now_unix_ms: u64,
 ) -> Result<Result<Proof, Violation>, Fault> {
     let image = match Image::read(view, repository, digest)? {
@@ -36,12 +50,12 @@ pub(super) fn judge(
             State::Waiting => waiting.push(platform.clone()),
             State::Failed(reason) => failure = failure.or(Some(reason)),
             State::Scanned(summary) => {
-                let allowances = Allowances::of(rule, &summary);
-                let denied = denied_findings(rule, &allowances, &summary, now_unix_ms, &mut proof);
+                let counted = rule.counted(&summary, place);
+                let denied = denied_findings(counted, now_unix_ms, &mut proof);
                 if !denied.is_empty() {
                     let mut children = image.children(view, repository)?.into_iter();
                     let platform = children.find(|(child, _)| child == platform);
-                    let reason = describe(rule, &allowances, &denied, platform);
+                    let reason = describe(rule, &denied, platform);
                     return Ok(Err(Violation::Other(reason)));
                 }
                 has_scan = true;
@@ -78,69 +92,34 @@ pub(super) fn judge(
 }
 
 /// Returns each denied vulnerability once, most severe first. The proof expires with the first
-/// allowance that it needs.
-fn denied_findings(
-    rule: &Vulnerabilities,
-    allowances: &Allowances<'_>,
-    summary: &Summary,
+/// exception that it needs.
+fn denied_findings<'a>(
+    mut counted: Vec<(Finding, Option<&'a Exception>)>,
     now_unix_ms: u64,
     proof: &mut Proof,
-) -> Vec<Finding> {
-    let mut denied = Vec::new();
-    for finding in scans::findings(summary) {
-        if finding.severity < rule.deny || (rule.only_fixable && !finding.is_fixable) {
-            continue;
+) -> Vec<(Finding, Option<&'a Exception>)> {
+    counted.retain(|(_, exception)| {
+        let until = exception.map_or(0, |it| it.expires_at_unix_ms);
+        if now_unix_ms < until {
+            proof.expire_by(until);
         }
-        match allowances.until(&finding) {
-            Some(until) if now_unix_ms < until => proof.expire_by(until),
-            _ => denied.push(finding),
-        }
-    }
-    denied.sort_by_key(|it| Reverse(it.severity));
+        until <= now_unix_ms
+    });
+    counted.sort_by_key(|(finding, _)| Reverse(finding.severity));
     let mut seen = BTreeSet::new();
-    denied.retain(|it| seen.insert(it.id.clone()));
-    denied
-}
-
-/// The allow entries of a rule, as they apply to the findings of one verdict.
-struct Allowances<'a> {
-    rule: &'a Vulnerabilities,
-    /// The findings whose advisory has an entry, and when the last of those expires.
-    by_alias: BTreeMap<&'a str, u64>,
-}
-
-impl<'a> Allowances<'a> {
-    fn of(rule: &'a Vulnerabilities, summary: &'a Summary) -> Self {
-        let mut by_alias = BTreeMap::<_, u64>::new();
-        for (alias, id) in scans::aliases(summary) {
-            if let Some(until) = rule.allowed_until_unix_ms.get(&alias.to_ascii_uppercase()) {
-                let latest = by_alias.entry(id).or_default();
-                *latest = (*until).max(*latest);
-            }
-        }
-        Self { rule, by_alias }
-    }
-
-    fn until(&self, finding: &Finding) -> Option<u64> {
-        let own = self
-            .rule
-            .allowed_until_unix_ms
-            .get(&finding.id.to_ascii_uppercase());
-        own.max(self.by_alias.get(finding.id.as_str())).copied()
-    }
+    counted.retain(|(finding, _)| seen.insert(finding.id.clone()));
+    counted
 }
 
 fn describe(
     rule: &Vulnerabilities,
-    allowances: &Allowances<'_>,
-    denied: &[Finding],
+    denied: &[(Finding, Option<&Exception>)],
     platform: Option<(String, String)>,
 ) -> String {
     let name = |severity: Severity| severity.as_str_name().to_ascii_lowercase();
-    let named = denied.iter().take(FINDINGS_NAMED_MAX).map(|finding| {
-        let note = allowances
-            .until(finding)
-            .map_or("", |_| "; its allow entry has expired");
+    let named = denied.iter().take(FINDINGS_NAMED_MAX);
+    let named = named.map(|(finding, exception)| {
+        let note = exception.map_or("", |_| "; its allow entry has expired");
         format!("{} ({}{note})", finding.id, name(finding.severity))
     });
     let mut list = Vec::from_iter(named).join(", ");

@@ -1,14 +1,15 @@
 //! One line for Slack or Microsoft Teams. Nothing that a user or a remote wrote becomes markup.
 
 use roadstead_cluster::metadata::notices::{
-    CREDENTIAL_EXPIRING, QUOTA_EXCEEDED, REPLICATION_FAILED, SCAN_FINISHED,
+    CREDENTIAL_EXPIRING, EXCEPTION_EXPIRING, IMAGE_REFUSED, QUOTA_EXCEEDED, REPLICATION_FAILED,
+    SCAN_FINISHED,
 };
 use roadstead_proto::rpc::state::Notice;
 use roadstead_proto::rpc::state::event::Kind;
 use serde_json::{Value, json};
 
 use super::Report;
-use crate::base::format::{size, time};
+use crate::base::format::{count, size, time};
 use crate::exchange::notifications::limits::CHAT_VALUE_CHARS_MAX;
 
 const LINK_TEXT: &str = "Open";
@@ -81,6 +82,12 @@ fn line(report: &Report<'_>) -> Vec<Part> {
 fn announce(line: &mut Line, report: &Report<'_>, notice: &Notice) {
     let text = |key: &str| notice.texts.get(key).map_or("", String::as_str);
     let number = |key: &str| notice.numbers.get(key).copied();
+    let expiry = || {
+        let end = number("expires_at_unix_ms").unwrap_or_default();
+        let has_ended = end <= report.event.at_unix_ms;
+        let verb = if has_ended { "expired" } else { "expires" };
+        format!(" {verb} at {}", time(end))
+    };
     // The platforms of an index share its tag.
     let platform = match (text("index"), report.tag) {
         ("", _) | (_, "") => "",
@@ -122,9 +129,6 @@ fn announce(line: &mut Line, report: &Report<'_>, notice: &Notice) {
                 .quote(": ", text("error"));
         }
         CREDENTIAL_EXPIRING => {
-            let end = number("expires_at_unix_ms").unwrap_or_default();
-            let has_ended = end <= report.event.at_unix_ms;
-            let verb = if has_ended { "expired" } else { "expires" };
             let robot = match text("secret") {
                 "" => "Robot ",
                 _ => "The previous secret of robot ",
@@ -132,7 +136,20 @@ fn announce(line: &mut Line, report: &Report<'_>, notice: &Notice) {
             line.quote(robot, text("robot"))
                 .quote("Token ", text("token"))
                 .quote(" of ", text("user"))
-                .say(format!(" {verb} at {}", time(end)));
+                .say(expiry());
+        }
+        EXCEPTION_EXPIRING => {
+            let images = count(number("images").unwrap_or_default(), "image");
+            line.quote("The exception for ", text("id"))
+                .say(expiry())
+                .say(format!("; it is needed by {images}"))
+                .quote(" in ", text("repositories"));
+        }
+        IMAGE_REFUSED => {
+            line.quote("The pull gate refuses ", &report.reference())
+                .quote(", which is in use by ", text("used_by"))
+                .quote(": it ", text("reason"))
+                .quote("; ", text("rule"));
         }
         action => {
             line.quote("Event ", action)

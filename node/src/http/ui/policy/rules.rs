@@ -4,8 +4,9 @@ use roadstead_proto::rpc::policy::{ImmutabilityRule, Policy, RetentionRule, Vuln
 use serde_json::{Value, json};
 
 use crate::base::format::{age, count};
-use crate::config::policy_document::to_json;
+use crate::config::policy_document::{exceptions, show_expiry, to_json};
 use crate::config::resources::policy_from_text;
+use crate::content::gate_rules::words::{self, patterns};
 use crate::http::ui::fields::{self, Field, Input};
 use crate::http::ui::{Visit, WebError};
 
@@ -83,7 +84,8 @@ pub(in crate::http::ui) enum Section {
 /// A stored rule in words.
 pub(in crate::http::ui) struct Summary {
     pub(in crate::http::ui) sentence: String,
-    /// The keys that its form does not show.
+    pub(in crate::http::ui) exceptions: Vec<String>,
+    /// The other keys that its form does not show.
     pub(in crate::http::ui) rest: Option<String>,
 }
 
@@ -147,11 +149,19 @@ impl Section {
         };
         let document = to_json(policy);
         let rules = document[self.key()].as_array().into_iter().flatten();
-        let summary = |(sentence, rule)| Summary {
-            sentence,
-            rest: fields::unshown(self.fields(), rule),
+        let summary = |(index, (sentence, rule)): (usize, (String, &Value))| {
+            let mut rest = rule.clone();
+            let allow = rest.as_object_mut().and_then(|keys| keys.remove("allow"));
+            Summary {
+                sentence,
+                exceptions: allow.map_or(Vec::new(), |_| {
+                    exceptions_of(&policy.vulnerabilities[index])
+                }),
+                rest: fields::unshown(self.fields(), &rest),
+            }
         };
-        sentences.into_iter().zip(rules).map(summary).collect()
+        let numbered = sentences.into_iter().zip(rules).enumerate();
+        numbered.map(summary).collect()
     }
 
     /// Applies the submitted form to a rule. Returns a policy that has only the result.
@@ -185,10 +195,6 @@ impl Section {
             }
         }
     }
-}
-
-fn patterns(list: &[String]) -> String {
-    Vec::from_iter(list.iter().map(|pattern| format!("`{pattern}`"))).join(", ")
 }
 
 fn period(milliseconds: u64) -> Option<String> {
@@ -232,17 +238,25 @@ fn immutability(rule: &ImmutabilityRule) -> String {
 }
 
 fn vulnerability(rule: &VulnerabilityRule) -> String {
-    let effect = if rule.audit { "log" } else { "refuse" };
-    let fixable = if rule.only_fixable { "fixable " } else { "" };
-    let findings = match rule.deny.as_str() {
-        "critical" => format!("a {fixable}critical finding"),
-        "unknown" => format!("any {fixable}finding"),
-        lowest => format!("a {fixable}finding of {lowest} severity or above"),
-    };
-    let unscanned = match rule.allows_unscanned {
-        true => "",
-        false => ", or no scan",
-    };
     let repositories = patterns(&rule.repositories);
-    format!("in {repositories}, {effect} pulls of images that have {findings}{unscanned}")
+    format!("in {repositories}, {}", words::vulnerabilities(rule))
+}
+
+fn exceptions_of(rule: &VulnerabilityRule) -> Vec<String> {
+    let sentences = exceptions(rule).map(|(repositories, entry)| {
+        let mut text = format!("ignore `{}`", entry.id);
+        if !repositories.is_empty() {
+            text += &format!(" in {}", patterns(repositories));
+        }
+        let until = show_expiry(entry.expires_at_unix_ms).unwrap_or_default();
+        text += &format!(" through {until}");
+        if entry.expires_at_unix_ms <= roadstead_cluster::unix_ms() {
+            text += " (expired)";
+        }
+        if !entry.reason.is_empty() {
+            text += &format!(": {}", entry.reason);
+        }
+        text
+    });
+    sentences.collect()
 }

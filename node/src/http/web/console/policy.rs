@@ -1,9 +1,11 @@
-//! The registry's policy.
+//! The registry's policy, and the scans by which it judges.
 
 use roadstead_proto::rpc::admin::images_client::ImagesClient;
 use roadstead_proto::rpc::admin::{BlockImageRequest, BlockImageResponse, UnblockImageRequest};
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
 use roadstead_proto::rpc::policy::{ApplyPolicyRequest, GetPolicyRequest, Policy};
+use roadstead_proto::rpc::scans::ImageName;
+use roadstead_proto::rpc::scans::vulnerabilities_client::VulnerabilitiesClient;
 
 use super::{Console, WebError};
 
@@ -29,6 +31,11 @@ impl Console<'_> {
             .unblock_image(UnblockImageRequest { image })
             .await
             .map(drop)?)
+    }
+
+    pub(crate) async fn scan(&self, image: String) -> Result<(), WebError> {
+        let mut client = VulnerabilitiesClient::new(self.admin.clone());
+        Ok(client.scan_image(ImageName { image }).await.map(drop)?)
     }
 
     /// Replaces the policy, and returns the warnings.

@@ -1,0 +1,168 @@
+//! Finds the exceptions that end soon or have just ended, and without which stored images are refused.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use roadstead_cluster::metadata::{Fault, Reach, View, notices};
+use roadstead_cluster::scans::{self, Finding, State};
+use roadstead_cluster::{read, unix_ms};
+use roadstead_proto::rpc::state::Notice;
+
+use super::some_of;
+use crate::base::conditions::catalog::EXCEPTION_EXPIRING;
+use crate::base::conditions::{CLUSTER, Found};
+use crate::base::format::{count, time};
+use crate::base::reminders::expiry_window;
+use crate::content::gate_rules::{Condition, Exception, Rule, words};
+use crate::supply_chain::gate::exemptions::is_running;
+
+pub(super) struct Expiring {
+    project: Option<String>,
+    exception: Exception,
+    dependents: Dependents,
+}
+
+#[derive(Default)]
+struct Dependents {
+    images: u64,
+    repositories: BTreeSet<String>,
+}
+
+/// Returns the exceptions within the window on which an image depends. One that was refused before
+/// the window began depends on none.
+fn needed<'a>(
+    counted: &[(Finding, Option<&'a Exception>)],
+    window: &Range<u64>,
+) -> BTreeSet<&'a Exception> {
+    let valid = |(_, exception): &(Finding, Option<&'a Exception>)| {
+        exception.filter(|it| it.expires_at_unix_ms >= window.start)
+    };
+    let all: Option<BTreeSet<_>> = counted.iter().map(valid).collect();
+    let mut needed = all.unwrap_or_default();
+    needed.retain(|exception| window.contains(&exception.expires_at_unix_ms));
+    needed
+}
+
+pub(super) fn search(
+    view: &dyn View,
+    rules: &[Arc<Rule>],
+    now_unix_ms: u64,
+) -> Result<Vec<Expiring>, Fault> {
+    let (window, mut found) = (expiry_window(now_unix_ms), Vec::new());
+    for rule in rules {
+        let Condition::Vulnerabilities(limits) = &rule.condition else {
+            continue;
+        };
+        let mut ends = limits.exceptions().map(|it| it.expires_at_unix_ms);
+        if !ends.any(|end| window.contains(&end)) {
+            continue;
+        }
+        let mut dependents = BTreeMap::<_, Dependents>::new();
+        let reach = Reach::of(&rule.repositories);
+        scans::for_each_scan_in(view, &reach, |repository, digest, row| {
+            let (true, State::Scanned(summary)) = (rule.covers(repository), State::from(row))
+            else {
+                return Ok(());
+            };
+            let needed = needed(&limits.counted(&summary, repository), &window);
+            if !needed.is_empty()
+                && read::manifest(view, repository, digest)?.is_some()
+                && !is_running(view, rule, repository, digest)?
+            {
+                for exception in needed {
+                    let known = dependents.entry(exception).or_default();
+                    known.images += 1;
+                    known.repositories.insert(repository.to_owned());
+                }
+            }
+            Ok(())
+        })?;
+        let expiring = |(exception, dependents): (&Exception, _)| Expiring {
+            project: rule.project.clone(),
+            exception: exception.clone(),
+            dependents,
+        };
+        found.extend(dependents.into_iter().map(expiring));
+    }
+    Ok(found)
+}
+
+impl Expiring {
+    /// Adds the condition, and returns the notice with its key.
+    pub(super) fn report(self, found: &mut Found) -> (String, Notice) {
+        let (id, end) = (&self.exception.id, self.exception.expires_at_unix_ms);
+        let (verb, effect) = match end > unix_ms() {
+            true => ("expires", "will then refuse"),
+            false => ("expired", "now refuses"),
+        };
+        let policy = words::policy(self.project.as_deref());
+        let repositories = some_of(self.dependents.repositories.into_iter());
+        let cause = format!(
+            "the exception for {id} in {policy} {verb} at {}; the pull gate {effect} {} in {repositories}",
+            time(end),
+            count(self.dependents.images, "image"),
+        );
+        let project = self.project.unwrap_or_default();
+        let scope = self.exception.repositories.join(",");
+        let key = format!("{project} {id} {end} {scope:.256}");
+        let condition = found.add(&EXCEPTION_EXPIRING, CLUSTER, cause);
+        (condition.key, condition.project) = (key.clone(), project.clone());
+        condition.remedy = condition.remedy.replace("ID", id);
+
+        let texts = [
+            ("id", id.clone()),
+            ("reason", self.exception.reason.clone()),
+            ("repositories", format!("{repositories:.512}")),
+        ];
+        let numbers = [
+            ("expires_at_unix_ms", end),
+            ("images", self.dependents.images),
+        ];
+        let notice = Notice {
+            action: notices::EXCEPTION_EXPIRING.to_owned(),
+            repository: project.clone(),
+            scope: project,
+            texts: texts.map(|(key, text)| (key.to_owned(), text)).into(),
+            numbers: numbers.map(|(key, number)| (key.to_owned(), number)).into(),
+            ..Notice::default()
+        };
+        (key, notice)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use roadstead_proto::rpc::scans::Severity;
+
+    use super::*;
+
+    #[test]
+    fn an_image_depends_on_an_exception_only_if_it_would_otherwise_be_served() {
+        let finding = Finding {
+            id: String::new(),
+            severity: Severity::High,
+            is_fixable: true,
+        };
+        let [past, soon, later] = [5, 15, 25].map(|expires_at_unix_ms| Exception {
+            id: String::new(),
+            expires_at_unix_ms,
+            repositories: Vec::new(),
+            reason: String::new(),
+        });
+        for (exceptions, expected) in [
+            (vec![], 0),
+            (vec![Some(&later)], 0),
+            (vec![Some(&soon), Some(&later), Some(&soon)], 1),
+            (vec![Some(&soon), None], 0),
+            (vec![Some(&soon), Some(&past)], 0),
+        ] {
+            let counted = Vec::from_iter(exceptions.iter().map(|it| (finding.clone(), *it)));
+            assert_eq!(
+                needed(&counted, &(10..20)).len(),
+                expected,
+                "{exceptions:?}"
+            );
+        }
+    }
+}
