@@ -18,6 +18,7 @@ mod doctor;
 mod examples;
 mod export;
 mod garbage_collect;
+mod grammar;
 mod groups;
 mod guesses;
 mod harbor;
@@ -60,11 +61,12 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 use roadstead_cluster::conditions::Board;
 
 use self::limits::{FREED_BYTES_KEPT, LARGE_BUFFER_BYTES};
+use self::resources::{kinds, members};
 use crate::auth::Backend;
 use crate::base::error::with_causes;
 use crate::base::format;
@@ -98,24 +100,33 @@ enum Command {
         #[command(subcommand)]
         command: ConfigCommand,
     },
-    /// Log in to a registry's admin API, and save the connection as the current context.
+    /// Log in to a registry, and save the connection as a context.
     Login(login::Login),
+    /// Show your user and role, and the node that commands connect to.
+    #[command(after_help = remote::EXIT_CODES)]
+    Whoami(remote::Options),
     /// End a context's session and delete the context.
     Logout(login::Logout),
     /// List and select the connections that `login` saved.
     Context(login::Arguments),
-    /// Create or update projects, users, groups and other resources from files.
+    /// Create or update projects, users and other resources from files.
     ///
     /// Either all resources change or none does; a Policy document is a separate change.
     /// Exits with status 3 if a file is invalid.
     Apply(resources::Apply),
-    /// List resources, or print them in the format that `apply` reads.
+    /// Print resources for a file that `apply` reads.
     Get(resources::Get),
     /// Delete a resource, such as a project or a user. Never deletes images.
+    #[command(hide = true)]
     Delete(resources::Delete),
-    /// Create and list projects.
-    Project(resources::creation::Project),
+    /// Manage projects and their members.
+    Project(members::Arguments<members::ProjectCommand>),
+    /// Manage groups of users.
+    Group(members::Arguments<members::GroupCommand>),
+    #[command(skip)]
+    Resource(kinds::Call),
     /// Back up the metadata to a file. The layers stay in the store.
+    #[command(hide = true)]
     Backup(cluster::Backup),
     /// Manage cluster members, backups and certificates.
     Cluster(cluster::Arguments),
@@ -125,9 +136,9 @@ enum Command {
     GarbageCollect(garbage_collect::Arguments),
     /// List, copy and delete repositories.
     Repository(repositories::Arguments),
-    /// List and delete tags, show the history of a tag, or restore an earlier value.
+    /// List, delete and restore tags, or show the history of one.
     Tag(tags::Arguments),
-    /// List, inspect, copy and delete images.
+    /// List, show, copy, block and delete images.
     Image(images::Arguments),
     /// Carry images to a registry without a network link, whole or as increments.
     Bundle(bundle::Arguments),
@@ -145,7 +156,7 @@ enum Command {
     Vulnerabilities(vulnerabilities::Arguments),
     /// Run a worker that scans the registry's images with Trivy or Grype.
     Scanner(scanner::Arguments),
-    /// Apply or show the policy: immutability, retention, quotas and the rules of the pull gate.
+    /// Apply or show the rules for retention, quotas, tags and pulls.
     Policy(policy::Arguments),
     /// Preview or run the retention rules.
     Retention(retention::Arguments),
@@ -153,24 +164,25 @@ enum Command {
     Usage(usage::Arguments),
     /// Search the audit log.
     Audit(audit::Arguments),
-    /// Inspect and control webhook delivery.
-    Notifications(notifications::Arguments),
-    /// Inspect and run replication rules.
+    /// Manage webhooks and their deliveries.
+    #[command(alias = "notifications")]
+    Webhook(notifications::Arguments),
+    /// Manage and run replication rules.
     Replication(replication::Arguments),
     /// Carry projects, users, robots and the policy to a second site.
     Accounts(resources::accounts::Arguments),
-    /// Test the connection to a cache upstream or a replication remote.
+    /// Manage the registries that pull-through caches fetch from, and test connections.
     Upstream(upstream::Arguments),
     /// List and cancel uploads in progress.
     Upload(uploads::Arguments),
     /// Manage robot accounts.
     Robot(robots::Arguments),
-    /// Add users, and list and revoke their sessions and personal tokens.
+    /// Manage users, their sessions and their personal tokens.
     User(users::Arguments),
     /// Test access rules.
     Access(access::Arguments),
-    /// Check a running registry for problems, and print a remedy for each.
-    #[command(visible_alias = "status")]
+    /// Check a running registry, and print a remedy for each problem.
+    #[command(alias = "status")]
     Doctor(doctor::Arguments),
     /// Check the object store against the metadata while the registry runs.
     Verify(verify::Arguments),
@@ -214,12 +226,12 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 /// Not generic, because the caller's crate would then compile every command again.
 fn dispatch(arguments: Vec<OsString>) -> ExitCode {
     // Only help and usage errors need the examples and groups, which take a while to attach.
-    let matches = Arguments::command().try_get_matches_from(&arguments);
+    let matches = grammar::tree().try_get_matches_from(&arguments);
     let matches = matches.or_else(|_| {
-        groups::attach(examples::attach(Arguments::command())).try_get_matches_from(&arguments)
+        groups::attach(examples::attach(grammar::tree())).try_get_matches_from(&arguments)
     });
-    let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
-        Ok(arguments) => arguments,
+    let command = match matches.and_then(|matches| grammar::select(&matches)) {
+        Ok(command) => command,
         Err(mut error) => {
             guesses::explain(&mut error, &arguments);
             // clap also returns `--help` and `--version` as errors, but they are not failures.
@@ -229,18 +241,21 @@ fn dispatch(arguments: Vec<OsString>) -> ExitCode {
             return ExitCode::from(code);
         }
     };
-    match arguments.command {
+    match command {
         Command::Serve { config } => serve(config),
         Command::Config {
             command: ConfigCommand::Check { config },
         } => check(config),
         Command::Login(arguments) => remote::run(login::login(arguments)),
+        Command::Whoami(options) => remote::run(login::show(&options)),
         Command::Logout(arguments) => remote::run(login::logout(arguments)),
         Command::Context(arguments) => remote::run(login::context(arguments)),
         Command::Apply(arguments) => remote::run(resources::apply(arguments)),
         Command::Get(arguments) => remote::run(resources::get(arguments)),
         Command::Delete(arguments) => remote::run(resources::delete(arguments)),
-        Command::Project(arguments) => remote::run(resources::creation::project(arguments)),
+        Command::Project(arguments) => remote::run(members::project(arguments)),
+        Command::Group(arguments) => remote::run(members::group(arguments)),
+        Command::Resource(call) => remote::run(kinds::run(call)),
         Command::Backup(arguments) => cluster::run(arguments.into()),
         Command::Cluster(arguments) => cluster::run(arguments),
         Command::Gc(arguments) => remote::run(collection::run(arguments)),
@@ -263,7 +278,7 @@ fn dispatch(arguments: Vec<OsString>) -> ExitCode {
         Command::Vulnerabilities(arguments) => remote::run(vulnerabilities::run(arguments)),
         Command::Scanner(arguments) => remote::run(scanner::run(arguments)),
         Command::Audit(arguments) => remote::run(audit::run(arguments)),
-        Command::Notifications(arguments) => remote::run(notifications::run(arguments)),
+        Command::Webhook(arguments) => remote::run(notifications::run(arguments)),
         Command::Replication(arguments) => remote::run(replication::run(arguments)),
         Command::Accounts(arguments) => remote::run(resources::accounts::run(arguments)),
         Command::Upstream(arguments) => remote::run(upstream::run(arguments)),
@@ -281,7 +296,7 @@ fn dispatch(arguments: Vec<OsString>) -> ExitCode {
         ),
         Command::Completions { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Arguments::command(), "roadstead", &mut script);
+            clap_complete::generate(shell, &mut grammar::tree(), "roadstead", &mut script);
             write_line(io::stdout(), String::from_utf8_lossy(&script).trim_end())
         }
     }

@@ -13,4 +13,5 @@ mod policy;
 mod roles;
 mod second_site;
 mod users;
+mod verbs;
 mod webhooks;

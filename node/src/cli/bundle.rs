@@ -51,7 +51,8 @@ enum Command {
     /// Push the images of a bundle, or of a file from Docker, Podman, skopeo, crane, ORAS or Hauler.
     Import(Import),
     /// Check a bundle and list its images, without a registry.
-    Inspect(Source),
+    #[command(alias = "inspect")]
+    Show(Source),
 }
 
 #[derive(Debug, Args)]
@@ -162,7 +163,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         Command::Inventory { selectors } => Box::pin(arguments.inventory(selectors, &bar)).await,
         Command::Create(create) => Box::pin(arguments.create(create, &bar)).await,
         Command::Import(import) => Box::pin(arguments.import(import, &bar)).await,
-        Command::Inspect(source) => {
+        Command::Show(source) => {
             let bundle = source.open("unnamed".parse().ok().as_ref(), &bar);
             let inspection = bundle.and_then(|it| it.inspect(&bar));
             inspection.map(report::inspected).map_err(CliError::from)

@@ -159,7 +159,7 @@ struct BackupFile {
     config: Option<PathBuf>,
 }
 
-/// `roadstead backup`, which is `roadstead cluster backup`.
+/// `roadstead backup`, the older spelling of `roadstead cluster backup`.
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
 pub(super) struct Backup {

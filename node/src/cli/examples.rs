@@ -11,18 +11,27 @@ init setup --host registry.example.com
 init setup --host registry.example.com --node node1,node2,node3 --shared-directory /mnt/blobs
 init setup --update --dry-run
 login https://registry.example.com --username alice
+whoami
 logout production
 context list
 context use production
 context unset
-context show
 apply -f registry/ --prune --dry-run
-get projects
+get projects -o yaml
 get project shop -o yaml
-delete user alice
 project create shop --owner alice --quota 100GiB
 project list
-backup metadata.backup
+project show shop
+project delete shop --dry-run
+project add-member shop bob carol --role developer
+project add-member shop --group contractors --role guest --repository 'shop/sdk/**'
+project remove-member shop bob
+group list
+group show developers
+group create developers --member alice --member ldap:bob
+group delete developers
+group add-member developers carol
+group remove-member developers carol
 config check /etc/roadstead/config.yml
 cluster status --watch
 cluster add node4.example.com:7400
@@ -49,7 +58,7 @@ gc pause
 gc resume
 gc explain sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855
 garbage-collect --dry-run /etc/roadstead/config.yml
-repository list --output json
+repository list -o json
 repository copy shop store --dry-run
 repository delete team/app
 tag list team/app
@@ -57,7 +66,7 @@ tag delete team/app:old
 tag history team/app:latest
 tag restore team/app:latest
 image list team/app --untagged
-image inspect team/app:1.4
+image show team/app:1.4
 image copy staging/app:1.4 prod/app
 image block prod/app:1.4 --reason CVE-2027-1234
 image unblock prod/app:1.4
@@ -67,14 +76,14 @@ bundle create 'prod/**' --without site.inventory --split 4GiB --sign key.pem -o 
 bundle create 'prod/**:v*' --since week-12 -o week-13.tar
 bundle import week-12 --verify key.pub --dry-run
 bundle import haul.tar.zst --prefix vendor
-bundle inspect week-12 --verify key.pub
+bundle show week-12 --verify key.pub
 trash list team/app
 trash restore team/app:1.4
 trash purge team/app --dry-run
 in-use bind production --repository 'team/**' --identity robot+reporter
 in-use report --source production images.txt
 in-use list
-in-use forget production
+in-use delete production
 cache warm team/app:1.4 --platform linux/amd64
 cache status
 store prefixes
@@ -96,10 +105,18 @@ retention preview
 retention run
 usage team
 audit list --repository team/app --since 24h
-notifications status
-notifications deliveries shop+ci
-notifications test scanner
-notifications skip scanner --all
+webhook list
+webhook show shop+ci
+webhook create shop+ci --url https://ci.example.com/events --action push
+webhook delete shop+ci
+webhook status
+webhook deliveries shop+ci
+webhook test scanner
+webhook skip scanner --all
+replication list
+replication show backup
+replication create backup --direction push --url https://backup.example.com --repository 'prod/**'
+replication delete backup
 replication status
 replication run backup --dry-run
 replication run backup --check
@@ -107,16 +124,22 @@ replication resume backup
 replication forget backup
 accounts export accounts.json --context east
 accounts apply accounts.json --context west --dry-run
+upstream list
+upstream show docker.io
+upstream create docker.io --url https://registry-1.docker.io --username example --password-stdin < token.txt
+upstream delete docker.io
 upstream test docker.io --image library/alpine:latest
 upload list
 upload cancel 0b7c1e52-6f0d-4a3b-9c58-2d41e7a6f913
 robot create ci --grant 'team/**:pull,push' --expires 30d
 robot list
+robot show ci
 robot rotate ci --expires 90d
 robot renew ci --expires 90d
-robot revoke ci
-user add alice
-user list
+robot delete ci
+user create alice
+user delete alice
+user list --all
 user show alice
 user renew 3f2a9c1e --expires 30d
 user password
@@ -163,10 +186,8 @@ fn attach_below(parent: &str, command: Command) -> Command {
 
 #[cfg(test)]
 mod tests {
-    use clap::{CommandFactory, Parser};
-
     use super::*;
-    use crate::cli::Arguments;
+    use crate::cli::grammar::{select, tree};
 
     fn without_example(command: &Command) -> Vec<String> {
         let help = command.get_after_help().map(ToString::to_string);
@@ -181,7 +202,7 @@ mod tests {
 
     #[test]
     fn every_command_has_an_example() {
-        assert_eq!(without_example(&attach(Arguments::command())), [""; 0]);
+        assert_eq!(without_example(&attach(tree())), [""; 0]);
     }
 
     #[test]
@@ -191,7 +212,8 @@ mod tests {
                 .split(' ')
                 .take_while(|it| !it.starts_with(['<', '>', '|', '&']));
             let words = words.map(|word| word.trim_matches('\''));
-            let error = Arguments::try_parse_from(["roadstead"].into_iter().chain(words)).err()?;
+            let matches = tree().try_get_matches_from(["roadstead"].into_iter().chain(words));
+            let error = matches.and_then(|matches| select(&matches)).err()?;
             Some(format!("{example}: {error}"))
         });
         assert_eq!(Vec::from_iter(failures), [""; 0]);

@@ -1,32 +1,16 @@
-//! Groups the commands in the program's help by task, with the everyday ones first.
+//! The program's help, which fits on one screen: the everyday commands by task, then the other names.
 
 use std::fmt::Write;
 
 use clap::Command;
 
-const GROUPS: [(&str, &str); 7] = [
-    ("Start", "init serve login doctor"),
-    ("Images", "search repository tag image trash usage"),
-    (
-        "Teams and access",
-        "project user robot apply get delete access audit",
-    ),
-    (
-        "Rules and scans",
-        "policy retention vulnerabilities scanner in-use",
-    ),
-    (
-        "Other registries",
-        "upstream replication accounts notifications bundle import export",
-    ),
-    (
-        "Operation",
-        "backup cluster gc garbage-collect verify store cache upload config health",
-    ),
-    (
-        "This program",
-        "context logout htpasswd completions version",
-    ),
+use super::limits::HELP_COLUMNS;
+
+const GROUPS: [(&str, &str); 4] = [
+    ("Start", "init serve login whoami doctor"),
+    ("Images", "search repository tag image trash"),
+    ("Teams", "project user group robot webhook"),
+    ("Administration", "apply get policy audit cluster gc"),
 ];
 
 pub(super) fn attach(root: Command) -> Command {
@@ -35,32 +19,64 @@ pub(super) fn attach(root: Command) -> Command {
     for (title, names) in GROUPS {
         let _ = writeln!(text, "{header}{title}:{header:#}");
         for command in names.split(' ').filter_map(|it| root.find_subcommand(it)) {
-            let names = Vec::from_iter(command.get_name_and_visible_aliases()).join(", ");
             let about = command.get_about().cloned().unwrap_or_default();
-            let _ = writeln!(text, "  {literal}{names:<16}{literal:#} {about}");
+            let name = command.get_name();
+            let _ = writeln!(text, "  {literal}{name:<11}{literal:#} {about}");
         }
         text.push('\n');
     }
+    let others = closing_line(&root);
     root.help_template(format!(
-        "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{text}{header}Options:{header:#}\n{{options}}\n\n\
-         To try it on this machine, run `roadstead init --local`. Every command has --help."
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{text}\
+         To try it on this machine, run `roadstead init --local`.\n\
+         Every command has --help, with examples.\n\n{others}"
     ))
+}
+
+/// Names the visible commands that are in no group.
+fn closing_line(root: &Command) -> String {
+    let is_grouped = |name: &&str| {
+        GROUPS
+            .iter()
+            .any(|it| it.1.split(' ').any(|it| it == *name))
+    };
+    let visible = root.get_subcommands().filter(|it| !it.is_hide_set());
+    let mut names = Vec::from_iter(visible.map(Command::get_name).filter(|it| !is_grouped(it)));
+    names.sort_unstable();
+    let (mut text, mut line) = (String::new(), "Other commands:".to_owned());
+    for word in names.join(", ").split(' ') {
+        if line.len() + word.len() >= HELP_COLUMNS {
+            let _ = writeln!(text, "{line}");
+            " ".clone_into(&mut line);
+        }
+        let _ = write!(line, " {word}");
+    }
+    text + &line
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
-    use crate::cli::Arguments;
+    use crate::cli::grammar::tree;
 
     #[test]
-    fn every_command_is_in_one_group() {
-        let root = Arguments::command();
-        let mut commands = Vec::from_iter(root.get_subcommands().map(Command::get_name));
-        let mut grouped = Vec::from_iter(GROUPS.iter().flat_map(|it| it.1.split(' ')));
+    fn the_help_fits_on_one_screen() {
+        let help = attach(tree()).render_long_help().to_string();
+        assert!(help.lines().count() <= 40, "{help}");
+        assert!(help.lines().all(|it| it.len() <= HELP_COLUMNS), "{help}");
+    }
+
+    #[test]
+    fn the_help_names_every_visible_command_once() {
+        let root = tree();
+        let closing = closing_line(&root).replace("Other commands:", "");
+        let others = closing.split(',').map(str::trim);
+        let grouped = GROUPS.iter().flat_map(|it| it.1.split(' '));
+        let mut named = Vec::from_iter(grouped.chain(others));
+        let visible = root.get_subcommands().filter(|it| !it.is_hide_set());
+        let mut commands = Vec::from_iter(visible.map(Command::get_name));
+        named.sort_unstable();
         commands.sort_unstable();
-        grouped.sort_unstable();
-        assert_eq!(grouped, commands);
+        assert_eq!(named, commands);
     }
 }

@@ -14,8 +14,21 @@ pub(super) fn explain(error: &mut Error, arguments: &[OsString]) {
         [_, "restore", ..] => "use `roadstead trash restore` for a deleted image, or `roadstead \
                                cluster restore` for a backup"
             .to_owned(),
-        [_, kind @ ("user" | "project"), "delete" | "remove", ..] => {
-            format!("use `roadstead delete {kind} NAME`")
+        [
+            _,
+            "cache",
+            verb @ ("list" | "show" | "create" | "delete" | "test"),
+            ..,
+        ] => {
+            format!("use `roadstead upstream {verb}` for a pull-through cache")
+        }
+        [
+            _,
+            noun @ ("user" | "project" | "group" | "robot"),
+            "remove",
+            ..,
+        ] => {
+            format!("use `roadstead {noun} delete NAME`")
         }
         _ => return,
     };

@@ -1,4 +1,4 @@
-//! `roadstead image`: lists, inspects, copies, blocks and deletes images.
+//! `roadstead image`: lists, shows, copies, blocks and deletes images.
 
 mod block;
 mod copy;
@@ -42,7 +42,8 @@ enum Command {
         untagged: bool,
     },
     /// Show the tags, platforms, layers and attachments of an image, and where it runs.
-    Inspect {
+    #[command(alias = "inspect")]
+    Show {
         /// REPOSITORY:TAG or REPOSITORY@DIGEST, with or without the registry's host.
         image: String,
     },
@@ -79,7 +80,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             list: which,
             untagged,
         } => list(&node, output, &which, untagged).await,
-        Command::Inspect { image } => inspect(&node, output, image).await,
+        Command::Show { image } => inspect(&node, output, image).await,
         Command::Copy(arguments) => copy::run(&node, output, arguments).await,
         Command::Block(arguments) => block::block(&node, output, arguments).await,
         Command::Unblock { image } => block::unblock(&node, output, image).await,

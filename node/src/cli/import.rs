@@ -13,6 +13,7 @@ use tonic::{Response, Status, Streaming};
 
 use super::format::{count, size};
 use super::progress;
+use super::prompt::Confirmation;
 use super::remote::{CliError, Node, Options, Output, print, print_either, print_event};
 use super::table::Table;
 use crate::exchange::import::LIVE_DATA_WARNING;
@@ -42,6 +43,8 @@ enum Command {
         /// Finalize even if entries were skipped, and delete their blobs.
         #[arg(long)]
         discard_skipped: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Take over the settings and images of a running Harbor, which is only read.
     Harbor(Box<super::harbor::Arguments>),
@@ -78,8 +81,13 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
                 Ok(())
             }
         }
-        Some(Command::Finalize { discard_skipped }) => {
+        Some(Command::Finalize {
+            discard_skipped,
+            confirmation,
+        }) => {
             let (mut client, node) = connect().await?;
+            let question = "Let garbage collection delete Distribution's unused blobs?";
+            confirmation.ask(question).await?;
             let events = client
                 .finalize_import(FinalizeImportRequest { discard_skipped })
                 .await;

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 
 use super::audit::or_dash;
 use super::format::{count, time};
+use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
 use super::table::{Table, left, right};
 use crate::base::task::spawn_blocking;
@@ -60,10 +61,13 @@ enum Command {
     },
     /// List the sources and their last reports.
     List,
-    /// Remove a source, which ends the protection of its images.
-    Forget {
+    /// Delete a source, which ends the protection of its images.
+    #[command(alias = "forget")]
+    Delete {
         /// Name of the source.
         name: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -166,7 +170,9 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 table(&sources),
             )
         }
-        Command::Forget { name } => {
+        Command::Delete { name, confirmation } => {
+            let question = format!("Delete the source {name}, and stop protecting its images?");
+            confirmation.ask(&question).await?;
             client
                 .forget_source(ForgetSourceRequest { name: name.clone() })
                 .await

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use roadstead_storage::Backoff;
+
 pub use crate::client::limits::*;
 
 /// Size in bytes from which a freed buffer is returned to the operating system. Manifest buffers
@@ -11,6 +13,16 @@ pub const LARGE_BUFFER_BYTES: i32 = 1 << 20;
 /// Bytes of smaller freed buffers that each allocator arena retains, enough to reuse the chunks of
 /// a few uploads.
 pub const FREED_BYTES_KEPT: i32 = 16 << 20;
+
+/// Width of the program's help in characters.
+pub(super) const HELP_COLUMNS: usize = 80;
+
+/// How often an edit of members starts again because another change came first.
+pub(super) const EDIT_RETRIES_MAX: u32 = 30;
+
+/// The delays between those attempts.
+pub(super) const EDIT_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 
 /// Maximum number of affected tags of each kind that a restore lists. The rest are only counted.
 pub const MISSING_SHOWN: usize = 20;

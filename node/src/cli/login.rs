@@ -80,6 +80,7 @@ enum Command {
     /// Connect to the local node by default again, and keep the saved contexts.
     Unset,
     /// Show the node that commands connect to, and your user and role there.
+    #[command(hide = true)]
     Show,
 }
 
@@ -323,7 +324,7 @@ fn list(options: &Options) -> Result<(), CliError> {
     )
 }
 
-async fn show(options: &Options) -> Result<(), CliError> {
+pub(super) async fn show(options: &Options) -> Result<(), CliError> {
     let target = options.target()?;
     let node = Node::open(&target).await?;
     let mut client = SessionsClient::new(node.channel.clone());

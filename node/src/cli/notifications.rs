@@ -1,4 +1,4 @@
-//! `roadstead notifications`: inspect and control webhook delivery.
+//! `roadstead webhook`: inspect and control webhook delivery.
 
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::events::events_client::EventsClient;
@@ -9,6 +9,7 @@ use roadstead_proto::rpc::state::Delivery;
 use serde_json::{Value, json};
 
 use super::format::{age, count, time};
+use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
 use super::table::{Table, left, right};
 
@@ -23,25 +24,27 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show the backlog and last error of each endpoint.
+    /// Show the backlog and last error of each webhook.
     Status,
-    /// List the last deliveries to an endpoint and its answers to failed ones, newest first.
+    /// List the last deliveries to a webhook and its answers to failed ones, newest first.
     Deliveries {
-        /// Endpoint name.
+        /// Webhook name.
         name: String,
     },
-    /// Send a test event to an endpoint.
+    /// Send a test event to a webhook.
     Test {
-        /// Endpoint name.
+        /// Webhook name.
         name: String,
     },
-    /// Discard the oldest undelivered event of an endpoint.
+    /// Discard the oldest undelivered event of a webhook.
     Skip {
-        /// Endpoint name.
+        /// Webhook name.
         name: String,
-        /// Discard the whole backlog. Also removes an endpoint that is no longer configured.
+        /// Discard the whole backlog. Also removes a webhook that is no longer configured.
         #[arg(long)]
         all: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -68,7 +71,14 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 format!("test event accepted with status {status}"),
             )
         }
-        Command::Skip { name, all } => {
+        Command::Skip {
+            name,
+            all,
+            confirmation,
+        } => {
+            let events = if all { "every" } else { "the oldest" };
+            let question = format!("Discard {events} undelivered event of {name}?");
+            confirmation.ask(&question).await?;
             let response = client.skip_events(SkipEventsRequest { name, all }).await;
             let skipped = response.map_err(failed)?.into_inner().skipped;
             (

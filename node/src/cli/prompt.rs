@@ -2,7 +2,36 @@
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
+use clap::Args;
+
 use super::remote::CliError;
+use crate::base::task::spawn_blocking;
+
+/// The flag of a command that deletes something which cannot be restored.
+#[derive(Debug, Clone, Copy, Args)]
+pub(super) struct Confirmation {
+    /// Do not ask for confirmation on a terminal before deleting.
+    #[arg(long)]
+    yes: bool,
+}
+
+impl Confirmation {
+    /// Returns whether there is someone to ask. Scripts continue without `--yes`.
+    pub(super) fn is_needed(self) -> bool {
+        !self.yes && is_interactive()
+    }
+
+    /// Asks if that is needed, and fails if the operator declines.
+    pub(super) async fn ask(self, question: &str) -> Result<(), CliError> {
+        if !self.is_needed() {
+            return Ok(());
+        }
+        let question = format!("{question} This cannot be undone.");
+        // Waiting for input must not block the connection's keepalive.
+        let answer = spawn_blocking(move || require(false, &question)).await;
+        answer.map_err(|error| CliError::general(error.to_string()))?
+    }
+}
 
 /// Returns whether standard input and standard error are both terminals.
 pub(super) fn is_interactive() -> bool {

@@ -18,6 +18,9 @@ use crate::config::{ADMINISTRATION_PORT, Address};
 
 const ADDRESS_VARIABLE: &str = "ROADSTEAD_ADMIN_ADDR";
 
+/// Lists the options that commands share after a command's own in its help.
+const SHARED: usize = 100;
+
 /// The exit code summary in the help of these commands.
 pub(super) const EXIT_CODES: &str = "\
 Exit codes: 0 success; 1 failure; 2 invalid usage; 5 not found; 6 node unreachable;
@@ -29,7 +32,7 @@ pub(super) struct Options {
     #[command(flatten)]
     pub(super) connection: Connection,
     /// Output format.
-    #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
+    #[arg(long, global = true, display_order = SHARED, value_enum, default_value_t = Output::Table)]
     pub(super) output: Output,
 }
 
@@ -37,19 +40,19 @@ pub(super) struct Options {
 #[derive(Debug, Args)]
 pub(super) struct Connection {
     /// Context that `roadstead login` saved [default: $ROADSTEAD_CONTEXT, or the current one].
-    #[arg(long, global = true, value_name = "NAME", conflicts_with = "ca")]
+    #[arg(long, global = true, display_order = SHARED, value_name = "NAME", conflicts_with = "ca")]
     context: Option<String>,
     /// Admin or peer address of a node [default: that of the context, or 127.0.0.1:5055].
-    #[arg(long, global = true, value_name = "HOST:PORT", env = ADDRESS_VARIABLE, value_parser = address)]
+    #[arg(long, global = true, display_order = SHARED, value_name = "HOST:PORT", env = ADDRESS_VARIABLE, value_parser = address)]
     address: Option<Address>,
     /// Cluster CA certificate, for connecting to a peer address over TLS.
-    #[arg(long, global = true, value_name = "FILE", requires_all = ["certificate", "key"])]
+    #[arg(long, global = true, display_order = SHARED, value_name = "FILE", requires_all = ["certificate", "key"])]
     ca: Option<PathBuf>,
     /// Client certificate.
-    #[arg(long, global = true, value_name = "FILE", requires_all = ["ca", "key"])]
+    #[arg(long, global = true, display_order = SHARED, value_name = "FILE", requires_all = ["ca", "key"])]
     certificate: Option<PathBuf>,
     /// Private key of the client certificate.
-    #[arg(long, global = true, value_name = "FILE", requires_all = ["ca", "certificate"])]
+    #[arg(long, global = true, display_order = SHARED, value_name = "FILE", requires_all = ["ca", "certificate"])]
     key: Option<PathBuf>,
 }
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tonic::Streaming;
 
 use super::format::{age, count, size, time};
-use super::prompt;
+use super::prompt::{self, Confirmation};
 use super::remote::{
     CliError, EXIT_CODES, Node, Options, Output, print, print_either, print_event,
 };
@@ -57,6 +57,8 @@ enum Command {
     Forget {
         /// Rule name.
         rule: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -119,7 +121,10 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             let resumed = response.map_err(failed)?.into_inner().rules;
             print_resumed(&node, options.output, &resumed).await
         }
-        Command::Forget { rule } => {
+        Command::Forget { rule, confirmation } => {
+            confirmation
+                .ask(&format!("Discard the backlog of {rule}?"))
+                .await?;
             let request = ForgetReplicationRuleRequest { rule: rule.clone() };
             client
                 .forget_replication_rule(request)

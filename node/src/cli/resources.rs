@@ -1,10 +1,12 @@
-//! `roadstead apply`, `get` and `delete`: manage replicated resources with YAML documents.
+//! The commands for replicated resources: `apply` and `get` for files, and the verbs of each kind.
 
 pub(super) mod accounts;
-pub(super) mod creation;
+mod creation;
 mod effects;
 pub(super) mod files;
+pub(super) mod kinds;
 mod listing;
+pub(super) mod members;
 mod only_retention;
 
 use std::collections::BTreeMap;
@@ -26,7 +28,7 @@ pub(super) use self::listing::{Get, get};
 use super::policy::{self, Change};
 use super::print_warning;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print, print_json};
-use crate::cli::prompt;
+use crate::cli::prompt::Confirmation;
 use crate::config::resources::{kind_names, parse_kind};
 use crate::maintenance::repository_policy::changes;
 use crate::manage::resources::limits::REQUEST_BYTES_MAX;
@@ -58,9 +60,8 @@ pub(super) struct Apply {
     /// Apply a team's files with only the rights of an owner of this project. Repeatable.
     #[arg(long, value_name = "PROJECT", conflicts_with = "prune_teams")]
     as_team: Vec<String>,
-    /// Do not ask for confirmation on a terminal before deleting a project.
-    #[arg(long, short)]
-    yes: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Debug, Args)]
@@ -71,6 +72,12 @@ pub(super) struct Delete {
     /// Kind of resource, such as project or user.
     #[arg(value_parser = kind)]
     kind: Kind,
+    #[command(flatten)]
+    deletion: Deletion,
+}
+
+#[derive(Debug, Args)]
+struct Deletion {
     /// Name of the resource.
     name: String,
     /// Fail unless the resource has this version.
@@ -79,9 +86,8 @@ pub(super) struct Delete {
     /// Report what would change without changing it.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation on a terminal before deleting a project.
-    #[arg(long, short)]
-    yes: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 fn kind(text: &str) -> Result<Kind, String> {
@@ -114,9 +120,8 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
             .map(tonic::Response::into_inner)
             .map_err(|status| node.rejected(&status))
     };
-    let asks = !arguments.yes
-        && prompt::is_interactive()
-        && (request.prune || !request.prune_kinds.is_empty());
+    let asks =
+        arguments.confirmation.is_needed() && (request.prune || !request.prune_kinds.is_empty());
     // The policy is a call of its own, so the resources are checked before it takes effect.
     let mut projects = BTreeMap::new();
     let mut previewed = None;
@@ -132,7 +137,7 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
             projects = effects::changed_projects(&request, &plan);
             previewed = Some(plan);
         } else if asks {
-            confirm(&plan)?;
+            confirm(arguments.confirmation, &plan).await?;
         }
     }
     let global = policy.clone();
@@ -226,50 +231,45 @@ fn kind_of(result: &ResourceResult) -> &'static str {
     }
 }
 
-/// Asks before a plan deletes projects.
-fn confirm(plan: &ResourceResults) -> Result<(), CliError> {
-    let deleted = plan
-        .results
-        .iter()
-        .filter(|it| (it.kind(), it.effect()) == (Kind::Project, Effect::Deleted));
-    let names = Vec::from_iter(deleted.map(|it| it.name.as_str())).join(", ");
+/// Asks before a plan deletes resources.
+async fn confirm(confirmation: Confirmation, plan: &ResourceResults) -> Result<(), CliError> {
+    let results = plan.results.iter();
+    let deleted = results.filter(|it| it.effect() == Effect::Deleted);
+    let names = Vec::from_iter(deleted.map(|it| format!("{} {}", kind_of(it), it.name)));
+    if names.is_empty() {
+        return Ok(());
+    }
     let warnings = String::from_iter(plan.warnings.iter().flat_map(|it| ["warning: ", it, "\n"]));
-    prompt::require(
-        names.is_empty(),
-        &format!("{warnings}Delete {names}, with all members, robots and webhooks?"),
-    )
+    let question = format!("{warnings}Delete {}?", names.join(", "));
+    confirmation.ask(&question).await
 }
 
 pub(super) async fn delete(arguments: Delete) -> Result<(), CliError> {
-    let request = DeleteResourceRequest {
-        kind: arguments.kind.into(),
-        name: arguments.name,
-        version: arguments.if_version,
-        dry_run: arguments.dry_run,
-    };
     let node = Node::connect(&arguments.options).await?;
-    if arguments.kind == Kind::Project
-        && !arguments.dry_run
-        && !arguments.yes
-        && prompt::is_interactive()
-    {
-        let plan = node
-            .resources()
-            .delete_resource(DeleteResourceRequest {
-                dry_run: true,
-                ..request.clone()
-            })
-            .await;
-        confirm(plan.map_err(|status| node.rejected(&status))?.get_ref())?;
+    let (output, kind) = (arguments.options.output, arguments.kind);
+    arguments.deletion.run(&node, output, kind).await
+}
+
+impl Deletion {
+    async fn run(self, node: &Node, output: Output, kind: Kind) -> Result<(), CliError> {
+        let send = async |dry_run| {
+            let request = DeleteResourceRequest {
+                kind: kind.into(),
+                name: self.name.clone(),
+                version: self.if_version,
+                dry_run,
+            };
+            let deleted = node.resources().delete_resource(request).await;
+            deleted
+                .map(tonic::Response::into_inner)
+                .map_err(|status| node.rejected(&status))
+        };
+        if !self.dry_run && self.confirmation.is_needed() {
+            confirm(self.confirmation, &send(true).await?).await?;
+        }
+        let results = send(self.dry_run).await?;
+        report(output, &results, Effects::default(), self.dry_run)
     }
-    let deleted = node.resources().delete_resource(request).await;
-    let results = deleted.map_err(|status| node.rejected(&status))?;
-    report(
-        arguments.options.output,
-        results.get_ref(),
-        Effects::default(),
-        arguments.dry_run,
-    )
 }
 
 /// Counts the results by effect. A resource is "unchanged" only if it is as its document says.

@@ -11,10 +11,11 @@ use roadstead_proto::rpc::admin::{
     CreateRobotRequest, ListRobotsRequest, OverlapRobotSecretRequest, RenewRequest, Renewal,
     RevokeRobotRequest, Robot, RobotCredential, RobotGrant, RotateRobotRequest,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::audit::or_dash;
 use super::format::time;
+use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left};
 use super::{prompt, write_line};
@@ -50,6 +51,11 @@ enum Command {
     },
     /// List robot accounts.
     List,
+    /// Show a robot's grants, expiry and last use.
+    Show {
+        /// Account name.
+        name: String,
+    },
     /// Replace a robot's secret and invalidate its tokens.
     Rotate {
         /// Account name.
@@ -74,9 +80,12 @@ enum Command {
         expires: Option<u64>,
     },
     /// Delete a robot account and invalidate its tokens.
+    #[command(hide = true)]
     Revoke {
         /// Account name.
         name: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -120,7 +129,20 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             let response = client.create_robot(request).await.map_err(failed)?;
             print_credential(options.output, response.get_ref())
         }
-        Command::List => print_robots(options.output, &list(&node).await?),
+        Command::List => {
+            let (documents, text) = render(&list(&node).await?);
+            print_either(options.output, &json!({ "robots": documents }), &text)
+        }
+        Command::Show { name } => {
+            let mut robots = list(&node).await?;
+            robots.retain(|robot| robot.name == account_name(&name));
+            let (documents, text) = render(&robots);
+            let missing = format!("robot account {name} not found; see `roadstead robot list`");
+            let document = documents
+                .first()
+                .ok_or_else(|| CliError::not_found(missing))?;
+            print_either(options.output, document, &text)
+        }
         Command::Rotate {
             name,
             expires,
@@ -154,7 +176,8 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 .await;
             print_renewal(options.output, renewed.map_err(failed)?.into_inner())
         }
-        Command::Revoke { name } => {
+        Command::Revoke { name, confirmation } => {
+            confirmation.ask(&format!("Delete Robot {name}?")).await?;
             client
                 .revoke_robot(RevokeRobotRequest { name: name.clone() })
                 .await
@@ -241,7 +264,8 @@ fn print_credential(output: Output, credential: &RobotCredential) -> Result<(), 
     )
 }
 
-fn print_robots(output: Output, robots: &[Robot]) -> Result<(), CliError> {
+/// Returns a document for each robot, and a table of all.
+fn render(robots: &[Robot]) -> (Vec<Value>, String) {
     let mut table = Table::new(
         &[
             "NAME",
@@ -316,9 +340,5 @@ fn print_robots(output: Output, robots: &[Robot]) -> Result<(), CliError> {
             "rotated_by": (!robot.rotated_by.is_empty()).then_some(&robot.rotated_by),
         }));
     }
-    print_either(
-        output,
-        &json!({ "robots": documents }),
-        &format!("{table}{notes}"),
-    )
+    (documents, format!("{table}{notes}"))
 }

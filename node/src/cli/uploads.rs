@@ -5,6 +5,7 @@ use roadstead_proto::rpc::admin::{CancelUploadRequest, ListUploadsRequest, Uploa
 use serde_json::{Value, json};
 
 use super::format::{age, size, time};
+use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::repositories::{Page, print_page};
 use super::table::{Table, left, right};
@@ -31,6 +32,8 @@ enum Command {
     Cancel {
         /// Upload ID, as shown by `upload list`.
         id: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -39,7 +42,11 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     match command {
         Command::List { page } => list(node, options.output, page).await,
-        Command::Cancel { id } => cancel(node, options.output, id).await,
+        Command::Cancel { id, confirmation } => {
+            let question = format!("Cancel the upload {id}, and discard its data?");
+            confirmation.ask(&question).await?;
+            cancel(node, options.output, id).await
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! `roadstead user`: adds users, and manages sessions, personal tokens and passwords.
+//! `roadstead user`: lists users, and manages their sessions, personal tokens and passwords.
 
 use std::time::Duration;
 
@@ -13,17 +13,21 @@ use roadstead_proto::rpc::admin::{
     ChangePasswordRequest, ForgetUserRequest, GetIdentityRequest, GetUserRequest, ListUsersRequest,
     RenewRequest, RevokeUserCredentialsRequest, User,
 };
+use roadstead_proto::rpc::resources::Kind;
 use serde_json::{Value, json};
 use tonic::Code;
 
 use super::audit::or_dash;
 use super::format::time;
+use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
-use super::resources::creation::{NewUser, add_user};
 use super::robots;
 use super::table::{Table, left};
 use crate::base::task::spawn_blocking;
 use crate::config::sign_in::Namespace;
+
+const OMITTED: &str =
+    "Local users who have never signed in are omitted; `roadstead user list --all` includes them.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -36,10 +40,12 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Create a user, and print a generated password.
-    Add(NewUser),
-    /// List users who have signed in to the web UI.
-    List,
+    /// List the users who have signed in.
+    List {
+        /// Also list the local users who have never signed in.
+        #[arg(long)]
+        all: bool,
+    },
     /// Show a user's groups and personal tokens.
     Show {
         /// User name, such as alice or oidc:alice@example.com.
@@ -59,6 +65,8 @@ enum Command {
         /// Revoke only this personal token.
         #[arg(long, value_name = "ID")]
         token: Option<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Revoke a user's credentials and free the name for another OpenID Connect account.
     Forget {
@@ -67,6 +75,8 @@ enum Command {
         /// Free the name even if it has roles. The next account that signs in with it gets them.
         #[arg(long)]
         keep_roles: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Give one of your personal tokens a new lifetime, and keep its secret.
     Renew {
@@ -86,8 +96,8 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     let mut client = UsersClient::new(node.channel.clone());
     let failed = |status| node.failed(&status);
     match command {
-        Command::Add(user) => add_user(&node, options.output, user).await,
-        Command::List => print_users(options.output, &list(&node).await?),
+        Command::List { all: false } => print_users(options.output, &list(&node).await?, OMITTED),
+        Command::List { all: true } => print_users(options.output, &list_all(&node).await?, ""),
         Command::Renew { token, expires } => {
             let request = RenewRequest {
                 name: token,
@@ -120,8 +130,11 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         Command::Revoke {
             name: Some(name),
             token: Some(id),
+            confirmation,
             ..
         } => {
+            let question = format!("Revoke the personal token {id} of {name}?");
+            confirmation.ask(&question).await?;
             let document = json!({ "name": name, "token_id": id, "is_revoked": true });
             let text = format!("personal token {id} of {name} revoked");
             let request = RevokeUserCredentialsRequest {
@@ -136,8 +149,12 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             print_either(options.output, &document, &text)
         }
         Command::Revoke {
-            name: Some(name), ..
+            name: Some(name),
+            confirmation,
+            ..
         } => {
+            let question = format!("Revoke all sessions and personal tokens of {name}?");
+            confirmation.ask(&question).await?;
             let request = RevokeUserCredentialsRequest {
                 name: name.clone(),
                 token_id: None,
@@ -158,10 +175,26 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             let text = format!("all sessions and personal tokens of {name} revoked");
             print_with_robots(options.output, document, text, &robots)
         }
-        Command::Revoke { prefix, .. } => {
+        Command::Revoke {
+            prefix,
+            confirmation,
+            ..
+        } => {
+            let users = match &prefix {
+                Some(prefix) => format!("every user whose name starts with {prefix}"),
+                None => "every user".to_owned(),
+            };
+            let question = format!("Revoke all sessions and personal tokens of {users}?");
+            confirmation.ask(&question).await?;
             revoke_many(&node, options.output, &prefix.unwrap_or_default()).await
         }
-        Command::Forget { name, keep_roles } => {
+        Command::Forget {
+            name,
+            keep_roles,
+            confirmation,
+        } => {
+            let question = format!("Revoke the credentials of {name}, and free the name?");
+            confirmation.ask(&question).await?;
             let request = ForgetUserRequest {
                 name: name.clone(),
                 keep_roles,
@@ -221,6 +254,20 @@ async fn list(node: &Node) -> Result<Vec<User>, CliError> {
             return Ok(users);
         }
     }
+}
+
+/// Adds the users of resources and of the htpasswd file who have never signed in.
+async fn list_all(node: &Node) -> Result<Vec<User>, CliError> {
+    let mut users = list(node).await?;
+    let local = node.list_resources(Kind::User, "").await?;
+    users.extend(local.iter().map(|entry| User {
+        name: entry.name().to_owned(),
+        ..User::default()
+    }));
+    // The sort is stable, so an account stays and its empty duplicate goes.
+    users.sort_by(|one, other| one.name.cmp(&other.name));
+    users.dedup_by(|one, other| one.name == other.name);
+    Ok(users)
 }
 
 /// Revokes the credentials of one user at a time, so it can be repeated after an interruption.
@@ -297,7 +344,7 @@ fn print_with_robots(
     if !robots.is_empty() {
         text += &format!(
             "\nrobot accounts whose secrets they may know are not affected: {}\n\
-             use `roadstead robot rotate` or `roadstead robot revoke` for each",
+             use `roadstead robot rotate` or `roadstead robot delete` for each",
             robots.join(", ")
         );
     }
@@ -325,7 +372,7 @@ fn document(user: &User) -> Value {
     })
 }
 
-fn print_users(output: Output, users: &[User]) -> Result<(), CliError> {
+fn print_users(output: Output, users: &[User], note: &str) -> Result<(), CliError> {
     let mut table = Table::new(&["NAME", "LAST SIGN-IN", "SESSIONS", "TOKENS"].map(left));
     for user in users {
         table.row([
@@ -336,9 +383,7 @@ fn print_users(output: Output, users: &[User]) -> Result<(), CliError> {
         ]);
     }
     let documents: Value = users.iter().map(document).collect();
-    let text = format!(
-        "{table}\nThese users have signed in. `roadstead get users` lists all local users."
-    );
+    let text = format!("{table}\n{note}");
     print_either(output, &json!({ "users": documents }), &text)
 }
 

@@ -89,5 +89,6 @@ fn a_local_setup_is_private_and_serves_a_team() {
     assert!(backup.contains("back up the store too"), "{backup}");
     run("backup metadata.backup").expect_exit(0);
     run("restore metadata.backup").expect_failure(2, &["roadstead cluster restore"]);
-    run("user delete alice").expect_failure(2, &["roadstead delete user NAME"]);
+    run("cache create docker.io").expect_failure(2, &["roadstead upstream create"]);
+    run("user delete alice").expect_exit(0);
 }

@@ -1,8 +1,8 @@
 //! Renders the command definitions as Markdown.
 
-use clap::{Arg, Command, CommandFactory};
+use clap::{Arg, Command};
 
-use crate::cli::Arguments;
+use crate::cli::grammar::tree;
 
 pub(super) const INTRODUCTION: &str = "\
 | Exit code | Meaning |
@@ -19,7 +19,7 @@ pub(super) const INTRODUCTION: &str = "\
 ";
 
 pub(super) fn render() -> String {
-    let mut root = Arguments::command().disable_help_subcommand(true);
+    let mut root = tree().disable_help_subcommand(true);
     root.build();
     let admin = root.find_subcommand("cluster").expect("a cluster command");
     let shared: Vec<_> = admin
@@ -31,6 +31,7 @@ pub(super) fn render() -> String {
         .map(|command| section(command, &shared));
     format!(
         "## Admin options\n\nCommands that connect to a running node accept these options.\n\
+         `-o` is short for `--output`, and `-y` for `--yes`; only in `bundle create` is `-o` short for `--to`.\n\
          With `--output json`, long-running commands print one event per line.\n{}{}",
         table(shared.iter().copied()),
         commands.collect::<String>()
@@ -41,8 +42,12 @@ fn section(command: &Command, shared: &[&Arg]) -> String {
     if command.is_hide_set() {
         return String::new();
     }
-    let children = command.get_subcommands();
-    let children: String = children.map(|child| section(child, shared)).collect();
+    let mut children = Vec::from_iter(command.get_subcommands());
+    children.sort_by_key(|child| child.get_display_order());
+    let children: String = children
+        .iter()
+        .map(|child| section(child, shared))
+        .collect();
     if command.is_subcommand_required_set() {
         return children;
     }

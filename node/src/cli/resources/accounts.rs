@@ -17,8 +17,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use super::{Effects, report};
+use super::{Effects, confirm, report};
 use crate::base::format::time;
+use crate::cli::prompt::Confirmation;
 use crate::cli::remote::{CliError, EXIT_CODES, Node, Options, print, print_either};
 use crate::config::text;
 use crate::manage::resources::limits::REQUEST_BYTES_MAX;
@@ -60,6 +61,8 @@ enum Command {
         /// Report what would change without changing it.
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -102,6 +105,7 @@ pub(in crate::cli) async fn run(Arguments { options, command }: Arguments) -> Re
             keep,
             new_origin,
             dry_run,
+            confirmation,
         } => {
             let export = read(&file)
                 .map_err(|error| error.to_string())
@@ -115,6 +119,15 @@ pub(in crate::cli) async fn run(Arguments { options, command }: Arguments) -> Re
                 dry_run,
             };
             let node = Node::connect(&options).await?;
+            if !dry_run && confirmation.is_needed() {
+                let preview = ApplyAccountsRequest {
+                    dry_run: true,
+                    ..request.clone()
+                };
+                let plan = node.resources().apply_accounts(preview).await;
+                let plan = plan.map_err(|status| node.rejected(&status))?;
+                confirm(confirmation, plan.get_ref()).await?;
+            }
             let applied = node.resources().apply_accounts(request).await;
             let results = applied.map_err(|status| node.rejected(&status))?;
             report(

@@ -1,4 +1,4 @@
-//! `roadstead get`: prints resources as a table, or as documents that `apply` reads.
+//! `roadstead get`, and the verbs `list` and `show`: print resources as a table, or as documents that `apply` reads.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::kind;
 use crate::cli::print_warning;
 use crate::cli::remote::{
-    CliError, Connection, EXIT_CODES, Node, Options, Output, print, print_json,
+    CliError, Connection, EXIT_CODES, Node, Output, print, print_either, print_json,
 };
 use crate::cli::table::{Table, left, right};
 use crate::config::resources::{fields, json_document, yaml_document};
@@ -38,23 +38,6 @@ pub(in crate::cli) struct Get {
     /// Output format. `apply` reads yaml and json.
     #[arg(short = 'o', long = "output", value_name = "OUTPUT", value_enum, default_value_t = Format::Table)]
     format: Format,
-}
-
-impl Get {
-    pub(super) fn all(Options { connection, output }: Options, kind: Kind) -> Self {
-        Self {
-            connection,
-            kind,
-            name: None,
-            project: None,
-            part: None,
-            format: if output == Output::Json {
-                Format::Json
-            } else {
-                Format::Table
-            },
-        }
-    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -109,6 +92,19 @@ impl<'a> Item<'a> {
             fields,
         })
     }
+
+    fn whole(entry: &'a Entry) -> Option<Self> {
+        Self::new(entry, None, &BTreeSet::new())
+    }
+
+    /// Returns the document, with the key of the configuration if that defines the resource.
+    fn with_source(&self) -> Value {
+        let mut document = json_document(self.resource, self.fields.clone());
+        if !self.entry.source.is_empty() {
+            document["source"] = self.entry.source.as_str().into();
+        }
+        document
+    }
 }
 
 fn without(mut fields: Value, key: &str) -> Value {
@@ -160,20 +156,7 @@ pub(in crate::cli) async fn get(arguments: Get) -> Result<(), CliError> {
         None => BTreeSet::new(),
     };
     let kind = kind_name(arguments.kind);
-    for entry in entries
-        .iter()
-        .filter(|it| it.version > 0 && !it.source.is_empty())
-    {
-        print_warning(&format!(
-            "{kind} {} is both a resource and in `{}` of the node's configuration, which applies; remove one of the two",
-            entry.name(),
-            entry.source
-        ));
-    }
-    entries
-        .iter()
-        .flat_map(|it| &it.problems)
-        .for_each(|it| print_warning(it));
+    warn(arguments.kind, &entries);
     let items = Vec::from_iter(
         entries
             .iter()
@@ -211,15 +194,105 @@ async fn self_created_projects(node: &Node) -> Result<BTreeSet<String>, CliError
 }
 
 async fn fetch(node: &Node, arguments: &Get) -> Result<Vec<Entry>, CliError> {
-    let (mut client, kind) = (node.resources(), arguments.kind.into());
-    if let Some(name) = arguments.name.clone() {
-        let entry = client.get_resource(GetResourceRequest { kind, name }).await;
-        return Ok(vec![
-            entry.map_err(|status| node.rejected(&status))?.into_inner(),
-        ]);
+    if let Some(name) = &arguments.name {
+        return Ok(vec![entry(node, arguments.kind, name).await?]);
     }
     let project = arguments.project.as_deref().unwrap_or_default();
     node.list_resources(arguments.kind, project).await
+}
+
+pub(super) async fn entry(node: &Node, kind: Kind, name: &str) -> Result<Entry, CliError> {
+    let request = GetResourceRequest {
+        kind: kind.into(),
+        name: name.to_owned(),
+    };
+    let entry = node.resources().get_resource(request).await;
+    Ok(entry.map_err(|status| node.rejected(&status))?.into_inner())
+}
+
+fn warn(kind: Kind, entries: &[Entry]) {
+    for entry in entries {
+        if entry.version > 0 && !entry.source.is_empty() {
+            print_warning(&format!(
+                "{} {} is both a resource and in `{}` of the node's configuration, which applies; remove one of the two",
+                kind_name(kind),
+                entry.name(),
+                entry.source
+            ));
+        }
+    }
+    for problem in entries.iter().flat_map(|it| &it.problems) {
+        print_warning(problem);
+    }
+}
+
+/// The verb `list`. Unlike `get`, it includes what the configuration defines in JSON too.
+pub(super) async fn list(node: &Node, output: Output, kind: Kind) -> Result<(), CliError> {
+    let entries = node.list_resources(kind, "").await?;
+    warn(kind, &entries);
+    let items = Vec::from_iter(entries.iter().filter_map(Item::whole));
+    let documents: Value = items.iter().map(Item::with_source).collect();
+    print_either(output, &documents, &table(&items).to_string())
+}
+
+/// The verb `show`.
+pub(super) async fn show(
+    node: &Node,
+    output: Output,
+    kind: Kind,
+    name: &str,
+) -> Result<(), CliError> {
+    let entry = entry(node, kind, name).await?;
+    warn(kind, std::slice::from_ref(&entry));
+    let item = Item::whole(&entry);
+    let item = item.ok_or_else(|| CliError::general("the node's response has no resource"))?;
+    let mut document = item.with_source();
+    let mut facts = Table::of_fields();
+    facts.field("name", entry.name());
+    if entry.source.is_empty() {
+        document["version"] = entry.version.into();
+        facts.field("version", entry.version.to_string());
+    } else {
+        facts.field("source", format!("{} (read-only)", entry.source));
+    }
+    add_facts(&mut facts, "", &item.fields);
+    print_either(output, &document, &facts.to_string())
+}
+
+/// Adds a row for each value below `key`, and for each item of a list.
+fn add_facts(facts: &mut Table, key: &str, value: &Value) {
+    match value {
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                let key = format!("{key}.{name}");
+                add_facts(facts, key.trim_start_matches('.'), field);
+            }
+        }
+        Value::Array(items) => {
+            for (index, item) in items.iter().enumerate() {
+                facts.field(if index == 0 { key } else { "" }, inline(item));
+            }
+        }
+        value => facts.field(key, inline(value)),
+    }
+}
+
+/// Writes a value on one line. The name of a member comes before its other fields.
+fn inline(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(items) => Vec::from_iter(items.iter().map(inline)).join(","),
+        Value::Object(fields) => {
+            let mut fields = Vec::from_iter(fields);
+            fields.sort_by_key(|(key, _)| !matches!(key.as_str(), "user" | "group"));
+            let pairs = fields.into_iter().map(|(key, field)| match field {
+                Value::Object(_) => format!("{key}=({})", inline(field)),
+                _ => format!("{key}={}", inline(field)),
+            });
+            Vec::from_iter(pairs).join(" ")
+        }
+        value => value.to_string(),
+    }
 }
 
 /// What the configuration defines becomes a comment, because applying it would be an error.

@@ -1,0 +1,252 @@
+//! The table of kinds, from which each gets the verbs `list`, `show`, `create` and `delete`.
+
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use roadstead_proto::rpc::resources::Kind;
+
+use super::creation::{self, Creation, choice, list, owners, secret, switch, text};
+use super::{Deletion, listing};
+use crate::cli::remote::{CliError, EXIT_CODES, Node, Options};
+use crate::manage::resources::robots::account_name;
+
+const VERBS: [&str; 4] = ["list", "show", "create", "delete"];
+
+/// The commands of one kind of resource.
+#[derive(Debug)]
+pub(super) struct Noun {
+    pub(super) word: &'static str,
+    pub(super) kind: Kind,
+    /// One resource in a sentence.
+    pub(super) label: &'static str,
+    /// The help of the name.
+    name: &'static str,
+    /// The verbs that the noun's module defines, because they cover more than the document.
+    own_verbs: &'static [&'static str],
+    /// The flags of `create`. The ID of each is the key that it sets in the document.
+    pub(super) flags: fn() -> Vec<Arg>,
+    /// Follows the message of `create`, with the resource's name in place of NAME.
+    pub(super) advice: &'static str,
+    /// What else `delete` does.
+    deletes: &'static str,
+}
+
+#[rustfmt::skip]
+static NOUNS: [Noun; 7] = [
+    Noun {
+        word: "project",
+        kind: Kind::Project,
+        label: "project",
+        name: "Project name, such as shop for the repository shop/web",
+        own_verbs: &[],
+        flags: || vec![
+            owners("A user who manages its members and rules. Repeatable"),
+            choice("visibility", "VISIBILITY", &["private", "internal", "public"], "Who may pull: its members, every signed-in user, or anyone").default_value("private"),
+            text("quota", "SIZE", "Size limit, such as 100GiB"),
+            description(),
+        ],
+        advice: "; the names of its images begin with NAME/",
+        deletes: "with its robots and webhooks. Never deletes images",
+    },
+    Noun {
+        word: "user",
+        kind: Kind::User,
+        label: "local user",
+        name: "User name",
+        own_verbs: &["list", "show"],
+        flags: || vec![
+            secret("password", "password-stdin", "Read the password from standard input, instead of generating one"),
+            description(),
+        ],
+        advice: "\nto give access, run `roadstead project add-member PROJECT NAME --role developer`",
+        deletes: "with its memberships, sessions and personal tokens",
+    },
+    Noun {
+        word: "group",
+        kind: Kind::Group,
+        label: "group",
+        name: "Group name",
+        own_verbs: &[],
+        flags: || vec![
+            list("members", "member", "USER", "A member, such as alice or ldap:bob. Repeatable"),
+            description(),
+        ],
+        advice: "\nto give access, run `roadstead project add-member PROJECT --group NAME --role developer`",
+        deletes: "and remove it from every project",
+    },
+    Noun {
+        word: "robot",
+        kind: Kind::Robot,
+        label: "robot account",
+        name: "Account name",
+        own_verbs: &["list", "show", "create"],
+        flags: Vec::new,
+        advice: "",
+        deletes: "and invalidate its tokens",
+    },
+    Noun {
+        word: "webhook",
+        kind: Kind::Webhook,
+        label: "webhook",
+        name: "PROJECT+NAME, or a plain name for a webhook that receives the events of all repositories",
+        own_verbs: &[],
+        flags: || vec![
+            text("url", "URL", "URL that receives the events").required(true),
+            text("format", "FORMAT", "Format of the requests: distribution (the default), harbor, slack, teams or cloudevents"),
+            list("actions", "action", "ACTION", "Send only this action, such as push. Repeatable"),
+            list("repositories", "repository", "PATTERN", "Send only the events of these repositories. Repeatable"),
+            secret("secret", "secret-stdin", "Read the key that signs the requests from standard input"),
+        ],
+        advice: "\nto send a test event, run `roadstead webhook test NAME`",
+        deletes: "with its undelivered events",
+    },
+    Noun {
+        word: "upstream",
+        kind: Kind::Upstream,
+        label: "cache upstream",
+        name: "Repository prefix under which the upstream appears, such as docker.io",
+        own_verbs: &[],
+        flags: || [vec![
+            text("remoteurl", "URL", "URL of the upstream registry").long("url").required(true),
+        ], login()].concat(),
+        advice: "\nto test it, run `roadstead upstream test NAME`",
+        deletes: "and stop fetching its images",
+    },
+    Noun {
+        word: "replication",
+        kind: Kind::ReplicationRule,
+        label: "replication rule",
+        name: "Rule name",
+        own_verbs: &[],
+        flags: || [vec![
+            choice("direction", "DIRECTION", &["push", "pull"], "Push to the remote registry, or pull from it").required(true),
+            text("url", "URL", "URL of the remote registry").required(true),
+            list("repositories", "repository", "PATTERN", "Source repositories to copy. Repeatable").required(true),
+            list("tags", "tag", "PATTERN", "Copy only these tags. Repeatable"),
+            text("sourceprefix", "PREFIX", "Prefix to remove from names").long("source-prefix"),
+            text("targetprefix", "PREFIX", "Prefix to add to names").long("target-prefix"),
+            switch("delete", "Also delete at the target what the source deletes"),
+            switch("manual", "Copy only on `replication run`"),
+        ], login()].concat(),
+        advice: "\nto test it, run `roadstead upstream test NAME`",
+        deletes: "with its backlog. Never deletes images",
+    },
+];
+
+fn description() -> Arg {
+    text("description", "TEXT", "One line that describes it")
+}
+
+/// The flags for the credentials at another registry.
+fn login() -> Vec<Arg> {
+    let password = "Read the password or token of --username from standard input";
+    vec![
+        text("username", "USER", "User name at the remote registry").requires("password"),
+        secret("password", "password-stdin", password).requires("username"),
+    ]
+}
+
+impl Noun {
+    fn named(word: &str) -> Option<&'static Self> {
+        NOUNS.iter().find(|noun| noun.word == word)
+    }
+
+    fn verb(&self, verb: &'static str) -> Command {
+        let (command, label) = (Command::new(verb), self.label);
+        let name = Arg::new("name").value_name("NAME").required(true);
+        let name = name.help(self.name);
+        let command = match verb {
+            "list" => command.about(format!("List the {label}s")),
+            "show" => command.arg(name).about(format!("Show a {label}")),
+            "create" => command
+                .arg(name)
+                .args((self.flags)())
+                .aliases((self.kind == Kind::User).then_some("add"))
+                .about(format!(
+                    "Create a {label}. For other settings and later changes, use `get` and `apply`"
+                )),
+            _ => Deletion::augment_args(command)
+                .mut_arg("name", |name| name.help(self.name))
+                .about(format!("Delete a {label}, {}", self.deletes)),
+        };
+        command.after_help(EXIT_CODES)
+    }
+
+    /// Adds the verbs to the noun's command, and lists the four before its others.
+    fn attach(&self, command: Command) -> Command {
+        let derived = VERBS.into_iter().filter(|it| !self.own_verbs.contains(it));
+        let command = command.subcommands(derived.map(|verb| self.verb(verb)));
+        command.mut_subcommands(|verb| {
+            let position = VERBS.iter().position(|it| *it == verb.get_name());
+            let order = position.unwrap_or(VERBS.len() + verb.get_display_order());
+            verb.display_order(order)
+        })
+    }
+}
+
+/// Adds the verbs of each kind to the command of its noun.
+pub(in crate::cli) fn attach(root: Command) -> Command {
+    root.mut_subcommands(|command| match Noun::named(command.get_name()) {
+        Some(noun) => noun.attach(command),
+        None => command,
+    })
+}
+
+/// A command line with one of the verbs that [`attach`] adds.
+#[derive(Debug)]
+pub(in crate::cli) struct Call {
+    noun: &'static Noun,
+    options: Options,
+    verb: Verb,
+}
+
+#[derive(Debug)]
+enum Verb {
+    List,
+    Show(String),
+    Create(Creation),
+    Delete(Deletion),
+}
+
+/// Returns `None` if the command line has another verb.
+pub(in crate::cli) fn select(root: &ArgMatches) -> Result<Option<Call>, clap::Error> {
+    let found = root
+        .subcommand()
+        .and_then(|(word, below)| Noun::named(word).zip(below.subcommand()));
+    let Some((noun, (verb, matches))) = found else {
+        return Ok(None);
+    };
+    let name = || {
+        matches
+            .get_one::<String>("name")
+            .cloned()
+            .unwrap_or_default()
+    };
+    let verb = match verb {
+        _ if noun.own_verbs.contains(&verb) => return Ok(None),
+        "list" => Verb::List,
+        "show" => Verb::Show(name()),
+        "create" => Verb::Create(Creation::new(noun, name(), matches)),
+        "delete" => Verb::Delete(Deletion::from_arg_matches(matches)?),
+        _ => return Ok(None),
+    };
+    Ok(Some(Call {
+        noun,
+        options: Options::from_arg_matches(matches)?,
+        verb,
+    }))
+}
+
+pub(in crate::cli) async fn run(call: Call) -> Result<(), CliError> {
+    let node = Node::connect(&call.options).await?;
+    let (kind, output) = (call.noun.kind, call.options.output);
+    match call.verb {
+        Verb::List => listing::list(&node, output, kind).await,
+        Verb::Show(name) => listing::show(&node, output, kind, &name).await,
+        Verb::Create(creation) => creation::create(&node, output, call.noun, creation).await,
+        Verb::Delete(mut deletion) => {
+            if kind == Kind::Robot {
+                deletion.name = account_name(&deletion.name).to_owned();
+            }
+            deletion.run(&node, output, kind).await
+        }
+    }
+}
