@@ -124,7 +124,7 @@ class Tutorials(unittest.TestCase):
         tags = json.loads(bob.request("GET", "/v2/shop/web/tags/list").body)["tags"]
         self.assertEqual(tags, ["build-2", "v1.0"])
 
-        shell.output("echo not-a-member | roadstead user add carol --password-stdin")
+        shell.output("echo not-a-member | roadstead user create carol --password-stdin")
         Client(address, user="carol:not-a-member").request("GET", release, 403)
         Client(address).request("GET", release, 401)
 

@@ -61,7 +61,7 @@ pub(crate) enum Error {
     #[error("notification endpoint {0:?} is not configured on this node, or is disabled")]
     Unknown(String),
     #[error(
-        "too many notification endpoints; remove former ones with `roadstead notifications skip --all`"
+        "too many notification endpoints; remove former ones with `roadstead webhook skip --all`"
     )]
     TooMany,
     #[error("delivery failed: {0}")]

@@ -168,7 +168,7 @@ kinds! {
     IN_USE_REFUSED: "in_use_refused", "blobs", Warning,
         "The pull gate refuses an image that a source reports, so its workloads cannot start on \
          another node. It is a project's condition if only that project's rules refuse the image.",
-        "replace the image, or change the rule; `roadstead image inspect` shows the reason";
+        "replace the image, or change the rule; `roadstead image show` shows the reason";
     IN_USE_INCOMPLETE: "in_use_incomplete", "blobs", Warning,
         "A report has objects whose images could not be read, and so are not protected.",
         "report their images in a list under another source, and leave these objects out";
@@ -199,9 +199,9 @@ kinds! {
         "follow `roadstead gc status` (docs/guides/garbage-collection.md)";
     WEBHOOK_FAILING: "webhook_failing", "backlogs", Warning,
         "A webhook fails, or is more than 15 minutes behind.",
-        "read the receiver's answer with `roadstead notifications deliveries NAME`; fix it and run \
-         `roadstead notifications test NAME`, or discard the oldest event with `roadstead \
-         notifications skip NAME`, to which an operator can add `--all`";
+        "read the receiver's answer with `roadstead webhook deliveries NAME`; fix it and run \
+         `roadstead webhook test NAME`, or discard the oldest event with `roadstead \
+         webhook skip NAME`, to which an operator can add `--all`";
     REPLICATION_FAILING: "replication_failing", "backlogs", Warning,
         "A replication rule fails, is suspended, is more than 15 minutes behind, \
          or no longer sees what it has copied from. Or its target runs an image that was deleted at \

@@ -180,7 +180,7 @@ fn webhook(endpoint: &Endpoint, found: &mut Found) {
         if !endpoint.is_configured {
             condition.remedy = format!(
                 "it is disabled, or missing from this node's configuration; enable or delete it, or \
-                 have an operator discard its events with `roadstead notifications skip {} --all`",
+                 have an operator discard its events with `roadstead webhook skip {} --all`",
                 endpoint.name
             );
         }

@@ -82,7 +82,7 @@ gc:
 auth:
   htpasswd:
     realm: Roadstead
-    # Add further users with `roadstead user add`.
+    # Add further users with `roadstead user create`.
     path: {htpasswd}
 access:
   # Whatever no rule or project allows is denied.

@@ -237,7 +237,7 @@ impl Bundle {
         let is_idle = |it: &&Selector| !self.images.iter().any(|image| it.matches(&image.root));
         if let Some(selector) = selectors.iter().find(is_idle) {
             return Err(Error::Usage(format!(
-                "--only {selector} matches no image; `roadstead bundle inspect` lists their names"
+                "--only {selector} matches no image; `roadstead bundle show` lists their names"
             )));
         }
         if !selectors.is_empty() {

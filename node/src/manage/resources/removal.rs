@@ -282,7 +282,7 @@ fn check_repositories(
         );
         if context.request.prunes {
             return Err(ResourceError::Conflict(format!(
-                "if it is pruned, {effect}; to allow that, run `roadstead delete project {project}`"
+                "if it is pruned, {effect}; to allow that, run `roadstead project delete {project}`"
             )));
         }
         context.warn(effect);

@@ -24,7 +24,7 @@ impl Planner<'_> {
                 let document = closed(stored).and_then(|it| Document::new(kind, name, it).ok());
                 let advice = if let Some(document) = document {
                     self.plan.add(&document);
-                    "An earlier import created these, but Harbor has deleted them, or they are now left out. access/ disables the accounts and makes the projects private. After --images --prune, remove them with `roadstead delete KIND NAME`, and also the upstream of a proxy cache."
+                    "An earlier import created these, but Harbor has deleted them, or they are now left out. access/ disables the accounts and makes the projects private. After --images --prune, remove them with commands such as `roadstead project delete NAME`, and also the upstream of a proxy cache."
                 } else {
                     "An earlier import created these, but Harbor has deleted them, or they are now left out. They STAY AS THEY ARE, so check who has access."
                 };
