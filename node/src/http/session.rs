@@ -1,4 +1,7 @@
 //! Cookies, browser sessions and CSRF protection. The registry API never reads a cookie.
+//!
+//! A browser shares cookies between the ports of a host, so a sign-in at another registry there
+//! replaces the session cookie. Each registry therefore keeps a copy under a name of its own.
 
 use std::time::Duration;
 
@@ -9,6 +12,7 @@ use actix_web::http::header::{COOKIE, HeaderValue, SET_COOKIE};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use cookie::{Cookie, SameSite};
+use roadstead_cluster::read;
 use tokio::time::timeout;
 use url::form_urlencoded::byte_serialize;
 use uuid::Uuid;
@@ -26,6 +30,9 @@ pub(super) const SESSION_COOKIE: &str = "roadstead_session";
 /// Protects the forms of a visitor who has no session, such as the sign-in form.
 const CSRF_COOKIE: &str = "roadstead_csrf";
 
+/// The secret with which [`identify`] found a session.
+struct Accepted(String);
+
 /// The cookies that the response will set.
 #[derive(Default)]
 struct Pending(Vec<Cookie<'static>>);
@@ -40,10 +47,7 @@ pub(super) async fn identify(
     let principal = if credentials == Credentials::None
         && let Some(authenticator) = &shared.guard.authenticator
         && let Some(accounts) = authenticator.accounts()
-        && let Some(secret) = cookie(shared, request, SESSION_COOKIE)
-        && let Some(session) = accounts
-            .by_secret(Kind::Session, secret.as_bytes(), intent)
-            .await?
+        && let Some(session) = find_session(shared, request, accounts).await?
     {
         let principal = authenticator.by_session(&session);
         request.extensions_mut().insert(session);
@@ -59,6 +63,59 @@ pub(super) async fn identify(
     principal.inspect_err(|error| {
         guard::record(shared, request, &credentials, &Requirement::Login, error)
     })
+}
+
+/// Returns the name of the cookie with this registry's copy of the secret. All nodes agree on it.
+fn own_cookie(shared: &Shared) -> String {
+    let settings = shared
+        .registry
+        .metadata()
+        .read_rows(|view| read::settings(view));
+    let settings = settings.ok().flatten().unwrap_or_default();
+    // A rehearsal of a restore has the ID of its original.
+    let identity = format!("{} {}", settings.cluster_id, settings.incarnation);
+    format!("{SESSION_COOKIE}_{:.12}", derive(&identity, "cookie"))
+}
+
+/// Returns the secrets that may be of this registry's session, with the latest sign-in first.
+fn secrets(shared: &Shared, request: &HttpRequest) -> Vec<String> {
+    let names = [SESSION_COOKIE, &own_cookie(shared)];
+    let mut secrets = Vec::from_iter(
+        names
+            .iter()
+            .filter_map(|name| cookie(shared, request, name)),
+    );
+    secrets.dedup();
+    secrets
+}
+
+async fn find_session(
+    shared: &Shared,
+    request: &HttpRequest,
+    accounts: &Accounts,
+) -> Result<Option<Holder>, AuthError> {
+    for secret in secrets(shared, request) {
+        let found = accounts.by_secret(Kind::Session, secret.as_bytes(), guard::intent(request));
+        if let Some(session) = found.await? {
+            let own = own_cookie(shared);
+            if cookie(shared, request, &own).as_ref() != Some(&secret) {
+                let lifetime = accounts.users.session_lifetime;
+                set_cookie(shared, request, &own, &secret, Some(lifetime));
+            }
+            request.extensions_mut().insert(Accepted(secret));
+            return Ok(Some(session));
+        }
+    }
+    Ok(None)
+}
+
+/// Deletes the session's cookies, and returns their secrets.
+pub(super) fn take_secrets(shared: &Shared, request: &HttpRequest) -> Vec<String> {
+    let secrets = secrets(shared, request);
+    for name in [SESSION_COOKIE, &own_cookie(shared)] {
+        set_cookie(shared, request, name, "", Some(Duration::ZERO));
+    }
+    secrets
 }
 
 /// Returns whether [`identify`] found a session.
@@ -97,14 +154,24 @@ pub(super) fn login_url(shared: &Shared, request: &HttpRequest) -> String {
 /// Returns the value of every form's `csrf` field. It is derived from a cookie that no other site
 /// can read.
 pub(super) fn csrf_token(shared: &Shared, request: &HttpRequest) -> String {
-    let existing =
-        cookie(shared, request, SESSION_COOKIE).or_else(|| cookie(shared, request, CSRF_COOKIE));
+    let existing = csrf_secrets(shared, request).into_iter().next();
     let secret = existing.unwrap_or_else(|| {
         let secret = Uuid::new_v4().to_string();
         set_cookie(shared, request, CSRF_COOKIE, &secret, None);
         secret
     });
     derive(&secret, "csrf")
+}
+
+/// Returns the secrets from which a form's token may be derived. Without a session, there can be
+/// several, because another registry may have set the session cookie since the page was opened.
+fn csrf_secrets(shared: &Shared, request: &HttpRequest) -> Vec<String> {
+    if let Some(Accepted(secret)) = request.extensions().get::<Accepted>() {
+        return vec![secret.clone()];
+    }
+    let mut secrets = secrets(shared, request);
+    secrets.extend(cookie(shared, request, CSRF_COOKIE));
+    secrets
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -151,8 +218,10 @@ pub(super) async fn read_form(
 /// Returns whether a request with this CSRF token came from one of this registry's pages.
 pub(super) fn is_from_own_page(shared: &Shared, request: &HttpRequest, token: &[u8]) -> bool {
     let site = request.headers().get("sec-fetch-site");
+    let is_source =
+        |secret: &String| verify_slices_are_equal(token, derive(secret, "csrf").as_bytes()).is_ok();
     site.is_none_or(|site| site == "same-origin")
-        && verify_slices_are_equal(token, csrf_token(shared, request).as_bytes()).is_ok()
+        && csrf_secrets(shared, request).iter().any(is_source)
 }
 
 /// Returns the value of a cookie, including one that the response will set.

@@ -27,6 +27,9 @@ fn sessions_and_tokens_work_and_end_on_every_node() {
         for node in nodes {
             copy.client = node.client();
             assert_eq!(copy.is_signed_in(), has_session);
+            // Every node finds the registry's own cookie, after another has replaced the shared one.
+            copy.cookies
+                .insert("roadstead_session".to_owned(), "other".to_owned());
             assert_eq!(push_status(node, &issued), status);
         }
     };

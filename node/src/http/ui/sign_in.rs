@@ -64,8 +64,7 @@ pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse,
 
 pub(super) async fn sign_out(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     let accounts = session::accounts(visit.shared).ok_or(WebError::NotFound)?;
-    if let Some(secret) = session::cookie(visit.shared, visit.request, SESSION_COOKIE) {
-        set_cookie(visit, SESSION_COOKIE, "", Duration::ZERO);
+    for secret in session::take_secrets(visit.shared, visit.request) {
         accounts.sign_out(secret.as_bytes()).await?;
     }
     Ok(visit.redirect("login"))
