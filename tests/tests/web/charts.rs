@@ -15,7 +15,10 @@ fn package() -> Vec<u8> {
     let root = directory.path().join("shop");
     std::fs::create_dir_all(root.join("charts/db")).expect("a directory");
     for (path, text) in [
-        ("README.md", "# Web shop\n<script>alert(1)</script>\n"),
+        (
+            "README.md",
+            "<!--- app-name: Shop -->\n# Web shop\n<script>alert(1)</script>\n\n|a<br>b|\n|-|\n",
+        ),
         ("values.yaml", "replicas: 3 # </pre><script>\n"),
         ("charts/db/README.md", "subchart"),
         ("charts/db/values.yaml", "subchart: true"),
@@ -44,6 +47,7 @@ fn a_chart_shows_its_files_to_those_who_could_pull_it() {
     push("team/shop", "1", &archive);
     let (readme, values) = (tab("1", "readme"), tab("1", "values"));
     assert!(readme.contains("<h2>Web shop</h2>"), "{readme}");
+    assert!(readme.contains("<th>a<br />") && !readme.contains("app-name"));
     assert!(values.contains("<pre>replicas: 3"), "{values}");
     for html in [readme, values] {
         assert!(

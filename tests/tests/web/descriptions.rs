@@ -99,6 +99,22 @@ fn markdown_becomes_only_safe_html() {
             "[a](data:text/html,x) [b](//b.test) [c](/ui/logout)",
             "<p>a b c</p>",
         ),
+        ("<!--- a\n\nb -->\n\nc <!-- d --> e", "<p>c  e</p>"),
+        ("a<br>b<BR />c</br>d", "<p>a<br />b<br />c<br />d</p>"),
+        (
+            "<p>a<br/>b<!-- c --></p>",
+            "<p>&lt;p&gt;a<br />b&lt;/p&gt;</p>",
+        ),
+        ("a <br onclick=b>", "<p>a &lt;br onclick=b&gt;</p>"),
+        (
+            "<!--><script>--><<!-- -->b>",
+            "<p>&lt;script&gt;--&gt;&lt;b&gt;</p>",
+        ),
+        ("<!-- never\n\nends", "<p>&lt;!-- neverends</p>"),
+        (
+            "`<br><!-- a -->`",
+            "<p><code>&lt;br&gt;&lt;!-- a --&gt;</code></p>",
+        ),
         ("<vbscript:x>", "<p>vbscript:x</p>"),
         (
             "[a](<mailto:x\"y>)",

@@ -1,5 +1,8 @@
 //! Renders untrusted Markdown. The result has no raw HTML, loads nothing, and links only to web and
-//! mail addresses.
+//! mail addresses. Of the HTML in the text, comments are dropped, `<br>` breaks the line, and the
+//! rest stays text.
+
+use std::mem::take;
 
 use pulldown_cmark::{
     Alignment, CodeBlockKind, CowStr, Event, HeadingLevel, LinkType, Options, Parser, Tag, TagEnd,
@@ -13,8 +16,10 @@ const SCHEMES: [&str; 3] = ["http", "https", "mailto"];
 pub(crate) fn to_html(markdown: &str) -> String {
     let options = Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH;
     let mut links = OpenLinks::default();
-    let events = Parser::new_ext(markdown, options).filter_map(|event| match event {
-        Event::Html(text) | Event::InlineHtml(text) => Some(Event::Text(text)),
+    let mut block = String::new();
+    let events =
+        Parser::new_ext(markdown, options).flat_map(|event| without_html(event, &mut block));
+    let events = events.filter_map(|event| match event {
         // An image becomes a link, so that the reader's browser contacts no other host.
         Event::Start(
             Tag::Link {
@@ -30,7 +35,6 @@ pub(crate) fn to_html(markdown: &str) -> String {
         ) => links.open(link_type, &dest_url),
         Event::End(TagEnd::Link | TagEnd::Image) => links.close(),
         Event::Start(tag) => Some(Event::Start(start(tag))),
-        Event::End(TagEnd::HtmlBlock) => Some(Event::End(TagEnd::Paragraph)),
         Event::End(TagEnd::Heading(level)) => Some(Event::End(TagEnd::Heading(demote(level)))),
         other => Some(other),
     });
@@ -39,10 +43,65 @@ pub(crate) fn to_html(markdown: &str) -> String {
     output
 }
 
+/// Replaces an event of HTML. `block` collects the lines of a block, because a comment can span them.
+fn without_html<'a>(event: Event<'a>, block: &mut String) -> Vec<Event<'a>> {
+    match event {
+        Event::InlineHtml(html) => as_text(&html),
+        Event::Html(line) => {
+            block.push_str(&line);
+            Vec::new()
+        }
+        Event::Start(Tag::HtmlBlock) => Vec::new(),
+        Event::End(TagEnd::HtmlBlock) => {
+            let mut events = as_text(&take(block));
+            let is_blank =
+                |event: &Event<'_>| matches!(event, Event::Text(text) if text.trim().is_empty());
+            if events.iter().all(is_blank) {
+                return Vec::new();
+            }
+            events.insert(0, Event::Start(Tag::Paragraph));
+            events.push(Event::End(TagEnd::Paragraph));
+            events
+        }
+        other => vec![other],
+    }
+}
+
+/// Returns only text and line breaks.
+fn as_text(html: &str) -> Vec<Event<'static>> {
+    let (mut events, mut text, mut rest) = (Vec::new(), String::new(), html);
+    while let Some(start) = rest.find('<') {
+        text.push_str(&rest[..start]);
+        rest = &rest[start..];
+        if rest.starts_with("<!--") {
+            // A comment without an end stays, so that it cannot hide the rest of the document.
+            let Some((_, after)) = rest[2..].split_once("-->") else {
+                break;
+            };
+            rest = after;
+        } else if let Some(after) = after_line_break(rest) {
+            events.extend([Event::Text(take(&mut text).into()), Event::HardBreak]);
+            rest = after;
+        } else {
+            text.push('<');
+            rest = &rest[1..];
+        }
+    }
+    events.push(Event::Text((text + rest).into()));
+    events
+}
+
+/// Returns what follows a leading `<br>`, `<br />` or `</br>`.
+fn after_line_break(html: &str) -> Option<&str> {
+    let tag = html.strip_prefix("</").or_else(|| html.strip_prefix('<'))?;
+    let (name, rest) = tag.split_at_checked(2)?;
+    let rest = name.eq_ignore_ascii_case("br").then(|| rest.trim_start())?;
+    rest.strip_prefix("/>").or_else(|| rest.strip_prefix('>'))
+}
+
 /// Removes what would become a `class` or `style` attribute.
 fn start(tag: Tag<'_>) -> Tag<'_> {
     match tag {
-        Tag::HtmlBlock => Tag::Paragraph,
         Tag::CodeBlock(_) => Tag::CodeBlock(CodeBlockKind::Indented),
         Tag::Table(columns) => Tag::Table(vec![Alignment::None; columns.len()]),
         Tag::Heading { level, .. } => Tag::Heading {
