@@ -9,8 +9,10 @@ use roadstead_tests::tls::Authority;
 use roadstead_tests::{Client, Registry, Setup, directory, process, release};
 
 use super::scenario::{
-    findings, lose, start_three, wait_for_condition, wait_for_finding, wait_until_cleared,
+    conditions, findings, lose, start_three, wait_for_condition, wait_for_finding,
+    wait_until_cleared,
 };
+use crate::scanning::scenario::{Lab, push, settled};
 
 fn apply(registry: &Registry, documents: &str) {
     let file = registry.directory().join("resources.yml");
@@ -254,13 +256,30 @@ fn a_node_reports_its_deleted_or_unreadable_metadata() {
 }
 
 #[test]
-fn scanning_without_any_worker_is_reported() {
-    let secret = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&secret, "secret".repeat(8)).unwrap();
-    let setup = Setup::default()
-        .with_debug()
-        .variable("ROADSTEAD_JOB_FAILURE_MS", "500");
-    let file = format!("secretfile: {}", secret.path().display());
-    let registry = Registry::start(setup.with("scanning", &file));
+fn scanning_is_reported_only_once_a_worker_has_gone() {
+    let lab = Lab::new();
+    let setup = lab
+        .setup()
+        .variable("ROADSTEAD_JOB_FAILURE_MS", "1")
+        .variable("ROADSTEAD_SCANNER_SILENCE_MS", "1");
+    let registry = Registry::start(setup);
+    let app = registry.repository("app");
+    push(&app, "clean");
+    // The same check raises this condition, so two changes of it show that the check has run.
+    apply(
+        &registry,
+        "{kind: Policy, vulnerabilities: [{repositories: [other], deny: high}]}",
+    );
+    wait_for_condition(&registry, "scanner_missing", "no scanner is running");
+    apply(&registry, "{kind: Policy, vulnerabilities: []}");
+    wait_until_cleared(&registry, "scanner_missing");
+    assert_eq!(conditions(&registry, "job_stuck").len(), 0);
+
+    let worker = lab.worker(&registry, &[]);
+    settled(&registry, "app:clean");
+    drop(worker);
+    push(&app, "later");
+    wait_for_condition(&registry, "job_stuck", "no trivy worker has been seen");
+    run_cli(&registry, &["vulnerabilities", "retire", "trivy"]).expect_exit(0);
     wait_for_condition(&registry, "job_stuck", "no worker has been seen");
 }

@@ -12,7 +12,7 @@ use crate::base::conditions::catalog::{
     JOB_STUCK, SCAN_DATABASE_OLD, SCANNER_BROKEN, SCANNER_MISSING,
 };
 use crate::base::conditions::{self, CLUSTER, Found, Job};
-use crate::base::format::{age, count};
+use crate::base::format::{count, duration};
 
 fn silence_ms(database: &Database) -> u64 {
     unix_ms().saturating_sub(database.seen_unix_ms)
@@ -78,11 +78,13 @@ pub(crate) fn check(metadata: &Metadata, is_configured: bool, found: &mut Found)
     if !queue.databases.values().any(is_active) {
         check_rules(metadata, found);
     }
-    if !is_configured {
+    // The queue's row appears with the first worker. Until then, scanning is not set up.
+    let is_set_up = matches!(metadata.read_rows(|view| scans::status(view)), Ok(Some(_)));
+    if !is_configured || !is_set_up {
         return;
     }
     let job = Job::of_leader(metadata.board(), "scanning");
-    // Nothing is queued before the first worker connects.
+    // Every scanner has been retired.
     if queue.databases.is_empty() {
         return job.failed(
             "no worker has been seen; start `roadstead scanner`, or read its log. To do without \
@@ -121,8 +123,9 @@ fn check_scanner(queue: &Queue, scanner: &str, database: &Database, found: &mut 
         scans::waiting(queue) + scans::running(queue),
         silence_ms(database),
     );
-    if jobs > 0 && silence > milliseconds(SILENCE_MAX) {
-        let (jobs, time) = (count(jobs, "job"), age(silence));
+    let tolerated = bound("ROADSTEAD_SCANNER_SILENCE_MS", milliseconds(SILENCE_MAX));
+    if jobs > 0 && silence > tolerated {
+        let (jobs, time) = (count(jobs, "job"), duration(silence));
         let cause =
             format!("the scan queue has {jobs}, and no {scanner} worker has been seen for {time}");
         let condition = found.add(&JOB_STUCK, CLUSTER, cause);
@@ -130,7 +133,10 @@ fn check_scanner(queue: &Queue, scanner: &str, database: &Database, found: &mut 
         condition.remedy = format!("start `roadstead scanner`, or read its log; {retire}");
     }
     let age_ms = unix_ms().saturating_sub(database.built_unix_ms);
-    let built = format!("the database of {scanner} was built {} ago", age(age_ms));
+    let built = format!(
+        "the database of {scanner} was built {} ago",
+        duration(age_ms)
+    );
     let cause = if scans::newest_unix_ms(database) > database.built_unix_ms {
         format!("{built}, and the workers that had a newer one are gone")
     } else if database.built_unix_ms < age_limit_unix_ms() {
