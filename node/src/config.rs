@@ -80,7 +80,7 @@ mod yaml;
 mod tests;
 
 pub use access::Access;
-pub(crate) use access::{Action, Grant, ROBOT_PREFIX, Rule, Rules};
+pub(crate) use access::{ADMIN_GROUP, Action, Grant, ROBOT_PREFIX, Rule, Rules};
 pub use address::Address;
 pub(crate) use administration::{AdminAccess, REMOTE_ADMIN_PORT};
 pub use archive::Archive;

@@ -151,6 +151,8 @@ class World:
                 {"repositories": ["**"], "actions": ["admin"], "users": [credentials.USER]},
                 {"repositories": ["local/**"], "actions": ["push"], "users": [DEVELOPER]},
             ]
+            if self.supports("init", "--update"):
+                rules[0]["groups"] = ["roadstead-admins"]
             config["access"] = {"rules": rules}
             if "access" in self.features and self.supports("robot", "renew"):
                 config["policy"] = {"watchers": [DEVELOPER]}

@@ -4,7 +4,7 @@ mod certificates;
 mod conditions;
 mod doctor;
 mod first_hour;
-mod init;
+pub(crate) mod init;
 mod init_update;
 mod renewal;
 mod repair;

@@ -66,6 +66,10 @@ const RULE: &[Key] = &[
 /// The user name prefix that is reserved for robot accounts.
 pub(crate) const ROBOT_PREFIX: &str = "robot+";
 
+/// The `Group` resource whose members administer a setup from `roadstead init`. The name means
+/// nothing without the rule that `init` writes.
+pub(crate) const ADMIN_GROUP: &str = "roadstead-admins";
+
 /// The settings of `access`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Access {
@@ -320,7 +324,7 @@ pub(super) fn check_groups(
             );
             if group.contains([':', '*']) {
                 invalid(section, "groups", &reason);
-            } else {
+            } else if group != ADMIN_GROUP {
                 let message = format!(
                     "{}: {reason}, so it must be a `Group` resource",
                     section.name("groups")

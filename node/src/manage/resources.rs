@@ -15,6 +15,7 @@ mod export;
 mod idle_rules;
 mod imported;
 mod inheritance;
+mod known_names;
 pub(crate) mod limits;
 mod operation;
 mod ownership;

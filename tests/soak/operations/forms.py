@@ -97,3 +97,32 @@ def free_space_through_form(world: World, rng: random.Random) -> Optional[str]:
     note_forced(world, site)
     world.settle()
     return None
+
+
+@operation("jsonapi")
+def add_and_remove_administrator(world: World, rng: random.Random) -> Optional[str]:
+    """Only a name that has an account enters the group, and every node follows the group immediately."""
+    site = rng.choice(world.sites)
+    if not world.is_at_least(0, 6) or not (browser := sign_in(world, site)):
+        return SKIPPED
+    name, form = f"deputy-{rng.getrandbits(32):x}", "/ui/admin/groups?edit=roadstead-admins"
+    world.log(f"  {site.name}: {name} becomes an administrator, and is removed")
+    version = attribute(browser.send("GET", form), 'name="version" value')
+    refusal = browser.submit(form, allow=(400,), version=version, members=name)
+    require(refusal.status == 400, f"{site.name} made the unknown {name} an administrator")
+    edit(browser, "/ui/admin/users", {"name": name, "password": name})
+    deputy = Browser(site.client)
+    deputy.submit("/ui/login", username=name, password=name)
+
+    def check(status: int) -> None:
+        for _ in site.nodes:
+            response = deputy.send("GET", "/ui/admin/users", allow=(403,))
+            require(response.status == status, f"{site.name} answers {name} with {response.status}, not {status}")
+
+    check(403)
+    edit(browser, form, {"members": name})
+    check(200)
+    browser.submit("/ui/admin/groups?delete=roadstead-admins", confirm="roadstead-admins")
+    check(403)
+    browser.submit(f"/ui/admin/users?delete={name}", confirm=name)
+    return None

@@ -7,7 +7,7 @@ use std::process::Command;
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::process::free_port;
 use roadstead_tests::tls::Authority;
-use roadstead_tests::visitor::{Visitor, exchange, push_status, text};
+use roadstead_tests::visitor::{Visitor, attribute, exchange, push_status, text};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Group, Registry, Response, Setup};
 use serde_json::json;
@@ -136,6 +136,29 @@ fn begin(visitor: &mut Visitor) -> String {
         .expect(303)
         .header("location")
         .to_owned()
+}
+
+#[test]
+fn the_providers_group_of_the_same_name_does_not_administer() {
+    let provider = Provider::new("client_secret_basic");
+    provider.set_groups("roadstead-admins");
+    let _server = provider.start(false);
+    let mut registry = Registry::prepare(Setup::default());
+    provider.configure(&mut registry);
+    let rules = "rules: [{repositories: ['**'], actions: [admin], groups: [roadstead-admins]}]";
+    registry.variable("REGISTRY_ACCESS", rules);
+    registry.run();
+    let mut visitor = Visitor::of(&registry);
+    provider.sign_in(&mut visitor, "alice/1").expect(303);
+    visitor.get("/ui/admin").expect(403);
+
+    let page = visitor.get("/ui/tokens");
+    let name = attribute(&page, "class=\"user\" title");
+    let file = registry.directory().join("group.yml");
+    let group = json!({ "kind": "Group", "name": "roadstead-admins", "members": [name] });
+    fs::write(&file, group.to_string()).unwrap();
+    run_cli(&registry, &["apply", "-f", &file.to_string_lossy()]).expect_exit(0);
+    visitor.get("/ui/admin").expect(200);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use roadstead_tests::{Client, fixture, mount};
 
 use super::scenario::{eventually, run_in};
 
-pub(super) struct Running(Child);
+pub(crate) struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
@@ -23,7 +23,7 @@ impl Drop for Running {
     }
 }
 
-pub(super) fn spawn(command: &mut Command, log: &Path) -> Running {
+pub(crate) fn spawn(command: &mut Command, log: &Path) -> Running {
     let log = fs::File::create(log).expect("a writable directory");
     command
         .stdout(log.try_clone().expect("a descriptor"))

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{Arguments, Files};
 use crate::auth::secret;
 use crate::cli::remote::CliError;
-use crate::config::{ADMINISTRATION_PORT, REMOTE_ADMIN_PORT};
+use crate::config::{ADMIN_GROUP, ADMINISTRATION_PORT, REMOTE_ADMIN_PORT};
 
 /// Adds the files, and returns the steps that follow.
 pub(super) fn generate(
@@ -42,12 +42,13 @@ Start the registry:
 Then open http://localhost:{port}/ui/ and sign in:
   user      {admin}
   password  {password}
+To add an administrator, add a user to the group {ADMIN_GROUP} under Admin > Groups.
 
 Log in to push images, and to use the command line:
   docker login localhost:{port} --username {user} --password-stdin < {saved}
   roadstead login http://127.0.0.1:{admin_port} --username {user} --password-stdin < {saved}
 
-To scan images, install Trivy and run the following. Until then, the registry shows a warning.
+Scanning is not set up. To scan images, install Trivy and run:
   roadstead scanner --registry http://localhost:{port} --secret-file {scanner_secret}
 
 Keep secrets.key with your backups: stored credentials cannot be read without it.
@@ -88,7 +89,9 @@ access:
   # Whatever no rule or project allows is denied.
   rules:
     - repositories: [\"**\"]
+      # This user can always sign in. Add further people to the group, in the web UI.
       users: [{admin}]
+      groups: [{ADMIN_GROUP}]
       actions: [admin]
 secrets:
   # Encrypts the credentials of caches, replication rules and webhooks.

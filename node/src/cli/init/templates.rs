@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::Arguments;
 use crate::cli::limits::{CERTIFICATE_DAYS, RENEWAL_DAYS};
-use crate::config::ADMINISTRATION_PORT;
 use crate::config::setup::{self, DEBUG_PORT, Layout, Ports, Settings};
+use crate::config::{ADMIN_GROUP, ADMINISTRATION_PORT};
 
 pub(super) const BLOBS: &str = "storage.filesystem.rootdirectory";
 
@@ -148,7 +148,9 @@ access:
   # Whatever no rule allows is denied.
   rules:
     - repositories: [\"**\"]
+      # This user can always sign in. Add further people to the group, in the web UI.
       users: [{admin}]
+      groups: [{ADMIN_GROUP}]
       actions: [admin]
 secrets:
   # Encrypts the credentials of webhooks, upstreams and replication rules. The same on every node.

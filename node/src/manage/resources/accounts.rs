@@ -12,7 +12,9 @@ use roadstead_proto::rpc::resources::{Group, Kind, Resource, User};
 
 use super::limits::{FORMER_PASSWORDS_MAX, PASSWORD_COST, PASSWORDS_MAX};
 use super::plan::Request;
-use super::{Context, Handler, ResourceError, Resources, disabled, imported, inheritance};
+use super::{
+    Context, Handler, ResourceError, Resources, disabled, imported, inheritance, known_names,
+};
 use crate::auth::{Authenticator, ClientAddress, Principal};
 use crate::base::error::RegistryError;
 use crate::config::Role;
@@ -265,6 +267,7 @@ impl Handler for Groups {
             members.sort_unstable();
             members.dedup();
         }
+        known_names::guard_admin_group(context, current, wanted)?;
         if let Some(Spec::Group(group)) = wanted.spec.as_ref().filter(|_| current != Some(&*wanted))
         {
             for member in &group.members {

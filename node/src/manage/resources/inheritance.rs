@@ -6,8 +6,8 @@ use roadstead_proto::rpc::resources::{Kind, Member, User};
 
 use super::context::label;
 use super::{Context, ResourceError, Resources, disabled};
-use crate::config::Rules;
 use crate::config::resources::role_name;
+use crate::config::{ADMIN_GROUP, Rules};
 
 impl Resources {
     /// Describes what the name of a user or group holds, whether or not an account has that name.
@@ -71,6 +71,10 @@ fn in_groups(rules: &Rules, snapshot: &Snapshot, name: &str) -> Vec<String> {
 /// Points out what a new user or group gets through its name. That is intended in a first setup, but
 /// not if the name was that of an account whose removal is not recorded, such as an htpasswd user.
 pub(super) fn warn(context: &Context<'_>, kind: Kind, name: &str) {
+    // This name exists only for what it holds.
+    if (kind, name) == (Kind::Group, ADMIN_GROUP) {
+        return;
+    }
     if let Some(held) = context.resources.holdings(context.snapshot, kind, name) {
         context.warn(format!(
             "the new {} is {held}; if that was meant for someone else, remove the name there",

@@ -1,12 +1,15 @@
 //! The pages for local users and groups.
 
+use std::collections::BTreeSet;
+
 use actix_web::HttpResponse;
 use askama::Template;
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{Entry, Group, Kind, User};
+use roadstead_proto::rpc::resources::{Document, Entry, Group, Kind, Resource, User};
 
+use crate::config::ADMIN_GROUP;
 use crate::http::ui::confirm::Question;
-use crate::http::ui::feedback::Feedback;
+use crate::http::ui::feedback::{Changed, Feedback};
 use crate::http::ui::{Layout, Visit, WebError};
 use crate::manage::browse::Batch;
 use crate::manage::resources::Rights;
@@ -17,6 +20,8 @@ struct UsersPage<'a> {
     layout: Layout,
     feedback: &'a Feedback<'a>,
     page: Accounts,
+    /// The group that adds administrators, if the access rules have it.
+    admin_group: Option<&'static str>,
 }
 
 #[derive(Template)]
@@ -25,6 +30,8 @@ struct GroupsPage<'a> {
     layout: Layout,
     feedback: &'a Feedback<'a>,
     page: Accounts,
+    /// The members that match no account.
+    unknown: BTreeSet<String>,
 }
 
 /// A list, and the account that its form edits. Version 0 stands for a new one.
@@ -44,6 +51,8 @@ struct Account {
     is_disabled: bool,
     members: Vec<String>,
     rights: Rights,
+    /// Whether it is a group whose members are administrators.
+    makes_admins: bool,
 }
 
 impl Account {
@@ -71,7 +80,7 @@ impl From<Entry> for Account {
             description,
             is_disabled,
             members,
-            rights: Rights::default(),
+            ..Self::default()
         }
     }
 }
@@ -104,6 +113,7 @@ pub(super) async fn users(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     feedback.render(&UsersPage {
         layout: visit.layout("Users"),
         page,
+        admin_group: (visit.web.resources.is_admin_group(ADMIN_GROUP)).then_some(ADMIN_GROUP),
         feedback: &feedback,
     })
 }
@@ -129,18 +139,57 @@ pub(super) async fn groups(visit: &Visit<'_>) -> Result<HttpResponse, WebError> 
     if feedback.is_done() {
         return Ok(visit.redirect("admin/groups?saved=true"));
     }
+    let resources = &visit.web.resources;
+    let mut page = load(visit, Kind::Group, &feedback).await?;
+    if visit.query.given("cursor").is_none() {
+        page.all.items.splice(..0, unstored_admin_group(visit)?);
+    }
+    for group in &mut page.all.items {
+        group.makes_admins = resources.is_admin_group(&group.name);
+    }
+    let members = page.all.items.iter().flat_map(|group| &group.members);
     feedback.render(&GroupsPage {
         layout: visit.layout("Groups"),
-        page: load(visit, Kind::Group, &feedback).await?,
+        unknown: resources.unknown_names(Kind::User, members)?,
+        page,
         feedback: &feedback,
     })
+}
+
+/// Returns the administrators' group as an empty one, until its first edit stores it.
+fn unstored_admin_group(visit: &Visit<'_>) -> Result<Option<Account>, WebError> {
+    let (resources, name) = (&visit.web.resources, ADMIN_GROUP.to_owned());
+    let is_unstored = resources.is_admin_group(&name)
+        && !resources.unknown_names(Kind::Group, [&name])?.is_empty();
+    Ok(is_unstored.then(|| Account {
+        name,
+        ..Account::default()
+    }))
+}
+
+/// The administrators' group is addressed directly, so that its form also works after a deletion.
+async fn put(visit: &Visit<'_>, name: &str, spec: Spec) -> Changed {
+    let version = visit.version()?;
+    if name != ADMIN_GROUP || !matches!(spec, Spec::Group(_)) {
+        return visit.put(name, spec, version).await;
+    }
+    let document = Document {
+        resource: Some(Resource {
+            name: name.to_owned(),
+            spec: Some(spec),
+        }),
+        version: Some(version),
+        ..Document::default()
+    };
+    let resources = &visit.web.resources;
+    let applied = resources.put_document(visit.principal()?, document, Vec::new(), false);
+    Ok(applied.await?.warnings)
 }
 
 async fn save<'a>(visit: &'a Visit<'a>, spec: Spec) -> Result<Feedback<'a>, WebError> {
     let edited = visit.query.given("edit");
     let name = edited.unwrap_or(visit.field("name"));
-    let change = async { visit.put(name, spec, visit.version()?).await };
-    let mut feedback = Feedback::of(visit, change).await?;
+    let mut feedback = Feedback::of(visit, put(visit, name, spec)).await?;
     if edited.is_some() {
         feedback.forget_if_stale();
     }
@@ -156,7 +205,10 @@ async fn load(
     let Batch { items, next } = web.list(principal, kind, "", &visit.query.paging()).await?;
     let mut edited = Account::default();
     if let Some(name) = visit.query.given("edit") {
-        edited = web.resources.get(principal, kind, name).await?.into();
+        edited = match unstored_admin_group(visit)? {
+            Some(group) if kind == Kind::Group && group.name == name => group,
+            _ => web.resources.get(principal, kind, name).await?.into(),
+        };
         edited.version = feedback.next_version(edited.version);
     }
     let items = items.into_iter().map(Account::from).collect();

@@ -2,7 +2,7 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
-use roadstead_proto::rpc::resources::{Member, Project, ProjectRole};
+use roadstead_proto::rpc::resources::{Kind, Member, Project, ProjectRole};
 
 use super::Frame;
 use crate::config::ROBOT_PREFIX;
@@ -37,6 +37,8 @@ struct Row {
     is_group: bool,
     /// Whether it is a robot that no longer exists.
     is_revoked: bool,
+    /// Whether no user or group has the name.
+    is_unknown: bool,
     /// Whether the platform names this owner of a delegated project.
     is_platforms: bool,
     role: &'static str,
@@ -75,7 +77,12 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
             row.is_ok_and(|it| it.is_none_or(|it| it.created_at_unix_ms != member.robot_unix_ms))
         })
     };
+    let (resources, members) = (&frame.visit.web.resources, &project.members);
+    let users = resources.unknown_names(Kind::User, members.iter().map(|member| &member.user))?;
+    let groups =
+        resources.unknown_names(Kind::Group, members.iter().map(|member| &member.group))?;
     let rows = project.members.into_iter().map(|member| Row {
+        is_unknown: users.contains(&member.user) || groups.contains(&member.group),
         is_revoked: is_revoked(&member),
         is_platforms: (project.required_owners.iter())
             .any(|owner| owner.user == member.user && owner.group == member.group),
