@@ -11,7 +11,38 @@ pub(crate) fn size(bytes: u64) -> String {
     HumanBytes(bytes).to_string()
 }
 
-/// Formats a duration, such as `12ms` or `3m 20s`. Fractions are dropped from one second up.
+/// Formats a duration for a sentence or a page, such as `90 days` or `3 minutes 20 seconds`. It is
+/// rounded to its two largest units.
+pub(crate) fn duration(milliseconds: u64) -> String {
+    const UNITS: [(&str, u64); 4] = [
+        ("second", 1_000),
+        ("minute", 60_000),
+        ("hour", 3_600_000),
+        ("day", 86_400_000),
+    ];
+    if (1..1_000).contains(&milliseconds) {
+        return count(milliseconds, "millisecond");
+    }
+    let largest = UNITS
+        .iter()
+        .rposition(|(_, length)| milliseconds >= *length);
+    let (_, step) = UNITS[largest.unwrap_or(0).saturating_sub(1)];
+    let mut rest = milliseconds.saturating_add(step / 2) / step * step;
+    let mut parts = Vec::new();
+    for (unit, length) in UNITS.into_iter().rev() {
+        if rest >= length {
+            parts.push(count(rest / length, unit));
+            rest %= length;
+        }
+    }
+    if parts.is_empty() {
+        return count(0, "second");
+    }
+    parts.join(" ")
+}
+
+/// Formats a duration for a terminal's table, such as `12ms` or `3m 20s`. Fractions are dropped from
+/// one second up.
 pub(crate) fn age(milliseconds: u64) -> String {
     let duration = match milliseconds / 1_000 {
         0 => Duration::from_millis(milliseconds),
@@ -57,6 +88,22 @@ pub(crate) fn word(variant: impl serde::Serialize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn durations_are_words_in_at_most_two_units() {
+        for (milliseconds, text) in [
+            (0, "0 seconds"),
+            (12, "12 milliseconds"),
+            (1_400, "1 second"),
+            (59_600, "1 minute"),
+            (200_000, "3 minutes 20 seconds"),
+            (129_600_000, "1 day 12 hours"),
+            (345_597_000, "4 days"),
+            (7_776_000_000, "90 days"),
+        ] {
+            assert_eq!(duration(milliseconds), text);
+        }
+    }
 
     #[test]
     fn times_are_dates_timestamps_or_what_the_table_shows() {

@@ -10,7 +10,7 @@ use roadstead_proto::rpc::state::Settings;
 
 pub(crate) use self::composition::{Composition, largest_prefixes};
 pub(crate) use self::measure::measure;
-use crate::base::format::{age, count, time};
+use crate::base::format::{count, duration, time};
 
 /// Why a collection frees nothing in a versioned bucket.
 pub(crate) const KEEPS_VERSIONS: &str = "the bucket keeps versions of deleted objects, so space \
@@ -68,7 +68,7 @@ impl Return {
 /// Describes a time that is `left_ms` from now.
 fn due(left_ms: u64) -> String {
     let moment = time(unix_ms().saturating_add(left_ms));
-    format!("{moment} ({})", age(left_ms))
+    format!("{moment} ({})", duration(left_ms))
 }
 
 /// Lists the side effects of a forced collection.

@@ -1,6 +1,7 @@
 //! The forms for retention, immutability and vulnerability rules.
 
 use roadstead_tests::Setup;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::visitor::{attribute, text};
 use serde_json::json;
 
@@ -130,6 +131,29 @@ fn a_preview_shows_what_a_rule_would_do_and_changes_nothing() {
     assert!(text(&save("1").expect(200)).contains("remove 2 tags"));
     assert_eq!(api(&owner, "projects/shop"), before);
     save("20").expect(303);
+}
+
+#[test]
+fn the_suggested_retention_rule_keeps_releases() {
+    let registry = start();
+    let app = user(&registry, "admin").repository("shop/app");
+    let old = ["v1.0.0", "1.1.0", "stable", "latest", "build-0"].map(str::to_owned);
+    let builds = (1..=20).map(|number| format!("build-{number}"));
+    for (seed, tag) in (1..).zip(old.into_iter().chain(builds)) {
+        app.push_image(&tag, seed);
+    }
+    let (mut admin, path) = (
+        sign_in(&registry, "admin"),
+        format!("{REGISTRY}?rule=retention"),
+    );
+    let form = admin.get(&path);
+    let keys = ["repositories", "keep.last", "keep.tags"];
+    let values = keys.map(|key| attribute(&form, &format!("name=\"{key}\" value")));
+    let fields = Vec::from_iter(keys.into_iter().zip(values.iter().map(String::as_str)));
+    edit(&mut admin, &path, &fields).expect(303);
+    run_cli(&registry, &["retention", "run"]).expect_exit(0);
+    app.get_manifest("build-0").expect(404);
+    assert_eq!(app.tags("").json()["tags"].as_array().unwrap().len(), 24);
 }
 
 #[test]

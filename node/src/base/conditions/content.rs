@@ -18,7 +18,7 @@ use super::catalog::{
 use super::limits::{ARCHIVE_LAG_MAX, DELIVERY_LAG_MAX, MAINTENANCE_LAG_MAX};
 use super::members::{name_of, statuses};
 use super::{CLUSTER, Found, STARTING};
-use crate::base::format::{age, count};
+use crate::base::format::{count, duration};
 
 /// The key of the condition that the archive could not be checked.
 pub(crate) const ARCHIVE: &str = "the archive";
@@ -72,7 +72,7 @@ pub(crate) fn scrub(scrub: ScrubStatus, found: &mut Found) {
         let cause = "the scrub is disabled, so damage is found only by pulls";
         found.add(&SCRUB_DISABLED, CLUSTER, cause);
     } else if scrub.overdue_ms > milliseconds(MAINTENANCE_LAG_MAX) {
-        let (percent, late) = (scrub.progress * 100.0, age(scrub.overdue_ms));
+        let (percent, late) = (scrub.progress * 100.0, duration(scrub.overdue_ms));
         let cause = format!("the scrub pass is {percent:.0}% complete and {late} overdue");
         found.add(&SCRUB_OVERDUE, CLUSTER, cause);
     }
@@ -121,7 +121,7 @@ pub(super) fn archive(cluster: &ClusterStatus, found: &mut Found) {
         ),
         Some(archive) if archive.lag_ms > milliseconds(ARCHIVE_LAG_MAX) => (
             ARCHIVE_LAG,
-            format!("the archive is {} behind", age(archive.lag_ms)),
+            format!("the archive is {} behind", duration(archive.lag_ms)),
         ),
         Some(_) => return,
     };
@@ -172,7 +172,7 @@ fn webhook(endpoint: &Endpoint, found: &mut Found) {
             "webhook `{}` is {} and {} behind{}",
             endpoint.name,
             count(endpoint.backlog, "event"),
-            age(endpoint.oldest_age_ms),
+            duration(endpoint.oldest_age_ms),
             suffix(&endpoint.last_error)
         );
         let condition = found.add(&WEBHOOK_FAILING, CLUSTER, cause);
@@ -210,7 +210,11 @@ fn replication(rule: &RuleStatus, found: &mut Found) {
         )
     } else if rule.lag_ms > milliseconds(DELIVERY_LAG_MAX) || !rule.last_error.is_empty() {
         (
-            format!("is {} behind{}", age(rule.lag_ms), suffix(&rule.last_error)),
+            format!(
+                "is {} behind{}",
+                duration(rule.lag_ms),
+                suffix(&rule.last_error)
+            ),
             REPLICATION_FAILING.remedy,
         )
     } else {
@@ -242,7 +246,7 @@ fn collection(status: &CollectionStatus, found: &mut Found) {
         && !status.is_read_only
     {
         (
-            format!("is {} behind", age(overdue)),
+            format!("is {} behind", duration(overdue)),
             "raise `gc.rate` or `gc.dutycycle`, and check the log for failed deletes",
         )
     } else {

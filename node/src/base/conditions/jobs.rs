@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::catalog::JOB_STUCK;
 use super::limits::{JOB_FAILURE_MS, JOB_STEP_MAX};
 use super::{Found, THIS_NODE, raise};
-use crate::base::format::age;
+use crate::base::format::duration;
 
 /// A background job, which reports the result of each attempt.
 #[derive(Debug, Clone)]
@@ -75,7 +75,7 @@ impl Job {
 
 fn problem(state: &JobState) -> Option<String> {
     let tolerated = Duration::from_millis(bound("ROADSTEAD_JOB_FAILURE_MS", JOB_FAILURE_MS));
-    let time = |since: Instant| age(milliseconds(since.elapsed()));
+    let time = |since: Instant| duration(milliseconds(since.elapsed()));
     match (&state.failure, state.running_since) {
         (Some((since, error)), _) if since.elapsed() >= tolerated => {
             Some(format!("has not succeeded for {}: {error}", time(*since)))
@@ -121,12 +121,12 @@ mod tests {
         advance(Duration::from_secs(1)).await;
         assert_eq!(
             problem_of("failing").unwrap(),
-            "has not succeeded for 1m: last"
+            "has not succeeded for 1 minute: last"
         );
         advance(JOB_STEP_MAX).await;
         assert_eq!(
             problem_of("hanging").unwrap(),
-            "has not finished a step in 16m"
+            "has not finished a step in 16 minutes"
         );
     }
 }

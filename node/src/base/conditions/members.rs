@@ -13,7 +13,7 @@ use super::catalog::{
 };
 use super::limits::{APPLY_LAG_MAX, CLOCK_ERROR_MAX, CLOCK_SKEW_MAX, LINK_FAILURE_MIN};
 use super::{CLUSTER, Found, slow_links};
-use crate::base::format::age;
+use crate::base::format::duration;
 
 /// Names a member in a message.
 pub(crate) fn name_of(cluster: &ClusterStatus, node: u64) -> String {
@@ -214,7 +214,7 @@ fn clocks(cluster: &ClusterStatus, found: &mut Found) {
             let cause = format!(
                 "the clock of {} is {} {side} the majority",
                 name_of(cluster, node),
-                age(distance)
+                duration(distance)
             );
             found.add(&CLOCK_WRONG, node, cause);
         }
@@ -223,7 +223,7 @@ fn clocks(cluster: &ClusterStatus, found: &mut Found) {
         && let Some(((earliest, slow), (latest, fast))) = clocks.clone().min().zip(clocks.max())
         && latest - earliest > milliseconds(CLOCK_SKEW_MAX)
     {
-        let skew = age(latest - earliest);
+        let skew = duration(latest - earliest);
         let cause = format!(
             "the clock of {} is {skew} ahead of the clock of {}",
             name_of(cluster, fast),

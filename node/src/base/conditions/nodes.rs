@@ -10,7 +10,7 @@ use super::catalog::{
     STORE_UNAVAILABLE,
 };
 use super::limits::{CERTIFICATE_NOTICE, DISK_FULL_PERCENT, DISK_LOW_PERCENT};
-use crate::base::format::{age, size};
+use crate::base::format::{duration, size};
 
 /// `member` is the name of the node.
 pub(super) fn check(status: &NodeStatus, member: &str, found: &mut Found) {
@@ -81,9 +81,10 @@ fn expiry<'a>(
     let (kind, state) = match expires_ms.checked_sub(status.health.as_ref()?.unix_ms) {
         None if expires == Some(0) => (CERTIFICATE_EXPIRED, "has not been issued".to_owned()),
         None => (CERTIFICATE_EXPIRED, "has expired".to_owned()),
-        Some(left) if left < milliseconds(CERTIFICATE_NOTICE) => {
-            (CERTIFICATE_EXPIRING, format!("expires in {}", age(left)))
-        }
+        Some(left) if left < milliseconds(CERTIFICATE_NOTICE) => (
+            CERTIFICATE_EXPIRING,
+            format!("expires in {}", duration(left)),
+        ),
         Some(_) => return None,
     };
     let node = status.node;

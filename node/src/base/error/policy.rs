@@ -45,7 +45,7 @@ pub(crate) fn quota_exceeded(excess: &QuotaExcess) -> RegistryError {
             BY_PENDING,
             format!(
                 "they are freed in about {}, or when an administrator runs `roadstead gc run --older-than 1h`",
-                crate::base::format::age(ms)
+                crate::base::format::duration(ms)
             ),
         ),
         None if excess.is_for_manifests => (

@@ -1,7 +1,7 @@
 //! Reads the `key=value` arguments of an entry, and words them for people.
 
 use super::phrases::words;
-use crate::base::format::{count, size, time};
+use crate::base::format::{duration, size, time};
 
 /// The arguments whose value is free text, and therefore the rest of the entry.
 const FREE_TEXT: [&str; 3] = ["description", "reason", "settings"];
@@ -68,9 +68,9 @@ fn note(key: &str, value: &str) -> String {
     let (key, value) = if let (Some(key), Some(number)) = (key.strip_suffix("_unix_ms"), number) {
         (key, time(number))
     } else if let (Some(key), Some(number)) = (key.strip_suffix("_ms"), number) {
-        (key, duration(number / 1_000))
+        (key, duration(number))
     } else if let ("lifetime", Some(seconds)) = (key, seconds) {
-        (key, duration(seconds))
+        (key, duration(seconds.saturating_mul(1_000)))
     } else if let ("bytes_per_second", Some(number)) = (key, number) {
         ("limit", format!("{}/s", size(number)))
     } else {
@@ -93,13 +93,4 @@ fn note(key: &str, value: &str) -> String {
     } else {
         format!("{}: {value}", words(key))
     }
-}
-
-/// Writes a duration exactly, in the largest unit that divides it.
-fn duration(seconds: u64) -> String {
-    let units = [("day", 86_400), ("hour", 3_600), ("minute", 60)];
-    let mut fitting = units.into_iter();
-    let found = fitting.find(|(_, length)| seconds > 0 && seconds.is_multiple_of(*length));
-    let (unit, length) = found.unwrap_or(("second", 1));
-    count(seconds / length, unit)
 }

@@ -21,6 +21,8 @@ pub(super) enum Input {
     Lines,
     Url,
     Number,
+    /// A duration of a policy, which is shown in days if it is a whole number of them.
+    Period,
     /// Entries that are separated by commas or white space.
     List,
     /// It is never shown. If it is left empty, the stored value stays.
@@ -79,12 +81,20 @@ impl Field {
     fn text(&self, document: &Value) -> String {
         match self.get(document) {
             Value::Null => String::new(),
+            Value::String(text) if matches!(self.input, Input::Period) => in_days(text),
             Value::String(text) => text.clone(),
             Value::Array(items) => {
                 Vec::from_iter(items.iter().filter_map(Value::as_str)).join(", ")
             }
             other => other.to_string(),
         }
+    }
+}
+
+fn in_days(period: &str) -> String {
+    match period.strip_suffix('h').map(str::parse::<u16>) {
+        Some(Ok(hours)) if hours.is_multiple_of(24) => format!("{}d", hours / 24),
+        _ => period.to_owned(),
     }
 }
 
@@ -121,7 +131,7 @@ pub(super) fn read(
                 return Err(WebError::BadRequest(format!("fill in “{label}”")));
             }
             _ if text.is_empty() => Value::Null,
-            Input::Text | Input::Url | Input::Choice(_) => json!(text),
+            Input::Text | Input::Period | Input::Url | Input::Choice(_) => json!(text),
             // Browsers change line ends, which is no edit.
             Input::Lines if field.text(document).trim().lines().eq(text.trim().lines()) => continue,
             Input::Lines => json!(text.replace("\r\n", "\n")),

@@ -2,9 +2,10 @@
 
 use chrono::{DateTime, SecondsFormat};
 use indicatif::{HumanBytes, HumanCount};
-use roadstead_cluster::resources::kind_name;
-use roadstead_proto::rpc::resources::ResourceResult;
+use roadstead_cluster::milliseconds;
+use roadstead_proto::rpc::resources::{Kind, ResourceResult};
 
+use crate::base::format::{count, duration};
 use crate::manage::browse::{present, short_digest};
 
 /// Units of time in seconds.
@@ -16,10 +17,18 @@ const UNITS: [(&str, u64); 5] = [
     ("minute", 60),
 ];
 
+/// What precedes a duration in audit entries and in the reasons of retention.
+const DURATION_MARKERS: [&str; 4] = [
+    "expires in ",
+    "not pushed within ",
+    "not pulled within ",
+    "not pulled for ",
+];
+
 pub(super) trait Number {
     fn size(&self) -> HumanBytes;
     fn grouped(&self) -> HumanCount;
-    /// Formats milliseconds in the largest unit whose rounded count is at least two.
+    /// Formats milliseconds.
     fn duration(&self) -> String;
 }
 
@@ -33,16 +42,50 @@ impl Number for u64 {
     }
 
     fn duration(&self) -> String {
-        let seconds = self / 1_000;
-        match UNITS
-            .iter()
-            .find(|(_, length)| seconds >= length + length / 2)
-        {
-            Some((unit, length)) => format!("{} {unit}s", (seconds + length / 2) / length),
-            None if seconds == 1 => "1 second".to_owned(),
-            None => format!("{seconds} seconds"),
-        }
+        duration(*self)
     }
+}
+
+/// Formats the distance of a moment in the largest unit whose rounded count is at least two.
+fn roughly(milliseconds: u64) -> String {
+    let seconds = milliseconds / 1_000;
+    let mut units = UNITS.into_iter();
+    let fitting = units.find(|(_, length)| seconds >= length + length / 2);
+    let (unit, length) = fitting.unwrap_or(("second", 1));
+    count((seconds + length / 2) / length, unit)
+}
+
+/// Rewrites the durations in a text that programs also read, such as the details of an audit entry.
+pub(super) fn with_durations(text: &str) -> String {
+    let mut text = text.to_owned();
+    for marker in DURATION_MARKERS {
+        let mut parts = text.split(marker);
+        let mut rewritten = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let (value, rest) = part.split_at(part.find([' ', ',', ';']).unwrap_or(part.len()));
+            rewritten += &match humantime::parse_duration(value) {
+                Ok(length) => format!("{marker}{}{rest}", duration(milliseconds(length))),
+                Err(_) => [marker, part].concat(),
+            };
+        }
+        text = rewritten;
+    }
+    text
+}
+
+/// Removes the position from a key such as `members[2]`, if it has one.
+pub(super) fn without_position(key: &str) -> &str {
+    let parts = key.strip_suffix(']').and_then(|rest| rest.split_once('['));
+    match parts {
+        Some((list, index)) if index.parse::<usize>().is_ok() && !list.contains(' ') => list,
+        _ => key,
+    }
+}
+
+/// Removes parts such as `members[2]: ` from a message about a document that a form has written.
+pub(super) fn without_positions(message: &str) -> String {
+    let parts = message.split(": ");
+    Vec::from_iter(parts.filter(|part| without_position(part) == *part)).join(": ")
 }
 
 pub(super) trait DigestText {
@@ -68,8 +111,8 @@ pub(super) fn moment(unix_ms: u64) -> Option<Moment> {
         exact: time.to_rfc3339_opts(SecondsFormat::Secs, true),
         relative: match now.abs_diff(unix_ms) {
             0..10_000 => "just now".to_owned(),
-            distance if unix_ms < now => format!("{} ago", distance.duration()),
-            distance => format!("in {}", distance.duration()),
+            distance if unix_ms < now => format!("{} ago", roughly(distance)),
+            distance => format!("in {}", roughly(distance)),
         },
     })
 }
@@ -83,10 +126,26 @@ pub(super) fn sentence(message: &str) -> String {
     text
 }
 
+/// Returns what the pages call a kind of resource.
+pub(super) fn noun(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Project => "project",
+        Kind::User => "user",
+        Kind::Group => "group",
+        Kind::Robot => "robot",
+        Kind::Webhook => "webhook",
+        Kind::Upstream => "cache",
+        Kind::ReplicationRule => "replication rule",
+        Kind::Unspecified => "resource",
+    }
+}
+
 /// Describes what a request does to a resource.
 pub(super) fn change(result: &ResourceResult) -> String {
     let effect = result.effect().as_str_name().to_lowercase();
-    format!("{} {} is {effect}", kind_name(result.kind()), result.name)
+    let mut text = format!("{} {} is {effect}", noun(result.kind()), result.name);
+    text[..1].make_ascii_uppercase();
+    text
 }
 
 /// Returns the color of a usage bar.
@@ -95,5 +154,40 @@ pub(super) fn tone(size: u64, limit: u64) -> &'static str {
         _ if size >= limit => "bad",
         _ if size >= limit - limit / 5 => "warn",
         _ => "info",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_for_programs_become_words_and_other_text_stays() {
+        for (text, expected) in [
+            ("expires in 7776000s; next", "expires in 90 days; next"),
+            (
+                "not pushed within 720h, not named 5m",
+                "not pushed within 30 days, not named 5m",
+            ),
+            ("not pulled for 1h30m", "not pulled for 1 hour 30 minutes"),
+            (
+                "expires in time, expires in ",
+                "expires in time, expires in ",
+            ),
+        ] {
+            assert_eq!(with_durations(text), expected);
+        }
+    }
+
+    #[test]
+    fn positions_are_removed_and_quoted_text_stays() {
+        assert_eq!(
+            without_position("replication.rules[0]"),
+            "replication.rules"
+        );
+        assert_eq!(
+            without_positions("Project a: members[2]: `b[1]` cannot be a member: see c[1]"),
+            "Project a: `b[1]` cannot be a member: see c[1]"
+        );
     }
 }

@@ -12,6 +12,7 @@ use super::{Layout, Visit, WebError, render};
 use crate::auth::accounts::is_expired;
 use crate::auth::limits::TOKEN_DESCRIPTION_CHARS_MAX;
 use crate::auth::robots::show_grant;
+use crate::base::format::duration;
 use crate::http::session;
 use crate::manage::browse::present;
 use crate::manage::resources::expiry::is_expiring;
@@ -117,16 +118,11 @@ fn limits(visit: &Visit<'_>) -> Vec<Grant> {
 
 /// Returns the selectable token lifetimes in seconds, with their labels.
 fn lifetimes(longest: u64) -> Vec<(u64, String)> {
-    let label = |seconds: u64| match (seconds / DAY_SECONDS, seconds % DAY_SECONDS) {
-        (1, 0) => "1 day".to_owned(),
-        (days, 0) => format!("{days} days"),
-        _ => humantime::format_duration(Duration::from_secs(seconds)).to_string(),
-    };
     let usual = [7, 30, 90, 365].map(|days| days * DAY_SECONDS);
     usual
         .into_iter()
         .filter(|seconds| *seconds < longest)
         .chain([longest])
-        .map(|seconds| (seconds, label(seconds)))
+        .map(|seconds| (seconds, duration(seconds.saturating_mul(1_000))))
         .collect()
 }

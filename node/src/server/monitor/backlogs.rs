@@ -10,7 +10,7 @@ use crate::admin::backlogs::fetch;
 use crate::base::conditions::catalog::{IN_USE_INCOMPLETE, JOB_STUCK, RESTORE_UNREVIEWED};
 use crate::base::conditions::content::{self, Backlogs};
 use crate::base::conditions::{self, CLUSTER, Found};
-use crate::base::format::{age, count};
+use crate::base::format::{count, duration};
 use crate::base::integrity::ownership::{self, Refusal};
 use crate::content::in_use::silence_ms;
 use crate::maintenance::verify::scrub::Scrub;
@@ -74,7 +74,7 @@ fn check_sources(metadata: &Metadata, found: &mut Found) {
         if silence > source.silent_after_ms {
             let cause = format!(
                 "in-use source `{name}` has not reported for {}",
-                age(silence)
+                duration(silence)
             );
             let condition = found.add(&JOB_STUCK, CLUSTER, cause);
             condition.key = format!("in-use {name}");

@@ -3,14 +3,15 @@
 use roadstead_proto::rpc::policy::{ImmutabilityRule, Policy, RetentionRule, VulnerabilityRule};
 use serde_json::{Value, json};
 
-use crate::base::format::{age, count};
+use crate::base::format::{count, duration};
 use crate::config::policy_document::{exceptions, show_expiry, to_json};
 use crate::config::resources::policy_from_text;
 use crate::content::gate_rules::words::{self, patterns};
 use crate::http::ui::fields::{self, Field, Input};
 use crate::http::ui::{Visit, WebError};
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+/// The usual names of releases, which a new retention rule keeps.
+const RELEASE_TAGS: [&str; 4] = ["v*", "*.*.*", "latest", "stable"];
 
 const REPOSITORIES: Field = Field::new("repositories", "Repositories", Input::List)
     .hint("Names or patterns. `shop/**` is every repository below `shop`")
@@ -26,19 +27,20 @@ const RETENTION: &[Field] = &[
         "Counted in",
         Input::Choice(&[("images", "Images, each with all its tags"), ("", "Tags")]),
     ),
-    Field::new("keep.tags", "Always keep these tags", Input::List).hint("Such as `v*, latest`"),
+    Field::new("keep.tags", "Always keep these tags", Input::List)
+        .hint("Releases stay however old they are. `*.*.*` is a version such as `1.4.2`"),
     Field::new(
         "keep.pushedwithin",
         "Keep what was pushed within",
-        Input::Text,
+        Input::Period,
     )
     .hint("Such as `30d` or `12h`"),
     Field::new(
         "keep.pulledwithin",
         "Keep what was pulled within",
-        Input::Text,
+        Input::Period,
     ),
-    Field::new("untagged", "Remove untagged images after", Input::Text)
+    Field::new("untagged", "Remove untagged images after", Input::Period)
         .hint("The time without a tag or a pull"),
 ];
 
@@ -129,7 +131,9 @@ impl Section {
     /// Returns the rule that a new form suggests.
     pub(super) fn suggestion(self, repositories: &str) -> Value {
         let mut rule = match self {
-            Self::Retention => json!({ "keep": { "last": 20, "count": "images" } }),
+            Self::Retention => {
+                json!({ "keep": { "last": 20, "count": "images", "tags": RELEASE_TAGS } })
+            }
             Self::Immutability => json!({ "tags": ["v*"] }),
             Self::Vulnerabilities => json!({ "deny": "critical" }),
         };
@@ -198,11 +202,7 @@ impl Section {
 }
 
 fn period(milliseconds: u64) -> Option<String> {
-    match milliseconds {
-        0 => None,
-        _ if milliseconds.is_multiple_of(DAY_MS) => Some(count(milliseconds / DAY_MS, "day")),
-        _ => Some(age(milliseconds)),
-    }
+    (milliseconds > 0).then(|| duration(milliseconds))
 }
 
 fn retention(rule: &RetentionRule) -> String {
