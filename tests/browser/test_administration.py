@@ -63,6 +63,11 @@ class Administration(PageTest):
             self.submit("Save rule", "was saved")
         self.site.node.run("retention", "run")
         self.assertEqual(self.tags(self.site, "shop/app"), ["build-2", "v1"])
+        self.submit("Trash", "shop/app:build-1")
+        self.submit("Show the whole run", "Restore all")
+        self.check_layout("retention-run")
+        self.submit("Admin", "Scanning is not set up")
+        self.check_layout("overview")
 
         self.submit("Check access", "Why was it denied?")
         self.fill(Account=USER, Image="shop/app:v1")

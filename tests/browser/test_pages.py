@@ -114,12 +114,36 @@ class Pages(PageTest):
         self.browser.activate("Delete tag", "can no longer pull")
         self.browser.activate("Delete tag", "Untagged")
         self.assertEqual(self.tags("scratch"), ["new"])
+        self.check_layout("deleted-tag")
         self.browser.activate("Delete repository", "restore it from the trash")
         self.confirm("scratch", "shop/checkout")
         self.assertNotIn("scratch", self.site.stage.run("crane", "catalog", self.site.address).stdout)
         self.browser.activate("Trash", "Repository deletion")
         self.browser.activate("Restore scratch", "Restored from scratch")
         self.assertEqual(self.tags("scratch"), ["new"])
+
+    def test_roll_back_a_tag_and_undo_its_deletion(self):
+        def digest():
+            return self.site.stage.run("crane", "digest", f"{self.site.address}/undone:prod").stdout.strip()
+
+        self.site.push("undone:prod", steps=[("COPY good", 1)])
+        good = digest()
+        self.site.push("undone:prod", steps=[("COPY bad", 2)])
+        self.sign_in(self.site.url, "r/undone:prod?tab=history")
+        self.browser.activate(f"Roll back to {good[7:19]}", "get the earlier image")
+        self.check_layout("rollback")
+        self.browser.activate("Roll back tag", "was rolled back")
+        self.check_layout("rolled-back")
+        self.assertEqual(digest(), good)
+
+        self.browser.activate("undone", "Untagged")
+        self.browser.activate("Delete prod", "restore it from the trash")
+        self.browser.activate("Delete image", "Deleted undone:prod")
+        self.check_layout("deleted-image")
+        self.browser.activate("Undo", "Restored")
+        self.check_layout("undone")
+        self.browser.activate("Open undone", "Untagged")
+        self.assertEqual(digest(), good)
 
     def test_delete_in_bulk_then_restore_and_purge(self):
         for version in ("2.3.12", "2.3.9", "2.3.10"):

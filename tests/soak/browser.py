@@ -16,16 +16,17 @@ class Browser:
     def cookie(self):
         return "; ".join(f"{name}={value}" for name, value in self._cookies.items() if value)
 
-    def send(self, method, path, body=None):
+    def send(self, method, path, body=None, allow=()):
         headers = {"Authorization": None, "Cookie": self.cookie, "Content-Type": "application/x-www-form-urlencoded"}
         response = self._client.request(method, path, body, headers)
-        require(200 <= response.status < 400, f"{self._client.name}: {method} {path} returned {response}")
+        is_expected = 200 <= response.status < 400 or response.status in allow
+        require(is_expected, f"{self._client.name}: {method} {path} returned {response}")
         self._cookies.update(cookie.partition(";")[0].split("=", 1) for cookie in response.cookies)
         return response
 
-    def submit(self, path, **fields):
+    def submit(self, path, allow=(), **fields):
         csrf = attribute(self.send("GET", "/ui/login"), 'name="csrf" value')
-        return self.send("POST", path, urllib.parse.urlencode({**fields, "csrf": csrf}))
+        return self.send("POST", path, urllib.parse.urlencode({**fields, "csrf": csrf}), allow)
 
 
 def attribute(response, name):

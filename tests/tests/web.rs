@@ -4,6 +4,7 @@
 mod access;
 mod actions;
 mod admin_pages;
+mod administrators;
 mod artifacts;
 mod charts;
 mod descriptions;
@@ -17,4 +18,7 @@ mod project_pages;
 mod remote_forms;
 mod resource_api;
 mod serving;
+mod sessions;
 mod teams;
+mod undo;
+mod wording;

@@ -29,9 +29,11 @@ mod project;
 mod projects;
 mod prose;
 mod robots;
+mod rollback;
 mod sign_in;
 mod tokens;
 mod trash;
+mod undo;
 mod visit;
 mod vulnerabilities;
 
@@ -144,6 +146,7 @@ async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
         ("delete-images", name) => {
             delete::images(visit, &name.parse()?, visit.query.all("digest")).await
         }
+        ("rollback", tag) => Box::pin(rollback::serve(visit, tag)).await,
         ("trash", page) => Box::pin(trash::serve(visit, page)).await,
         _ if visit.is_post() => Err(WebError::NotFound),
         ("", "") => lists::repositories(visit).await,

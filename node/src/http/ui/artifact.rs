@@ -40,6 +40,7 @@ struct ArtifactPage<'a> {
     /// The sources that run the image.
     users: Vec<(String, InUseImage)>,
     may_copy: bool,
+    may_roll_back: bool,
     /// `None` if the visitor may not block images.
     is_blocked: Option<bool>,
     may_delete: bool,
@@ -72,6 +73,7 @@ pub(super) async fn show(
         users: Vec::new(),
         is_blocked: None,
         may_copy: super::copy::is_offered(visit),
+        may_roll_back: super::rollback::is_offered(visit, name),
         may_delete: delete::authorize(visit, Action::Delete, name).is_ok(),
     };
     page.is_blocked = super::block::state(visit, &page.artifact.summary.digest)?;

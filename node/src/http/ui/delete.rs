@@ -7,7 +7,7 @@ use roadstead_proto::{Reference, RepositoryName};
 
 use super::confirm::Question;
 use super::format::{DigestText, Number, sentence};
-use super::{Visit, WebError};
+use super::{Visit, WebError, undo};
 use crate::base::error::with_causes;
 use crate::base::task::spawn_local;
 use crate::config::Action;
@@ -44,7 +44,7 @@ pub(super) async fn tag(
         subject: &format!("{name}:{tag}"),
         consequence: &format!(
             "Clients can no longer pull this tag. The image and its other tags are kept, so this frees no space. {}",
-            undo(visit).await?
+            reversibility(visit).await?
         ),
         details: Vec::new(),
         warnings: visible(visit.principal()?, name.as_str(), users)
@@ -58,7 +58,7 @@ pub(super) async fn tag(
         return question.ask(visit);
     }
     visit.shared.registry.delete_manifest(name, tag).await?;
-    Ok(visit.redirect(question.back))
+    Ok(visit.redirect(&undo::after_tag(name, tag)))
 }
 
 pub(super) async fn images<'d>(
@@ -103,7 +103,7 @@ pub(super) async fn images<'d>(
         consequence: &format!(
             "Tags, platforms and signatures are deleted with their image. This removes {} from the repository. {} {}",
             plan.size().size(),
-            undo(visit).await?,
+            reversibility(visit).await?,
             sentence(&space.describe())
         ),
         is_typed: !warnings.is_empty(),
@@ -114,9 +114,9 @@ pub(super) async fn images<'d>(
     if !question.is_confirmed(visit) {
         return question.ask(visit);
     }
-    plan.execute(visit.shared.registry.policy().write_access()?, metadata)
-        .await?;
-    Ok(visit.redirect(question.back))
+    let access = visit.shared.registry.policy().write_access()?;
+    let run = plan.execute(access, metadata).await?;
+    Ok(visit.redirect(&undo::after_images(name, run)))
 }
 
 fn in_use(what: &str, (source, image): &(String, InUseImage)) -> String {
@@ -127,7 +127,7 @@ fn in_use(what: &str, (source, image): &(String, InUseImage)) -> String {
 }
 
 /// Returns a sentence on whether a deletion can be undone.
-async fn undo(visit: &Visit<'_>) -> Result<String, WebError> {
+async fn reversibility(visit: &Visit<'_>) -> Result<String, WebError> {
     Ok(
         match trash::period_ms(&visit.web.metadata.settings().await?) {
             0 => "This cannot be undone.".to_owned(),
@@ -157,7 +157,7 @@ pub(super) async fn repository(
         subject: name.as_str(),
         consequence: &format!(
             "All of its tags, images and signatures are deleted. {} {}",
-            undo(visit).await?,
+            reversibility(visit).await?,
             sentence(&space.describe())
         ),
         details: Vec::from_iter(
@@ -176,7 +176,9 @@ pub(super) async fn repository(
         return question.ask(visit);
     }
     let access = visit.shared.registry.policy().write_access()?;
-    let deletion = Deletion::begin(access, visit.web.metadata.clone(), name, false).await?;
+    let metadata = &visit.web.metadata;
+    let earlier = undo::last_deletion(metadata, &name).await?;
+    let deletion = Deletion::begin(access, metadata.clone(), name.clone(), false).await?;
     spawn_local(RequestContext::current().scope(async move {
         if let Err(error) = deletion.finish(|_| ()).await {
             tracing::warn!(
@@ -185,5 +187,8 @@ pub(super) async fn repository(
             );
         }
     }));
-    Ok(visit.redirect(""))
+    // An empty repository leaves nothing in the trash.
+    let latest = undo::last_deletion(metadata, &name).await?;
+    let at_ms = latest.filter(|_| latest != earlier);
+    Ok(visit.redirect(&undo::after_repository(&name, at_ms)))
 }

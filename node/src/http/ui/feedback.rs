@@ -55,8 +55,14 @@ impl<'a> Feedback<'a> {
     }
 
     pub(super) fn failed(visit: &'a Visit<'a>, failure: &WebError) -> Self {
+        // Only whoever has submitted YAML can find a position in it.
+        let is_yaml = visit.form.get("policy").is_some();
+        let reword = |line: &str| match is_yaml {
+            true => format::sentence(line),
+            false => format::sentence(&format::without_positions(line)),
+        };
         Self {
-            errors: failure.to_string().lines().map(format::sentence).collect(),
+            errors: failure.to_string().lines().map(reword).collect(),
             status: failure.status(),
             keeps_input: true,
             ..Self::none(visit)
@@ -170,6 +176,12 @@ impl Visit<'_> {
         Ok(applied.warnings)
     }
 
+    /// Redirects to a page that reports the deletion of a resource.
+    pub(super) fn redirect_after_removal(&self, kind: Kind, path: &str) -> HttpResponse {
+        let separator = if path.contains('?') { '&' } else { '?' };
+        self.redirect(&format!("{path}{separator}removed={}", format::noun(kind)))
+    }
+
     /// Deletes the resource that a question names, after showing what else that changes.
     pub(super) async fn delete(
         &self,
@@ -189,7 +201,7 @@ impl Visit<'_> {
             .delete(self.principal()?, request)
             .await?;
         if is_confirmed {
-            return Ok(self.redirect(question.back));
+            return Ok(self.redirect_after_removal(kind, question.back));
         }
         question.warnings = plan
             .warnings

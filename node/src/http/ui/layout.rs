@@ -1,6 +1,7 @@
 //! The values and links that every page needs.
 
 use roadstead_cluster::metadata::level;
+use roadstead_cluster::resources::KINDS;
 use roadstead_cluster::scans;
 use url::form_urlencoded::Serializer;
 use url::{Position, Url};
@@ -14,7 +15,7 @@ use crate::http::web::console::Condition;
 use crate::manage::browse::{Kind, Listing, Summary};
 
 /// The parameters that links to the same page keep. A cursor is never kept.
-const KEPT: [&str; 17] = [
+const KEPT: [&str; 18] = [
     "q",
     "sort",
     "order",
@@ -25,6 +26,7 @@ const KEPT: [&str; 17] = [
     "severity",
     "namespace",
     "tab",
+    "run",
     "repository",
     "user",
     "action",
@@ -60,6 +62,8 @@ pub(super) struct Layout {
     pub(super) errors: Vec<Condition>,
     /// Elsewhere, a proxy may have removed TLS without saying so.
     is_local_http: bool,
+    /// A form posts to its page, whose query may still report an earlier action.
+    is_get: bool,
     query: Query,
 }
 
@@ -85,6 +89,7 @@ impl Visit<'_> {
         }
         Layout {
             errors,
+            is_get: !self.is_post(),
             is_local_http: url.as_ref().is_ok_and(|url| {
                 url.scheme() == "http" && matches!(url.host_str(), Some("localhost" | "127.0.0.1"))
             }),
@@ -115,6 +120,12 @@ impl Visit<'_> {
 impl Layout {
     pub(super) fn parameter(&self, name: &str) -> &str {
         self.query.text(name)
+    }
+
+    /// Returns the kind of resource whose deletion has led to this page.
+    pub(super) fn removed(&self) -> Option<&'static str> {
+        let mut nouns = KINDS.iter().map(|kind| super::format::noun(*kind));
+        nouns.find(|noun| self.is_get && *noun == self.parameter("removed"))
     }
 
     /// Returns a link to this page with one parameter changed.

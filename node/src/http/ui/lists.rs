@@ -11,6 +11,7 @@ use url::form_urlencoded::byte_serialize;
 
 use super::format::{DigestText, Number};
 use super::heading::Heading;
+use super::undo::{Deleted, deleted};
 use super::{Layout, Visit, WebError, render};
 use crate::manage::browse::limits::COMPUTED_SORT_MAX;
 use crate::manage::browse::{Hit, Image, Images, Listing, Page, Repository, Sort};
@@ -21,6 +22,7 @@ struct Repositories {
     layout: Layout,
     listing: Listing,
     page: Page<Repository>,
+    deleted: Option<Deleted>,
     /// The namespace that is shown, or an empty string.
     namespace: String,
     /// Its child namespaces, with the number of repositories in each.
@@ -59,6 +61,7 @@ pub(super) async fn repositories(visit: &Visit<'_>) -> Result<HttpResponse, WebE
     render(&Repositories {
         layout: visit.layout("Repositories"),
         namespace: namespace.to_owned(),
+        deleted: Box::pin(deleted(visit)).await?,
         children,
         listing,
         page,
@@ -72,6 +75,7 @@ struct Tags {
     listing: Listing,
     heading: Heading,
     page: Page<Image>,
+    deleted: Option<Deleted>,
     which: Images,
     has_attachment_tags: bool,
     has_all_sorts: bool,
@@ -96,6 +100,7 @@ pub(super) async fn tags(
     render(&Tags {
         layout: visit.layout(name.as_str()),
         heading: Heading::load(visit, name, tab).await?,
+        deleted: Box::pin(deleted(visit)).await?,
         which,
         has_attachment_tags: visit
             .web

@@ -2,18 +2,19 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
-use roadstead_cluster::unix_ms;
+use roadstead_cluster::{read, unix_ms};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::admin::{TrashProgress, TrashedItem};
 
 use super::confirm::Question;
 use super::delete::authorize;
 use super::format::{DigestText, Number};
-use super::{Layout, Visit, WebError, render};
+use super::{Layout, Visit, WebError, render, undo};
 use crate::config::Action;
 use crate::content::image_deletion::Target;
-use crate::http::web::content::list_trash;
-use crate::manage::browse::Page;
+use crate::content::registry::finish_deletion;
+use crate::http::web::content::{list_run, list_trash};
+use crate::manage::browse::{Page, Parameters};
 use crate::manage::trash;
 
 #[derive(Template)]
@@ -22,15 +23,18 @@ struct TrashPage<'a> {
     layout: Layout,
     visit: &'a Visit<'a>,
     page: Page<TrashedItem>,
+    /// The retention run or image deletion to which the page is limited.
+    run: Option<u64>,
     /// What the preceding action did, and its totals.
     outcome: Option<(String, TrashProgress)>,
 }
 
 pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse, WebError> {
     match path.split_once('/') {
-        None if path.is_empty() && visit.is_post() => {
-            restore(visit, visit.field("restore").parse()?).await
-        }
+        None if path.is_empty() && visit.is_post() => match visit.form.given("run") {
+            Some(run) => restore_run(visit, parse_run(run)?).await,
+            None => restore(visit, visit.field("restore").parse()?).await,
+        },
         None if path.is_empty() => list(visit, None).await,
         Some(("purge", target)) => purge(visit, &target.parse()?).await,
         _ => Err(WebError::NotFound),
@@ -44,15 +48,67 @@ async fn list(
     if visit.offers_sign_in() {
         return Err(WebError::SignIn);
     }
+    let (web, principal) = (visit.web, visit.principal()?);
+    let run = visit.query.given("run").map(parse_run).transpose()?;
+    // The page of a run has no filter, because its button restores all of it.
+    let unfiltered = Parameters {
+        text: "",
+        ..visit.query.paging()
+    };
+    let page = match run {
+        Some(run) => list_run(web, principal, run, &unfiltered).await?,
+        None => list_trash(web, principal, &visit.query).await?,
+    };
     render(&TrashPage {
         layout: visit.layout("Trash"),
-        page: list_trash(visit.web, visit.principal()?, &visit.query).await?,
+        page,
+        run,
         visit,
         outcome,
     })
 }
 
+fn parse_run(text: &str) -> Result<u64, WebError> {
+    let run = text.parse().ok().filter(|run| *run > 0);
+    run.ok_or_else(|| WebError::BadRequest("the run is not a positive number".to_owned()))
+}
+
+async fn restore_run(visit: &Visit<'_>, run: u64) -> Result<HttpResponse, WebError> {
+    let totals = match visit.editor()?.restore_run(run).await {
+        Err(WebError::Unknown(_)) => return Err(nothing_to_undo()),
+        restored => restored?,
+    };
+    list(visit, Some(("Restored".to_owned(), totals))).await
+}
+
+fn nothing_to_undo() -> WebError {
+    let message = "the trash has nothing of this deletion that you may restore; it may have \
+                   expired or been restored";
+    WebError::Unknown(message.to_owned())
+}
+
+/// Checks that restoring a repository undoes the deletion at this time, and waits for its end.
+async fn prepare_undo(
+    visit: &Visit<'_>,
+    name: &RepositoryName,
+    at_ms: &str,
+) -> Result<(), WebError> {
+    visit.editor()?.check_restore(name)?;
+    visit.shared.registry.policy().check_write()?;
+    let metadata = &visit.web.metadata;
+    // A repeated request would otherwise restore what was deleted earlier.
+    let latest = undo::last_deletion(metadata, name).await?;
+    if latest.is_none() || latest != at_ms.parse().ok() {
+        return Err(nothing_to_undo());
+    }
+    finish_deletion(metadata, name.as_str(), "").await?;
+    Ok(())
+}
+
 async fn restore(visit: &Visit<'_>, target: Target) -> Result<HttpResponse, WebError> {
+    if let Some(at_ms) = visit.form.given("at") {
+        prepare_undo(visit, &target.repository, at_ms).await?;
+    }
     let done = format!("Restored from {target}");
     let totals = visit.editor()?.restore(target).await?;
     list(visit, Some((done, totals))).await
@@ -143,6 +199,23 @@ impl TrashPage<'_> {
                 let editor = self.visit.editor();
                 editor.is_ok_and(|it| it.check_restore(&name).is_ok())
             })
+    }
+
+    /// Returns the repository to return to after a restore.
+    fn origin(&self) -> Option<RepositoryName> {
+        let name: RepositoryName = self.visit.query.text("repository").parse().ok()?;
+        let metadata = &self.visit.web.metadata;
+        let row = metadata.read_rows(|view| read::repository(view, name.as_str()));
+        let may_see = self
+            .visit
+            .principal()
+            .ok()?
+            .may(Action::Pull, name.as_str());
+        (may_see && row.ok()?.is_some()).then_some(name)
+    }
+
+    fn may_restore_any(&self) -> bool {
+        self.page.items.iter().any(|item| self.may_restore(item))
     }
 
     fn may_purge(&self, item: &TrashedItem) -> bool {

@@ -13,7 +13,7 @@ use crate::content::image_deletion::{Plan, Target, Version};
 use crate::http::Shared;
 use crate::http::importing::Importing;
 use crate::http::request::Query;
-use crate::manage::browse::{Page, Sort, present};
+use crate::manage::browse::{Page, Parameters, Sort, present};
 use crate::manage::trash::{self, Filter};
 
 /// A client that is not anonymous. Anonymous clients cannot change anything through the UI or the
@@ -88,6 +88,35 @@ impl<'a> Editor<'a> {
         let totals = spawn_local(RequestContext::current().scope(work)).await;
         Ok(totals.map_err(OperationError::from)??)
     }
+
+    /// Restores what a retention run or an image deletion removed, where the client may.
+    pub(in crate::http) async fn restore_run(&self, run: u64) -> Result<TrashProgress, WebError> {
+        let registry = &self.shared.registry;
+        let access = registry.policy().write_access()?;
+        let metadata = registry.metadata().clone();
+        let (gate, principal) = (Some(self.shared.gate.clone()), self.principal.clone());
+        let work = async move {
+            trash::restore_run(access, &metadata, gate, &principal, run, |_| ()).await
+        };
+        let totals = spawn_local(RequestContext::current().scope(work)).await;
+        Ok(totals.map_err(OperationError::from)??)
+    }
+}
+
+/// Returns a page of what a retention run or an image deletion removed.
+pub(in crate::http) async fn list_run(
+    web: &super::Web,
+    principal: &Principal,
+    run: u64,
+    paging: &Parameters<'_>,
+) -> Result<Page<TrashedItem>, WebError> {
+    let filter = Filter {
+        repositories: None,
+        run: Some(run),
+    };
+    let listing = paging.listing(Sort::TRASH)?;
+    let queries = &web.browser.queries;
+    Ok(trash::list(&web.metadata, queries, principal, filter, listing).await?)
 }
 
 /// Returns the page of the trash that a query selects.

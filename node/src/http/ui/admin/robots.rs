@@ -3,6 +3,7 @@
 use actix_web::HttpResponse;
 use askama::Template;
 use roadstead_proto::rpc::admin::RotateRobotRequest;
+use roadstead_proto::rpc::resources::Kind;
 
 use crate::http::ui::feedback::Feedback;
 use crate::http::ui::robots::{overlap_ms, question, read_form, renew, rotation, show_secret};
@@ -99,5 +100,5 @@ async fn revoke(
         return question.ask(visit);
     }
     console.revoke_robot(name).await?;
-    Ok(visit.redirect(PATH))
+    Ok(visit.redirect_after_removal(Kind::Robot, PATH))
 }

@@ -3,6 +3,7 @@
 use actix_web::HttpResponse;
 use askama::Template;
 use roadstead_proto::rpc::admin::{RobotCredential, RotateRobotRequest};
+use roadstead_proto::rpc::resources::Kind;
 
 use super::Frame;
 use crate::http::ui::feedback::Feedback;
@@ -56,7 +57,7 @@ pub(super) async fn serve(frame: &Frame<'_>) -> Result<HttpResponse, WebError> {
             return question.ask(visit);
         }
         resources.revoke_robot(principal, &name).await?;
-        return Ok(visit.redirect(&back));
+        return Ok(visit.redirect_after_removal(Kind::Robot, &back));
     }
     let mut feedback = Feedback::none(visit);
     if visit.is_post() {
