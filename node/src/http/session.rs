@@ -118,6 +118,12 @@ pub(super) fn take_secrets(shared: &Shared, request: &HttpRequest) -> Vec<String
     secrets
 }
 
+/// Returns the secret of the session that [`identify`] found.
+pub(super) fn accepted_secret(request: &HttpRequest) -> Option<String> {
+    let extensions = request.extensions();
+    extensions.get().map(|Accepted(secret)| secret.clone())
+}
+
 /// Returns whether [`identify`] found a session.
 pub(super) fn is_signed_in(request: &HttpRequest) -> bool {
     request.extensions().contains::<Holder>()
@@ -166,8 +172,8 @@ pub(super) fn csrf_token(shared: &Shared, request: &HttpRequest) -> String {
 /// Returns the secrets from which a form's token may be derived. Without a session, there can be
 /// several, because another registry may have set the session cookie since the page was opened.
 fn csrf_secrets(shared: &Shared, request: &HttpRequest) -> Vec<String> {
-    if let Some(Accepted(secret)) = request.extensions().get::<Accepted>() {
-        return vec![secret.clone()];
+    if let Some(secret) = accepted_secret(request) {
+        return vec![secret];
     }
     let mut secrets = secrets(shared, request);
     secrets.extend(cookie(shared, request, CSRF_COOKIE));

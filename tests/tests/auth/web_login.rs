@@ -248,6 +248,16 @@ fn a_code_ends_with_the_browsers_session_or_its_user() {
 }
 
 #[test]
+fn a_sign_in_at_another_registry_of_the_host_does_not_prevent_the_confirmation() {
+    let (registry, other) = (with_rules(), with_rules());
+    let mut browser = signed_in(&registry, "root");
+    browser.get(PAGE).expect(200);
+    browser.cookies.extend(signed_in(&other, "root").cookies);
+    let code = confirm(&mut browser);
+    wait(redeem(&registry, &code)).expect("a session");
+}
+
+#[test]
 fn only_the_users_own_form_confirms() {
     let registry = with_rules();
     let mut browser = signed_in(&registry, "root");

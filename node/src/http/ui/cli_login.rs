@@ -7,7 +7,7 @@ use super::sign_in::current_session;
 use super::{Layout, Visit, WebError, render};
 use crate::auth::limits::LOGIN_CODE_LIFETIME;
 use crate::auth::web_login::{WebLogin, is_challenge};
-use crate::http::session::{self, SESSION_COOKIE};
+use crate::http::session;
 
 #[derive(Template)]
 #[template(path = "cli_login.html")]
@@ -30,8 +30,7 @@ pub(super) async fn serve(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     }
     let holder = current_session(visit).ok_or(WebError::SignIn)?;
     let code = if visit.is_post() {
-        let secret = session::cookie(visit.shared, visit.request, SESSION_COOKIE);
-        let secret = secret.unwrap_or_default();
+        let secret = session::accepted_secret(visit.request).unwrap_or_default();
         let code = login.confirm(secret.as_bytes(), challenge).await?;
         Some(code.ok_or(WebError::SignIn)?)
     } else {
