@@ -7,7 +7,7 @@ use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup, process};
 
 use super::scenario::{
-    Lab, PROGRAM, SECRET, cli, image, json, push, put, referrers, scan, scan_when, settled,
+    CVE, Lab, PROGRAM, SECRET, cli, image, json, push, put, referrers, scan, scan_when, settled,
 };
 use crate::mirror::scenario::{apply_policy, site, url};
 
@@ -210,6 +210,21 @@ fn a_broken_worker_pauses_and_fails_no_image() {
         scan(&registry, "app:last")["error"],
         serde_json::Value::Null
     );
+}
+
+#[test]
+fn a_search_gives_no_all_clear_while_the_only_worker_has_paused() {
+    let lab = Lab::new();
+    let registry = lab.registry();
+    push(&registry.repository("app"), "clean");
+    let _worker = lab.worker(&registry, &[]);
+    settled(&registry, "app:clean");
+    let outdated = || json(&registry, &format!("vulnerabilities search {CVE}"))["outdated"].take();
+    assert_eq!(outdated(), 0);
+    lab.write("broken", "");
+    lab.publish(2, "clean");
+    wait_for_condition(&registry, "scanner_broken", true);
+    assert_eq!(outdated(), 1);
 }
 
 #[test]

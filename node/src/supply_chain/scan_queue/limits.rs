@@ -31,5 +31,9 @@ pub(super) const FAULT_TIME: Duration = Duration::from_secs(30);
 /// How long a scanner may have jobs but no worker.
 pub(super) const SILENCE_MAX: Duration = Duration::from_mins(15);
 
+/// How long a scanner may have no worker before its verdicts count as outdated. By default, a worker
+/// checks for a database this often.
+pub(super) const UPDATE_SILENCE_MAX: Duration = Duration::from_hours(6);
+
 /// The age from which a vulnerability database is a condition. It allows for a weekly transfer.
 pub(crate) const DATABASE_AGE_MAX: Duration = Duration::from_hours(14 * 24);

@@ -3,11 +3,15 @@
 use roadstead_cluster::conditions::Board;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::scans::State;
-use roadstead_cluster::{read, scans};
+use roadstead_cluster::{milliseconds, read, scans, unix_ms};
+use roadstead_proto::rpc::peer::Condition;
+use roadstead_proto::rpc::scans::Database;
 use roadstead_proto::rpc::state;
 use roadstead_proto::{RepositoryName, Tag};
 
 use super::health::is_active;
+use super::limits::UPDATE_SILENCE_MAX;
+use crate::base::conditions::catalog::SCANNER_BROKEN;
 
 /// Begins the key of the condition for a failing update.
 pub(super) const FAILURE_PREFIX: &str = "updates of the database";
@@ -38,9 +42,17 @@ impl Updates {
         Ok(databases.into_keys().collect())
     }
 
-    /// Returns whether a database is waiting for a scanner, or its updates fail.
+    /// Returns whether a database is waiting for a scanner, or a scanner cannot bring a newer one.
     pub(crate) fn are_pending(&self, view: &dyn View) -> Result<bool, Fault> {
-        Ok(self.are_failing() || !self.lagging_scanners(view)?.is_empty())
+        if self.are_failing() || !self.lagging_scanners(view)?.is_empty() {
+            return Ok(true);
+        }
+        let databases = scans::status(view)?.unwrap_or_default().databases;
+        let facts = self.board.facts();
+        let conditions = Vec::from_iter(facts.raised.values().flatten().chain(&facts.current));
+        Ok(databases
+            .iter()
+            .any(|(scanner, database)| is_stalled(scanner, database, &conditions, unix_ms())))
     }
 
     /// Returns whether a manifest awaits its first scan, or one with a newer database.
@@ -88,5 +100,50 @@ impl Updates {
             tags.extend(read::tag(view, name.as_str(), tag.as_str())?);
         }
         Ok(tags)
+    }
+}
+
+/// Returns whether a scanner has had no working worker since one paused, or for longer than a worker
+/// waits between its checks for a database.
+fn is_stalled(
+    scanner: &str,
+    database: &Database,
+    conditions: &[&Condition],
+    now_unix_ms: u64,
+) -> bool {
+    let is_pause = |it: &&Condition| {
+        it.name == SCANNER_BROKEN.name
+            && it.key == scanner
+            && database.seen_unix_ms <= it.since_unix_ms
+    };
+    now_unix_ms.saturating_sub(database.seen_unix_ms) > milliseconds(UPDATE_SILENCE_MAX)
+        || conditions.iter().any(is_pause)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scanner_is_stalled_after_a_pause_or_a_long_silence() {
+        let database = Database {
+            seen_unix_ms: 100,
+            ..Database::default()
+        };
+        let pause = |key: &str, since_unix_ms| Condition {
+            name: SCANNER_BROKEN.name.to_owned(),
+            key: key.to_owned(),
+            since_unix_ms,
+            ..Condition::default()
+        };
+        let late = 101 + milliseconds(UPDATE_SILENCE_MAX);
+        for (condition, now, expected) in [
+            (pause("trivy", 150), 200, true),
+            (pause("trivy", 50), 200, false),
+            (pause("grype", 150), 200, false),
+            (Condition::default(), late, true),
+        ] {
+            assert_eq!(is_stalled("trivy", &database, &[&condition], now), expected);
+        }
     }
 }
