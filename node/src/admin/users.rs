@@ -2,6 +2,7 @@
 
 use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::accounts;
+use roadstead_cluster::resources::Snapshot;
 use roadstead_proto::rpc::admin::users_server::Users;
 use roadstead_proto::rpc::admin::{
     ForgetUserRequest, ForgetUserResponse, GetUserRequest, ListUsersRequest, PersonalToken,
@@ -12,6 +13,7 @@ use roadstead_proto::rpc::metadata::change_account::{Change, Delete, RevokeAll};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::resources::Kind;
+use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::state::Account;
 use tonic::{Code, Request, Response, Status};
 
@@ -39,7 +41,9 @@ impl Users for Service {
             .0
             .read(|view| accounts::list(view, &request.last, limit));
         let page = page.await.map_err(status::of_metadata)?;
-        let users = page.items.into_iter().map(|(name, row)| user(name, row));
+        let snapshot = self.0.resources().map_err(status::of_metadata)?;
+        let users = page.items.into_iter();
+        let users = users.map(|(name, row)| user(name, row, &snapshot));
         Ok(Response::new(UserPage {
             users: users.collect(),
             has_more: page.has_more,
@@ -49,8 +53,17 @@ impl Users for Service {
     async fn get_user(&self, request: Request<GetUserRequest>) -> RpcResult<User> {
         super::members::require_self(&request, &request.get_ref().name)?;
         let name = Namespace::canonical(&request.into_inner().name);
-        let row = self.account(&name).await?;
-        Ok(Response::new(user(name, row)))
+        let row = self.account(&name).await;
+        let snapshot = self.0.resources().map_err(status::of_metadata)?;
+        match (row, self.1.holdings(&snapshot, Kind::User, &name)) {
+            (Err(error), Some(held)) if error.code() == Code::NotFound => Err(Status::not_found(
+                format!("user not found, but the name is still {held}"),
+            )),
+            (row, held) => Ok(Response::new(User {
+                named_in: held.unwrap_or_default(),
+                ..user(name, row?, &snapshot)
+            })),
+        }
     }
 
     async fn revoke_user_credentials(
@@ -159,7 +172,9 @@ impl Service {
     }
 }
 
-fn user(name: String, account: Account) -> User {
+fn user(name: String, account: Account, resources: &Snapshot) -> User {
+    let entry = resources.get(Kind::User, &name);
+    let spec = entry.and_then(|entry| entry.resource.as_ref()?.spec.as_ref());
     let tokens = account.tokens.into_iter().map(|token| PersonalToken {
         is_expired: is_expired(&token),
         last_used_unix_ms: token.last_used_unix_ms,
@@ -175,5 +190,7 @@ fn user(name: String, account: Account) -> User {
         signed_in_at_unix_ms: account.signed_in_at_unix_ms,
         sessions: account.sessions.iter().filter(|it| !is_expired(it)).count() as u64,
         tokens: tokens.collect(),
+        is_disabled: matches!(spec, Some(Spec::User(local)) if local.is_disabled),
+        named_in: String::new(),
     }
 }

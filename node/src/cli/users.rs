@@ -14,6 +14,7 @@ use roadstead_proto::rpc::admin::{
     RenewRequest, RevokeUserCredentialsRequest, User,
 };
 use roadstead_proto::rpc::resources::Kind;
+use roadstead_proto::rpc::resources::resource::Spec;
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -46,7 +47,7 @@ enum Command {
         #[arg(long)]
         all: bool,
     },
-    /// Show a user's groups and personal tokens.
+    /// Show a user's groups, roles and personal tokens.
     Show {
         /// User name, such as alice or oidc:alice@example.com.
         name: String,
@@ -260,9 +261,13 @@ async fn list(node: &Node) -> Result<Vec<User>, CliError> {
 async fn list_all(node: &Node) -> Result<Vec<User>, CliError> {
     let mut users = list(node).await?;
     let local = node.list_resources(Kind::User, "").await?;
-    users.extend(local.iter().map(|entry| User {
-        name: entry.name().to_owned(),
-        ..User::default()
+    users.extend(local.iter().map(|entry| {
+        let spec = entry.resource.as_ref().and_then(|it| it.spec.as_ref());
+        User {
+            name: entry.name().to_owned(),
+            is_disabled: matches!(spec, Some(Spec::User(user)) if user.is_disabled),
+            ..User::default()
+        }
     }));
     // The sort is stable, so an account stays and its empty duplicate goes.
     users.sort_by(|one, other| one.name.cmp(&other.name));
@@ -366,6 +371,7 @@ fn document(user: &User) -> Value {
     json!({
         "name": user.name,
         "groups": user.groups,
+        "is_disabled": user.is_disabled,
         "signed_in_at_unix_ms": user.signed_in_at_unix_ms,
         "sessions": user.sessions,
         "tokens": tokens.collect::<Value>(),
@@ -383,7 +389,13 @@ fn print_users(output: Output, users: &[User], note: &str) -> Result<(), CliErro
         ]);
     }
     let documents: Value = users.iter().map(document).collect();
-    let text = format!("{table}\n{note}");
+    let mut text = format!("{table}\n");
+    let disabled = users.iter().filter(|user| user.is_disabled);
+    let disabled = Vec::from_iter(disabled.map(|user| user.name.as_str()));
+    if !disabled.is_empty() {
+        text += &format!("Disabled: {}\n", disabled.join(", "));
+    }
+    text += note;
     print_either(output, &json!({ "users": documents }), &text)
 }
 
@@ -391,6 +403,12 @@ fn print_user(output: Output, user: &User) -> Result<(), CliError> {
     let mut facts = Table::of_fields();
     facts.field("name", &user.name);
     facts.field("groups", user.groups.join(", "));
+    if !user.named_in.is_empty() {
+        facts.field("named in", &user.named_in);
+    }
+    if user.is_disabled {
+        facts.field("state", "disabled");
+    }
     facts.field("last sign-in", time(user.signed_in_at_unix_ms));
     facts.field("sessions", user.sessions.to_string());
     let mut tokens = Table::new(
@@ -415,5 +433,7 @@ fn print_user(output: Output, user: &User) -> Result<(), CliError> {
             token.description.clone(),
         ]);
     }
-    print_either(output, &document(user), &format!("{facts}\n\n{tokens}"))
+    let mut document = document(user);
+    document["named_in"] = json!(Some(&user.named_in).filter(|it| !it.is_empty()));
+    print_either(output, &document, &format!("{facts}\n\n{tokens}"))
 }

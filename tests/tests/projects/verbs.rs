@@ -28,8 +28,8 @@ const KINDS: [(&str, &str, &str); 7] = [
 
 /// Returns a port that stands in for a receiver or another registry, and its URL.
 fn remote() -> (TcpListener, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}", listener.local_addr().expect("an address"));
     (listener, url)
 }
 
@@ -40,12 +40,12 @@ fn on_terminal(registry: &Registry, line: &str, answer: &str) -> CliOutput {
 
 fn with_input(registry: &Registry, line: &str, input: &str) -> CliOutput {
     let path = registry.directory().join("input");
-    fs::write(&path, input).unwrap();
+    fs::write(&path, input).expect("a writable file");
     let mut command = process::command();
     command.args(line.split(' '));
     command.args(["--address", &registry.admin_address()]);
-    command.stdin(fs::File::open(path).unwrap());
-    command.output().unwrap().into()
+    command.stdin(fs::File::open(path).expect("a readable file"));
+    command.output().expect("the binary runs").into()
 }
 
 /// Returns each member as `NAME:ROLE`, sorted.
@@ -55,8 +55,8 @@ fn roles(document: &Value) -> Vec<String> {
         let name = member.get("user").unwrap_or(&member["group"]);
         format!(
             "{}:{}",
-            name.as_str().unwrap(),
-            member["role"].as_str().unwrap()
+            name.as_str().expect("a name"),
+            member["role"].as_str().expect("a role")
         )
     }));
     roles.sort();
@@ -376,4 +376,20 @@ fn a_terminal_is_asked_before_other_deletions_and_a_script_is_not() {
         assert_eq!(admin(&registry, line).expect_exit(0).stderr, "", "{line}");
     }
     olga.run("whoami").expect_exit(7);
+}
+
+#[test]
+fn a_user_is_shown_with_every_place_that_names_it() {
+    let registry = fixture::start();
+    let named = |name: &str| admin_json(&registry, &format!("user show {name}"))["named_in"].take();
+    assert_eq!(named("dev"), "in group shop-devs");
+    assert_eq!(named("gus"), "guest of shop");
+    let disabled = format!("{}disabled: true", fixture::user("gus", "password"));
+    apply(&registry, &disabled, "").expect_exit(0);
+    assert_eq!(admin_json(&registry, "user show gus")["is_disabled"], true);
+    let listed = admin(&registry, "user list --all").stdout;
+    assert!(listed.contains("Disabled: gus"), "{listed}");
+    admin(&registry, "user delete boris").expect_exit(0);
+    let left = ["the name is still in `access.projects.creators`"];
+    admin(&registry, "user show boris").expect_failure(5, &left);
 }

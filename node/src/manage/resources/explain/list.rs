@@ -166,7 +166,11 @@ fn administration(action: Action, rules: Option<&Rules>) -> String {
         Action::Push => "copy images to",
         Action::Delete | Action::Admin => "delete images in",
     };
+    let readers = match action {
+        Action::Pull => "; viewers and operators can read its manifests and findings",
+        _ => "",
+    };
     format!(
-        "administrators{named} and their replication rules can {effect} any repository without this right"
+        "administrators{named} and their replication rules can {effect} any repository without this right{readers}"
     )
 }
