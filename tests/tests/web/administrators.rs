@@ -177,3 +177,15 @@ fn an_update_does_not_change_who_administers() {
         assert!(!(read("setup.yml") + &read(config)).contains("roadstead-admins"));
     }
 }
+
+#[test]
+fn the_command_line_fills_the_group_before_it_is_stored_and_after_its_deletion() {
+    let registry = start();
+    for _ in 0..2 {
+        let add = ["group", "add-member", "roadstead-admins", "reader"];
+        run_cli(&registry, &add).expect_exit(0);
+        user(&registry, "reader").get("/ui/admin").expect(200);
+        run_cli(&registry, &["group", "delete", "roadstead-admins"]).expect_exit(0);
+        user(&registry, "reader").get("/ui/admin").expect(403);
+    }
+}

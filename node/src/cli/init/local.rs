@@ -42,7 +42,8 @@ Start the registry:
 Then open http://localhost:{port}/ui/ and sign in:
   user      {admin}
   password  {password}
-To add an administrator, add a user to the group {ADMIN_GROUP} under Admin > Groups.
+To add an administrator, add a user to the group {ADMIN_GROUP} under Admin > Groups,
+or run `roadstead group add-member {ADMIN_GROUP} USER`.
 
 Log in to push images, and to use the command line:
   docker login localhost:{port} --username {user} --password-stdin < {saved}

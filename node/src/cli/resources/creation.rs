@@ -13,6 +13,7 @@ use crate::base::task::spawn_blocking;
 use crate::cli::limits::SECRET_BYTES_MAX;
 use crate::cli::remote::{CliError, Node, Output, print_either};
 use crate::cli::{htpasswd, print_warning};
+use crate::config::ADMIN_GROUP;
 use crate::config::resources::from_json;
 
 /// A flag that sets the key of the same name.
@@ -130,7 +131,9 @@ pub(super) async fn create(
     for warning in &applied.get_ref().warnings {
         print_warning(warning);
     }
-    message += &noun.advice.replace("NAME", &creation.name);
+    if (noun.kind, creation.name.as_str()) != (Kind::Group, ADMIN_GROUP) {
+        message += &noun.advice.replace("NAME", &creation.name);
+    }
     print_either(output, &printed, &message)
 }
 

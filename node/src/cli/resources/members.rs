@@ -9,13 +9,16 @@ use roadstead_cluster::resources::kind_name;
 use roadstead_proto::rpc::admin::GetIdentityRequest;
 use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{ApplyResourcesRequest, Document, Kind, Member, ProjectRole};
+use roadstead_proto::rpc::resources::{
+    ApplyResourcesRequest, Document, Entry, Group, Kind, Member, ProjectRole, Resource,
+};
 use tokio::time::sleep;
 use tonic::Code;
 
 use super::{Effects, listing, report};
 use crate::cli::limits::{EDIT_BACKOFF, EDIT_RETRIES_MAX};
 use crate::cli::remote::{CliError, EXIT_CODES, Node, Options};
+use crate::config::ADMIN_GROUP;
 use crate::config::resources::{parse_role, validate};
 use crate::config::sign_in::Namespace;
 
@@ -205,7 +208,17 @@ async fn run(options: &Options, kind: Kind, name: &str, edit: &Edit) -> Result<(
 }
 
 async fn edited(node: &Node, kind: Kind, name: &str, edit: &Edit) -> Result<Document, CliError> {
-    let entry = listing::entry(node, kind, name).await?;
+    let entry = match listing::entry(node, kind, name).await {
+        // `init` names this group in the access rules, and its first member stores it.
+        Err(error) if error.is_not_found() && (kind, name) == (Kind::Group, ADMIN_GROUP) => Entry {
+            resource: Some(Resource {
+                name: name.to_owned(),
+                spec: Some(Spec::Group(Group::default())),
+            }),
+            ..Entry::default()
+        },
+        entry => entry?,
+    };
     if !entry.source.is_empty() {
         return Err(CliError::refused(format!(
             "{} {name} is defined by `{}` in the node's configuration; change it there",

@@ -128,7 +128,9 @@ pub(super) fn objection_to_group(
     name: &str,
 ) -> Result<Option<String>, ResourceError> {
     let kind = Kind::Group;
-    let is_intended = context.request.is_direct || context.states(kind, name, "version");
+    let is_intended = context.request.is_direct
+        || context.states(kind, name, "version")
+        || name == ADMIN_GROUP && context.is_edit(kind, name);
     if is_intended || predecessor(context, kind, name)?.is_none() {
         return Ok(None);
     }

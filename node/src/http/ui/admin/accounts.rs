@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use actix_web::HttpResponse;
 use askama::Template;
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{Document, Entry, Group, Kind, Resource, User};
+use roadstead_proto::rpc::resources::{Entry, Group, Kind, User};
 
 use crate::config::ADMIN_GROUP;
 use crate::http::ui::confirm::Question;
-use crate::http::ui::feedback::{Changed, Feedback};
+use crate::http::ui::feedback::Feedback;
 use crate::http::ui::{Layout, Visit, WebError};
 use crate::manage::browse::Batch;
 use crate::manage::resources::Rights;
@@ -167,29 +167,11 @@ fn unstored_admin_group(visit: &Visit<'_>) -> Result<Option<Account>, WebError> 
     }))
 }
 
-/// The administrators' group is addressed directly, so that its form also works after a deletion.
-async fn put(visit: &Visit<'_>, name: &str, spec: Spec) -> Changed {
-    let version = visit.version()?;
-    if name != ADMIN_GROUP || !matches!(spec, Spec::Group(_)) {
-        return visit.put(name, spec, version).await;
-    }
-    let document = Document {
-        resource: Some(Resource {
-            name: name.to_owned(),
-            spec: Some(spec),
-        }),
-        version: Some(version),
-        ..Document::default()
-    };
-    let resources = &visit.web.resources;
-    let applied = resources.put_document(visit.principal()?, document, Vec::new(), false);
-    Ok(applied.await?.warnings)
-}
-
 async fn save<'a>(visit: &'a Visit<'a>, spec: Spec) -> Result<Feedback<'a>, WebError> {
     let edited = visit.query.given("edit");
     let name = edited.unwrap_or(visit.field("name"));
-    let mut feedback = Feedback::of(visit, put(visit, name, spec)).await?;
+    let change = async { visit.put(name, spec, visit.version()?).await };
+    let mut feedback = Feedback::of(visit, change).await?;
     if edited.is_some() {
         feedback.forget_if_stale();
     }
