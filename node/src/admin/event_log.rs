@@ -219,6 +219,10 @@ impl Events for Service {
                 "manifest {digest} references damaged blobs: {}; push the image again to repair it",
                 blobs.join(", ")
             )),
+            error @ RegistryError::ManifestUnknown(_) => Status::not_found(format!(
+                "{}; if it was deleted, run `roadstead trash restore {repository}@{digest}`",
+                status::of(&error).message()
+            )),
             error => status::of(&error),
         })?;
         Ok(Response::new(RestoreTagResponse { digest }))

@@ -264,6 +264,9 @@ async fn delete(mut node: Node, output: Output, name: String, purge: bool) -> Re
     }
     match output {
         Output::Json => Ok(()),
+        Output::Table if !purge && super::prompt::is_interactive() => print(&format!(
+            "deleted {name}\nto undo, run `roadstead trash restore {name}`"
+        )),
         Output::Table => print(&format!("deleted {name}")),
     }
 }

@@ -95,7 +95,7 @@ async fn delete(
         options.output,
         &json!({ "repository": repository, "tag": tag, "is_deleted": true }),
         &format!(
-            "deleted the tag {repository}:{tag}\nto undo, run `roadstead tag restore {repository}:{tag}`"
+            "deleted the tag {repository}:{tag}\nto undo, run `roadstead trash restore {repository}:{tag}`"
         ),
     )
 }
