@@ -78,6 +78,8 @@ impl policies_server::Policies for Service {
             warnings: warnings.map_err(status::of_metadata)?,
         };
         response.warnings.extend(kept);
+        let lost = changes::lost_exceptions(&current, &document, roadstead_cluster::unix_ms());
+        response.warnings.extend(lost);
         if response.is_changed && !dry_run {
             let replaced = self.policies.replace(document).await;
             response.revision = replaced.map_err(|error| status::of(&error))?;

@@ -171,7 +171,14 @@ fn expression(path: &str, pattern: &str) -> Option<String> {
         return None;
     }
     let (before, _) = pattern.split_once(".*")?;
-    let glob = pattern.replace(".*", "*");
+    // In a repository's name, `*` stops at a slash.
+    let is_repository = !matches!(last_key(path), "tags" | "except");
+    let glob = match pattern.strip_suffix(".*").filter(|_| is_repository) {
+        Some(start) if start.is_empty() || start.ends_with('/') => format!("`{start}**`"),
+        Some(start) if start.ends_with(['-', '_']) => format!("`{start}*/**` or `{start}*`"),
+        Some(start) => format!("`{start}/**` for the repositories below it"),
+        None => format!("`{}`", pattern.replace(".*", "*")),
+    };
     let has_wildcard = pattern.replace(".*", "").contains(['*', '?']);
     let is_number = |part: &str| part.ends_with(|c: char| c.is_ascii_digit());
     let is_version = before.split('.').any(is_number);
@@ -180,7 +187,7 @@ fn expression(path: &str, pattern: &str) -> Option<String> {
         let literal = pattern.replace(".*", ".?*");
         format!(
             "has `{pattern}`, which looks like a regular expression, but matches only names with \
-             the dot; write `{glob}`, or `{literal}` if you mean the dot"
+             the dot; write {glob}, or `{literal}` if you mean the dot"
         )
     })
 }
@@ -223,6 +230,18 @@ mod tests {
                      docker.*/** nightly.?* stable*";
         for pattern in globs.split(' ') {
             assert_eq!(expression("tags", pattern), None, "{pattern}");
+        }
+    }
+
+    #[test]
+    fn the_advice_for_repositories_crosses_slashes() {
+        for (pattern, advice) in [
+            ("prod.*", "write `prod/**`"),
+            ("prod/.*", "write `prod/**`"),
+            ("team-.*", "write `team-*/**`"),
+        ] {
+            let warning = expression("rule.repositories", pattern).unwrap();
+            assert!(warning.contains(advice), "{warning}");
         }
     }
 

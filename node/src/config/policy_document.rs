@@ -11,7 +11,9 @@ use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::policy::{ImmutabilityRule, Policy, Quota, RetentionRule};
 
 pub(crate) use self::gate::{exception, exceptions, push_exception, show_expiry};
-pub(crate) use self::render::{block, prune, retention_reason, to_json, to_yaml, untagged_reason};
+pub(crate) use self::render::{
+    block, prune, retention_reason, separate_exceptions, to_json, to_yaml, untagged_reason,
+};
 pub(crate) use self::validate::{prefix as validate_prefix, validate};
 use super::error::{ConfigError, Report};
 use super::limits::{CONFIG_BYTES_MAX, POLICY_RULES_MAX};

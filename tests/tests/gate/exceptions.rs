@@ -135,6 +135,44 @@ fn a_scope_that_is_empty_or_outside_the_rule_is_pointed_out() {
 }
 
 #[test]
+fn a_rule_that_just_misses_its_repositories_is_pointed_out() {
+    let registry = Registry::start(Setup::default());
+    registry.repository("prod/web").push_image("1", 1);
+    for (pattern, advice) in [
+        ("prod*", Some("write `prod*/**`")),
+        ("registry.test/prod/**", Some("write `prod/**`")),
+        ("prod/w*", None),
+        ("docker.io/**", None),
+        ("later/**", None),
+    ] {
+        let output = try_apply(&registry, policy(pattern, &json!([])).to_string()).expect_exit(0);
+        let mut lines = output.stdout.lines();
+        let warning = lines.find(|line| line.contains("matches no repository"));
+        assert_eq!(warning.is_some(), advice.is_some(), "{output:?}");
+        assert!(output.stdout.contains(advice.unwrap_or("")), "{output:?}");
+    }
+}
+
+#[test]
+fn the_audit_log_and_apply_name_the_exceptions_that_change() {
+    let registry = auth::start(Setup::default().with("access", ACCESS));
+    let old = json!({"id": "CVE-2099-0002", "until": LATER});
+    let both = json!([old, only_in("shop/web", LATER)[0]]);
+    for allow in [json!([old]), both] {
+        let document = policy("shop/**", &allow);
+        apply(&registry, &document);
+        let project = json!({"kind": "Project", "name": "shop", "policy": document});
+        projects::apply(&registry, &project.to_string(), "").expect_exit(0);
+    }
+    let table = admin(&registry, "audit list --action exception --limit 2").stdout;
+    assert_eq!(table.matches(CVE).count(), 2, "{table}");
+    assert!(!table.contains("CVE-2099-0002"), "{table}");
+    let output = try_apply(&registry, policy("shop/**", &json!([old])).to_string());
+    let warning = format!("this removes the exception for {CVE} in shop/web");
+    assert!(output.stdout.contains(&warning), "{output:?}");
+}
+
+#[test]
 fn a_scope_and_the_new_notices_require_feature_level_6() {
     let setup = Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "5");
     let registry = auth::start(setup.with("access", ACCESS));

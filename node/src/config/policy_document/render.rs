@@ -49,6 +49,26 @@ pub(crate) fn to_json(policy: &Policy) -> Value {
     document
 }
 
+/// Moves the `allow` entries of a rendered policy to a section `exceptions`, so that a comparison of
+/// two policies shows the entries that differ instead of their whole rules.
+pub(crate) fn separate_exceptions(document: &mut Value) {
+    let mut exceptions = Vec::new();
+    let rules = document.get_mut("vulnerabilities");
+    for rule in rules.and_then(Value::as_array_mut).into_iter().flatten() {
+        let entries = rule.as_object_mut().and_then(|keys| keys.remove("allow"));
+        let Some(Value::Array(entries)) = entries else {
+            continue;
+        };
+        for mut entry in entries {
+            entry["rule"] = rule["repositories"].clone();
+            exceptions.push(entry);
+        }
+    }
+    if !exceptions.is_empty() {
+        document["exceptions"] = exceptions.into();
+    }
+}
+
 pub(super) fn window(milliseconds: u64) -> Option<String> {
     (milliseconds > 0).then(|| duration::show(Duration::from_millis(milliseconds)))
 }

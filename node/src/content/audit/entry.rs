@@ -1,5 +1,6 @@
 //! Converts an event to the entry that the audit log shows.
 
+use roadstead_cluster::metadata::notices::EXCEPTION_EXPIRING;
 use roadstead_proto::rpc::events::AuditEntry;
 use roadstead_proto::rpc::state::Event;
 
@@ -7,7 +8,11 @@ pub(crate) fn entry(event: Event) -> AuditEntry {
     let action = super::action(&event);
     let cause = super::Cause::of(&event).map_or("", super::Cause::as_str);
     let caller = event.caller.unwrap_or_default();
-    let call = event.admin_call.unwrap_or_default();
+    let mut call = event.admin_call.unwrap_or_default();
+    if let Some(notice) = event.notice.filter(|it| it.action == EXCEPTION_EXPIRING) {
+        let text = |key: &str| notice.texts.get(key).map_or("", String::as_str);
+        call.arguments = format!("id={} repositories={}", text("id"), text("repositories"));
+    }
     AuditEntry {
         sequence: event.sequence,
         at_unix_ms: event.at_unix_ms,

@@ -198,7 +198,13 @@ pub(crate) fn phrase(action: &str, detail: &str) -> Option<String> {
         method => (CALLS, method),
     };
     let listed = || table.iter().find(|(known, _)| *known == name);
-    resource_change(action, detail).or_else(|| listed().map(|(_, text)| (*text).to_owned()))
+    let listed = || listed().map(|(_, text)| (*text).to_owned());
+    let phrase = resource_change(action, detail).or_else(listed)?;
+    let marks = [" +exceptions=", " -exceptions=", "policy.exceptions: "];
+    Some(match marks.iter().any(|mark| detail.contains(mark)) {
+        true => format!("{phrase} with changed exceptions"),
+        false => phrase,
+    })
 }
 
 /// Returns whether the fixed words of a phrase contain `text`, in either tense.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use roadstead_proto::rpc::policy::Policy;
 use serde_json::Value;
 
-use crate::config::policy_document::to_json;
+use crate::config::policy_document::{exceptions, separate_exceptions, to_json};
 
 /// The rules that differ, as ` -SECTION=RULE` and ` +SECTION=RULE`. Removals come first, because a
 /// long description is cut off.
@@ -29,6 +29,21 @@ pub(crate) fn describe(before: &Policy, after: &Policy) -> String {
     text
 }
 
+/// Warns of the valid exceptions that a document removes, such as those that were added in the web UI.
+pub(crate) fn lost_exceptions(before: &Policy, after: &Policy, now_unix_ms: u64) -> Vec<String> {
+    let valid = |policy: &Policy| {
+        let entries = policy.vulnerabilities.iter().flat_map(exceptions);
+        let entries = entries.filter(|(_, entry)| now_unix_ms < entry.expires_at_unix_ms);
+        BTreeSet::from_iter(entries.map(|(scope, entry)| match scope {
+            [] => entry.id.to_ascii_uppercase(),
+            _ => format!("{} in {}", entry.id.to_ascii_uppercase(), scope.join(", ")),
+        }))
+    };
+    let (before, after) = (valid(before), valid(after));
+    let lost = before.difference(&after);
+    Vec::from_iter(lost.map(|exception| format!("this removes the exception for {exception}")))
+}
+
 /// The rules that are also among `others`, in order.
 fn kept<'a>(rules: &'a [String], others: &'a [String]) -> impl Iterator<Item = &'a String> {
     let others: BTreeSet<_> = others.iter().collect();
@@ -37,7 +52,8 @@ fn kept<'a>(rules: &'a [String], others: &'a [String]) -> impl Iterator<Item = &
 
 /// The rules of each section, as JSON.
 fn sections(policy: &Policy) -> BTreeMap<String, Vec<String>> {
-    let document = to_json(policy);
+    let mut document = to_json(policy);
+    separate_exceptions(&mut document);
     let sections = document.as_object().into_iter().flatten();
     let rules = |value: &Value| match value {
         Value::Array(rules) => rules.iter().map(Value::to_string).collect(),

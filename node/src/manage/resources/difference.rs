@@ -6,6 +6,7 @@ use roadstead_proto::rpc::resources::Resource;
 use serde_json::Value;
 
 use super::Handler;
+use crate::config::policy_document::separate_exceptions;
 use crate::config::resources::fields;
 use crate::content::audit;
 
@@ -20,7 +21,11 @@ pub(super) fn describe(
             .cloned()
             .map_or((Value::Null, Vec::new()), |mut it| {
                 let secrets = handler.redact(&mut it);
-                (fields(&it), secrets)
+                let mut fields = fields(&it);
+                if let Some(policy) = fields.get_mut("policy") {
+                    separate_exceptions(policy);
+                }
+                (fields, secrets)
             })
     };
     let ((old, old_secrets), (new, new_secrets)) = (split(before), split(after));

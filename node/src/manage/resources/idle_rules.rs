@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 
 use roadstead_cluster::metadata::{Fault, View};
-use roadstead_cluster::{Error, Metadata, in_use, read};
+use roadstead_cluster::resources::is_within;
+use roadstead_cluster::{Error, Metadata, in_use, read, unix_ms};
 use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::wildcard;
 
+use super::limits::PATTERN_SAMPLE;
 use crate::config::policy_document::exceptions;
 
 pub(super) fn warnings(metadata: &Metadata, policy: &Policy) -> Result<Vec<String>, Error> {
@@ -14,14 +16,25 @@ pub(super) fn warnings(metadata: &Metadata, policy: &Policy) -> Result<Vec<Strin
     metadata.read_local(|view| {
         let mut warnings = Vec::new();
         for (section, pattern) in patterns(policy) {
-            let is_project = || resources.projects().any(|it| it.0.name() == pattern);
-            if !pattern.contains(['*', '?'])
-                && read::repository(view, pattern)?.is_none()
-                && (has_children(view, pattern)? || is_project())
+            if matches_any(view, pattern)? != Some(false) {
+                continue;
+            }
+            let is_project = |name: &str| resources.project(name).is_some();
+            let below = format!("{pattern}/**");
+            if is_project(pattern) || matches_any(view, &below)? == Some(true) {
+                warnings.push(format!(
+                    "{section}: `{pattern}` matches no repository; write `{below}` to select \
+                     those below it"
+                ));
+            } else if let Some((host, rest)) = pattern.split_once('/')
+                && host.contains('.')
+                && !rest.starts_with('*')
+                && !resources.projects().any(|it| is_within(it.0.name(), host))
+                && matches_any(view, rest)? == Some(true)
             {
                 warnings.push(format!(
-                    "{section}: `{pattern}` matches no repository; write `{pattern}/**` to select \
-                     those below it"
+                    "{section}: `{pattern}` matches no repository; if {host} is this registry, \
+                     write `{rest}`"
                 ));
             }
         }
@@ -38,11 +51,17 @@ pub(super) fn warnings(metadata: &Metadata, policy: &Policy) -> Result<Vec<Strin
     })
 }
 
-/// Finds the exceptions that name a repository to which their rule does not apply.
+/// Finds the exceptions that have expired, or name a repository to which their rule does not apply.
 fn stray_exceptions(policy: &Policy) -> BTreeSet<String> {
     let mut warnings = BTreeSet::new();
     for rule in &policy.vulnerabilities {
         for (patterns, entry) in exceptions(rule) {
+            if entry.expires_at_unix_ms <= unix_ms() {
+                let id = &entry.id;
+                warnings.insert(format!(
+                    "vulnerabilities: an exception for {id} has expired; extend or remove it"
+                ));
+            }
             for name in patterns.iter().filter(|it| !it.contains(['*', '?'])) {
                 let mut covering = rule.repositories.iter();
                 if !covering.any(|pattern| wildcard::matches_repository(pattern, name)) {
@@ -58,10 +77,21 @@ fn stray_exceptions(policy: &Policy) -> BTreeSet<String> {
     warnings
 }
 
-fn has_children(view: &dyn View, name: &str) -> Result<bool, Fault> {
-    let prefix = format!("{name}/");
-    let next = read::repositories(view, Some(&prefix), 1)?.items;
-    Ok(next.iter().any(|it| it.starts_with(&prefix)))
+/// Returns whether a pattern matches a repository, unless too many begin like it.
+fn matches_any(view: &dyn View, pattern: &str) -> Result<Option<bool>, Fault> {
+    let Some((start, _)) = pattern.split_once(['*', '?']) else {
+        return Ok(Some(read::repository(view, pattern)?.is_some()));
+    };
+    let mut names = read::repositories(view, Some(start), PATTERN_SAMPLE)?.items;
+    names.retain(|name| name.starts_with(start));
+    let is_sample = names.len() == PATTERN_SAMPLE;
+    if !start.is_empty() && !start.ends_with('/') && read::repository(view, start)?.is_some() {
+        names.push(start.to_owned());
+    }
+    let has_match = names
+        .iter()
+        .any(|name| wildcard::matches_repository(pattern, name));
+    Ok((has_match || !is_sample).then_some(has_match))
 }
 
 /// Adds the texts in one field of each rule of a section.

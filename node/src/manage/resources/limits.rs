@@ -91,3 +91,6 @@ pub(super) const QUOTA_WARNING_PERCENT: u64 = 90;
 
 /// How far the time of an export may be ahead of this node's clock.
 pub(super) const EXPORT_CLOCK_SKEW: Duration = Duration::from_mins(5);
+
+/// Repositories that are read to find out whether a pattern of a policy matches any.
+pub(super) const PATTERN_SAMPLE: usize = 256;

@@ -16,8 +16,21 @@ use crate::base::error::RegistryError;
 use crate::content::gate_rules::Rule;
 use crate::supply_chain::gate::{Admission, Gate};
 
-/// The workloads of each source.
-type Users = BTreeMap<String, BTreeSet<String>>;
+/// The workloads of each source, and whether each names the image's repository. A project must not
+/// learn the others, which may be those of another project.
+type Users = BTreeMap<String, BTreeMap<String, bool>>;
+
+/// Lists the sources with their workloads.
+fn describe(users: &Users, only_own: bool) -> String {
+    some_of(users.iter().map(|(source, workloads)| {
+        let shown = workloads.iter().filter(|(_, is_own)| **is_own || !only_own);
+        let names = Vec::from_iter(shown.map(|(name, _)| name.clone()));
+        if names.is_empty() {
+            return source.clone();
+        }
+        format!("{source} ({})", some_of(names.into_iter()))
+    }))
+}
 
 pub(super) struct InUse {
     repository: String,
@@ -47,11 +60,12 @@ pub(super) fn in_use(view: &dyn View, rules: &[Arc<Rule>]) -> Result<Vec<InUse>,
                     && is_pulled_from(&image, &repository)
                     && rules.iter().any(|rule| rule.covers(&repository))
                 {
-                    // A project must not learn the workloads of another that runs the same digest.
-                    let own = image.by_repository.get(&repository);
-                    let own = own.map(|it| it.names.clone()).unwrap_or_default();
+                    let own = image.by_repository.get(&repository).map(|it| &it.names);
+                    let own = own.filter(|names| !names.is_empty());
+                    let names = own.unwrap_or(&image.workloads).iter();
+                    let workloads = names.map(|name| (name.clone(), own.is_some()));
                     let users = used.entry((repository, digest.clone())).or_default();
-                    users.entry(name.clone()).or_default().extend(own);
+                    users.entry(name.clone()).or_default().extend(workloads);
                 }
             }
         }
@@ -66,7 +80,7 @@ pub(super) fn in_use(view: &dyn View, rules: &[Arc<Rule>]) -> Result<Vec<InUse>,
         let known = outermost.entry(image).or_default();
         for (source, workloads) in users {
             let all = known.entry(source.clone()).or_default();
-            all.extend(workloads.iter().cloned());
+            all.extend(workloads.clone());
         }
     }
     let image = |((repository, digest), users)| InUse {
@@ -100,12 +114,7 @@ impl InUse {
             Some(tag) => format!("{repository}:{tag}@{}", self.digest),
             None => image.clone(),
         };
-        let users = some_of(self.users.into_iter().map(|(source, workloads)| {
-            if workloads.is_empty() {
-                return source;
-            }
-            format!("{source} ({})", some_of(workloads.into_iter()))
-        }));
+        let (users, own_users) = (describe(&self.users, false), describe(&self.users, true));
 
         // A metric exports the cause, so the findings are in the remedy.
         let cause = format!(
@@ -122,7 +131,7 @@ impl InUse {
             ("check", breach.check.to_owned()),
             ("rule", format!("{:.512}", breach.rule)),
             ("reason", format!("{reason:.512}")),
-            ("used_by", format!("{users:.512}")),
+            ("used_by", format!("{own_users:.512}")),
         ];
         let notice = Notice {
             action: notices::IMAGE_REFUSED.to_owned(),
