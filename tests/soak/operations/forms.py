@@ -14,8 +14,8 @@ from world import DEVELOPER, World
 
 
 def sign_in(world: World, site: Site) -> Optional[Browser]:
-    """Returns None unless the site has the forms."""
-    if not world.is_at_least(0, 5) or site.status()["feature_level"] < 3:
+    """Returns None unless the site has users and the forms."""
+    if not world.authorization or not world.is_at_least(0, 5) or site.status()["feature_level"] < 3:
         return None
     browser = Browser(site.client)
     browser.submit("/ui/login", username=credentials.USER, password=credentials.PASSWORD)
