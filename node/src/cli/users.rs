@@ -433,7 +433,5 @@ fn print_user(output: Output, user: &User) -> Result<(), CliError> {
             token.description.clone(),
         ]);
     }
-    let mut document = document(user);
-    document["named_in"] = json!(Some(&user.named_in).filter(|it| !it.is_empty()));
-    print_either(output, &document, &format!("{facts}\n\n{tokens}"))
+    print_either(output, &document(user), &format!("{facts}\n\n{tokens}"))
 }

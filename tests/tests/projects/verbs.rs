@@ -381,9 +381,10 @@ fn a_terminal_is_asked_before_other_deletions_and_a_script_is_not() {
 #[test]
 fn a_user_is_shown_with_every_place_that_names_it() {
     let registry = fixture::start();
-    let named = |name: &str| admin_json(&registry, &format!("user show {name}"))["named_in"].take();
-    assert_eq!(named("dev"), "in group shop-devs");
-    assert_eq!(named("gus"), "guest of shop");
+    for (name, place) in [("dev", "in group shop-devs"), ("gus", "guest of shop")] {
+        let shown = admin(&registry, &format!("user show {name}")).stdout;
+        assert!(shown.contains(place), "{shown}");
+    }
     let disabled = format!("{}disabled: true", fixture::user("gus", "password"));
     apply(&registry, &disabled, "").expect_exit(0);
     assert_eq!(admin_json(&registry, "user show gus")["is_disabled"], true);
