@@ -4,18 +4,17 @@ from html import escape
 
 # The row's name in a table, and the title of its panel.
 PANELS = {
-    "deployment, 1,000 repositories: image pulls per second": "Three nodes on MinIO: image pulls per second",
+    "image pulls per second": "Three nodes on MinIO: image pulls per second",
     "manifest GET by tag, requests per second": "One node: manifest GETs per second",
-    "blob GET 100 MiB, CPU seconds per GiB": "Blob GET: CPU seconds per GiB (lower is better)",
-    "blob push 64 MiB, seconds": "Push of 64 MiB: seconds (lower is better)",
-    "small images by POST, PATCH, PUT, images per second": "Small image pushes per second",
+    "blob GET, CPU seconds per GiB": "Blob GET: CPU seconds per GiB (lower is better)",
+    "blob push of 64 MiB, seconds": "Push of 64 MiB: seconds (lower is better)",
+    "small image pushes per second": "Small image pushes per second",
     "puts through all three nodes, per second": "Three nodes: replicated writes per second",
 }
 # Each server's column heading, in column order.
 NAMES = {
     "roadstead": "Roadstead",
     "distribution3": "Distribution 3",
-    "distribution": "Distribution 2.8",
     "zot": "zot",
     "olareg": "olareg",
     "nginx": "nginx",

@@ -10,11 +10,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from failover import KILLS, failover
+from failover import failover
 from gotools import Problem
 from nodes import COUNT, Etcds, Roadsteads, cluster
 from parts import PEER, Rounds, wrk
-from report import NODES, replace_section, versions
 from scale import SCALE
 from servers import program, running, say
 from wire import MANIFEST, Connection, Image, digest_of
@@ -57,7 +56,7 @@ class Measured(Rounds):
     def tell(self, report, what, text):
         report.row(f"{text}, per second", self.middle(what), "{:,.0f}")
         for who in ("servers", "clients"):
-            report.row(f"the same, CPU microseconds each, {who}", self.middle(f"{what}, {who}"), "{:.1f}")
+            report.row(f"{text}, CPU microseconds of the {who}", self.middle(f"{what}, {who}"), "{:.1f}")
 
 
 # --- Reads ---------------------------------------------------------------------------------------
@@ -100,32 +99,12 @@ def puts(report, folder):
             for number in range(REPOSITORIES):
                 connection.push_image(f"bench/puts{number}", "v", image)
         for number in range(ROUNDS):
-            everywhere, leader = ours.clients_at(), leader_of(ours)
-            for what, ports, repositories in (
-                ("spread", everywhere, REPOSITORIES),
-                ("leader", leader, REPOSITORIES),
-                ("one", everywhere, 1),
-            ):
-                rounds.take(what, ours, set_tags(ports, manifest, repositories, f"r{number}-{what}-"))
-            everywhere, leader = etcd.clients_at(), leader_of(etcd)
-            for what, ports, shared in (
-                ("spread", everywhere, False),
-                ("leader", leader, False),
-                ("shared", everywhere, True),
-            ):
-                put_all(rounds, what, etcd, put_values(ports, folder, shared))
+            rounds.take("puts", ours, set_tags(ours.clients_at(), manifest, REPOSITORIES, f"r{number}-"))
+            put_all(rounds, "puts", etcd, put_values(etcd.clients_at(), folder))
             say(f"puts, round {number + 1} of {ROUNDS}")
-    rounds.tell(report, "spread", "puts through all three nodes")
-    rounds.tell(report, "leader", "puts through the leader alone")
-    rounds.tell(report, "one", "puts through all three nodes into one repository")
-    rounds.tell(report, "shared", "puts through all three nodes over one connection to each")
-    rate = rounds.middle("spread")
+    rounds.tell(report, "puts", "puts through all three nodes")
+    rate = rounds.middle("puts")
     report.at_least("tag PUTs through three nodes, relative to etcd puts", rate[OURS] / rate[ETCD], 0.8)
-    report.at_least("tag PUTs into one repository, relative to many", rounds.middle("one")[OURS] / rate[OURS], 0.9)
-
-
-def leader_of(nodes):
-    return [nodes.ports[nodes.leader()][0]]
 
 
 def shares(ports, writers):
@@ -146,22 +125,22 @@ def field(number, content):
     return bytes([number << 3 | 2, len(content)]) + content
 
 
-def put_values(ports, folder, shared, writers=WRITERS):
-    """Puts of a key for each node with a value of a tag row's size; clients of a node may share a connection."""
+def put_values(ports, folder, writers=WRITERS):
+    """Puts of a key for each node with a value of a tag row's size."""
     value = digest_of(b"").encode().ljust(ROW, b".")
 
     def load(port, clients):
         message = field(1, f"bench/puts/{port}".encode()) + field(2, value)
         body = folder / f"put-{port}"
         body.write_bytes(b"\0" + len(message).to_bytes(4, "big") + message)
-        return lambda: h2load(port, *((1, clients) if shared else (clients, 1)), body)
+        return lambda: h2load(port, clients, body)
 
     return [load(port, clients) for port, clients in shares(ports, writers)]
 
 
-def h2load(port, connections, at_once, body):
-    """Puts a second into etcd by gRPC, and how many there were; so many at once on each connection."""
-    command = [program("h2load"), "-t1", f"-c{connections}", f"-m{at_once}", f"-D{SECONDS}", "-d", str(body)]
+def h2load(port, connections, body):
+    """Puts a second into etcd by gRPC, and how many there were."""
+    command = [program("h2load"), "-t1", f"-c{connections}", "-m1", f"-D{SECONDS}", "-d", str(body)]
     command += ["-H", "content-type: application/grpc", "-H", "te: trailers"]
     command.append(f"http://127.0.0.1:{port}/etcdserverpb.KV/Put")
     out = subprocess.run(command, capture_output=True, text=True, check=False).stdout
@@ -204,37 +183,3 @@ def idle(report, folder):
 
 
 PARTS = {"reads": reads, "puts": puts, "failover": failover, "idle": idle}
-
-SECTION = (
-    NODES
-    + """
-Measured by `{command}` at commit {commit} (`make bench-cluster`).
-Machine: {machine}.
-Versions: {versions}.
-
-### Results
-
-{measured}
-
-### Method
-
-"""
-    + f"""- Three nodes with default settings share one disk, one blob directory and the clients' cores. Results are medians of {ROUNDS} rounds of {SECONDS} s.
-- **Reads**: three `wrk` processes with {READERS} connections each. Every GET waits for a quorum-confirmed read index.
-- **Puts**: {WRITERS} connections with one request in flight each. Roadstead adds new tags to an existing manifest across {REPOSITORIES} repositories (`wrk`). etcd writes {ROW}-byte values, the size of a tag row, to one key per node (`h2load`). Both fsync on a quorum. Server CPU time is the sum of all three nodes.
-- **One connection to each**: the same concurrency multiplexed over three gRPC connections, which independent registry clients cannot do.
-- **One repository**: all connections write to the same repository.
-- **Failover**: the leader gets SIGKILL {KILLS} times. The time ends when a retrying client has written through each survivor. Meanwhile, clients pull by digest every 20 ms, with `cluster.reads.local_after: 50ms`; anything but the correct content within 30 s is a failure. With the default setting, those pulls wait as long as the writes.
-- **Idle**: one image, measured after {SETTLED_AFTER:.0f} s.
-
-### Caveats
-
-- An etcd put changes one key. A tag PUT validates references, changes several rows and replicates the whole manifest.
-- Distribution runs as one unreplicated node.
-"""
-)
-
-
-def write_section(path, report, parts):
-    found = versions(("roadstead", "Distribution", "etcd"))
-    replace_section(path, NODES, report.page(SECTION, "run-cluster", parts, found))

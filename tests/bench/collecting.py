@@ -30,6 +30,7 @@ SETTINGS = """  debug:
     prometheus:
       enabled: true
 cluster:
+  datadir: {metadata}
   admin:
     addr: 127.0.0.1:{admin}
 gc:
@@ -83,10 +84,10 @@ class Collecting:
 
 
 @contextlib.contextmanager
-def collecting(folder, rate, grace=GRACE):
+def collecting(folder, rate, driver=None):
     debug, admin = free_ports(2, DEBUG_PORTS)
-    settings = SETTINGS.format(debug=debug, admin=admin, grace=grace, rate=rate)
-    with running("roadstead", folder, settings=settings) as server:
+    settings = SETTINGS.format(debug=debug, admin=admin, grace=GRACE, rate=rate, metadata=folder / "metadata")
+    with running("roadstead", folder, settings=settings, driver=driver) as server:
         yield Collecting(server, debug, admin)
 
 
@@ -128,9 +129,9 @@ def push_garbage(port, count):
     return time.monotonic() - began
 
 
-def leave_garbage(folder, count):
+def leave_garbage(folder, count, driver=None):
     """Has as many dead blobs in the folder, all of them due, and no registry at work."""
-    with collecting(folder, HELD_BACK) as registry:
+    with collecting(folder, HELD_BACK, driver) as registry:
         push_garbage(registry.port, count)
         time.sleep(2 * GRACE + 1)
         links, objects = registry.collected()

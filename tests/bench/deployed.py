@@ -28,7 +28,7 @@ SECONDS = max(20 * SCALE, 2)
 LAYERS = 10
 LAYER_BYTES = 256 << 10
 PULLED = 4
-REPOSITORIES = max(int(100 * SCALE), PULLED + PUSHERS + 1)
+REPOSITORIES = max(int(1000 * SCALE), PULLED + PUSHERS + 1)
 # credentials.PASSWORD at cost 5, the default of `htpasswd -B`. Distribution checks it on every request.
 HASH = "$2b$05$XZ.mJE9DfTfm43guYZxLn.tj/LRIz.RbYar6WFD0sepjSRveQBULu"
 FAILURES = ("failed pulls and pushes", "{}")
@@ -228,14 +228,11 @@ def deployed(report, directory):
             crane = Crane(proxy)
             for number in range(PULLED):
                 crane.push(f"pulled/{number}")
-            existing = PULLED + PUSHERS
-            for total in (REPOSITORIES, 10 * REPOSITORIES):
-                add_repositories(nodes.clients_at()[0], range(existing, total))
-                existing = total
-                results = measure(nodes, proxy, crane)
-                if name == "roadstead":
-                    report.at_most(f"failed pulls and pushes with {total:,} repositories", results[FAILURES], 0)
-                for (what, form), value in results.items():
-                    rows.setdefault((f"deployment, {total:,} repositories: {what}", form), {})[name] = value
+            add_repositories(nodes.clients_at()[0], range(PULLED + PUSHERS, REPOSITORIES))
+            results = measure(nodes, proxy, crane)
+            if name == "roadstead":
+                report.at_most("failed pulls and pushes", results[FAILURES], 0)
+            for row, value in results.items():
+                rows.setdefault(row, {})[name] = value
     for (what, form), values in rows.items():
         report.row(what, values, form)

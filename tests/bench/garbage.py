@@ -6,16 +6,13 @@ import re
 import shutil
 import statistics
 import time
-from pathlib import Path
 
-from beside import beside
-from collecting import GRACE, collecting, leave_garbage
+from backlog import on_directory, on_minio
+from collecting import collecting, leave_garbage
 from gotools import Problem
-from load import PULLERS, PULLS, PUSHERS, PUSHES, Load, seed_pulled
-from report import GARBAGE, Report, replace_section, versions
+from load import Load, seed_pulled
 from scale import scaled
 from servers import program, ran, say
-from wire import Connection
 
 # Dead blobs in a batch, and how many are live around them.
 DEAD = 1_000
@@ -29,7 +26,6 @@ WARMING = 3
 MERGING = 6
 
 DEFAULT_RATE = 500
-LIGHT_BACKLOG = scaled(2_000)
 CYCLES = int(os.environ.get("BENCH_CYCLES", "1"))
 # What the collector does in turn: nothing, what it does by itself, and what it does for an operator.
 PAUSED, AT_WORK, AWAITED = "paused", "running", "in gc run"
@@ -177,55 +173,4 @@ def latency(report, folder):
     report.row("links and objects collected per second", rates, "{:,.0f}")
 
 
-def light(report: Report, folder: Path) -> None:
-    """Measures how long the default throttle takes to clear a backlog under light traffic."""
-    folder = folder / "light"
-    try:
-        with collecting(folder, DEFAULT_RATE) as registry:
-            pull = seed_pulled(registry.port)[0]
-        _, objects = leave_garbage(folder, LIGHT_BACKLOG)
-        with collecting(folder, DEFAULT_RATE) as registry, Connection(registry.port) as connection:
-            started = time.monotonic()
-            while registry.collected()[1] < objects:
-                if time.monotonic() - started > 300:
-                    raise Problem("the backlog was not collected within 300 s")
-                connection.ask(pull, expect=200)
-                time.sleep(0.1)
-            seconds = time.monotonic() - started
-    finally:
-        shutil.rmtree(folder, ignore_errors=True)
-    report.row_at_most(f"seconds to collect {LIGHT_BACKLOG:,} unreferenced blobs under light traffic", seconds, "{:.1f}", 20)
-
-
-PARTS = {"light": light, "among": among, "latency": latency, "beside": beside}
-
-
-# --- The section ---------------------------------------------------------------------------------
-
-SECTION = (
-    GARBAGE
-    + """
-One run of `{command}` at commit {commit} (`make bench-gc`).
-Machine: {machine}.
-Versions: {versions}.
-
-### Results
-
-{measured}
-
-### Method
-
-"""
-)
-METHODS = {
-    "light": f"- **Light traffic**: default `gc.rate` and `gc.dutycycle`, filesystem storage, ten pulls per second. `gc.grace` is {GRACE} s and `gc.readingdelay` is 0.",
-    "latency": f"- **Latency**: default `gc.rate` and `gc.dutycycle`. {PUSHERS} clients each push {PUSHES} small images per second and {PULLERS} clients each send {PULLS} pulls per second. The collector is paused, running, or in a `gc run` for windows of {WINDOW} s in random order, each starting {LEFT_OUT} s after the switch. Percentiles cover all requests in those windows, timed from when they were due.",
-    "among": f"- **Among live blobs** (`tests/bench/among.rs`): median time to collect {DEAD:,} blobs from an in-memory store at a rate of 100,000, over {ROUNDS} processes with {BATCHES} batches each. The first {WARMING} batches of a process are reported separately as cold, and {MERGING} earlier processes let RocksDB finish compacting. About 75 ms of each batch is timer granularity, which lowers the ratio.",
-    "beside": "- **Compared with Distribution**: 1,000 of 10,000 small images are deleted, with the trash disabled. Distribution is stopped for `garbage-collect` and accepts no pushes meanwhile. Roadstead keeps running: under pushes with the default `gc.rate` and with an unrestricted one, and then idle. Its time starts when the first blob may be collected. Distribution also frees one manifest file per image, which is not counted.",
-}
-
-
-def write_section(path, report, parts):
-    found = versions(("roadstead", "docker-registry"))
-    methods = "\n".join(method for part, method in METHODS.items() if part in report.parts)
-    replace_section(path, GARBAGE, report.page(SECTION, "run-gc", parts, found) + methods)
+PARTS = {"directory": on_directory, "minio": on_minio, "among": among, "latency": latency}

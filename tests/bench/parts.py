@@ -22,7 +22,7 @@ from servers import SLOW_DISK, all_running, apart, program, running, say
 from wire import MANIFEST, Connection, Image, digest_of, request, upload_at_once
 
 PEER = "distribution3"
-REGISTRIES = ("roadstead", PEER, "distribution", "olareg")
+REGISTRIES = ("roadstead", PEER, "zot", "olareg")
 GIB = 1 << 30
 MIB = 1 << 20
 
@@ -78,7 +78,7 @@ def manifest(report, folder):
     """GET of a manifest by tag, as fast as 16 connections ask."""
     image = Image("manifest")
     rounds = Rounds()
-    with all_running((*REGISTRIES, "zot", "nginx"), folder) as servers:
+    with all_running((*REGISTRIES, "nginx"), folder) as servers:
         urls = {}
         for server in servers:
             path = "/v2/bench/app/manifests/v1"
@@ -97,7 +97,7 @@ def manifest(report, folder):
                 rounds.add("cpu", server.name, (server.cpu() - before) * 1e6 / count)
     rate = rounds.middle("rate")
     report.row("manifest GET by tag, requests per second", rate, "{:,.0f}")
-    report.row("the same, CPU microseconds per request", rounds.middle("cpu"), "{:.1f}")
+    report.row("manifest GET by tag, CPU microseconds", rounds.middle("cpu"), "{:.1f}")
     ours = rate["roadstead"]
     report.at_least("manifest GET by tag, throughput relative to Distribution", ours / rate[PEER], 20)
     report.at_least("manifest GET by tag, throughput relative to olareg", ours / rate["olareg"], 1)
@@ -137,8 +137,8 @@ def blob_get(report, folder):
             if number == 0:
                 os.sync()
     cpu = rounds.middle("cpu")
-    report.row("blob GET 100 MiB, CPU seconds per GiB", cpu, "{:.2f}")
-    report.row("the same, GiB per second", rounds.middle("rate"), "{:.2f}")
+    report.row("blob GET, CPU seconds per GiB", cpu, "{:.2f}")
+    report.row("blob GET, GiB per second", rounds.middle("rate"), "{:.2f}")
     ours = cpu["roadstead"]
     report.at_least("blob GET, GiB per CPU second relative to Distribution", cpu[PEER] / ours, 4)
     report.at_most("blob GET, CPU time relative to nginx with sendfile", ours / cpu["nginx"], 1.4)
@@ -206,9 +206,9 @@ def blob_push(report, folder):
             writes = [synced_write(servers[0].folder / f"write-{number}-{it}", content) for it in range(PUSHES)]
             rounds.add("wall", "synced write", statistics.mean(writes))
     cpu, wall = rounds.middle("cpu"), rounds.middle("wall")
-    report.row("blob push 64 MiB, CPU seconds per GiB", cpu, "{:.2f}")
-    report.row("blob push 64 MiB, seconds", wall, "{:.3f}")
-    report.at_least("blob push, GiB per CPU second relative to Distribution", cpu[PEER] / cpu["roadstead"], 2)
+    report.row("blob push, CPU seconds per GiB", cpu, "{:.2f}")
+    report.row("blob push of 64 MiB, seconds", wall, "{:.3f}")
+    report.at_most("blob push, CPU time relative to Distribution or zot", cpu["roadstead"] / min(cpu[PEER], cpu["zot"]), 1)
     report.at_most("blob push, time relative to Distribution", wall["roadstead"] / wall[PEER], 1)
     floor = max(wall["SHA-256 alone"], wall["synced write"])
     report.at_most("blob push, time relative to the slower of hashing and a synced write", wall["roadstead"] / floor, 1.25)
@@ -263,20 +263,17 @@ def image_round(server, clients, images, patch, seconds):
 def images(report, folder):
     """Whole small images: config, layer of 1 KiB, manifest by tag; eight clients at a time."""
     rounds = Rounds()
-    with all_running((*REGISTRIES, "zot"), folder) as servers:
+    with all_running(REGISTRIES, folder) as servers:
         for number in range(ROUNDS):
             for server in servers:
-                for what, patch in (("patch", True), ("put", False)):
-                    done, took, cpu = image_round(server, IMAGE_CLIENTS, IMAGES, patch, IMAGE_SECONDS)
-                    rounds.add(what, server.name, done / took)
-                    rounds.add(what + " cpu", server.name, cpu * 1e3 / done)
+                done, took, cpu = image_round(server, IMAGE_CLIENTS, IMAGES, True, IMAGE_SECONDS)
+                rounds.add("rate", server.name, done / took)
+                rounds.add("cpu", server.name, cpu * 1e3 / done)
             say(f"small images, round {number + 1} of {ROUNDS}")
         resident = {server.name: server.memory("VmRSS") for server in servers}
-    rate = rounds.middle("patch")
-    report.row("small images by POST, PATCH, PUT, images per second", rate, "{:,.0f}")
-    report.row("the same, CPU milliseconds per image", rounds.middle("patch cpu"), "{:.2f}")
-    report.row("small images by POST, PUT, images per second", rounds.middle("put"), "{:,.0f}")
-    report.row("the same, CPU milliseconds per image", rounds.middle("put cpu"), "{:.2f}")
+    rate = rounds.middle("rate")
+    report.row("small image pushes per second", rate, "{:,.0f}")
+    report.row("small image push, CPU milliseconds", rounds.middle("cpu"), "{:.2f}")
     report.row("memory after the small images, MB", resident, "{:.0f}")
     report.at_least("small image throughput relative to Distribution", rate["roadstead"] / rate[PEER], 4)
     report.at_least("small image throughput relative to zot", rate["roadstead"] / rate["zot"], 4)

@@ -1,35 +1,12 @@
-"""What was measured as tables: for the terminal and for docs/benchmarks.md.
+"""What was measured, as tables."""
 
-Each runner replaces its own section of the page and redraws the chart. The summary above the sections is
-edited directly.
-"""
-
-import copy
 import os
 import platform
-import re
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from chart import NAMES, chart
-from servers import DISTRIBUTION3, OLAREG, ZOT, program, roadstead
-
-# The headings of the generated sections, in page order.
-REGISTRY = "## One node and a full deployment\n"
-LIMITS = "## TLS, slow disks, large registries and authentication\n"
-ROLLOUTS = "## Rollouts, large layers and writes\n"
-GARBAGE = "## Garbage collection\n"
-STORES = "## Object stores\n"
-NODES = "## Cluster\n"
-WEBHOOKS = "## Webhooks\n"
-FEATURES = "## Recovery, import, cache, policies and UI\n"
-TEAMS = "## Trash, projects, scanning and store moves\n"
-BUNDLES = "## Bundles and the import from Harbor\n"
-COSTS = "## CPU time, commits and memory\n"
-NEIGHBOR = "## Noisy neighbor\n"
-LARGE_NEIGHBOR = "## Noisy neighbor with 100,000 images\n"
-SECTIONS = (REGISTRY, LIMITS, ROLLOUTS, COSTS, NODES, FEATURES, TEAMS, BUNDLES, NEIGHBOR, LARGE_NEIGHBOR, GARBAGE, STORES, WEBHOOKS)
+from chart import NAMES
 
 
 @dataclass
@@ -57,9 +34,8 @@ class Report:
     def __init__(self, folder):
         self.folder = folder
         self.machine = machine(folder)
-        # The part that is running, and the part of each row.
+        # The part that is running.
         self.part = None
-        self.parts = []
         # The headings of the columns, by the keys of a row's values.
         self.columns = dict(NAMES)
         self.rows = []
@@ -68,14 +44,6 @@ class Report:
 
     def row(self, what, values, form):
         self.rows.append((what, values, form))
-        self.parts.append(self.part)
-
-    def of_parts(self, parts):
-        """A copy with only the rows of these parts."""
-        selected = copy.copy(self)
-        selected.rows = [row for row, part in zip(self.rows, self.parts) if part in parts]
-        selected.parts = [part for part in self.parts if part in parts]
-        return selected
 
     def lacks(self, part):
         self.lacking.append(part)
@@ -109,38 +77,7 @@ class Report:
         return [["target", "measured", "wanted", ""], *(target.cells() for target in self.targets), *missing]
 
     def tables(self):
-        return "\n\n".join(plain(rows) for rows in (self.measured(), self.judged()))
-
-    def page(self, page, script, parts, versions):
-        """The page or section with the tables in it."""
-        command = " ".join([f"tests/bench/{script}", *parts])
-        measured = markdown(self.measured())
-        return page.format(command=command, machine=self.machine, versions=versions, measured=measured, commit=commit())
-
-
-def divided(path):
-    """What the file has: the page, and the sections by their headings."""
-    text = path.read_text() if path.exists() else ""
-    sections = {}
-    for heading in reversed(SECTIONS):
-        text, found, rest = text.partition("\n" + heading)
-        sections[heading] = (heading + rest).strip("\n") if found else ""
-    return text, sections
-
-
-def put_together(path, page, sections):
-    pieces = [page, *(sections[heading] for heading in SECTIONS)]
-    text = "\n\n".join(piece.strip("\n") for piece in pieces if piece) + "\n"
-    path.write_text(text)
-    path.with_suffix(".svg").write_text(chart(text))
-
-
-def replace_section(path, heading, section):
-    """Replaces the section that begins with this heading. It names its machine only if the page names another."""
-    page, sections = divided(path)
-    if usual := re.search(r"^(Machine: .*)\.$", page, re.MULTILINE):
-        section = section.replace(f"{usual[1]}, load ", "Load ")
-    put_together(path, page, {**sections, heading: section})
+        return "\n\n".join([self.machine, *(plain(rows) for rows in (self.measured(), self.judged()))])
 
 
 def commit():
@@ -158,33 +95,6 @@ def plain(rows):
         cells = [cell.rjust(width) for cell, width in zip(row[1:], widths[1:])]
         lines.append("  ".join([row[0].ljust(widths[0]), *cells]).rstrip())
     return "\n".join(lines)
-
-
-def markdown(rows):
-    lines = ["| " + " | ".join(row) + " |" for row in rows]
-    lines.insert(1, "|---" + "|---:" * (len(rows[0]) - 1) + "|")
-    return "\n".join(lines)
-
-
-def versions(names):
-    """Of what was measured, as each says it, up to its version."""
-    commands = {
-        "roadstead": lambda: [roadstead(), "version"],
-        "docker-registry": lambda: [program("docker-registry", "DISTRIBUTION"), "--version"],
-        "skopeo": lambda: [program("skopeo"), "--version"],
-        "nginx": lambda: [program("nginx"), "-v"],
-        "etcd": lambda: [program("etcd", "ETCD"), "--version"],
-    }
-    pinned = {"Distribution": DISTRIBUTION3, "olareg": OLAREG, "zot": ZOT}
-    found = []
-    for name in names:
-        if name in pinned:
-            found.append(f"{name} {pinned[name].version}")
-            continue
-        ran = subprocess.run(commands[name](), capture_output=True, text=True, check=False)
-        version = re.search(r"v?\d+\.\d+[\w.+~-]*", ran.stdout + ran.stderr)
-        found.append(f"{name} {version[0] if version else 'of unknown version'}")
-    return ", ".join(found)
 
 
 def machine(folder):

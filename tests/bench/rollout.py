@@ -16,7 +16,6 @@ from layers import MIB, Layer
 from link import Link
 from nodes import Etcds, Roadsteads, cluster
 from parts import GIB, Rounds, image_round, renew_memory, settled
-from report import ROLLOUTS, replace_section, versions
 from scale import SCALE
 from servers import all_running, running
 from stored import Bucket
@@ -244,7 +243,7 @@ def tag_puts(report, folder):
                 for server, ports in registries.items():
                     tags = f"r{number}-{clients}-"
                     rounds.take(clients, server, clustered.set_tags(ports, manifest, repositories, tags, clients))
-                clustered.put_all(rounds, clients, etcd, clustered.put_values(etcd.clients_at(), folder, False, clients))
+                clustered.put_all(rounds, clients, etcd, clustered.put_values(etcd.clients_at(), folder, clients))
     for clients in sizes:
         rates = rounds.middle(clients)
         report.row(f"tag PUTs by {clients} clients, per second", rates, "{:,.0f}")
@@ -264,24 +263,3 @@ PARTS = {
     "fsyncs": fsyncs,
     "tag-puts": tag_puts,
 }
-
-SECTION = ROLLOUTS + """
-Measured by `{command}` at commit {commit} (`make bench`).
-Machine: {machine}.
-Versions: {versions}.
-
-### Results
-
-{measured}
-
-### Method
-
-The `store-` parts use MinIO without redirects. A proxy counts the bytes that it sends.
-
-"""
-
-
-def write_section(path, report, parts):
-    method = "\n".join(f"- `{name}`: {' '.join(PARTS[name].__doc__.split())}" for name in dict.fromkeys(report.parts))
-    found = versions(("roadstead", "Distribution", "etcd"))
-    replace_section(path, ROLLOUTS, report.page(SECTION, "run", parts, found) + method)

@@ -66,6 +66,11 @@ def roadstead():
     return str(built)
 
 
+def distribution():
+    """The command of Distribution 3. By default, it exports traces to a local collector."""
+    return ["env", "OTEL_TRACES_EXPORTER=none", str(gotools.installed(DISTRIBUTION3, say))]
+
+
 def olareg():
     """olareg at its pinned version, built once into the cache."""
     if os.environ.get("OLAREG"):
@@ -170,13 +175,9 @@ def command_of(name, folder, port, settings, driver=None):
     if name == "roadstead":
         config.write_text(ROADSTEAD_CONFIG.format(driver=driver, port=port) + settings)
         return [roadstead(), "serve", str(config)]
-    if name == "distribution":
-        config.write_text(DISTRIBUTION_CONFIG.format(driver=driver, port=port))
-        return [program("docker-registry", "DISTRIBUTION"), "serve", str(config)]
     if name == "distribution3":
-        config.write_text(DISTRIBUTION_CONFIG.format(driver=driver, port=port))
-        # By default, it exports traces to a local collector.
-        return ["env", "OTEL_TRACES_EXPORTER=none", str(gotools.installed(DISTRIBUTION3, say)), "serve", str(config)]
+        config.write_text(DISTRIBUTION_CONFIG.format(driver=driver, port=port) + settings)
+        return [*distribution(), "serve", str(config)]
     if name == "olareg":
         return [olareg(), "serve", "--addr", "127.0.0.1", "--port", str(port), "--dir", str(data)]
     if name == "zot":
@@ -199,7 +200,7 @@ class Server:
     ready_path = "/v2/"
 
     def __init__(self, name, folder, traced=False, settings="", driver=None):
-        """`settings` are further lines of Roadstead's configuration, `driver` those of another store."""
+        """`settings` are further lines of the configuration, `driver` those of another store."""
         folder = Path(folder)
         port = free_port()
         self.spawn(name, folder, port, command_of(name, folder, port, settings, driver), traced)

@@ -13,13 +13,14 @@ import time
 from pathlib import Path
 
 from gotools import Problem
+from page import update
 from report import Report
 from servers import say
 
 
 def arguments(text, parts):
     parser = argparse.ArgumentParser(description=text, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--write", metavar="FILE", type=Path, help="write the tables into this file, as Markdown")
+    parser.add_argument("--write", metavar="FILE", type=Path, help="update the rows of this page that were measured")
     parser.add_argument("parts", metavar="PART", nargs="*", help=", ".join(parts))
     given = parser.parse_args()
     unknown = [part for part in given.parts if part not in parts]
@@ -28,8 +29,8 @@ def arguments(text, parts):
     return given
 
 
-def session(text, parts, write):
-    """Measures what was asked for; `write` takes the file, the report and the names of the parts."""
+def session(text, parts):
+    """Measures the parts that the command line names, and returns the exit code."""
     given = arguments(text, parts)
     # A stop from outside unwinds the stack like Ctrl-C does, so that every process is ended.
     for number in (signal.SIGTERM, signal.SIGHUP):
@@ -53,5 +54,5 @@ def session(text, parts, write):
     print(report.tables())
     say(f"{time.monotonic() - began:.0f} s in all")
     if given.write:
-        write(given.write, report, given.parts)
+        update(given.write, report)
     return 1 if report.missed() or report.lacking else 0

@@ -14,7 +14,6 @@ import storeconfig
 from counting import Counting
 from gotools import Problem
 from parts import GIB, MIB, PEER, Rounds
-from report import STORES, replace_section, versions
 from servers import running, say
 from wire import Connection, Image, digest_of, request, upload_at_once
 
@@ -200,32 +199,3 @@ def memory(report, folder):
 
 
 PARTS = {"layer": layer, "commit": commit, "images": images, "requests": requests, "memory": memory}
-
-SECTION = (
-    STORES
-    + """
-Measured by `{command}` at commit {commit} (`make bench-store`).
-Machine: {machine}.
-Versions: {versions}.
-
-### Results
-
-{measured}
-
-### Method
-
-"""
-    + f"""- Both registries use one bucket on loopback, under separate prefixes. Distribution uses its S3 driver's defaults.
-- **Layers**: unique 512 MiB blobs by POST, PATCH and PUT over one connection, in {ROUNDS} rounds.
-- **Last byte to the 201**: timed from when the kernel accepts the last byte of a monolithic PUT. The range covers {COMMIT_ROUNDS} rounds. The time includes the store's work: Garage records each block (10 MB, uncompressed).
-- **Small images**: a unique config, 1 KiB layer and tagged manifest, pushed sequentially.
-- **Requests**: counted by a proxy. Roadstead's background deletes and periodic checks are excluded; all of Distribution's requests count.
-- **Memory**: 32 concurrent 256 MiB uploads to a new server.
-- The store shares cores with the registries and clients, which reduces the ratios.
-"""
-)
-
-
-def write_section(path, report, parts):
-    found = f"{versions(('roadstead', 'Distribution'))}, store {told('SERVER')}"
-    replace_section(path, STORES, report.page(SECTION, "run-store", parts, found))

@@ -8,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from admin import Admin
 from gotools import Problem
 from kit.waiting import until
-from report import WEBHOOKS, replace_section, versions
 from scale import scaled
 from servers import running
 from wire import MANIFEST, Batches, Connection, Image, request
@@ -87,26 +86,6 @@ def backlog(report, directory):
     report.row(f"resident MB after {count:,} changes, no endpoint", {"roadstead": baseline}, "{:.1f}")
     report.row(f"resident MB after {count:,} changes, all undelivered", {"roadstead": after}, "{:.1f}")
     report.at_most("MB added by the backlog", after - baseline, 20)
-
-
-SECTION = """
-Measured by `{command}` at commit {commit} (`make bench-events`).
-Machine: {machine}.
-Versions: {versions}.
-
-### Results
-
-{measured}
-
-### Method
-
-Eight clients push small images, in five rounds. The backlog is 100,000 tag pushes, ten per request.
-"""
-
-
-def write_section(path, report, parts):
-    section = report.page(SECTION, "run-events", parts, versions(("roadstead", "nginx")))
-    replace_section(path, WEBHOOKS, WEBHOOKS + section)
 
 
 PARTS = {"pushes": pushes, "backlog": backlog}

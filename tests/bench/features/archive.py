@@ -5,7 +5,10 @@ import shutil
 import statistics
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
+from admin import Admin
+from features.trash import timed
 from gotools import Problem
 from scale import scaled
 from servers import ran, roadstead, running
@@ -13,7 +16,6 @@ from wire import MANIFEST, Batches, Connection, Image, manifest, request
 
 CLIENTS = 8
 ROUNDS = 5
-REPOSITORIES = 100
 ADMIN = "cluster: {admin: {addr: '127.0.0.1:0'}}\n"
 MODES = {"disabled": "enabled: false", "asynchronous": "enabled: true", "synchronous": "synchronous: true"}
 
@@ -44,40 +46,33 @@ def pushes(report, directory):
 
 
 def image_pushes(count):
-    """A batch of requests for each image."""
-    shared = Image("shared")
+    """A batch of requests for each image, which has its own repository and one blob."""
     for number in range(count):
-        image, path = Image(f"image-{number}"), f"/v2/bench/app{number % REPOSITORIES}"
-        blobs = {image.config_digest: image.config}
-        if number < REPOSITORIES:
-            blobs[shared.layer_digest] = shared.layer
-        body = manifest(image.config_digest, len(image.config), [(shared.layer_digest, len(shared.layer))])
-        batch = [request("POST", f"{path}/blobs/uploads/?digest={name}", blob) + blob for name, blob in blobs.items()]
-        batch.append(request("PUT", f"{path}/manifests/v{number}", body, MANIFEST) + body)
-        yield len(batch), b"".join(batch)
+        image, path = Image(f"image-{number}"), f"/v2/bench/app{number}"
+        body = manifest(image.config_digest, len(image.config), [])
+        upload = request("POST", f"{path}/blobs/uploads/?digest={image.config_digest}", image.config) + image.config
+        yield 2, upload + request("PUT", f"{path}/manifests/v1", body, MANIFEST) + body
 
 
-def restore(report, directory):
-    """Each image has its own tag, manifest and config blob, on the filesystem driver. After a clean shutdown,
-    the time runs from `cluster restore --from-store`, which checks every blob, to the first pull."""
-    count, directory = scaled(100_000), directory / "archive-restore"
-    with running("roadstead", directory, settings=ADMIN) as server:
-        started = time.monotonic()
-        batches = Batches(server.port, 64)
+def recovery(report, directory):
+    """Each image has its own repository and blob, on the filesystem driver. After a clean shutdown, the restore's
+    time runs from `cluster restore --from-store`, which checks every blob, to the first pull. `verify` follows."""
+    count, directory, admin = scaled(150_000), directory / "recovery", Admin()
+    with running("roadstead", directory, settings=admin.settings) as server, closing(Batches(server.port, 128)) as batches:
         batches.send(image_pushes(count))
-        batches.close()
-        pushed = time.monotonic() - started
     shutil.rmtree(directory / "data/roadstead/metadata")
     started = time.monotonic()
     result = ran([roadstead(), "cluster", "restore", "--from-store", "--config", directory / "config", "--output=json"])
-    with running("roadstead", directory, settings=ADMIN) as server, Connection(server.port) as connection:
-        last = count - 1
-        connection.ask(request("GET", f"/v2/bench/app{last % REPOSITORIES}/manifests/v{last}"), expect=200)
+    with running("roadstead", directory, settings=admin.settings) as server, Connection(server.port) as connection:
+        connection.ask(request("GET", f"/v2/bench/app{count - 1}/manifests/v1"), expect=200)
         restored = time.monotonic() - started
-    if json.loads(result)["blobs"] != count + 1:
+        _, verified = timed(admin.run, "verify")
+        memory = server.memory("VmHWM")
+    if json.loads(result)["blobs"] != count:
         raise Problem(f"the restore is incomplete: {result}")
-    report.row(f"seconds to push {count:,} images", {"roadstead": pushed}, "{:.1f}")
-    report.row_at_most(f"seconds to restore {count:,} images from the archive", restored, "{:.2f}", 60)
+    report.row_at_most(f"seconds to restore {count:,} repositories from the archive", restored, "{:.1f}", 60)
+    report.row_at_most(f"seconds to verify {count:,} repositories", verified, "{:.1f}", 10)
+    report.row(f"peak resident MB while verifying {count:,} repositories", {"roadstead": memory}, "{:.0f}")
 
 
-PARTS = {"archive-pushes": pushes, "archive-restore": restore}
+PARTS = {"archive-pushes": pushes, "recovery": recovery}

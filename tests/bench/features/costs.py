@@ -236,10 +236,6 @@ def store_uploads(report: Report, directory: Path) -> None:
     report.row_at_most(f"{UPLOADS} concurrent uploads to S3, failures", len(errors), "{}", 0)
 
 
-METHOD = """
-CPU time is the registry's, without that of the store or the client. "SHA-256 alone" is OpenSSL on the same machine. Every upload is hashed for its digest. Without TLS, each request to S3 also signs a hash of its body. Hashing is several times faster with SHA instructions, so compare machines by the time beyond the hashes.
-"""
-
 PARTS = {
     "follower-token": follower,
     "s3-commits": commits,

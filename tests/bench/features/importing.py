@@ -8,7 +8,7 @@ import time
 from admin import Admin
 from gotools import Problem
 from scale import scaled
-from servers import program, ran, running
+from servers import distribution, ran, running
 from wire import Image
 
 
@@ -72,10 +72,10 @@ def speed(report, directory):
         write_tree(tree, count, count, 100)
         write(f"{tree}/scan.yml", f"version: 0.1\nstorage:\n{driver(tree)}\n".encode())
         started = time.monotonic()
-        ran([program("docker-registry", "DISTRIBUTION"), "garbage-collect", "--dry-run", f"{tree}/scan.yml"])
+        ran([*distribution(), "garbage-collect", "--dry-run", f"{tree}/scan.yml"])
         scan = time.monotonic() - started
         seconds, _ = timed_import(directory / "import", tree, count)
-    report.row(f"seconds to import or scan {count:,} images", {"roadstead": seconds, "distribution": scan}, "{:.1f}")
+    report.row(f"seconds to import or scan {count:,} images", {"roadstead": seconds, "distribution3": scan}, "{:.1f}")
     report.at_most(f"seconds to import {count:,} images", seconds, 30)
 
 

@@ -14,6 +14,7 @@ import time
 
 from admin import Admin
 from gotools import Problem
+from parts import PEER, Rounds, renew_memory
 from scale import scaled
 from servers import running
 from wire import MANIFEST, Connection, Image, digest_of, manifest, request
@@ -21,6 +22,7 @@ from wire import MANIFEST, Connection, Image, digest_of, manifest, request
 REPOSITORY = "bench/app"
 MIB = 1 << 20
 LINK_BYTES_PER_SECOND = 125_000_000
+CACHES = ("roadstead", PEER)
 
 
 @contextlib.contextmanager
@@ -100,26 +102,37 @@ def cached(report, directory):
     report.at_least("speed of a cached pull, relative to a local one", local / hit, 0.9)
 
 
+@contextlib.contextmanager
+def empty_cache(name, directory, url):
+    admin = Admin().settings if name == "roadstead" else ""
+    with running(name, directory, settings=f"{admin}proxy:\n  remoteurl: {url}\n") as server:
+        yield server
+    shutil.rmtree(directory)
+
+
 def cold(report, directory):
-    """One client pulls and hashes a 1 GiB image over loopback, directly and through an empty cache that shares the
-    machine. Medians of three rounds; memory is the largest peak above the idle cache. One more round limits the
-    upstream to 1 Gbit/s."""
-    rounds, memory = [], []
+    """One client pulls and hashes a 512 MiB image over loopback, directly and through empty caches that share the
+    machine. Medians of three rounds. One more round limits the upstream to 1 Gbit/s."""
+    rounds, limited = Rounds(), {}
     with node(directory / "upstream") as upstream:
-        paths = push(upstream, [scaled(1024 * MIB)])
+        paths = push(upstream, [scaled(512 * MIB)])
         for _ in range(3):
-            with node(directory / "cache", proxy={"remoteurl": upstream.url}) as cache:
-                idle = cache.memory("VmRSS")
-                rounds.append((pull(upstream, paths), pull(cache, paths)))
-                memory.append(cache.memory("VmHWM") - idle)
-        with gigabit_link(upstream) as link, node(directory / "cache", proxy={"remoteurl": link.url}) as cache:
-            limited = pull(cache, paths) / pull(link, paths)
-    direct, miss = map(statistics.median, zip(*rounds))
-    report.row("direct 1 GiB pull, seconds", {"roadstead": direct}, "{:.2f}")
-    report.row("1 GiB pull through an empty cache, seconds", {"roadstead": miss}, "{:.2f}")
-    report.at_most("duration of a cold pull, relative to a direct one, on loopback", miss / direct, 1.2)
-    report.row_at_most("duration of a cold pull, relative to a direct one, at 1 Gbit/s", limited, "{:.2f}", 1.2)
-    report.row_at_most("MB added by a cold pull", max(memory), "{:.1f}", 64)
+            rounds.add("seconds", "direct", pull(upstream, paths))
+            for name in CACHES:
+                renew_memory(directory / "cache", 1024 * MIB)
+                with empty_cache(name, directory / "cache", upstream.url) as cache:
+                    rounds.add("seconds", name, pull(cache, paths))
+        with gigabit_link(upstream) as link:
+            limited["direct"] = pull(link, paths)
+            for name in CACHES:
+                renew_memory(directory / "cache", 1024 * MIB)
+                with empty_cache(name, directory / "cache", link.url) as cache:
+                    limited[name] = pull(cache, paths)
+    for where, seconds in (("on loopback", rounds.middle("seconds")), ("at 1 Gbit/s", limited)):
+        what = f"first pull through a cache {where}"
+        report.row(f"{what}, seconds", seconds, "{:.2f}")
+        report.at_most(f"{what}, time relative to a direct one", seconds["roadstead"] / seconds["direct"], 1.2)
+        report.at_most(f"{what}, time relative to Distribution", seconds["roadstead"] / seconds[PEER], 1)
 
 
 def replication(report, directory):

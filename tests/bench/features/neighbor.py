@@ -58,22 +58,6 @@ COLUMNS = {
     "slow steps": "Slow steps",
 }
 
-METHOD = """
-The first project's images are in one repository. They each have a tag and a manifest, and share a config and five layers. A third project has a tenth as many repositories, each with one empty index. The data is pushed once, and the activities run once, in the order of the table. The nodes, MinIO and all clients share the machine. Redirects are disabled, `gc.readingdelay` is 0, and `gc.rate` is 5,000, ten times the default.
-
-- **The second project** sends 50 GETs per second, alternately for a manifest and a 1 KiB layer, and pushes two images per second, each with a new 1 MiB layer. It sends a password with each request, and uses three connections for pulls and three for pushes, spread over the nodes.
-- **Percentiles** cover every GET and every whole push that was due during the activity, timed from when it was due. Failed ones count too. In less than 50 s there are fewer than 100 pushes, so their p99 is the slowest. The target is four times the quiet value.
-- **Longest `apply`** is the highest bucket of `roadstead_raft_apply_duration_seconds` that grew on any node. It is wall-clock time, and includes waiting for a core. The target is 20 ms. Slow steps are those of all nodes in buckets that end above it.
-- **Rescan**: two workers submit reports with 150 CVEs, without running a scanner. They start with one database and continue with a newer one, and each database queues every image. A time limit ends both passes, so the row counts the scans. Set `BENCH_SCAN_SECONDS` high enough to finish them.
-- **Member's queries**: the first project's owner requests the catalog, the home page, a search, a CVE search and the project's audit log in turn. The CVE search finds the images that were scanned.
-- **Trash pages**: the owner and an anonymous client request the first page in turn, while the deleted repository is in the trash. Like the queries, these are sent one at a time, at most 20 per second.
-- **Slow uploads**: 100 chunked uploads to one node, at 1 Mbit/s each. In 30 s they send more than `buffermemory`.
-- **Retention** removes the older half of the images, and the **restore** undoes that run.
-- **Collection**: a second repository with 500 blobs is purged, and the time ends when their objects are deleted.
-- **Expiry**: `gc.trash` is lowered to 1 s, and `gc run` empties the trash. This also deletes the blobs of the scan reports.
-- **Webhooks**: 50 projects inside the first get ten each, the most that a project can have. They have no events to send. The row includes their creation, in one change.
-"""
-
 
 def duration(seconds: float) -> float:
     return max(seconds * min(SCALE, 1), 2)
