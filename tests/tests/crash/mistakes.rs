@@ -1,7 +1,7 @@
 //! Verifies that the crash tests detect a missing fsync. Each kind of fsync is suppressed in turn,
 //! which must cause data loss.
 //!
-//! The file system suppresses them, so RocksDB's fsyncs are covered too. `docs/design/durability.md` lists
+//! The file system suppresses them, so RocksDB's fsyncs are covered too. `docs/design/testing.md` lists
 //! the fsyncs that no test covers.
 
 use std::time::Duration;
