@@ -232,6 +232,7 @@ mod tests {
             caller: None,
             origin: None,
             action: Some(Action::DeleteTag(delete)),
+            step_items: 0,
         };
         let peer = Peer {
             instance: "i".to_owned(),

@@ -84,6 +84,9 @@ pub(crate) const SLACK_MAX: Duration = Duration::from_secs(10);
 /// memory that it uses compared with a small one.
 pub(crate) const STATE_CACHE_BYTES: usize = 6 << 20;
 
+/// Bytes that a long scan reads from a file at a time, instead of one block.
+pub(crate) const SCAN_READ_BYTES: usize = 64 << 10;
+
 /// The size of a partition of an SST file's index or filter, in bytes. A lookup reads one partition
 /// at a time.
 pub(crate) const INDEX_PART_BYTES: usize = 4 << 10;
@@ -138,7 +141,7 @@ pub(crate) const RECENT_BYTES_MAX: usize = 512 << 10;
 
 /// Tags and manifests in a step whose size the proposer chooses, and about how long each takes.
 pub(crate) const STEP_ITEMS_MIN: usize = 12;
-pub(crate) const STEP_ITEMS_MAX: usize = 64;
+pub(crate) const STEP_ITEMS_MAX: usize = crate::metadata::limits::FULL_STEP_ITEMS;
 pub(crate) const STEP_ITEM_TIME: Duration = Duration::from_micros(300);
 
 /// Removals up to which a command does not wait for its turn among the steps of long operations.

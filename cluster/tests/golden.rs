@@ -61,6 +61,7 @@ fn replay(actions: impl IntoIterator<Item = Action>) -> (Memory, String) {
             origin: None,
             caller: Some(Box::new(caller)),
             action: Some(action),
+            step_items: 0,
         };
         let mut transaction = Transaction::new(&state);
         let response = apply(&mut transaction, &command).expect("a valid command");

@@ -32,6 +32,7 @@ fn digest(number: usize) -> String {
 struct Machine {
     state: Memory,
     now_ms: u64,
+    step_items: u32,
     rows: Cell<usize>,
     /// The rows of the largest step, and of all.
     cost: (usize, usize),
@@ -76,6 +77,7 @@ impl Machine {
         let command = Command {
             now_ms: self.now_ms,
             unix_ms: self.now_ms,
+            step_items: self.step_items,
             action: Some(action),
             ..Command::default()
         };
@@ -233,6 +235,40 @@ fn deleting_restoring_and_destroying_take_linear_work_in_short_steps() {
             assert!(large.1 <= small.1 * 9 / 2, "{small:?} {large:?}");
         }
     }
+}
+
+#[test]
+fn the_proposer_can_shrink_every_step() {
+    for destroy in [Machine::expire, Machine::purge] {
+        let operations = [Machine::delete, Machine::restore, Machine::delete, destroy];
+        let [full, small] = [0, 12].map(|step_items| {
+            let mut machine = Machine::with_images(200);
+            machine.step_items = step_items;
+            let largest = operations.map(|operation| {
+                machine.cost = (0, 0);
+                operation(&mut machine);
+                machine.cost.0
+            });
+            let left = trash::entries(&machine.state, &[], u64::MAX).expect("no fault");
+            assert_eq!(left.items, []);
+            assert_eq!(invariant::check(&machine.state).expect("no fault"), [""; 0]);
+            largest
+        });
+        for (full, small) in full.into_iter().zip(small) {
+            assert!(3 * small < full, "{small} {full}");
+        }
+    }
+}
+
+#[test]
+fn level_5_ignores_the_proposers_step_size_as_its_release_does() {
+    let [full, small] = [0, 1].map(|step_items| {
+        let mut machine = Machine::with_large_manifests(5, |_| ());
+        machine.step_items = step_items;
+        machine.delete();
+        machine.state
+    });
+    assert!(full == small);
 }
 
 #[test]

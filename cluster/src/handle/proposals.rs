@@ -92,11 +92,14 @@ impl Metadata {
         let caller = caller.map(|caller| Box::new(events::caller_at(level, &caller)));
         // A leader on the first release has no batch call.
         let is_batched = level > level::BASE && context.trace.is_none();
+        let is_sized = is_step(&action) && level >= level::CHOSEN_STEPS;
+        let step_items = if is_sized { self.items_per_step() } else { 0 };
         let command = Command {
             now_ms: 0,
             unix_ms: 0,
             origin,
             caller,
+            step_items: step_items as u32,
             action: Some(action),
         };
         let bytes = command.encoded_len();

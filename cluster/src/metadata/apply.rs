@@ -44,6 +44,7 @@ pub fn apply<V: View + ?Sized>(
         .caller
         .as_ref()
         .is_some_and(|it| it.credential == upload::REPAIR_CREDENTIAL);
+    transaction.step_items = command.step_items;
     let response = execute_once(transaction, moment, command, action)?;
     events::append(transaction, moment, command.caller.as_deref())?;
     // Members on an older release would not write these rows, and the replicas would diverge.

@@ -115,3 +115,5 @@ pub const COMPARISONS: u64 = 6;
 pub const KEPT_TAGS: u64 = 6;
 /// An exception to a vulnerability rule can name repositories, and webhooks can select the gate's notices.
 pub const EXCEPTIONS: u64 = 6;
+/// The proposer chooses the size of every step of a long operation.
+pub(crate) const CHOSEN_STEPS: u64 = 6;

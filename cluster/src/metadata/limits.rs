@@ -8,6 +8,9 @@
 /// this. Every other command waits while a step is applied.
 pub(crate) const SHORT_STEP_DIVISOR: usize = 4;
 
+/// The `step_items` of a command that takes a full step.
+pub(crate) const FULL_STEP_ITEMS: usize = 64;
+
 /// Bytes of manifests after which a step ends. Ordinary manifests reach the limits on rows first.
 pub(super) const MANIFEST_BYTES_PER_STEP: u64 = 2 << 20;
 

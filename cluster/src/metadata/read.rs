@@ -9,8 +9,6 @@ use roadstead_proto::rpc::state::{
 };
 
 use super::keys;
-use super::level;
-use super::limits::SHORT_STEP_DIVISOR;
 use super::view::{Fault, View, ViewExt};
 
 /// A blob as linked in one repository.
@@ -305,14 +303,4 @@ pub fn robots<V: View + ?Sized>(
 /// Returns the token-signing public key of a current member.
 pub fn signing_key<V: View + ?Sized>(view: &V, key_id: &str) -> Result<Option<SigningKey>, Fault> {
     view.row(&keys::signing_key(key_id))
-}
-
-/// Returns the limit of one step at the cluster's level.
-pub(super) fn step_limit<V: View + ?Sized>(view: &V, limit: usize) -> Result<usize, Fault> {
-    let is_short = feature_level(view)? >= level::SHORT_STEPS;
-    Ok(if is_short {
-        limit / SHORT_STEP_DIVISOR
-    } else {
-        limit
-    })
 }

@@ -16,9 +16,8 @@ use super::limits::{
 };
 use super::manifest::{remove, remove_tag};
 use super::moment::Moment;
-use super::read::step_limit;
 use super::refusal::{deletion, refuse};
-use super::step_bytes::StepBytes;
+use super::step_bytes::{StepBytes, chosen_part, step_limit};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{description, immutability, keys, removed, trash};
@@ -109,7 +108,8 @@ fn remove_manifests<V: View + ?Sized>(
     let from = manifests.start_after(last);
     let (mut contents, contents_max) = (0, step_limit(transaction, CONTENTS_PER_DELETION_STEP)?);
     let mut bytes = StepBytes::at_level(transaction)?;
-    for key in bytes.take_manifests(transaction, &manifests, &from, MANIFESTS_PER_DELETION_STEP)? {
+    let limit = chosen_part(transaction, MANIFESTS_PER_DELETION_STEP)?;
+    for key in bytes.take_manifests(transaction, &manifests, &from, limit)? {
         *last = keys::last_part(&key);
         // The manifest's own deletion may have begun before that of the repository.
         transaction.delete(&keys::deletion(repository, last));

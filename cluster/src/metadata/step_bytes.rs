@@ -1,4 +1,4 @@
-//! Ends a step early if its manifests are large.
+//! Limits the rows of a step, and ends it early if its manifests are large.
 //!
 //! Deleting or restoring a manifest copies its body, and removing its last tag rewrites its
 //! annotations. A limit on rows alone would let one step read and write hundreds of megabytes.
@@ -7,9 +7,37 @@ use roadstead_proto::rpc::metadata::Removal;
 use roadstead_proto::rpc::state::Manifest;
 
 use super::keys::Prefix;
-use super::limits::{MANIFEST_BYTES_PER_STEP, MANIFEST_PAGE_GROWTH};
+use super::limits::{
+    FULL_STEP_ITEMS, MANIFEST_BYTES_PER_STEP, MANIFEST_PAGE_GROWTH, SHORT_STEP_DIVISOR,
+};
+use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{keys, level, read};
+
+/// Returns the limit of the current step at the cluster's level.
+pub(super) fn step_limit<V: View + ?Sized>(
+    transaction: &Transaction<'_, V>,
+    limit: usize,
+) -> Result<usize, Fault> {
+    let is_short = read::feature_level(transaction)? >= level::SHORT_STEPS;
+    let divisor = if is_short { SHORT_STEP_DIVISOR } else { 1 };
+    chosen_part(transaction, limit / divisor)
+}
+
+/// Returns the part of a full step's limit that the proposer chose.
+pub(super) fn chosen_part<V: View + ?Sized>(
+    transaction: &Transaction<'_, V>,
+    limit: usize,
+) -> Result<usize, Fault> {
+    let items = transaction.step_items as usize;
+    let is_chosen = (1..FULL_STEP_ITEMS).contains(&items)
+        && read::feature_level(transaction)? >= level::CHOSEN_STEPS;
+    Ok(if is_chosen {
+        (limit * items).div_ceil(FULL_STEP_ITEMS)
+    } else {
+        limit
+    })
+}
 
 /// The bytes of manifests that a step may still change. Its last image may exceed them.
 #[derive(Debug)]

@@ -29,6 +29,8 @@ pub struct Transaction<'a, V: View + ?Sized> {
     pub(super) is_repair: bool,
     /// Describes what the current command removes. Without it, nothing enters the trash.
     pub(super) removal: Option<TrashRecord>,
+    /// The size of the current command's step, as its proposer chose it.
+    pub(super) step_items: u32,
 }
 
 impl<'a, V: View + ?Sized> Transaction<'a, V> {
@@ -43,6 +45,7 @@ impl<'a, V: View + ?Sized> Transaction<'a, V> {
             pull_rule: None,
             is_repair: false,
             removal: None,
+            step_items: 0,
         }
     }
 

@@ -18,6 +18,15 @@ fn the_caller_keeps_its_field_number() {
 }
 
 #[test]
+fn the_step_size_keeps_its_field_number() {
+    let command = Command {
+        step_items: 12,
+        ..Command::default()
+    };
+    expect!["280c"].assert_eq(&encoded(&command));
+}
+
+#[test]
 fn account_changes_keep_their_encoding() {
     use rpc::change_account::{Change, CreateToken, Delete, RevokeAll, SignIn};
     let changes = [
@@ -162,6 +171,7 @@ fn the_command_envelope_keeps_its_encoding() {
             lowest_outstanding: 6,
         }),
         action: Some(Action::ChangeSettings(rpc::ChangeSettings::default())),
+        step_items: 0,
     };
     expect!["080110021a0808031004180520066a00"].assert_eq(&encoded(&command));
 }

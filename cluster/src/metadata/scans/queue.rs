@@ -10,8 +10,7 @@ use crate::metadata::keys::{self as all, Prefix, Table, scans as keys};
 use crate::metadata::level;
 use crate::metadata::limits::{ROWS_PER_SCAN, SCAN_SWEEP_BYTES};
 use crate::metadata::moment::Moment;
-use crate::metadata::read::step_limit;
-use crate::metadata::step_bytes::StepBytes;
+use crate::metadata::step_bytes::{StepBytes, step_limit};
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, Transaction, View, read};
 

@@ -11,9 +11,8 @@ use crate::metadata::hold::unlink;
 use crate::metadata::keys::{self as live, trash as keys};
 use crate::metadata::limits::TRASH_ROWS_PER_STEP;
 use crate::metadata::moment::Moment;
-use crate::metadata::read::step_limit;
 use crate::metadata::refusal::respond;
-use crate::metadata::step_bytes::StepBytes;
+use crate::metadata::step_bytes::{StepBytes, step_limit};
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, Transaction, View, read, removed};
 

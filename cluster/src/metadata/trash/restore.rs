@@ -15,9 +15,8 @@ use super::rows;
 use crate::metadata::keys::{self as live, trash as keys};
 use crate::metadata::limits::TRASH_ROWS_PER_STEP;
 use crate::metadata::moment::Moment;
-use crate::metadata::read::step_limit;
 use crate::metadata::refusal::{refuse, refuse_with_details, respond};
-use crate::metadata::step_bytes::StepBytes;
+use crate::metadata::step_bytes::{StepBytes, step_limit};
 use crate::metadata::view::ViewExt;
 use crate::metadata::{
     Fault, Transaction, View, activity, description, hold, level, manifest, read, usage,
