@@ -5,6 +5,8 @@ use std::cell::OnceCell;
 use rocksdb::{ReadOptions, Snapshot};
 
 use super::{Generation, StateStore};
+use crate::limits::SCAN_READ_BYTES;
+use crate::metadata::limits::ROWS_PER_SCAN;
 use crate::metadata::view::Row;
 use crate::metadata::{Fault, Table, View};
 use crate::store::memo::Memo;
@@ -181,6 +183,9 @@ impl View for SnapshotView<'_> {
         // A long scan, such as a tag listing, must not evict the blocks that pulls need. A pull
         // only checks whether any row exists.
         at.fill_cache(limit == 1);
+        if limit >= ROWS_PER_SCAN {
+            at.set_readahead_size(SCAN_READ_BYTES);
+        }
         self.generation.scan(table, prefix, from, None, limit, at)
     }
 

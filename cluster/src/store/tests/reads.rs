@@ -124,3 +124,25 @@ fn pushing_deleting_and_restoring_an_image_takes_few_reads() {
     assert_eq!(tags, IMAGES as u64);
     assert_eq!([push, deletion, machine.take()], [[4, 0], [7, 3], [5, 0]]);
 }
+
+/// Returns the number of read system calls that this thread has made.
+fn system_reads() -> usize {
+    let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+    let reads = counters.lines().find_map(|it| it.strip_prefix("syscr: "));
+    reads.unwrap().parse().unwrap()
+}
+
+#[test]
+fn a_long_scan_reads_many_blocks_with_each_system_call() {
+    let (_directory, state, applied) = super::opened();
+    let hash = |number: usize| Algorithm::Sha256.digest(&number.to_be_bytes()).to_string();
+    // Each row fills a block.
+    let row = |number| String::from_iter((0..64).map(|part| hash(number * 64 + part)));
+    let rows = (0..512).map(|it| ((Table::Counters, hash(it).into()), Some(row(it).into())));
+    state.write(rows.collect(), &applied).unwrap();
+    state.flush_memtables().unwrap();
+    let before = system_reads();
+    let rows = state.view(|view| view.scan(Table::Counters, b"sha256:", &[], 512));
+    assert_eq!(rows.unwrap().len(), 512);
+    assert!(system_reads() - before < 128);
+}
