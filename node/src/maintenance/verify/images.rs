@@ -2,11 +2,14 @@
 
 use std::collections::HashSet;
 
-use roadstead_cluster::metadata::{Fault, View};
-use roadstead_cluster::{Error, Metadata, read};
+use futures::future::join_all;
+use roadstead_cluster::metadata::view::{Row, ViewExt};
+use roadstead_cluster::metadata::{Fault, Table, View, keys};
+use roadstead_cluster::{Error, Metadata, garbage, read};
 use roadstead_proto::{Manifest, MediaType};
 
-use super::limits::{IMAGE_MANIFESTS_MAX, TAGS_PER_STEP};
+use super::limits::{IMAGE_CHECK_THREADS, IMAGE_MANIFESTS_MAX, TAGS_PER_STEP};
+use crate::base::task::spawn_blocking;
 
 /// A tag whose image references content that is missing from its repository.
 #[derive(Debug)]
@@ -19,50 +22,60 @@ pub(crate) struct Incomplete {
 }
 
 /// A scan of all tags, in steps.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Scan {
-    repository: Option<String>,
-    /// Set while `repository` has more tags.
-    last_tag: Option<String>,
+    /// The key at which the next step starts, or `None` after the last one.
+    next: Option<Vec<u8>>,
+}
+
+impl Default for Scan {
+    fn default() -> Self {
+        let next = Some(Vec::new());
+        Self { next }
+    }
 }
 
 impl Scan {
-    /// Checks the next page of tags. Returns `None` after the last one.
+    /// Checks the next page of tags, which may span many repositories. Returns `None` after the
+    /// last one.
     pub(crate) async fn step(
         &mut self,
         metadata: &Metadata,
     ) -> Result<Option<Vec<Incomplete>>, Error> {
-        let page = metadata.read(|view| self.next_tags(view)).await?;
-        let Some((repository, tags)) = page else {
+        let Some(from) = self.next.take() else {
             return Ok(None);
         };
+        let rows = metadata.read(|view| self.next_tags(view, &from)).await?;
+        let checks = rows
+            .chunks(TAGS_PER_STEP / IMAGE_CHECK_THREADS)
+            .map(|part| {
+                let (metadata, part) = (metadata.clone(), part.to_vec());
+                spawn_blocking(move || metadata.read_local(|view| check_all(view, &part)))
+            });
         let mut found = Vec::new();
-        for tag in tags {
-            found.extend(metadata.read_local(|view| check(view, &repository, tag))?);
-            tokio::task::yield_now().await;
+        for checked in join_all(checks).await {
+            found.extend(checked.map_err(|error| Error::Stopped(error.into()))??);
         }
         Ok(Some(found))
     }
 
-    fn next_tags(&mut self, view: &dyn View) -> Result<Option<(String, Vec<String>)>, Fault> {
-        if self.last_tag.is_none() {
-            let mut next = read::repositories(view, self.repository.as_deref(), 1)?;
-            self.repository = next.items.pop();
-        }
-        let Some(repository) = self.repository.clone() else {
-            return Ok(None);
-        };
-        let last = self.last_tag.take();
-        let Some(page) = read::tags(view, &repository, last.as_deref(), TAGS_PER_STEP)? else {
-            return Ok(Some((repository, Vec::new())));
-        };
-        self.last_tag = page.items.last().filter(|_| page.has_more).cloned();
-        Ok(Some((repository, page.items)))
+    fn next_tags(&mut self, view: &dyn View, from: &[u8]) -> Result<Vec<Row>, Fault> {
+        let rows = view.scan(Table::Tags, &[], from, TAGS_PER_STEP)?;
+        let last = rows.last().filter(|_| rows.len() == TAGS_PER_STEP);
+        self.next = last.map(|(key, _)| keys::after(key));
+        Ok(rows)
     }
 }
 
-fn check(view: &dyn View, repository: &str, tag: String) -> Result<Option<Incomplete>, Fault> {
-    let Some(row) = read::tag(view, repository, &tag)? else {
+fn check_all(view: &dyn View, tags: &[Row]) -> Result<Vec<Incomplete>, Fault> {
+    let names = tags.iter().filter_map(|(key, _)| keys::split(key));
+    names
+        .filter_map(|[repository, tag]| check(view, repository, tag).transpose())
+        .collect()
+}
+
+fn check(view: &dyn View, repository: &str, tag: &str) -> Result<Option<Incomplete>, Fault> {
+    let Some(row) = read::tag(view, repository, tag)? else {
         return Ok(None);
     };
     let lacking = lacking(view, repository, &row.digest)?;
@@ -73,7 +86,7 @@ fn check(view: &dyn View, repository: &str, tag: String) -> Result<Option<Incomp
     };
     Ok(Some(Incomplete {
         repository: repository.to_owned(),
-        tag,
+        tag: tag.to_owned(),
         digest: row.digest,
         detail,
     }))
@@ -107,14 +120,56 @@ pub(crate) fn lacking(view: &dyn View, repository: &str, root: &str) -> Result<V
                 pending.push(digest);
                 continue;
             }
-            match read::blob(view, repository, &digest)? {
-                None => lacking.push(format!("blob {digest} is absent")),
-                Some(found) if found.blob.damaged => {
-                    lacking.push(format!("blob {digest} is damaged"));
-                }
-                Some(_) => {}
+            if !view.has(&keys::link(repository, &digest))? {
+                lacking.push(format!("blob {digest} is absent"));
+            } else if garbage::blob(view, &digest)?.is_none_or(|blob| blob.damaged) {
+                lacking.push(format!("blob {digest} is damaged"));
             }
         }
     }
     Ok(lacking)
+}
+
+#[cfg(test)]
+mod tests {
+    use roadstead_proto::rpc::metadata::PutManifest;
+    use roadstead_proto::rpc::metadata::command::Action;
+
+    use super::*;
+    use crate::testing::state::State;
+
+    #[test]
+    fn a_step_checks_the_tags_of_many_repositories_with_few_reads() {
+        let config = format!(
+            r#"{{"mediaType":"a/b","digest":"sha256:{:064x}","size":1}}"#,
+            0
+        );
+        let body = format!(r#"{{"schemaVersion":2,"config":{config},"layers":[]}}"#);
+        let names = Vec::from_iter((0..2 * TAGS_PER_STEP + 1).map(|it| format!("app{it:03}")));
+        let mut state = State::with_projects();
+        for name in &names {
+            state.apply(Action::PutManifest(PutManifest {
+                repository: name.clone(),
+                digest: format!("sha256:{:064x}", 1),
+                media_type: roadstead_proto::media_type::OCI_IMAGE_MANIFEST.into(),
+                body: body.clone().into(),
+                tags: vec!["v1".into()],
+                ..PutManifest::default()
+            }));
+        }
+        let (mut scan, mut steps) = (Scan::default(), 0);
+        let (found, reads) = state.count(|view| {
+            let mut found = Vec::new();
+            while let Some(from) = scan.next.take() {
+                found.extend(check_all(view, &scan.next_tags(view, &from)?)?);
+                steps += 1;
+            }
+            Ok(found)
+        });
+        assert_eq!(
+            Vec::from_iter(found.into_iter().map(|it| it.repository)),
+            names
+        );
+        assert_eq!((steps, reads / names.len()), (3, 8));
+    }
 }

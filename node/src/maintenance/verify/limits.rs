@@ -19,6 +19,9 @@ pub const VERIFY_REPOSITORIES_NAMED: usize = 5;
 /// Number of tags listed at a time in the search for incomplete images.
 pub(super) const TAGS_PER_STEP: usize = 256;
 
+/// Threads that check those tags.
+pub(super) const IMAGE_CHECK_THREADS: usize = 2;
+
 /// Maximum number of manifests per image that are checked for missing content.
 pub(super) const IMAGE_MANIFESTS_MAX: usize = 1_024;
 
