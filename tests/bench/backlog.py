@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Optional
 
 import condatools
-from collecting import REPOSITORIES, SIZE, collecting, leave_garbage
+from collecting import REPOSITORIES, SIZE, UNTHROTTLED, collecting, leave_garbage
 from features.importing import write
 from features.moving import RCLONE, minio
 from gotools import Problem
@@ -18,7 +18,7 @@ from scale import scaled
 from servers import distribution, ran
 from wire import Connection, Image, digest_of, request
 
-DEFAULT_RATE, FULL_RATE = 500, 100_000
+DEFAULT_RATE = 500
 # The default rate would take minutes for the whole backlog, so it gets a sample.
 SAMPLE = scaled(2_000)
 PULL_INTERVAL = 0.02
@@ -74,11 +74,11 @@ def collect_offline(directory: Path, count: int, driver: str) -> float:
 
 def compare(report: Report, directory: Path, store: str, count: int, offline: float, driver: Optional[str] = None) -> None:
     default, _ = collect(directory / "roadstead", SAMPLE, DEFAULT_RATE, driver)
-    full, slowest = collect(directory / "roadstead", count, FULL_RATE, driver)
+    full, slowest = collect(directory / "roadstead", count, UNTHROTTLED, driver)
     what = f"{count:,} blobs {store}"
     report.row(f"{what}, seconds", {"roadstead": count / full, "distribution3": offline}, "{:.1f}")
     report.row(f"{what}, slowest pull meanwhile, milliseconds", {"roadstead": slowest * 1e3}, "{:.0f}")
-    report.row(f"blobs per second {store} with the default `gc.rate`", {"roadstead": default}, "{:.0f}")
+    report.row(f"blobs per second {store} with default settings", {"roadstead": default}, "{:.0f}")
     report.at_most(f"{what}, time relative to Distribution", count / full / offline, 1)
 
 
@@ -98,5 +98,6 @@ def on_minio(report: Report, directory: Path) -> None:
         ran([condatools.installed(RCLONE), "copy", *options, directory / "tree", remote])
         theirs = {**bucket["s3"], "rootdirectory": "/" + remote.rpartition("/")[2]}
         offline = collect_offline(directory, count, f"  s3: {json.dumps(theirs)}")
-        compare(report, directory, "on MinIO", count, offline, f"  s3: {json.dumps(bucket['s3'])}")
+        ours = f"  s3: {json.dumps(bucket['s3'])}\n  redirect:\n    disable: true"
+        compare(report, directory, "on MinIO", count, offline, ours)
     shutil.rmtree(directory)

@@ -18,6 +18,8 @@ from wire import Batches, request
 
 GRACE = 5
 HELD_BACK = 1
+# With this rate, the duty cycle is lifted too.
+UNTHROTTLED = 100_000
 DEBUG_PORTS = range(7400, 7450)
 SEEDERS = 2
 CONNECTIONS = 64
@@ -38,6 +40,7 @@ gc:
   readingdelay: 0s
   trash: 0s
   rate: {rate}
+  dutycycle: {duty_cycle}
 """
 
 COLLECTED = re.compile(r'^roadstead_gc_collected_total\{kind="(links|objects)"\} (\d+)', re.MULTILINE)
@@ -86,7 +89,8 @@ class Collecting:
 @contextlib.contextmanager
 def collecting(folder, rate, driver=None):
     debug, admin = free_ports(2, DEBUG_PORTS)
-    settings = SETTINGS.format(debug=debug, admin=admin, grace=GRACE, rate=rate, metadata=folder / "metadata")
+    throttle = {"rate": rate, "duty_cycle": 100 if rate == UNTHROTTLED else 50}
+    settings = SETTINGS.format(debug=debug, admin=admin, grace=GRACE, metadata=folder / "metadata", **throttle)
     with running("roadstead", folder, settings=settings, driver=driver) as server:
         yield Collecting(server, debug, admin)
 

@@ -1,4 +1,4 @@
-"""Pushes with `zb`, the benchmark tool of zot."""
+"""Pushes with `zb`, the benchmark tool of zot. It drops the query of an upload's URL, so Distribution refuses it."""
 
 import dataclasses
 import re
@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import gotools
-from parts import MIB, PEER, ROUNDS, renew_memory
+from parts import MIB, ROUNDS, renew_memory
 from report import Report
 from servers import ZOT, Server, all_running, say
 
@@ -28,7 +28,7 @@ def pushes_per_second(server: Server, test: str, directory: Path) -> float:
 
 
 def zb(report: Report, directory: Path) -> None:
-    with all_running(("roadstead", PEER, "zot"), directory) as servers:
+    with all_running(("roadstead", "zot"), directory) as servers:
         for test, how in TESTS.items():
             rounds: dict[str, list[float]] = {server.name: [] for server in servers}
             for server in servers * ROUNDS:

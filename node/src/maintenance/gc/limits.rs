@@ -16,8 +16,9 @@ pub const COLLECTED_PER_STEP: usize = 256;
 pub const CONDEMNED_PER_STEP: usize = 32;
 
 /// Objects deleted in one step, with one call to the store. On S3 this is one request. On a
-/// filesystem it keeps the disk busy; `make bench-gc` measures the effect.
-pub const DELETED_PER_STEP: usize = 64;
+/// filesystem it keeps the disk busy; `make bench-gc` measures the effect. Other stores need a
+/// request for each object, and must finish all of them within one timeout.
+pub const DELETED_PER_STEP: usize = 256;
 
 /// Uploads or untagged manifests expired in one step. Each may release many blobs.
 pub const EXPIRED_PER_STEP: usize = 32;

@@ -435,6 +435,22 @@ async fn a_scan_condemns_all_due_links_in_several_steps() {
     assert_eq!(node.collect_once().await.expect("a cycle").links, count);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_high_rate_deletes_hundreds_of_objects_with_one_call() {
+    let mut node = node().await;
+    for number in 0..200 {
+        node.push_garbage(u64::to_string(&number).leak().as_bytes())
+            .await;
+    }
+    assert_eq!(node.run(Run::default()).await.expect("a run").objects, 200);
+    // The last objects can be due a moment later than the others.
+    assert!(
+        node.store.batches().len() <= 2,
+        "{:?}",
+        node.store.batches()
+    );
+}
+
 /// The reading delay is shorter than a command takes, so an object can appear behind the cursor. If
 /// the next turn missed it, it would have to wait for a round.
 #[tokio::test(flavor = "multi_thread")]

@@ -38,6 +38,8 @@ pub(super) struct Shim {
     // Content that reads return instead of the stored object.
     corrupted: Mutex<BTreeMap<String, Bytes>>,
     deletes: Mutex<BTreeMap<String, u64>>,
+    // The number of keys in each call.
+    batches: Mutex<Vec<usize>>,
     // Keys that have an unfinished write in addition to any stored object.
     leftovers: Mutex<BTreeSet<ObjectKey>>,
     requested: Notify,
@@ -69,6 +71,7 @@ impl Default for Shim {
             panics_on_delete: AtomicBool::new(false),
             corrupted: Mutex::default(),
             deletes: Mutex::default(),
+            batches: Mutex::default(),
             leftovers: Mutex::default(),
             requested: Notify::new(),
             gate: Arc::new(Semaphore::new(Semaphore::MAX_PERMITS / 2)),
@@ -162,6 +165,10 @@ impl Shim {
     }
 
     /// Returns the number of delete requests for a key.
+    pub(super) fn batches(&self) -> Vec<usize> {
+        lock(&self.batches).clone()
+    }
+
     pub(super) fn deletes_of(&self, key: &str) -> u64 {
         lock(&self.deletes).get(key).copied().unwrap_or_default()
     }
@@ -230,6 +237,7 @@ impl BlobStore for Shim {
     }
 
     async fn delete(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
+        lock(&self.batches).push(keys.len());
         for key in keys {
             *lock(&self.deletes)
                 .entry(key.as_str().to_owned())
