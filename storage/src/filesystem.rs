@@ -240,8 +240,7 @@ impl BlobStore for Filesystem {
     async fn read(&self, key: &ObjectKey, range: Option<Range<u64>>) -> Result<BlobReader> {
         let path = self.layout.paths(key)?.object;
         let root = Arc::clone(self.layout.root());
-        let opened = blocking::run("open object", move || reader::open(path, root)).await?;
-        opened.read(range)
+        blocking::run("open object", move || reader::open(path, root)?.read(range)).await
     }
 
     async fn size(&self, key: &ObjectKey) -> Result<u64> {

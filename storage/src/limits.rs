@@ -19,6 +19,9 @@ pub const MARKER_BYTES_MAX: u64 = 4096;
 /// pool, and small enough for every reader to hold two.
 pub(crate) const READ_CHUNK_BYTES: usize = 128 * 1024;
 
+/// Bytes up to which the task that opens a file also reads it.
+pub(crate) const SMALL_READ_BYTES: u64 = 4096;
+
 /// Bytes that a writer buffers before passing them to the blocking pool. At this size, the handoff
 /// costs less than copying the data. Each open upload may hold two batches: one being filled and
 /// one being written.

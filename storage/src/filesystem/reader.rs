@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use super::mount::look_up;
 use super::{blocking, probe};
 use crate::error::{Error, Result};
-use crate::limits::READ_CHUNK_BYTES;
+use crate::limits::{READ_CHUNK_BYTES, SMALL_READ_BYTES};
 use crate::store::{BlobReader, range_within};
 
 /// An open object.
@@ -90,16 +90,22 @@ fn read_error(action: &str, path: &Path, root: &Path, error: io::Error) -> Error
 }
 
 impl Object {
+    /// Runs on the blocking pool. A small range is read immediately, because a second task would
+    /// cost more than the read.
     pub(super) fn read(self, range: Option<Range<u64>>) -> Result<BlobReader> {
         let range = range_within(range, self.size)?;
         let (size, file) = (self.size, Arc::clone(&self.file));
         let modified = Some(self.modified_unix_ms);
-        let reading = Reading {
-            object: Arc::new(self),
-            rest: range.clone(),
-            ahead: None,
+        let chunks = if (1..=SMALL_READ_BYTES).contains(&(range.end - range.start)) {
+            stream::iter([self.chunk(range.clone())]).boxed()
+        } else {
+            let reading = Reading {
+                object: Arc::new(self),
+                rest: range.clone(),
+                ahead: None,
+            };
+            stream::unfold(reading, Reading::next).boxed()
         };
-        let chunks = stream::unfold(reading, Reading::next).boxed();
         Ok(BlobReader::new(size, range, chunks)
             .with_file(file)
             .modified_at(modified))

@@ -104,6 +104,20 @@ async fn object_truncated_while_it_is_read_is_damaged() {
 }
 
 #[tokio::test]
+async fn small_range_is_read_by_the_task_that_opens_the_file() {
+    let (directory, store) = store().await;
+    let key = key("object");
+    put(&store, &key, b"0123456789".to_vec()).await;
+    let mut chunks = store.read(&key, Some(2..5)).await.unwrap().into_chunks();
+    fs::write(directory.path().join("object"), "").unwrap();
+    assert_eq!(
+        chunks.next().now_or_never().unwrap().unwrap().unwrap(),
+        "234"
+    );
+    assert!(chunks.next().now_or_never().unwrap().is_none());
+}
+
+#[tokio::test]
 async fn open_reader_can_finish_reading_a_deleted_object() {
     let (_directory, store) = store().await;
     let key = key("object");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Repositories that are scanned concurrently.
-pub(super) const REPOSITORIES_CONCURRENT: usize = 4;
+pub(super) const REPOSITORIES_CONCURRENT: usize = 8;
 
 /// Entries of one repository, or directories of the tree, that are read concurrently.
 pub(super) const READS_CONCURRENT: usize = 16;

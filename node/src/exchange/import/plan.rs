@@ -148,7 +148,7 @@ impl<'a> Planner<'a> {
             .scan
             .importer
             .metadata()
-            .read_local(|view| view.row(key))?)
+            .read_rows(|view| view.row(key))?)
     }
 
     fn is_present(&self, kind: Kind, digest: &Digest) -> Result<bool, Error> {
