@@ -437,10 +437,14 @@ profile: ## Build incrementally and run PARTS under perf (BENCH=cluster for part
 bench-gc: ## Compare garbage collection with Distribution
 	@deploy/setup bench-gc
 	$(build_release)
+ifeq ($(filter among,$(or $(PARTS),among)),)
+	tests/bench/run-gc $(bench_arguments)
+else
 	among=$$($(cargo) build $(selection) --release --target-dir "$(CARGO_TARGET_DIR)/bench" \
 		--bench among --message-format=json-render-diagnostics | \
 		sed -n 's/.*"executable":"\([^"]*\/among-[^"]*\)".*/\1/p') && \
 	AMONG=$$among tests/bench/run-gc $(bench_arguments)
+endif
 
 # Garage is the default because versitygw copies the whole object to complete a multipart upload.
 bench-store: ## Compare with Distribution on an object store (STORES)

@@ -319,7 +319,7 @@ needs_keycloak() {
 needs_bench_gc() {
     needs_build
     need_python
-    need_distribution
+    need_go has_go_for_stores_or_venv
 }
 needs_bench() {
     needs_cluster
@@ -348,7 +348,7 @@ needs_profile() {
 }
 needs_bench_store() {
     needs_stores_short
-    need_distribution
+    need_go has_go_for_stores_or_venv
 }
 needs_bench_cluster() {
     needs_bench_gc
