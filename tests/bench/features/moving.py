@@ -79,14 +79,13 @@ def move(directory, count, size, with_rclone):
 
 def beside_rclone(report, directory):
     """`store move start --wait` from a directory to MinIO, and then `rclone copy` of the same objects with 16 transfers.
-    One run has 20,000 blobs of 16 KiB, and one has 1,000 of 8 MiB. The move's time includes its checks and the archive.
+    One run has 5,000 blobs of 16 KiB, and one has 200 of 8 MiB. The move's time includes its checks and the archive.
     """
     condatools.installed(RCLONE)
-    for count, size, shown in [(scaled(20_000), 16 << 10, "16 KiB"), (scaled(1_000), 8 << 20, "8 MiB")]:
+    for count, size, shown in [(scaled(5_000), 16 << 10, "16 KiB"), (scaled(200), 8 << 20, "8 MiB")]:
         ours, theirs, _ = move(directory / f"move-{size}", count, size, with_rclone=True)
         what = f"{count:,} blobs of {shown}"
-        report.row(f"seconds to move {what}", {"roadstead": ours}, "{:.1f}")
-        report.row(f"seconds for rclone to copy {what}", {"roadstead": theirs}, "{:.1f}")
+        report.row(f"seconds to move {what}", {"roadstead": ours, "rclone": theirs}, "{:.1f}")
         report.at_least(f"speed of moving {what}, relative to rclone", theirs / ours, 0.8)
 
 

@@ -115,7 +115,7 @@ class Activities:
 
     @contextlib.contextmanager
     def measuring(self, name: str) -> Iterator[list[str]]:
-        """Records a row for the block, which may add details to the row's name. The first row is the baseline."""
+        """Records a row for the block, which may add details to its progress message. The first row is the baseline."""
         details: list[str] = []
         before = apply_steps(self.nodes)
         with self.bystander.working() as (pulls, pushes):
@@ -137,7 +137,7 @@ class Activities:
             cells["apply"] = f"{lower:g} to {upper:g}" if upper < math.inf else f"over {lower:g}"
             cells["slow steps"] = f"{sum(it for (_, bound), it in steps.items() if bound > APPLY_MS_MAX):,}"
             self.report.at_most(f"{what}: longest apply step, upper bound in ms", upper, APPLY_MS_MAX)
-        self.report.row(", ".join([name, *details]), cells, "{}")
+        self.report.row(name, cells, "{}")
         say(f"{', '.join([name, *details])}: {seconds:.0f} s, pull p99 {cells['pull']} ms, push p99 {cells['push']} ms")
 
     def quiet(self) -> None:
@@ -211,7 +211,7 @@ class Activities:
             turns_per_second = SLOW_UPLOADS * SLOW_CHUNKS_PER_SECOND
             for turn, upload in zip(range(int(duration(30) * turns_per_second)), itertools.cycle(list(unsent))):
                 time.sleep(max(started + turn / turns_per_second - time.monotonic(), 0))
-                # The registry may delay or refuse a slow upload. The row shows how much was sent.
+                # The registry may delay or refuse a slow upload. The progress message shows how much was sent.
                 with contextlib.suppress(OSError):
                     data = unsent[upload] or chunk
                     length = upload.send(data)
@@ -315,7 +315,7 @@ def small(report: Report, directory: Path) -> None:
 
 
 def large(report: Report, directory: Path) -> None:
-    """The method of the [noisy neighbor](#noisy-neighbor) with 100,000 images, on one node with MinIO."""
+    """The same with 100,000 images, on one node with MinIO."""
     neighbors(report, directory, scaled(100_000), size=1, scan_seconds=60)
 
 

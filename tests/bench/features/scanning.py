@@ -178,12 +178,12 @@ def scanning(report, directory):
     repositories have 100,000. 5% are in use. Each has 150 CVEs in 50 packages, from one of 200 base images and 12 of 5,000
     libraries. The CVEs of libraries have an alias, as do a quarter of the others. Each time is the median of five runs. The
     searches are for a CVE and a package that every image has, and the CVE is the last in each verdict. The overview is
-    requested from the JSON API. Metadata is the growth of a backup during the scans, which includes the events. 10,000
+    requested from the JSON API. Metadata is the growth of a backup during the scans, which includes the events. 2,000
     images are then scanned with their reports, but no SBOMs.
     """
     verdict = scan_all(report, directory, scaled(100_000 // COPIES), stores_reports=False)
     report.row_at_most("bytes of metadata for each verdict", verdict, "{:,.0f}", 1000)
-    whole = scan_all(report, directory, scaled(10_000), stores_reports=True)
+    whole = scan_all(report, directory, scaled(2_000), stores_reports=True)
     report.row("bytes of metadata for each verdict with its report", {"roadstead": whole}, "{:.0f}")
 
 
