@@ -116,7 +116,10 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
                 "none" => "nothing was imported",
                 "images" => "unfinished: importing manifests and tags",
                 "links" => "unfinished: all images are available; importing unreferenced blobs",
-                "imported" => "imported; Distribution's files are kept until `import finalize`",
+                "imported" => {
+                    "imported; Distribution's files are kept until `import finalize`\n\
+                     damaged entries are not imported: run `roadstead import --dry-run` to check for any"
+                }
                 other => other,
             };
             print_either(output, &json!({ "phase": phase }), text)

@@ -140,3 +140,17 @@ fn the_default_of_the_image_spares_a_registry_that_has_content() {
     registry.restart();
     reaches(&registry, "none");
 }
+
+#[test]
+fn the_status_names_the_command_that_finds_skipped_entries() {
+    let mut registry = Registry::prepare(Setup::default().with("import", "mode: in-place"));
+    let tree = Tree::under(&registry.data());
+    tree.image("app", "v1", 1);
+    fs::write(tree.tag_link("app", "v1"), "").expect("the link exists");
+    registry.run();
+    reaches(&registry, "imported");
+    let status = run_cli(&registry, &["import", "status"]).expect_exit(0);
+    assert!(status.stdout.contains("`roadstead import --dry-run`"));
+    let check = run_cli(&registry, &["import", "--dry-run"]).expect_exit(8);
+    assert!(check.stdout.contains("skipped: app tag v1"));
+}
