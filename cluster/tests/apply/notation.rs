@@ -66,6 +66,7 @@ pub(crate) fn parse(line: &str, now_ms: u64) -> Command {
     assert!(action.is_some(), "no command: {line}");
     assert!(words.left.is_empty(), "too many words: {line}");
     Command {
+        step_items: 0,
         now_ms,
         unix_ms: now_ms + UNIX_OFFSET_MS,
         caller: None,

@@ -52,6 +52,7 @@ impl Scenario {
         }
         let action = self.action(&step.kind);
         Command {
+            step_items: 0,
             now_ms,
             unix_ms,
             caller: None,
