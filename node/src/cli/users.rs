@@ -11,7 +11,7 @@ use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
 use roadstead_proto::rpc::admin::users_client::UsersClient;
 use roadstead_proto::rpc::admin::{
     ChangePasswordRequest, ForgetUserRequest, GetIdentityRequest, GetUserRequest, ListUsersRequest,
-    RenewRequest, RevokeUserCredentialsRequest, User,
+    RenewRequest, RevokeUserCredentialsRequest, Robot, User,
 };
 use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::rpc::resources::resource::Spec;
@@ -167,7 +167,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             let robots = robots_of_user(&node, &name).await.or(earlier)?;
             match revoked {
                 // A password alone can create robots, without a sign-in and so without an account.
-                Err(status) if status.code() != Code::NotFound || robots.is_empty() => {
+                Err(status) if status.code() != Code::NotFound || !robots.has_own => {
                     return Err(failed(status));
                 }
                 _ => {}
@@ -322,35 +322,42 @@ async fn revoke_name(node: &Node, name: &str) -> Result<(), CliError> {
     }
 }
 
-async fn robots_of_user(node: &Node, name: &str) -> Result<Vec<String>, CliError> {
+/// The robots whose secrets some users may know.
+struct KnownRobots {
+    names: Vec<String>,
+    /// Whether the users created or last rotated one of them.
+    has_own: bool,
+}
+
+async fn robots_of_user(node: &Node, name: &str) -> Result<KnownRobots, CliError> {
     robots_of(node, |user| user == Namespace::canonical(name)).await
 }
 
 /// Returns the robots that a matching user created or last rotated. It includes those whose previous
 /// secret is valid, because nothing records who received that one.
-async fn robots_of(node: &Node, matches: impl Fn(&str) -> bool) -> Result<Vec<String>, CliError> {
+async fn robots_of(node: &Node, matches: impl Fn(&str) -> bool) -> Result<KnownRobots, CliError> {
     let matches = |user: &str| !user.is_empty() && matches(user);
+    let is_own = |robot: &Robot| matches(&robot.created_by) || matches(&robot.rotated_by);
     let mut robots = robots::list(node).await?;
-    robots.retain(|robot| {
-        matches(&robot.created_by)
-            || matches(&robot.rotated_by)
-            || robot.previous_expires_at_unix_ms > 0
-    });
-    Ok(robots.into_iter().map(|robot| robot.name).collect())
+    robots.retain(|robot| is_own(robot) || robot.previous_expires_at_unix_ms > 0);
+    Ok(KnownRobots {
+        has_own: robots.iter().any(is_own),
+        names: robots.into_iter().map(|robot| robot.name).collect(),
+    })
 }
 
 fn print_with_robots(
     output: Output,
     mut document: Value,
     mut text: String,
-    robots: &[String],
+    robots: &KnownRobots,
 ) -> Result<(), CliError> {
-    document["robots"] = json!(robots);
-    if !robots.is_empty() {
+    document["robots"] = json!(robots.names);
+    if !robots.names.is_empty() {
         text += &format!(
             "\nrobot accounts whose secrets they may know are not affected: {}\n\
              use `roadstead robot rotate` or `roadstead robot delete` for each",
-            robots.join(", ")
+            robots.names.join(", ")
         );
     }
     print_either(output, &document, &text)

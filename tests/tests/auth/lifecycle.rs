@@ -108,6 +108,9 @@ fn revoking_a_user_lists_the_robots_whose_secret_they_received() {
         .stdout;
     assert!(forgotten.contains("created, rotated"), "{forgotten}");
     run_cli(&registry, &words("user revoke nobody")).expect_failure(5, &["user not found"]);
+    // Anyone may know a previous secret, but that does not make a name that of a user.
+    robot(&registry, "rotate other --overlap 1h");
+    run_cli(&registry, &words("user revoke nobody")).expect_failure(5, &["user not found"]);
 }
 
 #[test]
