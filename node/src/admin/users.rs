@@ -55,7 +55,8 @@ impl Users for Service {
         let name = Namespace::canonical(&request.into_inner().name);
         let row = self.account(&name).await;
         let snapshot = self.0.resources().map_err(status::of_metadata)?;
-        match (row, self.1.holdings(&snapshot, Kind::User, &name)) {
+        let held = self.1.holdings(&snapshot, Kind::User, &name);
+        match (row, held.map_err(status::of_metadata)?) {
             (Err(error), Some(held)) if error.code() == Code::NotFound => Err(Status::not_found(
                 format!("user not found, but the name is still {held}"),
             )),
@@ -103,6 +104,7 @@ impl Users for Service {
         let is_bound = is_oidc(&self.account(&name).await?);
         let snapshot = self.0.resources().map_err(status::of_metadata)?;
         let held = self.1.holdings(&snapshot, Kind::User, &name);
+        let held = held.map_err(status::of_metadata)?;
         if let Some(held) = held.filter(|_| is_bound && !keep_roles) {
             self.revoke_all(&name).await?;
             return Err(Status::failed_precondition(format!(

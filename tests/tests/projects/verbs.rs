@@ -393,4 +393,13 @@ fn a_user_is_shown_with_every_place_that_names_it() {
     admin(&registry, "user delete boris").expect_exit(0);
     let left = ["the name is still in `access.projects.creators`"];
     admin(&registry, "user show boris").expect_failure(5, &left);
+    let policy = "minimumage: [{repositories: [shop/web], age: 3d, exempt: [frank]}]";
+    fixture::apply_policy(&registry, policy);
+    admin(
+        &registry,
+        "in-use bind edge --identity frank --repository **",
+    )
+    .expect_exit(0);
+    let left = ["exempt in the registry's policy", "in-use source edge"];
+    admin(&registry, "user show frank").expect_failure(5, &left);
 }

@@ -260,7 +260,7 @@ impl Handler for Groups {
     ) -> Result<(), ResourceError> {
         context.rules()?;
         if current.is_none() {
-            inheritance::warn(context, Kind::Group, &wanted.name);
+            inheritance::warn(context, Kind::Group, &wanted.name)?;
         }
         if let Some(Spec::Group(Group { members, .. })) = &mut wanted.spec {
             *members = members.iter().map(|it| Namespace::canonical(it)).collect();

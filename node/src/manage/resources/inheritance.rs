@@ -1,18 +1,30 @@
 //! Keeps a name that has outlived its account from giving access without an explicit act.
 
+use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::resources::{Snapshot, deleted};
+use roadstead_cluster::{Error, in_use, policy};
+use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Kind, Member, User};
 
 use super::context::label;
 use super::{Context, ResourceError, Resources, disabled};
 use crate::config::resources::role_name;
+use crate::config::sign_in::Namespace;
 use crate::config::{ADMIN_GROUP, Rules};
+use crate::content::gate_rules::words;
 
 impl Resources {
     /// Describes what the name of a user or group holds, whether or not an account has that name.
-    pub(crate) fn holdings(&self, snapshot: &Snapshot, kind: Kind, name: &str) -> Option<String> {
-        let rules = self.authenticator.as_ref()?.rules()?;
+    pub(crate) fn holdings(
+        &self,
+        snapshot: &Snapshot,
+        kind: Kind,
+        name: &str,
+    ) -> Result<Option<String>, Error> {
+        let Some(rules) = self.authenticator.as_ref().and_then(|it| it.rules()) else {
+            return Ok(None);
+        };
         let mut held = in_configuration(&rules, kind, name);
         if kind == Kind::User {
             held.extend(in_groups(&rules, snapshot, name));
@@ -27,7 +39,11 @@ impl Resources {
                 held.push(format!("{} of {}", role_name(role), entry.name()));
             }
         }
-        (!held.is_empty()).then(|| format!("{:.1000}", held.join(", ")))
+        if kind == Kind::User {
+            let more = (self.metadata).read_local(|view| at_the_gate(view, snapshot, name))?;
+            held.extend(more);
+        }
+        Ok((!held.is_empty()).then(|| format!("{:.1000}", held.join(", "))))
     }
 }
 
@@ -68,19 +84,46 @@ fn in_groups(rules: &Rules, snapshot: &Snapshot, name: &str) -> Vec<String> {
         .collect()
 }
 
+/// Lists the policies that exempt a user, and the in-use sources for which the user may report.
+fn at_the_gate(view: &dyn View, snapshot: &Snapshot, name: &str) -> Result<Vec<String>, Fault> {
+    let is_user = |account: &String| Namespace::canonical(account) == name;
+    let exempts = |policy: &Policy| {
+        let signatures = policy.signatures.iter().flat_map(|rule| &rule.exempt);
+        let ages = policy.minimum_age.iter().flat_map(|rule| &rule.exempt);
+        let findings = policy.vulnerabilities.iter().flat_map(|rule| &rule.exempt);
+        signatures.chain(ages).chain(findings).any(is_user)
+    };
+    let global = policy::current(view)?.policy;
+    let mut policies = vec![(None, &global)];
+    policies.extend((snapshot.projects()).map(|(entry, it)| (Some(entry.name()), &it.policy)));
+    let mut held = Vec::new();
+    for (project, policy) in policies {
+        if policy.as_ref().is_some_and(exempts) {
+            held.push(format!("exempt in {}", words::policy(project)));
+        }
+    }
+    for (source, row) in in_use::sources(view)? {
+        if is_user(&row.identity) {
+            held.push(format!("the identity of in-use source {source}"));
+        }
+    }
+    Ok(held)
+}
+
 /// Points out what a new user or group gets through its name. That is intended in a first setup, but
 /// not if the name was that of an account whose removal is not recorded, such as an htpasswd user.
-pub(super) fn warn(context: &Context<'_>, kind: Kind, name: &str) {
+pub(super) fn warn(context: &Context<'_>, kind: Kind, name: &str) -> Result<(), ResourceError> {
     // This name exists only for what it holds.
     if (kind, name) == (Kind::Group, ADMIN_GROUP) {
-        return;
+        return Ok(());
     }
-    if let Some(held) = context.resources.holdings(context.snapshot, kind, name) {
+    if let Some(held) = context.resources.holdings(context.snapshot, kind, name)? {
         context.warn(format!(
             "the new {} is {held}; if that was meant for someone else, remove the name there",
             label(kind, name)
         ));
     }
+    Ok(())
 }
 
 fn predecessor(
@@ -108,7 +151,7 @@ pub(super) fn guard_user(
     name: &str,
     user: &mut User,
 ) -> Result<(), ResourceError> {
-    warn(context, Kind::User, name);
+    warn(context, Kind::User, name)?;
     let is_reused = predecessor(context, Kind::User, name)?.is_some();
     if is_reused && !user.is_disabled && !context.states(Kind::User, name, disabled::KEY) {
         user.is_disabled = true;
@@ -134,7 +177,7 @@ pub(super) fn objection_to_group(
     if is_intended || predecessor(context, kind, name)?.is_none() {
         return Ok(None);
     }
-    let detail = match context.resources.holdings(context.snapshot, kind, name) {
+    let detail = match context.resources.holdings(context.snapshot, kind, name)? {
         Some(held) => format!(", and its name is still {held}"),
         None if context.is_edit(kind, name) => return Ok(None),
         None => String::new(),
