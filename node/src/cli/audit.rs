@@ -36,7 +36,7 @@ enum Command {
     /// List changes and administration calls, newest first.
     ///
     /// The table has one row for each action, and leaves out the scanner and the uploads of layers.
-    /// JSON output has every entry. Pulls are only in each node's access log.
+    /// JSON output includes them. Pulls are only in each node's access log.
     List {
         /// Show only this project, or repositories that match this name or glob.
         #[arg(long, value_name = "GLOB")]
@@ -147,6 +147,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     print_page(options.output, &page, &table)?;
     let search = Search {
         action: &action,
+        names_repository: repository.is_some(),
         since_unix_ms: since,
         until_unix_ms: until,
     };
@@ -214,10 +215,10 @@ pub(super) fn print_page(output: Output, page: &AuditPage, table: &Table) -> Res
     let entries: Vec<_> = page.entries.iter().map(document).collect();
     let document = json!({ "entries": entries, "next": page.next });
     print_either(output, &document, &table.to_string())?;
-    if let (Output::Table, Some(next)) = (output, page.next) {
+    if let Some(next) = page.next {
         write_line(
             io::stderr(),
-            &format!("for older entries, add --before {next}"),
+            &format!("for older entries, add --before {next}; --limit 0 lists all"),
         );
     }
     Ok(())

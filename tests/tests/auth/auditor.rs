@@ -126,6 +126,7 @@ fn a_search_says_what_the_log_does_not_cover() {
         ("action", "pull", "in the access log"),
         ("until", "2020-03-01", "audit log begins at 20"),
         ("since", "2020-03-01", "audit log begins at 20"),
+        ("repository", "team/app", "belong to no repository"),
     ] {
         let command = format!("audit list --{name} {value}");
         assert!(run(&registry, &command).stderr.contains(note), "{command}");
@@ -136,6 +137,8 @@ fn a_search_says_what_the_log_does_not_cover() {
         assert!(text(&page).contains(note), "{name}");
     }
     assert_eq!(run(&registry, "audit list").stderr, "");
+    let cut = run(&registry, "audit list --limit 1 --output json").stderr;
+    assert!(cut.contains("--limit 0 lists all"), "{cut}");
 }
 
 #[test]

@@ -9,11 +9,16 @@ const NO_READS: &str = "the audit log has no pulls, no `docker login` and no den
     find them in the access log, which each node writes to standard output; see \
     docs/guides/monitoring.md";
 
+const NO_REPOSITORY: &str = "changes of the registry's policy, such as blocks and exceptions, \
+    belong to no repository; search for the action `block` or `policy` without one; for the members \
+    and robots of a project, search for its name without `/**`";
+
 /// What was asked for.
 #[derive(Debug)]
 pub(crate) struct Search<'a> {
     /// In lower case.
     pub(crate) action: &'a str,
+    pub(crate) names_repository: bool,
     pub(crate) since_unix_ms: Option<u64>,
     pub(crate) until_unix_ms: Option<u64>,
 }
@@ -38,6 +43,9 @@ impl Search<'_> {
         }
         if asks_for_reads || is_empty && !is_early {
             notes.push(NO_READS.to_owned());
+        }
+        if self.names_repository {
+            notes.push(NO_REPOSITORY.to_owned());
         }
         notes
     }

@@ -156,6 +156,7 @@ fn notes_name_what_the_search_cannot_find() {
     ] {
         let search = Search {
             action,
+            names_repository: false,
             since_unix_ms,
             until_unix_ms: None,
         };

@@ -99,6 +99,7 @@ async fn log(visit: &Visit<'_>, project: Option<&str>) -> Result<Log, WebError> 
     }
     let search = Search {
         action: &filter.action,
+        names_repository: filter.repository.is_some(),
         since_unix_ms,
         until_unix_ms,
     };
