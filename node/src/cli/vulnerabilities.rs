@@ -24,6 +24,9 @@ use crate::supply_chain::vulnerabilities::Counts;
 const NO_IMAGES: &str =
     "no image matches; to select a whole project, use --repository 'PROJECT/**'";
 
+const NONE_AFFECTED: &str =
+    "no scanned image is affected, unless the advisory is newer than the database";
+
 const NONE_IN_USE: &str = "no image in use matches; see `roadstead in-use list`";
 
 /// Nicknames, product names and most advisories are in no verdict.
@@ -274,7 +277,7 @@ fn show_affected(page: &AffectedPage, is_cve: bool, filter: Filter) -> (Value, S
             filter.hint().to_owned()
         }
         0 if !is_cve => NO_NAME.to_owned(),
-        0 if coverage.doubts().is_empty() => "no scanned image is affected".to_owned(),
+        0 if coverage.doubts().is_empty() => NONE_AFFECTED.to_owned(),
         0 => "none found so far".to_owned(),
         _ => table.to_string().trim_end().to_owned(),
     };
