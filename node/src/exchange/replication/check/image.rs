@@ -52,7 +52,7 @@ fn mismatch(source: &Head, target: Option<&Head>, has_expired: bool) -> Option<S
         ),
         Some(target) => format!("the target has {} instead; {RUN}", target.digest),
         None if has_expired => {
-            "the target's retention has removed it, or a rule there has yet to pass on its deletion"
+            "the target's retention has removed it, or a rule there has yet to pass on its deletion; to keep it, restore it from the target's trash"
                 .to_owned()
         }
         None => format!("the target lacks it; {RUN}"),
