@@ -232,8 +232,13 @@ fn only_certificates_of_the_setups_ca_are_renewed() {
         setup
             .run(&format!("cluster certs {options} r.test"))
             .expect_exit(0);
-        let pair = setup.read("certs/r.test.pem") + &setup.read("certs/r.test.key");
+        let mut pair = setup.read("certs/r.test.pem") + &setup.read("certs/r.test.key");
         setup.write("haproxy/registry.pem", &pair);
+        if !options.contains("--ca") {
+            setup.refuses(1, &["registry.pem lacks the certificate that signed it"]);
+            pair += &setup.read("certs/ca.pem");
+            setup.write("haproxy/registry.pem", &pair);
+        }
         setup.update();
         assert_eq!(
             setup.read("haproxy/registry.pem") != pair,

@@ -55,6 +55,8 @@ struct Facts {
     signer: Signer,
     has_names: bool,
     has_key: bool,
+    /// Whether the file, or that of the CA, has the certificate that signed this one.
+    has_issuer: bool,
     ends_soon: bool,
     has_ended: bool,
     ends_with_ca: bool,
@@ -69,6 +71,8 @@ enum Action {
     Refuse,
     /// No client would accept it.
     Unusable,
+    /// Clients that lack an intermediate certificate would refuse it.
+    Incomplete,
 }
 
 /// An HTTPS certificate from another CA is never replaced, because clients may trust only that CA.
@@ -79,6 +83,7 @@ fn decide(purpose: Purpose, facts: Facts) -> Action {
         (Signer::Unknown, Purpose::Https | Purpose::Peer) => Action::Refuse,
         (Signer::Own, _) | (_, Purpose::Peer | Purpose::Operator) => Action::Issue,
         (_, Purpose::Proxy) if facts.has_ended || !facts.has_names => Action::Unusable,
+        (_, Purpose::Proxy) if !facts.has_issuer => Action::Incomplete,
         _ if facts.ends_soon || !facts.has_names => Action::Warn,
         _ => Action::Keep,
     }
@@ -120,6 +125,7 @@ impl Ca {
             has_key: key
                 .and_then(private_key)
                 .is_some_and(|key| *key.der_bytes() == **public_key),
+            has_issuer: is_trusted(leaf) || chain.iter().any(|link| has_signed(link, leaf)),
             ends_soon: expires < now + RENEWAL,
             has_ended: expires < now,
             ends_with_ca: expires >= self.expires,
@@ -297,6 +303,12 @@ impl Certificates {
                     format!("{path} has expired or is not valid for {names}; replace it").into(),
                 );
             }
+            Action::Incomplete => {
+                let remedy = "append the chain of its CA";
+                return Err(
+                    format!("{path} lacks the certificate that signed it; {remedy}").into(),
+                );
+            }
             Action::Warn => self.warnings.push(format!(
                 "{path} is from another CA, and expires within {RENEWAL_DAYS} days or is not valid \
                  for {}; replace it",
@@ -318,6 +330,7 @@ mod tests {
         signer: Signer::Own,
         has_names: true,
         has_key: true,
+        has_issuer: true,
         ends_soon: false,
         has_ended: false,
         ends_with_ca: false,
