@@ -32,6 +32,19 @@ install -d -o roadstead -m 700 /var/lib/roadstead
 install -g roadstead -m 640 files/* /etc/roadstead
 install -m 644 files/roadstead.service /etc/systemd/system
 """
+# Only `openssl ca` can sign a certificate for less than a day.
+SIGNING_SETTINGS = """[ca]
+default_ca = short
+[short]
+database = index
+new_certs_dir = .
+rand_serial = yes
+default_md = sha256
+copy_extensions = copy
+policy = any
+[any]
+commonName = supplied
+"""
 
 
 def guide(heading: str) -> list[str]:
@@ -99,7 +112,7 @@ class SingleNode(Deployment):
         self.assertEqual(client.pull(), layer)
         self.assert_nothing_to_do()
         self.sh(f"""sed -i s/48h/72/ setup/setup.yml; roadstead cluster certs --days 2 {NODE1}
-            cat certs/{NODE1}.* >setup/haproxy/registry.pem""")
+            cat certs/{NODE1}.* certs/ca.pem >setup/haproxy/registry.pem""")
         self.assertRegex(self.sh(SITE), r"WARNING: haproxy/registry.pem .*\n.*WARNING: .*backupretention")
 
 
@@ -120,6 +133,8 @@ class Cluster(Deployment):
             (self.break_the_first_node, [NODE1]),
             (self.interrupt_a_change_of_s3_keys, NODES),
             (self.renew_certificates, []),
+            (self.renew_expired_certificates, []),
+            (self.refuse_a_late_rollback, [NODE1]),
             (self.add_nodes, SPARE_NODES),
             (self.remove_nodes, [NODE1, NODE5]),
             (self.replace_nodes, [NODE2, NODE4]),
@@ -269,6 +284,24 @@ class Cluster(Deployment):
             self.sh(f"openssl x509 -in setup/{file} -checkend {360 * 86400}")
             handshake = self.sh(f"openssl s_client -connect {address} || true")
             self.assertIn(self.sh(f"openssl x509 -in setup/{file}"), handshake)
+
+    def renew_expired_certificates(self) -> None:
+        """Existing connections outlive the certificates, but a renewed node accepts no expired one."""
+        self.sh(f"printf '{SIGNING_SETTINGS}' >signing.cnf; touch index")
+        for node in NODES:
+            self.sh(f"""peer=setup/nodes/{node}/peer
+                openssl x509 -x509toreq -copy_extensions copy -in $peer.pem -key $peer.key -out request.pem
+                openssl ca -batch -notext -config signing.cnf -cert setup/ca/cluster-ca.pem -keyfile setup/ca/cluster-ca.key \\
+                    -in request.pem -enddate $(date -ud '20 seconds' +%y%m%d%H%M%SZ) -out short.pem
+                ssh {node} sudo tee /etc/roadstead/peer.pem <short.pem""")
+        wait_for("the expiry", lambda: "will expire" in self.sh("openssl x509 -in short.pem -checkend 0 || true"))
+        self.sh(f"{SITE} -e roadstead_overwrite=peer.pem")
+
+    def refuse_a_late_rollback(self) -> None:
+        self.on(NODE1, "roadstead cluster raise-feature-level 6 --address 127.0.0.1:5055")
+        self.sh(f"{SITE} -e roadstead_package=previous.deb -e roadstead_timeout=20", fails_with=f"{NODE1} did not become healthy")
+        self.sh(SITE)
+        self.assertEqual(self.versions(NODE1), {self.sh("roadstead version")})
 
     def add_nodes(self) -> None:
         self.sh(f"sed -i '/- {NODE3}/a\\  - {NODE4}\\n  - {NODE5}' setup/setup.yml")

@@ -25,13 +25,3 @@
     - name: Show where the backup is
       ansible.builtin.debug:
         msg: "{{ inventory_hostname }}:{{ roadstead_backup_file }}"
-
-- name: Keep the package for later runs
-  when: roadstead_package != '' and inventory_hostname == ansible_play_hosts[0]
-  delegate_to: localhost
-  become: false
-  ansible.builtin.copy:
-    src: "{{ roadstead_release.path }}"
-    dest: "{{ roadstead_home }}/package"
-    mode: "0644"
-  diff: false
