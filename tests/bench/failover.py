@@ -177,19 +177,18 @@ def failover(report, folder):
 
 
 def tell(report, losses):
-    first = [min(loss.after) for loss in losses]
     both = [max(loss.after) for loss in losses]
-    for what, times in (("the first write through another node", first), ("writes through both of them", both)):
-        values = {"median": statistics.median(times), "worst": max(times)}
-        report.row(f"from leader failure to {what}, seconds", values, "{:.2f}")
+    report.row("write failover, median seconds", {"roadstead": statistics.median(both)}, "{:.2f}")
+    report.row("write failover, worst seconds", {"roadstead": max(both)}, "{:.2f}")
     pulls = {
         "all": sum(loss.pulls for loss in losses),
         "failed": sum(len(loss.failed) for loss in losses),
     }
-    report.row("pulls by digest through the other nodes meanwhile", pulls, "{:,}")
+    for kind, count in pulls.items():
+        report.row(f"{kind} pulls by digest during the failovers", {"roadstead": count}, "{:,}")
     slowest = [loss.slowest for loss in losses]
     values = {"median of the kills": statistics.median(slowest), "worst": max(slowest)}
-    report.row("the slowest of them, seconds", values, "{:.2f}")
+    report.row("slowest pull during a failover, seconds", values, "{:.2f}")
     what = f"write failover time, seconds, {{}} of {KILLS}"
     report.at_most(what.format("median"), statistics.median(both), 3)
     report.at_most(what.format("worst"), max(both), 5)

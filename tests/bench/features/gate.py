@@ -52,8 +52,8 @@ def gate(report, directory):
                 rates[what, is_on].append(get_rate(server.port, path))
     for what in paths:
         baseline, rate = (statistics.median(rates[what, is_on]) for is_on in (False, True))
-        report.row(f"{what} GETs per second, no gate", {"roadstead": baseline}, "{:.0f}")
-        report.row(f"{what} GETs per second, every check", {"roadstead": rate}, "{:.0f}")
+        report.row(f"{what} GETs per second, no gate", {"roadstead": baseline}, "{:,.0f}")
+        report.row(f"{what} GETs per second, every check", {"roadstead": rate}, "{:,.0f}")
         report.at_least(f"{what} GETs with every check, relative to none", rate / baseline, 0.9)
 
 

@@ -184,7 +184,7 @@ def scanning(report, directory):
     verdict = scan_all(report, directory, scaled(100_000 // COPIES), stores_reports=False)
     report.row_at_most("bytes of metadata for each verdict", verdict, "{:,.0f}", 1000)
     whole = scan_all(report, directory, scaled(2_000), stores_reports=True)
-    report.row("bytes of metadata for each verdict with its report", {"roadstead": whole}, "{:.0f}")
+    report.row("bytes of metadata for each verdict with its report", {"roadstead": whole}, "{:,.0f}")
 
 
 PARTS = {"scanning": scanning}
