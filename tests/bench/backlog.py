@@ -91,7 +91,7 @@ def on_directory(report: Report, directory: Path) -> None:
 
 
 def on_minio(report: Report, directory: Path) -> None:
-    directory, count = directory / "backlog-minio", scaled(int(os.environ.get("BENCH_MINIO_BLOBS", "10000")))
+    directory, count = directory / "backlog-minio", scaled(int(os.environ.get("BENCH_MINIO_BLOBS", "100000")))
     write_unreferenced(directory / "tree", count)
     with minio(directory / "minio") as (bucket, remote):
         options = ["--transfers=16", "--no-check-dest", "--s3-no-head", "--config=/dev/null"]

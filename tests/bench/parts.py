@@ -6,13 +6,13 @@ else the machine does falls on all of them. The middle of the rounds counts.
 
 import contextlib
 import hashlib
-import mmap
 import multiprocessing
 import os
 import re
 import shutil
 import statistics
 import subprocess
+import tempfile
 import time
 
 from encrypted import blob_get_tls
@@ -173,8 +173,10 @@ def renew_memory(folder, size):
             if path.is_file():
                 with path.open("rb") as file:
                     os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    flags = mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | mmap.MAP_POPULATE
-    mmap.mmap(-1, size, flags=flags).close()
+    # Large writes take their pages from other free lists than anonymous memory does.
+    with tempfile.TemporaryFile(dir=folder.parent, buffering=0) as file:
+        for _ in range(size // MIB):
+            file.write(bytes(MIB))
 
 
 def blob_push(report, folder):

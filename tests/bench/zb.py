@@ -7,12 +7,14 @@ import subprocess
 from pathlib import Path
 
 import gotools
-from parts import MIB, ROUNDS, renew_memory
+from parts import MIB, renew_memory
 from report import Report
 from servers import ZOT, Server, all_running, say
 
 ZB = dataclasses.replace(ZOT, package="cmd/zb")
 CLIENTS, PUSHES = 2, 20
+# A round takes less than a second, and its rate varies by a fifth.
+ROUNDS = 15
 TESTS = {"Push Monolith 10MB": "in one request", "Push Chunk Streamed 10MB": "streamed"}
 
 
