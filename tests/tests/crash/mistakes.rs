@@ -11,8 +11,13 @@ use roadstead_tests::wait;
 use super::seed;
 use super::stage::Fixture;
 
-/// The number of kills within which a missing fsync must be detected.
-const KILLS_MAX: usize = 12;
+/// A missing fsync must be detected before both of these numbers are reached. Snapshots and flushes
+/// follow the writes, of which a slow machine has fewer between two kills.
+const KILLS: usize = 12;
+const WRITES: usize = 1000;
+
+/// Ends a run in which hardly any write is acknowledged.
+const KILLS_MAX: usize = 200;
 
 const RUN_TIME_MAX: Duration = Duration::from_millis(500);
 
@@ -51,6 +56,9 @@ fn detect((kind, pattern): SuppressedFsync, mut stage: Fixture) -> Option<String
     let volume = stage.volume.as_mut().expect("it is on a volume");
     volume.ignore(kind, pattern);
     for losses in 0..KILLS_MAX {
+        if losses >= KILLS && stage.acknowledged() >= WRITES {
+            break;
+        }
         let result = stage
             .start_and_check()
             .and_then(|()| stage.work(|_, rng| wait::sleep_random(rng, RUN_TIME_MAX)));
