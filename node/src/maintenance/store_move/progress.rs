@@ -35,8 +35,11 @@ pub(super) struct Running {
 
 impl Mover {
     /// Returns the progress of `current`, and forgets that of any other move or direction.
+    ///
+    /// Pass only the state that the work uses. One that was read before an abort would erase the
+    /// list of the images that the abort gave up.
     pub(super) fn progress(&self, current: &StoreMove) -> MutexGuard<'_, Progress> {
-        let (mut progress, subject) = (lock(&self.progress), (current.id, current.is_returning));
+        let (mut progress, subject) = (lock(&self.progress), subject(current));
         if progress.subject != subject {
             *progress = Progress {
                 subject,
@@ -63,7 +66,7 @@ impl Mover {
             (Phase::Copying | Phase::Switching, true) => Shown::Aborting,
             (Phase::Ended, true) => Shown::Aborted,
         };
-        let mut seen = self.progress(&current).estimate();
+        let mut seen = lock(&self.progress).estimate(&current);
         if current.phase() == Phase::Ended {
             seen.error.clear();
         } else if seen.error.is_empty() {
@@ -85,8 +88,15 @@ impl Mover {
     }
 }
 
+fn subject(current: &StoreMove) -> (u64, bool) {
+    (current.id, current.is_returning)
+}
+
 impl Progress {
-    fn estimate(&self) -> MoveStatus {
+    fn estimate(&self, current: &StoreMove) -> MoveStatus {
+        if self.subject != subject(current) {
+            return MoveStatus::default();
+        }
         let mut status = self.seen.clone();
         let Some(running) = &self.running else {
             return status;
@@ -104,5 +114,26 @@ impl Progress {
             .saturating_mul(1_000)
             .checked_div(status.bytes_per_second);
         status
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_move_and_direction_show_the_lost_blobs() {
+        let state = |id, is_returning| StoreMove {
+            id,
+            is_returning,
+            ..StoreMove::default()
+        };
+        let mut progress = Progress {
+            subject: subject(&state(7, true)),
+            ..Progress::default()
+        };
+        progress.seen.damaged = 2;
+        let states = [state(7, false), state(8, true), state(7, true)];
+        assert_eq!(states.map(|it| progress.estimate(&it).damaged), [0, 0, 2]);
     }
 }

@@ -102,7 +102,21 @@ impl Worker {
     async fn work(&mut self) -> Result<(), Error> {
         let mover = Arc::clone(&self.mover);
         let _work = mover.work.lock().await;
-        let current = match mover.state().await? {
+        let current = mover.state().await?;
+        let worked = match self.work_on(current.clone()).await {
+            Err(Error::Changed) => Ok(()),
+            worked => worked,
+        };
+        if let Some(current) = &current {
+            let error = worked.as_ref().err().map(ToString::to_string);
+            mover.progress(current).seen.error = error.unwrap_or_default();
+        }
+        worked
+    }
+
+    async fn work_on(&mut self, current: Option<StoreMove>) -> Result<(), Error> {
+        let mover = &self.mover;
+        let current = match current {
             Some(current) if current.phase() == Phase::Copying => current,
             Some(current) if current.phase() == Phase::Switching => {
                 return mover.complete(&current).await;
@@ -162,14 +176,7 @@ impl LeaderWorker for Worker {
         if !is_due {
             return Ok(POLL_INTERVAL);
         }
-        let worked = match Box::pin(self.work()).await {
-            Err(Error::Changed) => Ok(()),
-            worked => worked,
-        };
-        if let Some(current) = &current {
-            let error = worked.as_ref().err().map(ToString::to_string);
-            self.mover.progress(current).seen.error = error.unwrap_or_default();
-        }
+        let worked = Box::pin(self.work()).await;
         if worked.is_err() {
             self.last = None;
         }
