@@ -32,7 +32,7 @@ fn read_from_partitioned_node(variables: &[(&str, &str)]) -> (bool, Verdict) {
             let common = Common::new(stage.clients());
             let series = Series::new(0);
             series
-                .begin(&common)
+                .begin(&stage.group)
                 .expect("a cluster that is whole takes a push");
             let caller = Caller::new(&common, 0);
             let history = History::new("t".to_owned());

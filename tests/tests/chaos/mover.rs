@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use roadstead_tests::fixture::{self, CONFIG, Document, LAYER};
-use roadstead_tests::{Response, Rng, wait};
+use roadstead_tests::{Group, Response, Rng, wait};
 use serde_json::json;
 
 use super::caller::{Caller, Common, Violation, count};
@@ -48,9 +48,11 @@ impl Series {
     }
 
     /// Pushes the blobs that all manifests share, and one manifest that keeps them referenced.
-    pub(super) fn begin(&self, common: &Common) -> Result<(), Violation> {
-        // This caller avoids nodes that have not started, which would use up the grace period.
-        let mut caller = Caller::new(common, 1);
+    pub(super) fn begin(&self, group: &Group) -> Result<(), Violation> {
+        // Another node may not have started. If a test has removed the read barrier, it may also
+        // not know the upload yet.
+        let leader = Common::new(vec![group.client(group.leader())]);
+        let mut caller = Caller::new(&leader, 0);
         caller.push_image(&self.repository, "first", &self.document(0), &self.blobs())?;
         Ok(())
     }

@@ -160,7 +160,7 @@ pub(super) fn try_run_scenario(
         let mut owners: Vec<_> = (0..mix.owners)
             .map(|number| Owner::new(&common, number, Rng::new(rng.number())))
             .collect();
-        let begun = series.iter().try_for_each(|series| series.begin(&common));
+        let begun = series.iter().try_for_each(|it| it.begin(&stage.group));
         let worked = begun.and_then(|()| {
             work(
                 &mut stage,
