@@ -40,6 +40,15 @@ pub fn while_emptied(root: &Path, scenario: impl FnOnce()) {
     });
 }
 
+/// Removes a directory that a running node may write to, in one step. A recursive removal fails
+/// when the node adds a file to it, such as a heartbeat or a segment of the archive.
+#[track_caller]
+pub fn lose(directory: &Path) {
+    let parent = directory.parent().expect("it is not the root");
+    let grave = tempfile::tempdir_in(parent).expect("its parent is writable");
+    fs::rename(directory, grave.path().join("lost")).expect("the directory exists");
+}
+
 /// Counts the objects in the store at `root`.
 pub fn objects(root: &Path) -> Objects {
     let mut objects = Objects::default();

@@ -6,6 +6,7 @@ use std::fs;
 
 use roadstead_tests::archive::{assert_pulls, restore};
 use roadstead_tests::cli::{run_cli, run_cli_json};
+use roadstead_tests::directory::lose;
 use roadstead_tests::fixture::{digest, random};
 use roadstead_tests::moving::{Load, configure, directory, run, wait_for, wait_for_phase};
 use roadstead_tests::wait::{LONG, until};
@@ -95,7 +96,7 @@ fn one_node_moves_from_a_directory_to_minio_and_grows_to_three() {
     let load = Load::new(&group.nodes);
     load.during(|| {
         copy_and_finish(&mut group, &load, |group| restart(group, &load, 0, true));
-        fs::remove_dir_all(&old).unwrap();
+        lose(&old);
         group.nodes[0].write_config(&clustered);
         for node in &group.nodes {
             configure(node, &minio, None);

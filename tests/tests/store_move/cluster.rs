@@ -1,9 +1,9 @@
 //! Moves in a cluster of three nodes.
 
-use std::fs;
 use std::path::PathBuf;
 
 use roadstead_tests::Group;
+use roadstead_tests::directory::lose;
 use roadstead_tests::moving::{Load, configure, directory, run, wait_for_phase};
 use roadstead_tests::wait::LONG;
 
@@ -87,7 +87,7 @@ fn clients_notice_neither_the_move_nor_killed_leaders() {
         run(other, "finish --yes --cancel-uploads").expect_exit(0);
         revive(&mut group, killed);
         load.advance(3);
-        fs::remove_dir_all(&old).unwrap();
+        lose(&old);
         for node in 0..3 {
             load.toggle(node);
             assert!(group.nodes[node].stop().success());

@@ -4,6 +4,7 @@ use std::fs;
 
 use roadstead_tests::archive::assert_pulls;
 use roadstead_tests::cli::run_cli;
+use roadstead_tests::directory::lose;
 use roadstead_tests::fixture::digest;
 use roadstead_tests::moving::wait_for;
 use roadstead_tests::tree::Tree;
@@ -18,7 +19,7 @@ fn the_trash_is_restored_from_the_new_store() {
     it.admin("image delete app:v0 --yes");
     it.must("start --wait");
     it.must("finish --yes");
-    fs::remove_dir_all(&it.old).unwrap();
+    lose(&it.old);
     it.admin("trash restore app:v0");
     it.assert_complete(&it.new.clone());
 }

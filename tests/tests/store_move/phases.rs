@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use roadstead_tests::directory::lose;
 use roadstead_tests::fixture::{digest, random};
 use roadstead_tests::moving::{configure, directory, wait_for, wait_for_phase};
 
@@ -26,7 +27,7 @@ fn a_finished_move_needs_only_the_new_store_and_leaves_the_old_one_whole() {
     it.run("start").expect_failure(7, &["main driver"]);
 
     // Neither a running node nor one that still has both stores in its settings needs the old one.
-    fs::remove_dir_all(&it.old).unwrap();
+    lose(&it.old);
     it.push();
     it.assert_images();
     it.node.restart();

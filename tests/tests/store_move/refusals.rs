@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use roadstead_tests::cli::run_cli;
+use roadstead_tests::directory::lose;
 use roadstead_tests::fixture::digest;
 use roadstead_tests::moving::{configure, directory, wait_for, wait_for_phase};
 use roadstead_tests::process::free_port;
@@ -165,7 +166,7 @@ fn an_unmounted_destination_takes_no_upload_and_marks_nothing_damaged() {
     wait_for(&it.node, |it| {
         it["phase"] == "aborting" && it["error"] != ""
     });
-    fs::remove_dir_all(&it.new).unwrap();
+    lose(&it.new);
     fs::rename(&away, &it.new).unwrap();
     wait_for_phase(&it.node, "aborted");
     it.assert_complete(&it.old.clone());
@@ -186,7 +187,7 @@ fn abort_does_not_need_a_lost_destination() {
     it.node.restart();
     it.must("start --wait");
     it.push();
-    fs::remove_dir_all(&it.new).unwrap();
+    lose(&it.new);
     let output = it.run("abort --wait --allow-missing --yes").expect_exit(8);
     assert!(output.stdout.contains("app:v3"), "{output:?}");
     let lost = it.images.pop().unwrap();

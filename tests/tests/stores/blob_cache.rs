@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use roadstead_proto::Digest;
 use roadstead_tests::cli::{run_cli, run_cli_json};
+use roadstead_tests::directory::lose;
 use roadstead_tests::fixture::{digest, index, random};
 use roadstead_tests::process::free_port;
 use roadstead_tests::proxy::Fault;
@@ -161,7 +162,7 @@ fn damaged_cache_files_are_never_served() {
         |registry| only_file(registry).set_len(1000).unwrap(),
         |registry| only_file(registry).set_len(2 * MIB as u64).unwrap(),
         |registry| only_file(registry).write_all_at(b"wrong", 5000).unwrap(),
-        |registry| fs::remove_dir_all(directory(registry)).unwrap(),
+        |registry| lose(&directory(registry)),
     ];
     for is_stopped in [false, true] {
         for damage in damages {
