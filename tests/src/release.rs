@@ -66,7 +66,7 @@ pub const RELEASES: [Release; 5] = [
 ];
 
 /// The highest feature level that this build supports.
-pub const CURRENT_LEVEL: u64 = 6;
+pub const CURRENT_LEVEL: u64 = 7;
 
 impl Release {
     /// Returns the path of its fixture.

@@ -4,7 +4,7 @@
 //! commands to levels, and `Table::feature_level` tables. This module imports nothing.
 
 /// The highest feature level that this release supports.
-pub const FEATURE_LEVEL: u64 = 6;
+pub const FEATURE_LEVEL: u64 = 7;
 
 /// Blobs, manifests, tags, uploads, members and garbage collection. Every release supports it.
 pub(crate) const BASE: u64 = 1;
