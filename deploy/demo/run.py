@@ -114,7 +114,7 @@ Open http://{address}/ui/ and sign in:
 
 Open the Vulnerabilities page, or restore shop/cart:pr-17 from the trash. In another terminal, try:
 
-  {roadstead} status
+  {roadstead} doctor
   {roadstead} vulnerabilities search SAMPLE-0001
   {roadstead} retention preview
   docker --config {docker} pull {address}/platform/base:12

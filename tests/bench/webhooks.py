@@ -22,7 +22,7 @@ def settings(admin, url):
 
 
 def pending(admin):
-    status = admin.run("notifications", "status", "--output", "json")
+    status = admin.run("webhook", "status", "--output", "json")
     return sum(endpoint["backlog"] for endpoint in json.loads(status)["endpoints"])
 
 

@@ -66,7 +66,7 @@ class Parts(BundleCase):
         layouts.flip(parts[1], 100)
         parts[-1].write_bytes(parts[-1].read_bytes()[:-1])
         parts[3].write_bytes(parts[2].read_bytes())
-        inspected = self.sender.run("bundle", "inspect", "bundle", status=FAILED).stderr
+        inspected = self.sender.run("bundle", "show", "bundle", status=FAILED).stderr
         for printed in (self.refusal("bundle"), self.refusal("bundle", "--dry-run"), inspected):
             self.assertEqual([it for it in parts if it.name in printed], [*parts[:2], parts[3], parts[-1]], printed)
 
@@ -94,7 +94,7 @@ class Parts(BundleCase):
             report = self.load("bundle", *options, status=INCOMPLETE)
             self.assert_statuses(report, {"app:small": "imported", "app:latest": "failed"})
         self.assert_received({"app:latest": self.before})
-        self.assertIn(path.name, self.sender.run("bundle", "inspect", "bundle", status=FAILED).stderr)
+        self.assertIn(path.name, self.sender.run("bundle", "show", "bundle", status=FAILED).stderr)
 
 
 class Signatures(BundleCase):
@@ -107,7 +107,7 @@ class Signatures(BundleCase):
 
     def assert_untrusted(self, path: str, key: str = "key.pub") -> None:
         self.assertIn("sign", self.refusal(path, "--verify", key, status=REFUSED))
-        self.sender.run("bundle", "inspect", path, "--verify", key, status=REFUSED)
+        self.sender.run("bundle", "show", path, "--verify", key, status=REFUSED)
 
     @slow
     def test_openssl_verifies_the_list(self) -> None:
@@ -188,7 +188,7 @@ class Signatures(BundleCase):
     def test_inspect_needs_no_registry(self) -> None:
         with socket.create_server(("127.0.0.1", 0)) as listener:
             variables = {"ROADSTEAD_ADMIN_ADDR": f"127.0.0.1:{listener.getsockname()[1]}"}
-            command = (self.sender.binary, "bundle", "inspect", "bundle", "--verify=key.pub", "--output=json")
+            command = (self.sender.binary, "bundle", "show", "bundle", "--verify=key.pub", "--output=json")
             report = json.loads(self.stage.run(*command, variables=variables).stdout)
             listener.setblocking(False)
             self.assertRaises(BlockingIOError, listener.accept)

@@ -124,7 +124,7 @@ class Writers(BundleCase):
             self.stage.run("skopeo", "copy", f"docker://{self.receiver.address}/{self.project}/{name}:1", f"dir:{tool}")
         archive = self.directory / "crane.tar"
         layouts.flip(archive, archive.read_bytes().index(repeated.data) + 100)
-        self.assertIn("altered", self.receiver.run("bundle", "inspect", archive, status=FAILED).stderr)
+        self.assertIn("altered", self.receiver.run("bundle", "show", archive, status=FAILED).stderr)
 
     def test_the_last_image_of_a_tag_that_crane_listed_twice(self) -> None:
         for _ in range(2):

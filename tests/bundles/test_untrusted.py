@@ -28,7 +28,7 @@ class Untrusted(BundleCase):
     def assert_refused(self, reason: str, path: str = "source") -> None:
         before = set(self.directory.iterdir())
         self.assertRegex(self.refusal(path), reason)
-        self.assertRegex(self.sender.run("bundle", "inspect", path, status=FAILED).stderr, reason)
+        self.assertRegex(self.sender.run("bundle", "show", path, status=FAILED).stderr, reason)
         self.assertEqual(set(self.directory.iterdir()), before)
 
     def assert_archive_refused(self, reason: str, data: bytes) -> None:

@@ -172,4 +172,4 @@ class Recipes(PolicyCase):
         path, _, body = self.notified("Slack")
         self.assertEqual(path, "/services/T000/B000/TOKEN")
         self.assertIn("team/app:1.2.0", json.loads(body)["text"])
-        self.sender.run("notifications", "test", "slack")
+        self.sender.run("webhook", "test", "slack")

@@ -119,7 +119,7 @@ class Reporter(unittest.TestCase):
         self.report()
         self.assertEqual(self.in_use(), sorted([*TAGS, "by-digest"]))
 
-        (user,) = admin("image", "inspect", "app:deployment")["used_by"]
+        (user,) = admin("image", "show", "app:deployment")["used_by"]
         self.assertEqual((user["source"], user["workloads"][0]), ("prod", "shop/deployment/deployment"))
         policy = directory() / "policy.yml"
         policy.write_text("retention: [{repositories: [app], keep: {nothing: true}}]")

@@ -128,10 +128,10 @@ class Credentials(unittest.TestCase):
         changed = robot(secrethash=hashed("shop+ci", secret="Harbor-secret-2"))
         self.apply(changed)
         self.assertEqual([self.status(LOGIN, it) for it in (third, "Harbor-secret-2")], [401, 200])
-        self.node.run("robot", "revoke", "shop+ci")
+        self.node.run("robot", "delete", "shop+ci")
         self.assertIn("has no secret yet", self.apply(changed))
         self.assertEqual(self.status(LOGIN, "Harbor-secret-2"), 401)
-        self.node.run("robot", "revoke", "shop+ci")
+        self.node.run("robot", "delete", "shop+ci")
         self.apply({**changed, "version": 0})
         self.assertEqual(self.status(LOGIN, "Harbor-secret-2"), 200)
 
@@ -148,7 +148,7 @@ class Credentials(unittest.TestCase):
         self.assertEqual(self.node.ask("POST", "/ui/login", headers=headers, body=urlencode(form).encode())[0], 303)
 
         self.apply({"kind": "User", "name": "ann", "password": "reset by an administrator"})
-        self.node.run("delete", "user", "bob")
+        self.node.run("user", "delete", "bob")
         self.assertEqual(self.apply(*users).count("the hash is ignored"), 2)
         self.assertEqual([self.status(it) for it in ("ann", "bob")], [401, 401])
         self.assertEqual(self.status("ann", "reset by an administrator"), 200)
@@ -204,8 +204,8 @@ class Credentials(unittest.TestCase):
         self.apply(robot("later"), robot("off", disabled=True))
         rotated = self.node.json("robot", "rotate", "shop+ci")["secret"]
         for name in ("revoked", "later"):
-            self.node.run("robot", "revoke", name)
-        self.node.run("delete", "user", "ann")
+            self.node.run("robot", "delete", name)
+        self.node.run("user", "delete", "ann")
         self.assertEqual(self.node.stop(), [])
         shutil.rmtree(self.node.directory / "data/roadstead/metadata")
         self.node.run("cluster", "restore", "before.backup", "--take-over", "--config", "config.yml")

@@ -497,7 +497,7 @@ class LaterPlans(PlanTest):
         self.harbor.add_system_robot("ci", "Secret-2", {"*": "pull"})
         self.plan("second")
         self.apply("access")
-        self.node.run("delete", "project", "other")
+        self.node.run("project", "delete", "other")
         self.assertEqual([self.get(it) for it in ("projects", "users", "robots")], before)
         self.assertEqual(self.can("robot$ci", "Secret-1", "shop/web"), "pull push")
 

@@ -26,7 +26,7 @@ def admin_commands(image):
         "cluster status",
         "repository list",
         "tag list app",
-        f"image inspect {image.name()}",
+        f"image show {image.name()}",
         f"image copy {image.name()} copies/app:{Image().tag}",
         "usage",
         "audit list",

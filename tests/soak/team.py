@@ -97,8 +97,8 @@ class Team:
     def remove(self):
         """Leaves nothing that a later restore could bring back."""
         for name in sorted(self._projects, reverse=True):
-            self.site.admin("delete", "project", name, allow=(NOT_FOUND,))
+            self.site.admin("project", "delete", name, allow=(NOT_FOUND,))
         for name in sorted(self._repositories):
             self.site.admin("repository", "delete", name, "--purge", "--yes", allow=(NOT_FOUND,))
-        self.site.admin("delete", "user", CREATOR, allow=(NOT_FOUND,))
+        self.site.admin("user", "delete", CREATOR, allow=(NOT_FOUND,))
         self.site.wait_for_archive()

@@ -281,7 +281,7 @@ fn a_cache_fetches_what_a_copy_needs_and_is_no_target() {
     let planned = copy(&registry, "hub.test/base:1 approved/base --dry-run");
     assert_eq!(planned["pull"]["result"], "unknown");
     let inspect = format!(
-        "image inspect hub.test/base@{}",
+        "image show hub.test/base@{}",
         platforms[0].manifest.digest()
     );
     assert_eq!(scanning::cli(&registry, &inspect).stdout, "");

@@ -112,7 +112,7 @@ def revoke(world, rng):
         if not result.returncode:
             sign_in(world, site, name, json.loads(result.stdout))
     else:
-        site.admin("robot", "revoke", name, allow=(NOT_FOUND,))
+        site.admin("robot", "delete", name, allow=(NOT_FOUND,))
 
 
 @operation("access")

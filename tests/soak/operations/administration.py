@@ -31,7 +31,7 @@ def administer_through_any_node(world, rng):
     command = rng.choice([("gc", "run", "--dry-run"), ("verify",)])
     world.log(f"  {node.name}: {' '.join(command)} over the remote admin port")
     viewer = log_in(world, site, node, DEVELOPER)
-    site.run("context", "show", *viewer)
+    site.run("whoami", *viewer)
     refused = site.run(*command, *viewer, allow=(REFUSED,))
     require("operator role" in refused.stderr, f"{node.name} lets a viewer run {command}: {refused.output}")
 
@@ -91,6 +91,6 @@ def log_in_with_a_browser(world, rng):
     # Another command has another verifier.
     expect(REFUSED, lambda _page: codes[-1])
     if not signs_out:
-        shown = site.run("context", "show", "--context", "web").stdout
+        shown = site.run("whoami", "--context", "web").stdout
         require(f"as {DEVELOPER} (viewer)" in shown, f"{node.name} gave the session another identity: {shown}")
         site.run("logout", "web", allow=(1, UNREACHABLE))

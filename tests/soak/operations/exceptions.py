@@ -54,7 +54,7 @@ def excuse_running_image(world: World, rng: random.Random) -> str | None:
         expect(world, site, running="refused")
         doctor.require_named(world, site, "exception_expiring", "now refuses")
         doctor.require_named(world, site, "in_use_refused", REPOSITORY)
-        site.admin("in-use", "forget", LIVE)
+        site.admin("in-use", "delete", LIVE)
     doctor.require_ended(world, site, "in_use_refused")
     doctor.require_ended(world, site, "exception_expiring")
     return None

@@ -62,7 +62,7 @@ def cache_through_form(world: World, rng: random.Random) -> Optional[str]:
         require(verdict.encode() in page.body, f"{site.name} does not say {verdict!r} of {account}: {page}")
     browser.submit("/ui/admin/caches?delete=formed", confirm="formed")
     site.admin("repository", "delete", f"formed/{ORIGIN}", "--yes", "--purge")
-    site.admin("delete", "project", "formed", "--yes")
+    site.admin("project", "delete", "formed", "--yes")
     return None
 
 

@@ -48,7 +48,7 @@ def import_robots_and_withdraw_their_secrets(world, rng):
         expect("after the import", name, SECRET, ALLOWED)
     point = back_up(world, rng, site)
     secret = site.json("robot", "rotate", rotated)["secret"]
-    site.admin("robot", "revoke", revoked)
+    site.admin("robot", "delete", revoked)
     if rng.random() < 0.25:
         site.wait_for_archive()
         kill_leader(world, site)
@@ -57,5 +57,5 @@ def import_robots_and_withdraw_their_secrets(world, rng):
     return_to(world, site, point)
     apply_and_check("after a restore")
     for name in names:
-        site.admin("robot", "revoke", name)
+        site.admin("robot", "delete", name)
     return None

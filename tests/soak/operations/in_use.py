@@ -111,8 +111,8 @@ def forget_source(world, rng, site=None):
         return SKIPPED
     site = site or rng.choice(sites(world))
     world.settle()
-    world.log(f"  {site.name} in-use forget {SOURCE}")
-    site.admin("in-use", "forget", SOURCE, allow=(NOT_FOUND,))
+    world.log(f"  {site.name} in-use delete {SOURCE}")
+    site.admin("in-use", "delete", SOURCE, allow=(NOT_FOUND,))
     protect(world, site, [], set())
     world.ledger.books[site.name].notes.pop("source", None)
 

@@ -79,8 +79,8 @@ def delete_project(world, rng):
         return SKIPPED
     site, name = rng.choice(choices)
     world.settle()
-    world.log(f"  {site.name} delete project {name}")
-    site.admin("delete", "project", name, allow=(NOT_FOUND,))
+    world.log(f"  {site.name} project delete {name}")
+    site.admin("project", "delete", name, allow=(NOT_FOUND,))
     world.ledger.spread()
     del world.ledger.books[site.name].projects[name]
     roles(world, site).pop(name, None)
@@ -95,8 +95,8 @@ def delete_member(world, rng):
     if not (choices := [site for site in sites(world) if roles(world, site)]):
         return SKIPPED
     site = rng.choice(choices)
-    world.log(f"  {site.name} delete user {MEMBER}")
-    site.admin("delete", "user", MEMBER, allow=(NOT_FOUND,))
+    world.log(f"  {site.name} user delete {MEMBER}")
+    site.admin("user", "delete", MEMBER, allow=(NOT_FOUND,))
     roles(world, site).clear()
     world.notes["member deleted", site.name] = True
 

@@ -80,7 +80,7 @@ def fetch_without_length(world: World, rng: random.Random) -> Optional[str]:
     with sizeless_upstream(world, blob) as url:
         world.apply_settings(site, [{"kind": "Upstream", "name": "sizeless", "remoteurl": url, "namespaces": []}])
         fetch(site, "sizeless/app", blob)
-        site.admin("delete", "upstream", "sizeless")
+        site.admin("upstream", "delete", "sizeless")
     site.admin("repository", "delete", "sizeless/app", "--yes")
     return None
 

@@ -48,7 +48,7 @@ def rescan_from_inventory(world: World, rng: random.Random) -> str | None:
         site.admin("image", "delete", f"{REPOSITORY}:affected", "--force", "--yes")
         found = verdicts.search(site, vulnerability(layer), repository=REPOSITORY)
         require(found["coverage"]["not_stored"] >= 1, f"{site.name} gives an all-clear: {found}")
-        site.admin("in-use", "forget", LIVE)
+        site.admin("in-use", "delete", LIVE)
     return None
 
 
@@ -81,5 +81,5 @@ def hold_running_tag(world: World, rng: random.Random) -> str | None:
         push(world.upstream, fixed, tag)
         until(f"{site.name} moves {CACHED}:{tag}", lambda: pull() == fixed.digest)
     set_rules(world, site, vulnerabilities=former)
-    site.admin("in-use", "forget", LIVE)
+    site.admin("in-use", "delete", LIVE)
     return None

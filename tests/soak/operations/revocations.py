@@ -160,7 +160,7 @@ def clean_up_while_running(world, rng):
     require(target.client.manifest(link.repository, digest).status == 403, f"{target.name} serves the blocked {name}")
     target.admin("image", "unblock", name)
     require(link.has(target, [digest]), f"{target.name} does not serve the unblocked {name}")
-    target.admin("in-use", "forget", "cleaned")
+    target.admin("in-use", "delete", "cleaned")
     link.replicate_until("the rule runs", lambda: True)
     return None
 

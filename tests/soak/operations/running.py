@@ -42,7 +42,7 @@ def signed_index(world, rng, site):
     for tag, image in tags.items():
         require(site.client.pull(REPOSITORY, tag) == image.digest, f"{site.name} has another {REPOSITORY}:{tag}")
     doctor.require_ended(world, site, "in_use_trashed", REPOSITORY)
-    site.admin("in-use", "forget", SOURCE)
+    site.admin("in-use", "delete", SOURCE)
     site.admin("repository", "delete", REPOSITORY, "--purge", "--yes")
 
 

@@ -251,7 +251,7 @@ def runtime_account(world: World, site: Site) -> Iterator[dict[str, str]]:
     name = f"runtime{len(world.history)}"
     created = site.admin("robot", "create", name, "--grant", "scanned/**:pull", "--output=json")
     yield {"Authorization": robot_header(created)}
-    site.admin("robot", "revoke", name)
+    site.admin("robot", "delete", name)
 
 
 def expect_platform(world: World, site: Site, index: Image, stopped: Image, result: str, has_finding: bool = False) -> None:
@@ -278,8 +278,8 @@ def expect_platform(world: World, site: Site, index: Image, stopped: Image, resu
     require([it.get("platform") for it in enforced] == (named or [None]), f"{name} must name {named}: {pull}")
     require(platform in enforced[0]["reason"], f"{name} must have {platform} in its reason: {pull}")
 
-    inspected = site.json("image", "inspect", f"{REPOSITORY}:{INDEX_TAG}")["summary"]["pull"]
-    require(inspected == pull, f"{name}: `image inspect` reports {inspected}, but the JSON API reports {pull}")
+    inspected = site.json("image", "show", f"{REPOSITORY}:{INDEX_TAG}")["summary"]["pull"]
+    require(inspected == pull, f"{name}: `image show` reports {inspected}, but the JSON API reports {pull}")
 
     (row,) = site.json("tag", "list", REPOSITORY, "--filter", INDEX_TAG)["tags"]
     require(row["pull"] == result and row["pull_platforms"] == named, f"{name}: `tag list` reports {row}")
@@ -406,6 +406,6 @@ def exempt_started_image(world: World, rng: random.Random) -> str | None:
         deny(world, site, inuse="allow")
         expect(world, site, old="allowed", new="refused")
         for source in SOURCES:
-            site.admin("in-use", "forget", source)
+            site.admin("in-use", "delete", source)
         expect(world, site, old="refused")
     return None

@@ -88,7 +88,7 @@ def transfer_accounts(world, rng):
     if rng.random() < 0.5:
         sign_in(world, source, name, source.json("robot", "rotate", name))
     else:
-        source.admin("robot", "revoke", name)
+        source.admin("robot", "delete", name)
     newer = export(world, source, "newer")
     option = rng.choice(["--dry-run", f"--keep=robot+{name}"])
     target.admin("accounts", "apply", newer, option)

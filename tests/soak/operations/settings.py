@@ -81,7 +81,7 @@ def webhook(world, rng):
         world.apply_settings(site, [{**hook, "disabled": False}])
         push()
         until(f"the webhook of {site.name} receives {acknowledged}", lambda: acknowledged <= received)
-        site.admin("delete", "webhook", "soak")
+        site.admin("webhook", "delete", "soak")
 
 
 @operation("settings", weight=2)
@@ -108,7 +108,7 @@ def short_lived_upstream(world, rng):
     publish(world, tag, image)
     world.apply_settings(site, [upstream])
     require(site.client.pull(f"visitor/{ORIGIN}", tag) == image.digest, f"{site.name} serves another {tag}")
-    site.admin("delete", "upstream", "visitor")
+    site.admin("upstream", "delete", "visitor")
     site.admin("repository", "delete", f"visitor/{ORIGIN}", "--yes")
 
     if writes.push(world, site, "local/app", world.ledger.images.image(rng), tag):
@@ -137,6 +137,6 @@ def withdrawn_image(world: World, rng: random.Random) -> str | None:
 
     world.apply_settings(site, [upstream])
     until(f"{site.name} removes {tag}", lambda: site.client.manifest(repository, tag).status == 404)
-    site.admin("delete", "upstream", "keeper")
+    site.admin("upstream", "delete", "keeper")
     site.admin("repository", "delete", repository, "--yes")
     return None

@@ -71,14 +71,14 @@ def provision_by_script(team):
         return
     site, group = team.site, f"{team.name}-guests"
     team.apply_as_administrator({"kind": "Group", "name": group})
-    site.admin("delete", "group", group, allow=(NOT_FOUND,))
+    site.admin("group", "delete", group, allow=(NOT_FOUND,))
     response = site.client.request("PUT", f"/api/v1/groups/{group}", body=json.dumps({"members": [DEVELOPER]}).encode())
     require(response.ok, f"{site.name} does not create {group} again: {response}")
     team.apply_as_administrator(team.project(delegated=True, members=[team.owner, {"group": group, "role": "guest"}]))
     path = team.push("/app")
     yield
     team.expect("a guest of the first document", basic(DEVELOPER, credentials.PASSWORD), path, ALLOWED)
-    site.admin("delete", "group", group, allow=(NOT_FOUND,))
+    site.admin("group", "delete", group, allow=(NOT_FOUND,))
 
 
 @team_operation
@@ -145,7 +145,7 @@ def add_robot_as_member(team):
     team.apply(base)
     yield
     team.expect("a robot that is a member", robot, path, ALLOWED)
-    team.run("robot", "revoke", f"{team.name}+ci")
+    team.run("robot", "delete", f"{team.name}+ci")
     successor = team.robot("create")
     team.apply(base)
     team.expect("a new robot of a member's name", successor, path, FORBIDDEN)

@@ -33,7 +33,7 @@ def robots(world, rng, site, prefix):
         sign_in(world, site, name, site.json("robot", "create", name, "--grant", "local/**:pull,push"))
     yield
     former = {name: valid(world, site).pop(name)[0] for name in names}
-    site.admin("robot", "revoke", revoked)
+    site.admin("robot", "delete", revoked)
     sign_in(world, site, rotated, site.json("robot", "rotate", rotated))
     yield
     expect(site, "a rotated robot", valid(world, site)[rotated][0], (200,))
@@ -61,7 +61,7 @@ def users(world, rng, site, prefix):
     yield
     entry = site.run("htpasswd", changed, stdin=NEW_PASSWORD).stdout.strip()
     world.apply_settings(site, [{"kind": "User", "name": changed, "passwordhash": entry.partition(":")[2]}])
-    site.admin("delete", "user", deleted)
+    site.admin("user", "delete", deleted)
     yield
     expect(site, "a changed password", basic(changed, NEW_PASSWORD), (200,))
     for name in names:
@@ -111,7 +111,7 @@ def source(world, rng, site, prefix):
     yield
     response = site.client.request("PUT", f"/api/v1/in-use/{prefix}?allow_empty=true", b"")
     require(response.ok, f"after a restore, {site.name} answers a report with {response}")
-    site.admin("in-use", "forget", prefix)
+    site.admin("in-use", "delete", prefix)
 
 
 @operation("access")

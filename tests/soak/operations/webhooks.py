@@ -63,7 +63,7 @@ def skip_rejected_event(world: World, rng: random.Random) -> Optional[str]:
     chosen = rng.choice(["harbor", "cloudevents", "slack", "teams"])
 
     def answer() -> Optional[str]:
-        deliveries = site.json("notifications", "deliveries", NAME)["deliveries"]
+        deliveries = site.json("webhook", "deliveries", NAME)["deliveries"]
         return next((it["error"] for it in deliveries if it["tag"] == bad and it["status"] == 400), None)
 
     with receiver(world, bad) as (url, accepted):
@@ -74,9 +74,9 @@ def skip_rejected_event(world: World, rng: random.Random) -> Optional[str]:
             error = until(f"{site.name} records the rejection of {bad}", answer)
             require(error.endswith("unwelcome at (hidden)"), f"{site.name} shows the answer {error!r}")
             require(not any(good in it for it in accepted), f"{site.name} sent {good} before {bad} was skipped")
-            site.admin("notifications", "skip", NAME)
+            site.admin("webhook", "skip", NAME)
             until(f"the {chosen} webhook of {site.name} receives {good}", lambda: any(good in it for it in accepted))
         if chosen in ("slack", "teams"):
             require(PATH_SECRET not in str(site.json("get", "webhooks")), f"{site.name} shows the URL of a chat")
-        site.admin("delete", "webhook", NAME)
+        site.admin("webhook", "delete", NAME)
     return None

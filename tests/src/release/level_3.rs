@@ -113,7 +113,7 @@ pub(super) fn check(registry: &Registry) {
         ("get webhooks -o yaml", &["events", "disabled: true"]),
         ("get upstreams -o yaml", &["hub", "(stored)"]),
         ("in-use list", &["production"]),
-        ("image inspect shop/web:running", &["production"]),
+        ("image show shop/web:running", &["production"]),
         ("trash list", &["shop/web", "removed"]),
         (&format!("vulnerabilities search {CVE}"), &["shop/web"]),
         ("store move status", &["finished"]),

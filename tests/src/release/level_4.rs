@@ -136,7 +136,7 @@ pub(super) fn check(registry: &Registry) {
         ),
         ("get webhooks -o yaml", &["deploy", "cloudevents"]),
         ("in-use list --output json", &["staging", "function/opaque"]),
-        ("image inspect lab/api:v1", &["staging", "api-0"]),
+        ("image show lab/api:v1", &["staging", "api-0"]),
     ] {
         expect_words(registry, command, words);
     }

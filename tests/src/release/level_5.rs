@@ -63,8 +63,8 @@ pub(super) fn populate(registry: &Registry) {
     apply_former_accounts(registry);
     let reset = format!("{{kind: User, name: carol, password: {RESET_PASSWORD}}}");
     run_with_file(registry, "apply -f", &reset);
-    cli(registry, "delete user dave");
-    cli(registry, "delete group interns");
+    cli(registry, "user delete dave");
+    cli(registry, "group delete interns");
 
     let ca = fs::read_to_string(Authority::new().path()).expect("the CA is readable");
     let webhook = json!({

@@ -78,7 +78,7 @@ fn leader_only_calls_work_through_a_follower_and_after_a_failover() {
     let peer = group.address((leader + 1) % 3);
     let files = format!("--ca {authority} --certificate {certificate} --key {key}");
     holder.run(&format!("login {peer} {files}")).expect_exit(0);
-    assert_eq!(holder.json("context show")["role"], "admin");
+    assert_eq!(holder.json("whoami")["role"], "admin");
     holder.run("gc run").expect_exit(0);
 
     group.nodes[leader].kill();

@@ -14,7 +14,7 @@ fn login_saves_a_session_that_logout_and_revocation_end() {
     let ca = Authority::new();
     let registry = remote::start(&ca, "");
     let otto = Operator::logged_in(&registry, &ca, "otto");
-    assert_eq!(otto.json("context show")["role"], "operator");
+    assert_eq!(otto.json("whoami")["role"], "operator");
     let saved = fs::read_to_string(otto.file()).unwrap();
     assert!(!saved.contains(PASSWORD) && !saved.contains(&basic("otto", PASSWORD)));
     let mode = fs::metadata(otto.file()).unwrap().permissions().mode();
@@ -98,7 +98,7 @@ fn flags_and_variables_select_the_context() {
         .login(&production, &ca, "-u vera --name prod", PASSWORD)
         .expect_exit(0);
     let url = |flags: &str, variables: &[(&str, &str)]| {
-        let mut command = operator.command(&format!("context show {flags}"));
+        let mut command = operator.command(&format!("whoami {flags}"));
         let output = command.envs(variables.iter().copied()).output().unwrap();
         let text = CliOutput::from(output).expect_exit(0).stdout;
         text.split(' ').nth(2).unwrap().to_owned()
@@ -113,7 +113,7 @@ fn flags_and_variables_select_the_context() {
         prod
     );
     // The current context's credentials are not sent to another address.
-    let other = format!("context show --address {}", production.admin_address());
+    let other = format!("whoami --address {}", production.admin_address());
     assert_eq!(operator.json(&other)["user"], "");
 
     operator.run("context use test").expect_exit(0);
@@ -134,7 +134,7 @@ fn flags_and_variables_select_the_context() {
 
     fs::write(operator.file(), "{").unwrap();
     operator
-        .run("context show")
+        .run("whoami")
         .expect_failure(1, &["contexts.json", "line 1"]);
     operator.run(&other).expect_exit(0);
 }

@@ -120,7 +120,7 @@ fn calls_are_audited_under_the_callers_name_and_refusals_are_logged() {
     let config = fs::read_to_string(registry.config()).unwrap();
     registry.write_config(&config.replace("oncall: [otto]", "oncall: [vera]"));
     until("the roles are reloaded", LONG, || {
-        (otto.json("context show")["role"] == "viewer").then_some(())
+        (otto.json("whoami")["role"] == "viewer").then_some(())
     });
     vera.run("gc pause").expect_exit(0);
 }
@@ -171,7 +171,7 @@ fn tokens_and_robots_have_limited_power() {
     operator
         .run("gc pause")
         .expect_failure(7, &["operator role"]);
-    run_cli(&registry, &["robot", "revoke", "monitor"]).expect_exit(0);
+    run_cli(&registry, &["robot", "delete", "monitor"]).expect_exit(0);
     operator
         .run("cluster status")
         .expect_failure(7, &["roadstead login"]);
@@ -223,7 +223,7 @@ fn the_remote_port_shares_http_tls_and_its_client_certificates() {
     };
     login("sales").expect_failure(7, &["viewer role", "cert:carol"]);
     login("ops").expect_exit(0);
-    let identity = operator.json("context show");
+    let identity = operator.json("whoami");
     assert_eq!(
         [&identity["user"], &identity["role"]],
         ["cert:carol", "operator"]
@@ -291,7 +291,7 @@ fn the_local_port_can_require_authentication() {
     operator
         .login_with(&format!("http://{address} -u root"), PASSWORD)
         .expect_exit(0);
-    assert_eq!(operator.json("context show")["user"], "root");
+    assert_eq!(operator.json("whoami")["user"], "root");
     assert_eq!(collect(), Some(0));
     // The command starts a stopped node privately, and needs no credentials for that.
     let config = registry.config();

@@ -142,7 +142,7 @@ fn every_interface_names_the_platform_that_cannot_be_pulled() {
         );
 
         let listed = api(&registry, &format!("tags?repository={name}&q=v1"));
-        let inspected = json(&registry, &format!("image inspect {name}:v1"));
+        let inspected = json(&registry, &format!("image show {name}:v1"));
         let copied = json(&registry, &format!("image copy {source}:v1 {name}"));
         for other in [&listed["items"][0], &inspected["summary"], &copied] {
             assert_eq!(&other["pull"], answer, "{name}");
@@ -324,7 +324,7 @@ fn a_platform_that_a_cache_has_not_fetched_is_not_allowed() {
     let cache = cache_of(&url(&upstream), "");
     cli(&cache, &format!("policy apply {}", file(&cache, RULE))).expect_exit(0);
     cache.repository("app").get_manifest("v1").expect(200);
-    let answer = || json(&cache, "image inspect app:v1")["summary"]["pull"].take();
+    let answer = || json(&cache, "image show app:v1")["summary"]["pull"].take();
     assert_eq!(answer()["result"], "unknown");
     assert_eq!(
         answer()["missing_platforms"],

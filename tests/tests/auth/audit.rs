@@ -139,7 +139,7 @@ fn a_flood_evicts_only_its_own_entries_and_undelivered_events() {
         });
     };
     let dropped = |registry: &Registry| {
-        run_cli_json(registry, &words("notifications status"))["endpoints"][0]["dropped"].clone()
+        run_cli_json(registry, &words("webhook status"))["endpoints"][0]["dropped"].clone()
     };
     push(&user(&registry, "writer"), "team/app", 8);
     push(&user(&registry, "root"), "other", 9);

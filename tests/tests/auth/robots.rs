@@ -66,7 +66,7 @@ fn invalid_commands_change_nothing() {
         ("create cd --grant b:pull --expires 0s", 2, "positive"),
         ("rotate old", 7, "--expires"),
         ("rotate cd", 5, "not found"),
-        ("revoke cd", 5, "not found"),
+        ("delete cd", 5, "not found"),
     ] {
         run_cli(&registry, &words(&format!("robot {command}"))).expect_failure(code, &[message]);
     }
@@ -112,7 +112,7 @@ fn credentials_and_revocations_apply_on_every_node() {
     everywhere(&second, 200);
     // Through the cluster port, as a remote operator would.
     let revoked = process::command()
-        .args(["robot", "revoke", "ci", "--address", group.address(2)])
+        .args(["robot", "delete", "ci", "--address", group.address(2)])
         .output();
     CliOutput::from(revoked.unwrap()).expect_exit(0);
     everywhere(&second, 401);

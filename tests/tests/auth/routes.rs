@@ -156,7 +156,7 @@ fn access_rules() {
     ));
     let revoked = with(&robot(&registry, "create revoked --grant **:admin"));
     let revoked_token = token(&revoked);
-    run_cli(&registry, &["robot", "revoke", "revoked"]).expect_exit(0);
+    run_cli(&registry, &["robot", "delete", "revoked"]).expect_exit(0);
     let foreign = bearer(
         &super::fixture::user(&super::fixture::with_rules(), "root"),
         "repository:team/app:*",

@@ -319,7 +319,10 @@ fn a_backup_replaces_a_file_and_only_a_terminal_is_asked() {
         0o600
     );
 
-    let line = format!("backup nightly --address {}", registry.admin_address());
+    let line = format!(
+        "cluster backup nightly --address {}",
+        registry.admin_address()
+    );
     run_on_terminal(&registry, &line, "n").expect_exit(0);
     fs::write(&file, "encrypted").unwrap();
     let declined = run_on_terminal(&registry, &line, "n").expect_exit(1);

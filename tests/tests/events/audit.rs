@@ -78,7 +78,7 @@ fn a_search_continues_across_pages() {
 #[test]
 fn failed_calls_are_recorded_and_their_text_is_escaped() {
     let registry = Registry::start(Setup::default());
-    run_cli(&registry, &["notifications", "skip", "a\n\x1b[2J\u{202e}"]).expect_exit(5);
+    run_cli(&registry, &["webhook", "skip", "a\n\x1b[2J\u{202e}"]).expect_exit(5);
     let table = run_cli(&registry, &["audit", "list"]).expect_exit(0).stdout;
     assert!(
         table.contains(r"of the webhook a\n\u{1b}[2J\u{202e}, but failed: not found"),

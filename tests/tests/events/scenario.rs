@@ -40,7 +40,7 @@ pub(super) fn column(items: &[Value], pointer: &str) -> Vec<String> {
 #[track_caller]
 pub(super) fn status(registry: &Registry, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
     until("the endpoint has the expected status", LONG, || {
-        let status = run_cli_json(registry, &["notifications", "status"]);
+        let status = run_cli_json(registry, &["webhook", "status"]);
         let mut endpoints = status["endpoints"].as_array()?.iter();
         endpoints
             .find(|it| it["name"] == name && holds(it))

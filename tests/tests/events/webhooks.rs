@@ -47,9 +47,9 @@ fn requests_have_the_configured_headers_and_a_signature() {
         r#"registry_notifications_status_total{endpoint="ci",code="200 OK"} 1"#,
     );
 
-    run_cli(&registry, &["notifications", "test", "ci"]).expect_exit(0);
+    run_cli(&registry, &["webhook", "test", "ci"]).expect_exit(0);
     assert_eq!(receiver.events()[1]["action"], "test");
-    run_cli(&registry, &["notifications", "test", "other"]).expect_failure(5, &["other"]);
+    run_cli(&registry, &["webhook", "test", "other"]).expect_failure(5, &["other"]);
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn skip_discards_one_event_or_a_former_endpoint() {
     let mut registry = Registry::start(setup(json!([{ "name": "ci", "url": receiver.url() }])));
     push(&registry, "app", &["rejected", "next"]);
     assert_eq!(
-        run_cli_json(&registry, &["notifications", "skip", "ci"])["skipped"],
+        run_cli_json(&registry, &["webhook", "skip", "ci"])["skipped"],
         1
     );
     last_error(&registry, "ci");
@@ -156,9 +156,9 @@ fn skip_discards_one_event_or_a_former_endpoint() {
 
     registry.variable(ENDPOINTS, "[]");
     registry.restart();
-    run_cli(&registry, &["notifications", "skip", "ci", "--all"]).expect_exit(0);
+    run_cli(&registry, &["webhook", "skip", "ci", "--all"]).expect_exit(0);
     assert_eq!(
-        run_cli_json(&registry, &["notifications", "status"])["endpoints"],
+        run_cli_json(&registry, &["webhook", "status"])["endpoints"],
         json!([])
     );
 }
@@ -178,7 +178,7 @@ fn a_delivery_error_contains_no_secret() {
     push(&registry, "app", &["1"]);
     let error = last_error(&registry, "ci");
     assert!(error.contains("timed out"), "{error}");
-    let test = run_cli(&registry, &["notifications", "test", "ci"]).expect_exit(1);
+    let test = run_cli(&registry, &["webhook", "test", "ci"]).expect_exit(1);
     registry.wait_for_log(&["webhook delivery failed"]);
     for text in [
         error,
@@ -224,7 +224,7 @@ fn skip_does_not_count_filtered_entries() {
     last_error(&registry, "ci");
     status(&registry, "ci", |it| it["backlog"] == 3);
     for _ in 0..2 {
-        run_cli(&registry, &["notifications", "skip", "ci"]).expect_exit(0);
+        run_cli(&registry, &["webhook", "skip", "ci"]).expect_exit(0);
     }
     receiver.respond_with(200);
     registry.restart();

@@ -183,7 +183,7 @@ fn a_rule_can_exempt_images_in_use() {
     report_in_use(&registry, &index);
     pull(&app, &other);
     put(&app, "other", other.manifest);
-    run_cli(&registry, &["in-use", "forget", "prod"]).expect_exit(0);
+    run_cli(&registry, &["in-use", "delete", "prod"]).expect_exit(0);
     for tag in ["multi", "other"] {
         denied(&app, tag, TOO_NEW);
     }

@@ -215,9 +215,9 @@ fn a_team_reads_the_rule_that_refuses_its_image_but_cannot_loosen_it() {
 
     let expected = "the registry's policy says: in `shop/**`, refuse pulls of images that have a \
                     finding of high severity or above, or no scan";
-    let inspected = mia.json("image inspect shop/web:vulnerable");
+    let inspected = mia.json("image show shop/web:vulnerable");
     assert_eq!(inspected["summary"]["pull"]["rules"], json!([expected]));
-    let printed = mia.run("image inspect shop/web:vulnerable").stdout;
+    let printed = mia.run("image show shop/web:vulnerable").stdout;
     assert!(printed.contains(expected), "{printed}");
     let shown = page(
         &user(&registry, "gus"),

@@ -201,7 +201,7 @@ fn a_refused_image_shows_its_rule_and_no_pull_command() {
         }
         assert_eq!(json(&registry, "tag list app")["tags"][0]["pull"], result);
         assert!(cli(&registry, "image list app").stdout.contains(result));
-        let inspected = cli(&registry, "image inspect app:clean").stdout;
+        let inspected = cli(&registry, "image show app:clean").stdout;
         assert!(
             inspected.contains(check) && inspected.contains(remedy),
             "{inspected}"

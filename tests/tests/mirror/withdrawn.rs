@@ -20,7 +20,7 @@ fn a_deleted_tag_is_served_listed_and_marked_until_it_returns() {
     let cache = cache_of(&url(&upstream), "keepdeleted: true");
     let app = cache.repository("app");
     let is_marked = || {
-        run_cli(&cache, &["image", "inspect", "app:v1"])
+        run_cli(&cache, &["image", "show", "app:v1"])
             .expect_exit(0)
             .stdout
             .contains(GONE)

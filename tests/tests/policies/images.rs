@@ -70,7 +70,7 @@ fn images_are_listed_once_and_their_short_digests_work_everywhere() {
         .stdout;
     let short = &listed.lines().nth(1).unwrap()[..12];
     assert_eq!(
-        json(&registry, &format!("image inspect app@{short}"))["summary"]["digest"],
+        json(&registry, &format!("image show app@{short}"))["summary"]["digest"],
         old.digest().as_str()
     );
     assert_eq!(
@@ -85,8 +85,8 @@ fn images_are_listed_once_and_their_short_digests_work_everywhere() {
         cli(&registry, &format!("{line}{short}")).expect_exit(0);
     }
     assert_eq!(app.get_manifest("old").body, old.bytes());
-    cli(&registry, "image inspect app@abc").expect_failure(2, &["at least 6"]);
-    cli(&registry, "image inspect app@000000").expect_exit(5);
+    cli(&registry, "image show app@abc").expect_failure(2, &["at least 6"]);
+    cli(&registry, "image show app@000000").expect_exit(5);
 }
 
 #[test]

@@ -65,9 +65,9 @@ fn nothing_automatic_removes_an_image_that_runs() {
         .send()
         .expect_error(403, "DENIED")
         .mentions("in use");
-    let used_by = json(&registry, "image inspect team/app:v1")["used_by"].take();
+    let used_by = json(&registry, "image show team/app:v1")["used_by"].take();
     for host in ["registry.example.com", "localhost:5000"] {
-        let inspected = json(&registry, &format!("image inspect {host}/team/app:v1"));
+        let inspected = json(&registry, &format!("image show {host}/team/app:v1"));
         assert_eq!(inspected["repository"], "team/app");
     }
     assert_eq!(
@@ -78,7 +78,7 @@ fn nothing_automatic_removes_an_image_that_runs() {
         .expect_failure(7, &["in use by prod", "--force"]);
     cli(&registry, "image delete team/app:job --yes --force").expect_exit(0);
 
-    cli(&registry, "in-use forget prod").expect_exit(0);
+    cli(&registry, "in-use delete prod").expect_exit(0);
     cli(&registry, "retention run").expect_exit(0);
     expect_signed(&app, &parts, 1, 404);
 }

@@ -110,7 +110,7 @@ fn it_expires_once_it_is_no_longer_reported_and_a_purge_destroys_it_before() {
     wait_for_items(2);
     cli(&registry, "trash purge app:v2 --yes").expect_exit(0);
     wait_for_items(1);
-    cli(&registry, "in-use forget prod").expect_exit(0);
+    cli(&registry, "in-use delete prod").expect_exit(0);
     wait_for_items(0);
 }
 

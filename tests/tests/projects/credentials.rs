@@ -122,7 +122,7 @@ fn a_robot_can_be_a_member_and_its_successor_inherits_nothing() {
         .send()
         .expect(403);
 
-    admin(&registry, "robot revoke shop+ci").expect_exit(0);
+    admin(&registry, "robot delete shop+ci").expect_exit(0);
     let successor = create();
     assert!(
         apply_as(&boris, &bank, "")

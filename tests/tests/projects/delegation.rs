@@ -196,7 +196,7 @@ fn a_team_cannot_change_what_the_platform_keeps() {
         &apply_as(&olga, &webhook.replace(":1/", ":2/"), ""),
         "belongs to the platform",
     );
-    for command in ["robot revoke lab+k8s", "delete webhook lab+audit"] {
+    for command in ["robot delete lab+k8s", "webhook delete lab+audit"] {
         olga.run(command).expect_failure(7, &["the platform"]);
     }
     client(&registry, &secret).get("/v2/").expect(200);
@@ -400,7 +400,7 @@ fn an_export_that_cannot_be_carried_out_is_not_unchanged() {
         stored["disabled"] == true && stored["description"] == "second",
         "{stored}"
     );
-    olga.run("robot revoke lab+ci").expect_exit(0);
+    olga.run("robot delete lab+ci").expect_exit(0);
     assert_skipped(&apply(&registry, &robots, ""), "the team has no robot");
 }
 
@@ -511,7 +511,7 @@ fn a_delegation_names_what_it_hands_over_and_protects_the_platforms_events() {
         applied.stderr.contains("prune robot lab+deploy;"),
         "{applied:?}"
     );
-    let skipped = login(&registry, "olga").run("notifications skip lab+siem");
+    let skipped = login(&registry, "olga").run("webhook skip lab+siem");
     skipped.expect_failure(7, &["belongs to the platform"]);
 }
 
@@ -521,14 +521,14 @@ fn a_leaver_and_a_namesake_are_pointed_out() {
     login(&registry, "olga")
         .run("robot create lab+ci --grant lab/**:pull")
         .expect_exit(0);
-    let deleted = admin(&registry, "delete user olga").expect_exit(0);
+    let deleted = admin(&registry, "user delete olga").expect_exit(0);
     assert!(deleted.stderr.contains("lab+ci (olga)"), "{deleted:?}");
     assert!(
         deleted.stderr.contains("lab loses its last owner"),
         "{deleted:?}"
     );
     apply(&registry, &platform("olga"), "").expect_exit(0);
-    let created = admin(&registry, "user add olga").expect_exit(0);
+    let created = admin(&registry, "user create olga").expect_exit(0);
     assert!(created.stderr.contains("owner of lab"), "{created:?}");
 }
 
@@ -566,8 +566,8 @@ fn a_put_is_carried_out_or_refused() {
             .body(body.to_string())
             .send()
     };
-    for name in ["group shop-devs", "user mia"] {
-        admin(&registry, &format!("delete {name}")).expect_exit(0);
+    for line in ["group delete shop-devs", "user delete mia"] {
+        admin(&registry, line).expect_exit(0);
     }
     let file = "kind: Group\nname: shop-devs\nmembers: [dev]";
     assert_skipped(&apply(&registry, file, ""), "was deleted");

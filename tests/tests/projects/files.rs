@@ -151,7 +151,7 @@ fn file_settings_are_read_only_and_a_clash_names_both_places() {
         .expect_failure(7, &[":1: Group staff", "access.groups.staff"]);
     apply(&registry, &user("root", "another one"), "")
         .expect_failure(7, &["User root", "auth.htpasswd"]);
-    admin(&registry, "delete user root").expect_failure(7, &["read-only"]);
+    admin(&registry, "user delete root").expect_failure(7, &["read-only"]);
     apply(
         &registry,
         &project("hr", "members: [{group: staff, role: developer}]"),
@@ -176,11 +176,11 @@ fn a_stale_version_is_refused_even_after_a_deletion() {
     apply(&registry, &project("a", "version: 0"), "").expect_failure(7, &["already exists"]);
     apply(&registry, &project("a", &format!("version: {first}")), "")
         .expect_failure(7, &["has changed"]);
-    admin(&registry, &format!("delete project a --if-version {first}"))
+    admin(&registry, &format!("project delete a --if-version {first}"))
         .expect_failure(7, &["has changed"]);
     admin(
         &registry,
-        &format!("delete project a --if-version {second}"),
+        &format!("project delete a --if-version {second}"),
     )
     .expect_exit(0);
     assert!(![first, second].contains(&version("")));

@@ -14,7 +14,7 @@ const PEOPLE: [&str; 5] = ["boris", "gus", "dev", "mia", "olga"];
 const TABLE: &[(&str, &str, &str, &str, &str)] = &[
     ("gus",  "tag list shop/web",               "GET tags?repository=shop/web",                   "r/shop/web", ""),
     ("gus",  "image list shop/web",             "GET tags?repository=shop/web",                   "r/shop/web", ""),
-    ("gus",  "image inspect shop/web:v1",       "GET artifact?repository=shop/web&reference=v1",  "r/shop/web:v1", ""),
+    ("gus",  "image show shop/web:v1",       "GET artifact?repository=shop/web&reference=v1",  "r/shop/web:v1", ""),
     ("gus",  "tag history shop/web:v1",         "GET history?repository=shop/web&tag=v1",         "r/shop/web:v1?tab=history", ""),
     ("gus",  "get project shop",                "GET projects/shop",                              "p/shop?tab=members", ""),
     ("gus",  "usage shop",                      "GET project-summary?project=shop",               "p/shop", ""),

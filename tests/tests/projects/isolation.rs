@@ -71,7 +71,7 @@ fn content_names_and_counts_of_another_project_stay_hidden() {
         "get project NAME",
         "usage NAME",
         "audit list --repository NAME",
-        "delete project NAME",
+        "project delete NAME",
     ] {
         for name in ["bank", "none"] {
             operator
@@ -105,7 +105,7 @@ fn the_audit_log_has_only_the_project_since_its_creation() {
     for hidden in ["bank", "shopping", "boris", "SignIn"] {
         assert!(!first.contains(hidden), "{hidden}: {first}");
     }
-    admin(&registry, "delete project shop").expect_exit(0);
+    admin(&registry, "project delete shop").expect_exit(0);
     apply(&registry, &shop(""), "").expect_exit(0);
     assert!(!log().contains("blob.mount"));
 }
@@ -124,9 +124,9 @@ fn robots_stay_in_their_project_and_end_with_it() {
     for line in [
         "robot create bank+x --grant bank/**:pull",
         "robot rotate bank+ci",
-        "robot revoke bank+ci",
+        "robot delete bank+ci",
         "robot rotate global",
-        "robot revoke global",
+        "robot delete global",
     ] {
         assert!(matches!(olga.run(line).code, Some(5 | 7)), "{line}");
     }
@@ -148,7 +148,7 @@ fn robots_stay_in_their_project_and_end_with_it() {
         names(&admin_json(&registry, "get projects")),
         ["bank", "shop", "tools"]
     );
-    admin(&registry, "delete project shop").expect_exit(0);
+    admin(&registry, "project delete shop").expect_exit(0);
     apply(&registry, &shop(""), "").expect_exit(0);
     for client in [ci, token] {
         client.repository("shop/app").get_manifest("v1").expect(401);
@@ -168,7 +168,7 @@ fn the_next_owner_of_a_name_does_not_see_its_earlier_tag_history() {
         .repository("tmp/app")
         .push_image("v1", 1);
     olga.run("repository delete tmp/app --yes").expect_exit(0);
-    let warnings = olga.run("delete project tmp").expect_exit(0).stderr;
+    let warnings = olga.run("project delete tmp").expect_exit(0).stderr;
     assert!(warnings.contains("the trash has images"), "{warnings}");
     admin(&registry, "trash purge tmp/app --yes").expect_exit(0);
     apply_as(&boris, &project("tmp", ""), "").expect_exit(0);

@@ -44,7 +44,7 @@ fn the_nearest_project_decides_the_visibility() {
         .get_manifest("v1")
         .expect(401);
     assert!(
-        admin(&registry, "delete project shop/embargo --dry-run")
+        admin(&registry, "project delete shop/embargo --dry-run")
             .stderr
             .contains("become public")
     );
@@ -130,7 +130,7 @@ fn each_side_of_a_delegated_project_applies_its_own_file() {
             "{output:?}"
         );
     }
-    olga.run("delete project shop").expect_exit(7);
+    olga.run("project delete shop").expect_exit(7);
     for (document, warning) in [
         (
             platform("1Gi") + "visibility: private",
@@ -207,7 +207,7 @@ fn a_project_sees_only_the_workloads_of_its_own_repositories() {
         let pages = ["r", "delete"]
             .map(|it| page(&auth::user(&registry, user), &format!("/ui/{it}/{name}:v1")));
         let inspected = login(&registry, user)
-            .json(&format!("image inspect {name}:v1"))
+            .json(&format!("image show {name}:v1"))
             .to_string();
         for text in pages.iter().chain([&inspected]) {
             assert_eq!(

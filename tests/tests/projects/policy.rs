@@ -37,7 +37,7 @@ fn the_smallest_quota_applies() {
     apply_policy(&registry, "{}");
     assert_eq!([upload(&app, 3, 1001), upload(&app, 4, 500)], [403, 201]);
     apply_policy(&registry, "quotas: [{prefix: shop, size: 5000B}]");
-    admin(&registry, "delete project shop").expect_exit(0);
+    admin(&registry, "project delete shop").expect_exit(0);
     assert_eq!([upload(&app, 5, 5001), upload(&app, 6, 2000)], [403, 201]);
 }
 

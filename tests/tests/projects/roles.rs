@@ -24,10 +24,10 @@ const OPERATIONS: &[(&str, Attempt)] = &[
     ("olga root", |it| apply_as(it, &shop("  - {user: mia, role: owner}"), "--dry-run")),
     ("olga root", |it| it.run("robot rotate shop+ci")),
     ("olga root", |it| it.run("get robots --project shop")),
-    ("olga root", |it| it.run("delete robot shop+ci --dry-run")),
+    ("olga root", |it| it.run("robot delete shop+ci --dry-run")),
     ("olga root", |it| it.run("audit list --repository shop/**")),
     ("root", |it| apply_as(it, &shop("quota: 9TiB"), "--dry-run")),
-    ("root", |it| it.run("delete project shop --dry-run")),
+    ("root", |it| it.run("project delete shop --dry-run")),
     ("root", |it| apply_as(it, &user("gus", "a new password"), "--dry-run")),
     ("root", |it| apply_as(it, "kind: Group\nname: shop-devs", "--dry-run")),
     ("root", |it| it.run("get users")),
@@ -98,8 +98,8 @@ fn a_creator_owns_the_project_and_gets_the_default_quota() {
         .expect_failure(7, &["access.projects.creators"]);
     apply_as(&olga, &project("second", ""), "").expect_exit(0);
     apply_as(&olga, &project("third", ""), "").expect_failure(7, &["at most 2"]);
-    olga.run("delete project second").expect_exit(0);
-    olga.run("delete project lab")
+    olga.run("project delete second").expect_exit(0);
+    olga.run("project delete lab")
         .expect_failure(7, &["still has repositories"]);
 }
 

@@ -83,7 +83,7 @@ fn the_same_secrets_work_at_both_sites_until_one_withdraws_them() {
     }
 
     let rotated = robot(&west, "rotate shop+ci");
-    admin(&west, "delete user dev").expect_exit(0);
+    admin(&west, "user delete dev").expect_exit(0);
     transfer(&west, &east, "").expect_failure(7, &["--new-origin"]);
     transfer(&west, &east, "--new-origin").expect_exit(0);
     transfer(&east, &west, "").expect_exit(0);
@@ -105,7 +105,7 @@ fn an_old_empty_or_own_export_changes_nothing() {
     let (east, west) = (start(), empty());
     let old = export(&east, "old");
     assert_eq!(fs::metadata(&old).unwrap().permissions().mode() & 0o077, 0);
-    admin(&east, "delete user dev").expect_exit(0);
+    admin(&east, "user delete dev").expect_exit(0);
     transfer(&east, &west, "--new-origin").expect_exit(0);
     admin(&west, &format!("accounts apply {old} --new-origin")).expect_failure(7, &["older than"]);
     admin(&east, &format!("accounts apply {old}")).expect_failure(7, &["from this registry"]);
@@ -140,7 +140,7 @@ fn a_site_keeps_what_is_its_own_but_no_token_of_a_predecessor() {
     apply(&west, own, "").expect_exit(0);
     let [mia, gus] =
         ["mia", "gus"].map(|it| basic(it, &auth::signed_in(&west, it).create_token("3600")));
-    admin(&east, "delete user gus").expect_exit(0);
+    admin(&east, "user delete gus").expect_exit(0);
     apply(&east, &(user("gus", "a successor") + "disabled: false"), "").expect_exit(0);
 
     transfer(&east, &west, "--keep kept").expect_failure(5, &["robot+NAME"]);

@@ -67,8 +67,8 @@ fn a_disabled_user_has_no_access_and_a_recreated_one_inherits_nothing() {
     apply(&registry, "kind: User\nname: dev\ndisabled: false", "").expect_exit(0);
     assert_eq!(statuses(), [200; 3]);
 
-    for name in ["user dev", "user mia"] {
-        admin(&registry, &format!("delete {name}")).expect_exit(0);
+    for line in ["user delete dev", "user delete mia"] {
+        admin(&registry, line).expect_exit(0);
     }
     assert_eq!(statuses(), [401; 3]);
     apply(
@@ -85,7 +85,7 @@ fn a_disabled_user_has_no_access_and_a_recreated_one_inherits_nothing() {
         .repository("shop/app")
         .get_manifest("v1")
         .expect(403);
-    admin(&registry, "delete group shop-devs").expect_exit(0);
+    admin(&registry, "group delete shop-devs").expect_exit(0);
     assert!(
         !admin_json(&registry, "get project shop")
             .to_string()
@@ -104,9 +104,9 @@ fn a_deleted_name_gives_access_only_after_an_explicit_act() {
         .repository("shop/app")
         .push_image("v1", 1);
     let group = "kind: Group\nname: shop-devs\nmembers: [dev]\n";
-    admin(&registry, "delete user dev").expect_exit(0);
+    admin(&registry, "user delete dev").expect_exit(0);
     apply(&registry, group, "").expect_exit(0);
-    let added = admin(&registry, "user add dev --output json").expect_exit(0);
+    let added = admin(&registry, "user create dev --output json").expect_exit(0);
     assert!(added.stderr.contains("is in group shop-devs"), "{added:?}");
     let added: serde_json::Value = serde_json::from_str(&added.stdout).unwrap();
     let password = added["password"].as_str().unwrap();
@@ -119,8 +119,8 @@ fn a_deleted_name_gives_access_only_after_an_explicit_act() {
         [200, 401]
     );
 
-    for name in ["user mia", "group shop-devs"] {
-        admin(&registry, &format!("delete {name}")).expect_exit(0);
+    for line in ["user delete mia", "group delete shop-devs"] {
+        admin(&registry, line).expect_exit(0);
     }
     let files = documents();
     for _ in 0..2 {
@@ -167,7 +167,7 @@ fn a_restore_says_that_a_deleted_user_stays_disabled() {
     let mut registry = start();
     let backup = registry.directory().join("metadata.backup");
     admin(&registry, &format!("cluster backup {}", backup.display())).expect_exit(0);
-    admin(&registry, "delete user dev").expect_exit(0);
+    admin(&registry, "user delete dev").expect_exit(0);
     registry.stop();
     std::fs::remove_dir_all(registry.metadata()).unwrap();
     let mut command = process::command();
@@ -187,7 +187,7 @@ fn a_deleted_users_password_returns_only_on_request_and_if_it_was_valid() {
     apply(&registry, &files.concat(), "").expect_exit(0);
     apply(&registry, &user("eve", "reset after a leak"), "").expect_exit(0);
     for name in names {
-        admin(&registry, &format!("delete user {name}")).expect_exit(0);
+        admin(&registry, &format!("user delete {name}")).expect_exit(0);
     }
     let enabled = names.map(|name| format!("---\nkind: User\nname: {name}\ndisabled: false\n"));
     for documents in [&files, &enabled, &files] {

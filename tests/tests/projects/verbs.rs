@@ -140,7 +140,6 @@ fn lists_include_what_files_define_and_who_never_signed_in() {
     let registry = fixture::start();
     let olga = login(&registry, "olga");
     assert_eq!(olga.json("whoami")["user"], "olga");
-    assert_eq!(olga.run("whoami").stdout, olga.run("context show").stdout);
     assert_eq!(
         names(&admin_json(&registry, "user list")["users"]),
         ["olga"]
@@ -347,8 +346,8 @@ fn a_terminal_is_asked_before_other_deletions_and_a_script_is_not() {
     admin(&registry, "in-use bind prod --repository shop/**").expect_exit(0);
     for line in [
         "apply -f groups.yaml --prune",
-        "delete user gus",
-        "robot revoke ci",
+        "user delete gus",
+        "robot delete ci",
         "in-use delete prod",
         "user revoke olga",
         "user revoke olga --token 1234",
@@ -368,9 +367,9 @@ fn a_terminal_is_asked_before_other_deletions_and_a_script_is_not() {
     olga.run("whoami").expect_exit(0);
     admin(&registry, "group show shop-devs").expect_exit(0);
     for line in [
-        "delete user gus",
-        "robot revoke ci",
-        "in-use forget prod",
+        "user delete gus",
+        "robot delete ci",
+        "in-use delete prod",
         "user revoke olga",
     ] {
         assert_eq!(admin(&registry, line).expect_exit(0).stderr, "", "{line}");

@@ -66,9 +66,9 @@ fn an_owner_sees_the_answer_and_skips_only_the_rejected_event() {
     }
     let mut olga = signed_in(&registry, "olga");
     let position = rejected(&mut olga, PROJECT_PAGE, "bad1");
-    let listed = login(&registry, "olga").run("notifications deliveries shop+ci");
+    let listed = login(&registry, "olga").run("webhook deliveries shop+ci");
     assert!(listed.stdout.contains(ANSWER), "{listed:?}");
-    let status = admin_json(&registry, "notifications status");
+    let status = admin_json(&registry, "webhook status");
     assert_eq!(
         status["endpoints"][0]["last_error"],
         "endpoint returned 400 Bad Request"
@@ -122,7 +122,7 @@ fn every_interface_admits_owners_and_operators_only() {
         let (cli, api) = (login(&registry, name), auth::user(&registry, name));
         let mut visitor = signed_in(&registry, name);
         let answers = [
-            cli.run("notifications deliveries shop+ci").stdout,
+            cli.run("webhook deliveries shop+ci").stdout,
             text(&api.get("/api/v1/webhooks/shop+ci/deliveries")).to_owned(),
             text(&visitor.get(page)).to_owned(),
         ];
@@ -131,7 +131,7 @@ fn every_interface_admits_owners_and_operators_only() {
         for action in ["test", "skip"] {
             for interface in ["CLI", "API", "UI"] {
                 let is_done = match interface {
-                    "CLI" => cli.run(&format!("notifications {action} shop+ci")).code == Some(0),
+                    "CLI" => cli.run(&format!("webhook {action} shop+ci")).code == Some(0),
                     "API" => {
                         let path = format!("/api/v1/webhooks/shop+ci/{action}");
                         let request = api.request("POST", &path);

@@ -47,7 +47,7 @@ fn withdrawn_trust_stays_withdrawn_unless_everything_is_rewound() {
     let kept = basic("token", &signed_in(&registry, "olga").create_token("3600"));
     back_up(&registry);
 
-    for command in ["user revoke mia", "robot revoke old", "delete user dev"] {
+    for command in ["user revoke mia", "robot delete old", "user delete dev"] {
         admin(&registry, command).expect_exit(0);
     }
     apply(
@@ -161,15 +161,15 @@ fn returning_to_the_newer_state_revokes_only_what_was_revoked() {
         apply(&registry, &user("jon", password), "").expect_exit(0);
     }
     let point = now();
-    admin(&registry, "robot revoke b").expect_exit(0);
+    admin(&registry, "robot delete b").expect_exit(0);
     restore(&mut registry, "backup", 0);
     apply(&registry, &user("gus", "another password"), "").expect_exit(0);
     apply(&registry, &user("lee", PASSWORD), "").expect_exit(0);
-    admin(&registry, "delete user lee").expect_exit(0);
+    admin(&registry, "user delete lee").expect_exit(0);
     apply(&registry, "{kind: User, name: jon, disabled: true}", "").expect_exit(0);
-    admin(&registry, "robot revoke a").expect_exit(5);
+    admin(&registry, "robot delete a").expect_exit(5);
     create_robots(&registry);
-    for command in ["robot revoke c", "delete robot shop+c"] {
+    for command in ["robot delete c", "robot delete shop+c"] {
         admin(&registry, command).expect_exit(0);
     }
     restore(&mut registry, &format!("--from-store --at {point}"), 0);
@@ -220,7 +220,7 @@ fn a_revocation_between_two_restores_stays() {
     let robots = ["a", "b"].map(|it| robot(&registry, &format!("create {it} --grant a:pull")));
     let newer = format!("--from-store --at {}", now());
     restore(&mut registry, &newer, 0);
-    admin(&registry, "robot revoke b").expect_exit(0);
+    admin(&registry, "robot delete b").expect_exit(0);
     restore(&mut registry, "backup", 0);
     restore(&mut registry, &newer, 0);
     assert_eq!(statuses(&registry, &robots), [200, 401]);
@@ -459,7 +459,7 @@ fn a_robot_that_returns_without_its_secret_is_rotated_and_not_renewed() {
         !admin_json(&registry, "robot list")["robots"][0]["last_used_unix_ms"].is_null()
     });
     back_up(&registry);
-    admin(&registry, "delete project bank --yes").expect_exit(0);
+    admin(&registry, "project delete bank --yes").expect_exit(0);
     restore(&mut registry, "backup", 0);
 
     let advice = "robot rotate bank+ci --expires 90d";
@@ -481,7 +481,7 @@ fn a_member_that_goes_back_to_an_earlier_robot_is_named() {
     };
     admit(&registry);
     back_up(&registry);
-    admin(&registry, "robot revoke shop+ci").expect_exit(0);
+    admin(&registry, "robot delete shop+ci").expect_exit(0);
     admit(&registry);
     let report = restore(&mut registry, "backup", 0);
     assert_lists(
@@ -511,7 +511,7 @@ fn a_lost_store_is_restored_with_the_metadata_of_a_surviving_node() {
             .success()
     );
     registry.run();
-    admin(&registry, "robot revoke old").expect_exit(0);
+    admin(&registry, "robot delete old").expect_exit(0);
     assert!(registry.stop().success());
     fs::remove_dir_all(&store).unwrap();
     fs::rename(&copy, &store).unwrap();

@@ -98,7 +98,7 @@ fn a_message_is_one_line_in_which_names_stay_text() {
         format!("http://{host}/ui/r/shop/app:_v2_")
     );
     for name in ["slack", "teams"] {
-        run_cli(&registry, &["notifications", "test", name]).expect_exit(0);
+        run_cli(&registry, &["webhook", "test", name]).expect_exit(0);
     }
 }
 
@@ -148,8 +148,8 @@ fn the_url_is_never_shown_even_if_the_receiver_repeats_it() {
     for command in [
         &["apply", "--dry-run", "-f", &rotated][..],
         &["apply", "-f", &rotated],
-        &["notifications", "test", "slack"],
-        &["notifications", "status"],
+        &["webhook", "test", "slack"],
+        &["webhook", "status"],
         &["doctor"],
     ] {
         texts.push(format!("{:?}", run_cli(&registry, command)));

@@ -78,7 +78,7 @@ fn file_settings_are_read_only_and_can_become_resources() {
     );
     let both = ["resources.yml:1", "notifications.endpoints[0]"];
     refuse(&registry, webhook("ci", &receiver), REFUSED, &both);
-    run_cli(&registry, &["delete", "webhook", "ci"]).expect_failure(REFUSED, &["read-only"]);
+    run_cli(&registry, &["webhook", "delete", "ci"]).expect_failure(REFUSED, &["read-only"]);
 
     push(&registry.client(), "app", "waiting");
     registry.variable(variable, "[]");
@@ -111,7 +111,7 @@ fn resources_require_feature_level_3() {
     );
     push(&registry.client(), "app", "v1");
     tags_until(&receiver, "v1");
-    let listed = run_cli(&registry, &["notifications", "deliveries", "file"]);
+    let listed = run_cli(&registry, &["webhook", "deliveries", "file"]);
     listed.expect_failure(REFUSED, &["raise-feature-level 3"]);
 }
 

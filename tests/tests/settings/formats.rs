@@ -55,7 +55,7 @@ fn deployment_tools_accept_one_event_for_each_tag() {
             json!(expected.map(|it| format!("{host}/{it}"))),
             "{name}"
         );
-        run_cli(&registry, &["notifications", "test", name]).expect_exit(0);
+        run_cli(&registry, &["webhook", "test", name]).expect_exit(0);
     }
     let first = &accepted(&tools[0].1, 1)[0];
     assert_eq!(first["operator"], "root");
@@ -73,7 +73,7 @@ fn deployment_tools_accept_one_event_for_each_tag() {
     );
     assert_eq!(bodies[0]["subject"], "shop/eu/app:v1");
     assert_ne!(bodies[0]["id"], bodies[1]["id"]);
-    run_cli(&registry, &["notifications", "test", "cloud"]).expect_exit(0);
+    run_cli(&registry, &["webhook", "test", "cloud"]).expect_exit(0);
 }
 
 #[test]

@@ -65,7 +65,7 @@ fn silent_webhooks_share_their_commits_and_miss_no_event() {
             push(&user(&registry, "root"), "other", &tag.to_string());
         }
         // No event waits for them, although their cursors have not been saved yet.
-        let status = run_cli_json(&registry, &["notifications", "status"]);
+        let status = run_cli_json(&registry, &["webhook", "status"]);
         let endpoints = status["endpoints"].as_array().expect("a list");
         assert_eq!(endpoints.len() as u64, CONSUMERS);
         assert!(endpoints.iter().all(|it| it["backlog"] == 0), "{status}");

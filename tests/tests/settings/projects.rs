@@ -80,7 +80,7 @@ fn a_project_learns_nothing_of_others() {
     );
     refuse(&registry, outside, INVALID, &["outside the project"]);
     delete(&registry, "project", "shop");
-    let status = run_cli_json(&registry, &["notifications", "status"]);
+    let status = run_cli_json(&registry, &["webhook", "status"]);
     assert_eq!(status["endpoints"], json!([]));
 }
 
@@ -104,7 +104,7 @@ fn only_allowed_destinations_are_contacted() {
     apply(&registry, at("localhost"));
     push(&user(&registry, "root"), "shop/app", "v1");
     fails_with(&registry, "shop+ci", "not allowed");
-    let tested = run_cli(&registry, &["notifications", "test", "shop+ci"]);
+    let tested = run_cli(&registry, &["webhook", "test", "shop+ci"]);
     assert!(tested.stderr.contains("not allowed"), "{tested:?}");
     assert!(receiver.deliveries().is_empty());
 
@@ -206,10 +206,10 @@ fn owners_manage_only_the_webhooks_of_their_project() {
         json!({ "secret": "s3cret" }),
     ))
     .expect_exit(0);
-    ada(&["notifications", "test", "shop+ci"]).expect_exit(0);
-    let listed = ada(&["notifications", "deliveries", "shop+ci"]).expect_exit(0);
+    ada(&["webhook", "test", "shop+ci"]).expect_exit(0);
+    let listed = ada(&["webhook", "deliveries", "shop+ci"]).expect_exit(0);
     assert!(listed.stdout.contains("test"), "{listed:?}");
-    ada(&["notifications", "skip", "shop+ci"]).expect_exit(0);
+    ada(&["webhook", "skip", "shop+ci"]).expect_exit(0);
     let own = ada(&["get", "webhooks"]).expect_exit(0).stdout;
     assert!(
         own.contains("shop+ci") && !own.contains("shopping") && !own.contains("global"),
@@ -225,13 +225,12 @@ fn owners_manage_only_the_webhooks_of_their_project() {
             "kind": "ReplicationRule", "name": "out", "direction": "push", "url": remote, "repositories": ["shop/**"],
         })),
         ada(&["get", "upstreams"]),
-        ada(&["notifications", "status"]),
-        ada(&["notifications", "skip", "shop+ci", "--all"]),
+        ada(&["webhook", "status"]),
+        ada(&["webhook", "skip", "shop+ci", "--all"]),
     ];
     for name in ["global", "shopping+ci"] {
-        denied
-            .extend(["test", "deliveries", "skip"].map(|verb| ada(&["notifications", verb, name])));
-        denied.push(ada(&["delete", "webhook", name]));
+        denied.extend(["test", "deliveries", "skip"].map(|verb| ada(&["webhook", verb, name])));
+        denied.push(ada(&["webhook", "delete", name]));
     }
     for output in denied {
         let is_explained = output.stderr.contains("role") || output.stderr.contains("not found");

@@ -56,7 +56,7 @@ fn a_rule_keeps_its_backlog_across_changes_and_a_killed_leader() {
     eventually("the deletion arrives", || !has(&target, "app", "doomed"));
 
     group.nodes[leader].run();
-    delete(&group.nodes[leader], "replicationrule", "out");
+    delete(&group.nodes[leader], "replication", "out");
     push(&group.client(survivor), "app", "unsent");
     assert_eq!(status(&group.nodes[survivor]), json!([]));
     apply(
@@ -105,7 +105,7 @@ fn only_the_verified_owner_acts_on_resources() {
     apply(&registry, rule("recent", "push", &mirror));
     push(&registry.client(), "app", "v1");
     run_cli(&registry, &["replication", "run"]).expect_failure(REFUSED, &["roadstead verify"]);
-    let tested = run_cli(&registry, &["notifications", "test", "ci"]);
+    let tested = run_cli(&registry, &["webhook", "test", "ci"]);
     assert!(tested.stderr.contains("roadstead verify"), "{tested:?}");
     assert!(receiver.deliveries().is_empty());
 

@@ -98,8 +98,8 @@ pub(super) fn get(registry: &Registry, kind: &str) -> String {
 }
 
 #[track_caller]
-pub(super) fn delete(registry: &Registry, kind: &str, name: &str) {
-    run_cli(registry, &["delete", kind, name]).expect_exit(0);
+pub(super) fn delete(registry: &Registry, noun: &str, name: &str) {
+    run_cli(registry, &[noun, "delete", name]).expect_exit(0);
 }
 
 /// Returns a document with more keys, or with other values.
@@ -139,7 +139,7 @@ pub(super) fn tags_until(receiver: &Receiver, last: &str) -> Vec<String> {
 #[track_caller]
 pub(super) fn deliveries(registry: &Registry, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
     until("the expected deliveries are recorded", LONG, || {
-        let mut listed = run_cli_json(registry, &["notifications", "deliveries", name]);
+        let mut listed = run_cli_json(registry, &["webhook", "deliveries", name]);
         Some(listed["deliveries"].take()).filter(&holds)
     })
 }

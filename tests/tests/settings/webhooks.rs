@@ -29,7 +29,7 @@ fn a_webhook_receives_exactly_the_events_of_its_lifetime() {
     );
     push(&group.client(0), "app", "discarded");
     delete(&group.nodes[1], "webhook", "ci");
-    let status = run_cli_json(&group.nodes[2], &["notifications", "status"]);
+    let status = run_cli_json(&group.nodes[2], &["webhook", "status"]);
     assert_eq!(status["endpoints"], json!([]));
     push(&group.client(1), "app", "deleted");
 
@@ -105,7 +105,7 @@ fn a_backlog_survives_changes_and_a_killed_leader() {
         (&listed[19]["tag"], &listed[19]["status"]),
         (&json!("5"), &json!(200))
     );
-    run_cli(&group.nodes[leader], &["notifications", "test", "ci"]).expect_exit(0);
+    run_cli(&group.nodes[leader], &["webhook", "test", "ci"]).expect_exit(0);
     deliveries(&group.nodes[survivor], "ci", |it| it[0]["action"] == "test");
     group.check_convergence(LONG).unwrap();
 }

@@ -48,7 +48,7 @@ fn a_revocation_in_read_only_mode_is_reported_until_it_is_archived() {
     registry.restart();
     assert_eq!(findings(&registry, "archive"), "");
 
-    run_cli(&registry, &["robot", "revoke", "ci"]).expect_exit(0);
+    run_cli(&registry, &["robot", "delete", "ci"]).expect_exit(0);
     wait_for_finding(&registry, "archive", &["would undo them"]);
     registry.restart();
     wait_for_finding(&registry, "archive", &["would undo them"]);

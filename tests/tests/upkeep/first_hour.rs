@@ -46,7 +46,7 @@ fn a_local_setup_is_private_and_serves_a_team() {
         command.stdin(fs::File::open(&saved).unwrap());
         command.output().unwrap().into()
     };
-    run(&format!("user add mallory --address 127.0.0.1:{admin}")).expect_failure(7, &["login"]);
+    run(&format!("user create mallory --address 127.0.0.1:{admin}")).expect_failure(7, &["login"]);
     let login = |port| {
         run(&format!(
             "login http://127.0.0.1:{port} -u admin --password-stdin"
@@ -54,11 +54,11 @@ fn a_local_setup_is_private_and_serves_a_team() {
     };
     login(port).expect_failure(6, &["not an admin API endpoint", "5055"]);
     login(admin).expect_exit(0);
-    run("status").expect_exit(0);
+    run("doctor").expect_exit(0);
 
-    let added = run("user add alice --output json").expect_exit(0).stdout;
+    let added = run("user create alice --output json").expect_exit(0).stdout;
     let added: serde_json::Value = serde_json::from_str(&added).unwrap();
-    run("user add alice --password-stdin").expect_failure(7, &["already exists"]);
+    run("user create alice --password-stdin").expect_failure(7, &["already exists"]);
     run("project create shop --owner alice --quota 1GiB").expect_exit(0);
     run("project create shop --visibility public").expect_failure(7, &["already exists"]);
     run("project create other --quota lots").expect_failure(2, &["quota"]);
@@ -85,9 +85,9 @@ fn a_local_setup_is_private_and_serves_a_team() {
     run("tag restore shop/web:old").expect_exit(0);
     as_alice("GET", "old").send().expect(200);
 
-    let backup = run("backup metadata.backup").expect_exit(0).stdout;
+    let backup = run("cluster backup metadata.backup").expect_exit(0).stdout;
     assert!(backup.contains("back up the store too"), "{backup}");
-    run("backup metadata.backup").expect_exit(0);
+    run("cluster backup metadata.backup").expect_exit(0);
     run("restore metadata.backup").expect_failure(2, &["roadstead cluster restore"]);
     run("cache create docker.io").expect_failure(2, &["roadstead upstream create"]);
     run("user delete alice").expect_exit(0);
