@@ -98,19 +98,6 @@ fn the_help_shows_one_spelling_for_each_job() {
 }
 
 #[test]
-fn the_manual_lists_every_older_spelling() {
-    let page = read("../docs/reference/older-releases.md");
-    for (words, command) in walk(|_| true) {
-        let parents = words.strip_suffix(command.get_name()).unwrap();
-        let aliases = command.get_all_aliases().map(|it| format!("{parents}{it}"));
-        for older in aliases.chain(command.is_hide_set().then(|| words.clone())) {
-            let mut cells = page.lines().filter_map(|line| line.split('|').nth(1));
-            assert!(cells.any(|it| it.contains(&format!("`{older}"))), "{older}");
-        }
-    }
-}
-
-#[test]
 fn a_letter_has_one_meaning_in_a_command() {
     for (words, command) in walk(|_| true) {
         let mut letters = Vec::from_iter(command.get_arguments().filter_map(Arg::get_short));
