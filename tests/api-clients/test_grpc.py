@@ -20,8 +20,8 @@ require google.golang.org/protobuf v1.36.12
 class Grpc(Case):
     def test_python_takes_a_backup_that_restores(self):
         digest = self.push_image("team/app:1")
-        program, download, restore = examples("api-clients.md", "Take a backup from Python")
-        self.shell(examples("api-clients.md", "The gRPC API")[0])
+        program, download, restore = examples("clients.md", "Take a backup from Python")
+        self.shell(examples("clients.md", "Generate a gRPC client")[0])
         (self.directory / "backup.py").write_text(program)
         download = download.replace("registry.example.com:5056", self.remote_admin)
         trust = {"GRPC_DEFAULT_SSL_ROOTS_FILE_PATH": str(credentials.certificate(self.directory))}
@@ -45,7 +45,7 @@ class Grpc(Case):
             self.provide(plugin.name, gotools.installed(plugin, print))
         (self.directory / "go.mod").write_text(GO_MOD)
         shutil.copy(PROGRAMS / "grpc_client.go", self.directory)
-        self.shell(examples("api-clients.md", "The gRPC API")[1])
+        self.shell(examples("clients.md", "Generate a gRPC client")[1])
         self.shell("go build roadstead/...")
         cluster_id = self.shell(f"go run . {self.node.admin}").stdout.strip()
         self.assertEqual(cluster_id, self.node.json("cluster", "status")["cluster_id"])

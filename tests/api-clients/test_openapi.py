@@ -16,7 +16,7 @@ class OpenApi(Case):
         """Runs the manual's commands for one generator."""
         jar = TOOLS / "openapi-generator/openapi-generator-cli.jar"
         self.provide("openapi-generator-cli", "java", "-XX:TieredStopAtLevel=1", "-jar", jar)
-        download, *generators = examples("api-clients.md", "The JSON API")[0].splitlines()
+        download, *generators = examples("clients.md", "Generate a JSON API client")[0].splitlines()
         (generator,) = (line for line in generators if line.endswith(f" -o {output}"))
         self.shell(f"{download}\n{generator}")
 

@@ -60,7 +60,7 @@ def seaweedfs(store: Store) -> None:
 
 
 def garage(store: Store) -> None:
-    # Block size and compression as docs/guides/storage/s3.md recommends.
+    # Block size and compression as docs/guides/storage.md recommends.
     (store.directory / "garage.toml").write_text(f"""
 metadata_dir = "{store.directory}/metadata"
 data_dir = "{store.directory}/data"

@@ -179,7 +179,7 @@ class Cluster(Deployment):
         for node in NODES:
             self.sh(f"scp -r setup/nodes/{node} {node}:files; scp htpasswd environment {node}:files; scp previous.deb {node}:")
             self.on(node, f"echo 'tags: {{maxtags: 500}}' >>files/config.yml {INSTALL_NODE} systemctl enable --now roadstead")
-        keepalived = code_blocks("load-balancing.md", "## Two proxies")[0]
+        keepalived = code_blocks("proxies.md", "## Two proxies")[0]
         for proxy in PROXIES:
             self.sh(f"scp -r setup/haproxy {proxy}:files")
             self.on(proxy, f"cat >/etc/keepalived/keepalived.conf <<'END'\n{keepalived}END")

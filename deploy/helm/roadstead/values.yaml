@@ -56,7 +56,7 @@ sharedVolume:
   # The root directory within the claim. Use "." for a claim that Distribution used; it is imported.
   directory: registry
 
-# Each pod's disk cache for blobs from an object store. See docs/guides/storage/blob-cache.md.
+# Each pod's disk cache for blobs from an object store. See docs/guides/storage/redirects.md#blob-cache.
 blobCache:
   # If null, the cache is enabled when config.storage.redirect.disable is true.
   enabled: null

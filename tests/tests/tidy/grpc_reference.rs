@@ -23,7 +23,7 @@ The `.proto` file of each service describes its messages. [Remote administration
 
 **The services on this page are public and stable.** A later release can add methods, fields and enum values, but does not remove or renumber any. The services in `peer.proto`, the messages that only they use, and the content of a `Backup` stream are internal.
 
-[Write your own client](../guides/api-clients.md#the-grpc-api) shows how to generate code for Python and Go.
+[Write your own client](../guides/clients.md#generate-a-grpc-client) shows how to generate code for Python and Go.
 "#;
 
 /// Its services are in the set only because the admin API shares messages with them.

@@ -357,9 +357,7 @@ fn storage_health_check_is_enabled_by_default() {
 #[test]
 fn examples_in_the_storage_docs_are_valid() {
     let pages = concat!(
-        include_str!("../../../../docs/guides/storage/filesystem.md"),
-        include_str!("../../../../docs/guides/storage/s3.md"),
-        include_str!("../../../../docs/guides/storage/cloud.md"),
+        include_str!("../../../../docs/guides/storage.md"),
         include_str!("../../../../docs/guides/storage/redirects.md"),
     );
     let texts: Vec<_> = pages
@@ -367,6 +365,8 @@ fn examples_in_the_storage_docs_are_valid() {
         .skip(1)
         .filter_map(|rest| rest.split_once("```"))
         .map(|(text, _)| text)
+        // The example of the blob cache names no driver.
+        .filter(|text| !text.contains("blobcache"))
         .collect();
     assert_eq!(texts.len(), 9);
     for text in &texts {
