@@ -117,7 +117,7 @@ impl Board {
     pub fn reload(&self, setting: &str) -> Reload {
         let status = Arc::new(Mutex::new(ReloadStatus {
             setting: setting.to_owned(),
-            error: String::new(),
+            ..ReloadStatus::default()
         }));
         let reloads = &mut self.facts().reloads;
         reloads.retain(|status| status.strong_count() > 0);
@@ -163,22 +163,31 @@ impl Reload {
     /// Records a failed reload, after which the previous contents stay in effect. Returns whether
     /// the error is new. `error` must not contain secrets.
     pub fn failed(&self, error: &str) -> bool {
+        self.record(error, false)
+    }
+
+    /// Records a reload after which only the valid entries of the files are in effect.
+    pub(crate) fn failed_in_part(&self, error: &str) {
+        self.record(error, true);
+    }
+
+    fn record(&self, error: &str, is_partial: bool) -> bool {
         let error = &error[..error.floor_char_boundary(RELOAD_ERROR_BYTES_MAX)];
-        std::mem::replace(&mut lock(&self.0).error, error.to_owned()) != error
+        let mut status = lock(&self.0);
+        status.is_partial = is_partial;
+        std::mem::replace(&mut status.error, error.to_owned()) != error
     }
 }
 
 /// Returns one status for each setting. A setting that has several files reports the first failure.
 fn first_failures(reloads: &[Weak<Mutex<ReloadStatus>>]) -> Vec<ReloadStatus> {
-    let mut by_setting = BTreeMap::<String, String>::new();
+    let mut by_setting = BTreeMap::<String, ReloadStatus>::new();
     for status in reloads.iter().filter_map(Weak::upgrade) {
         let status = lock(&status);
-        let error = by_setting.entry(status.setting.clone()).or_default();
-        if error.is_empty() {
-            error.clone_from(&status.error);
+        let first = by_setting.entry(status.setting.clone()).or_default();
+        if first.error.is_empty() {
+            first.clone_from(&status);
         }
     }
-    let all = by_setting.into_iter();
-    all.map(|(setting, error)| ReloadStatus { setting, error })
-        .collect()
+    by_setting.into_values().collect()
 }

@@ -25,6 +25,28 @@ const FILE_MIB_MAX: u64 = 16;
 /// The contents of all watched files, or why one is unreadable.
 pub(crate) type Contents = Result<Vec<Vec<u8>>, String>;
 
+/// What is valid in some files, and the first problem with the rest.
+#[derive(Debug)]
+pub struct Partial<T> {
+    /// The valid entries.
+    pub value: T,
+    /// It names the file, and contains no secret.
+    pub problem: Option<String>,
+}
+
+impl<T> Partial<T> {
+    /// Wraps a value without a problem.
+    pub fn whole(value: T) -> Self {
+        let problem = None;
+        Self { value, problem }
+    }
+
+    /// Returns the value only if there is no problem.
+    pub fn strict(self) -> Result<T, String> {
+        self.problem.map_or(Ok(self.value), Err)
+    }
+}
+
 /// The most recent valid value. Polling ends when the last clone is dropped.
 pub struct Reloading<T>(Arc<ArcSwap<T>>);
 
@@ -48,6 +70,31 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         Self::follow(board, setting, paths, Ok(contents), value, false, parse)
     }
 
+    /// Like [`Self::watch_on`], for files that grant access. A mistake must not keep a removed entry
+    /// in force, so a reload uses the valid entries, and takes unreadable files for empty.
+    ///
+    /// # Errors
+    /// Fails if the first load has any problem. Later, the previous value stays in use only if `parse`
+    /// fails.
+    pub fn watch_grants(
+        board: &Board,
+        setting: &'static str,
+        paths: Vec<PathBuf>,
+        parse: impl Fn(&[Vec<u8>]) -> Result<Partial<T>, String> + Send + 'static,
+    ) -> Result<Self, String> {
+        let contents = read_all(&paths)?;
+        let value = parse(&contents)?.strict()?;
+        let empty = vec![Vec::new(); paths.len()];
+        let load = move |contents: &Contents| match contents {
+            Ok(contents) => parse(contents),
+            Err(error) => Ok(Partial {
+                value: parse(&empty).map_err(|_| error.clone())?.value,
+                problem: Some(error.clone()),
+            }),
+        };
+        Self::poll(board, setting, paths, Ok(contents), value, false, load)
+    }
+
     /// Like [`Self::watch_on`], for a `value` that was loaded after `contents` were read. With
     /// `retries`, refused contents are parsed again at each poll.
     pub(crate) fn follow(
@@ -58,6 +105,19 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         value: T,
         retries: bool,
         parse: impl Fn(&[Vec<u8>]) -> Result<T, String> + Send + 'static,
+    ) -> Result<Self, String> {
+        let load = move |contents: &Contents| parse(&contents.clone()?).map(Partial::whole);
+        Self::poll(board, setting, paths, contents, value, retries, load)
+    }
+
+    fn poll(
+        board: &Board,
+        setting: &'static str,
+        paths: Vec<PathBuf>,
+        contents: Contents,
+        value: T,
+        retries: bool,
+        load: impl Fn(&Contents) -> Result<Partial<T>, String> + Send + 'static,
     ) -> Result<Self, String> {
         let value = Arc::new(ArcSwap::from_pointee(value));
         if paths.is_empty() {
@@ -77,16 +137,17 @@ impl<T: Send + Sync + 'static> Reloading<T> {
                 if !has_changed && !is_retry {
                     continue;
                 }
-                match changes
-                    .current()
-                    .clone()
-                    .and_then(|contents| parse(&contents))
-                {
+                match load(changes.current()) {
                     Ok(parsed) => {
-                        value.store(Arc::new(parsed));
-                        status.succeeded();
+                        value.store(Arc::new(parsed.value));
                         has_failed = false;
-                        tracing::info!(setting, "reloaded");
+                        if let Some(error) = parsed.problem {
+                            status.failed_in_part(&error);
+                            tracing::error!(setting, %error, "reload failed in part; only the valid entries are in force");
+                        } else {
+                            status.succeeded();
+                            tracing::info!(setting, "reloaded");
+                        }
                     }
                     Err(error) => {
                         has_failed = true;

@@ -2,16 +2,17 @@
 //! the node checks secrets and expiry.
 
 use prost::Message;
-use roadstead_proto::rpc::metadata::change_account::{Change, SignIn};
+use roadstead_proto::rpc::metadata::change_account::{Change, RecordCheck, SignIn};
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{ChangeAccount, Response};
-use roadstead_proto::rpc::state::{Account, AdminCall};
+use roadstead_proto::rpc::state::{Account, AdminCall, Counter};
 
 use super::level;
 pub use super::level::PROVENANCE as PROVENANCE_LEVEL;
 use super::limits::{
     ACCOUNT_CHANGE_BYTES_MAX, ACCOUNT_SESSIONS_MAX, ACCOUNT_TOKENS_MAX, ACCOUNTS_MAX,
 };
+use super::moment::Moment;
 use super::read::Page;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;
@@ -23,12 +24,19 @@ const SIGN_OUT: &str = "SignOut";
 const CREATE_TOKEN: &str = "CreatePersonalToken";
 const RENEW_TOKEN: &str = "RenewPersonalToken";
 const REVOKE_TOKEN: &str = "RevokePersonalToken";
+const PAUSE: &str = "PauseUserCredentials";
 
 /// Starts the subject of an LDAP user. That of an OpenID Connect user starts with a URL.
 pub const DIRECTORY_SUBJECT: &str = "ldap#";
 
 pub(super) fn required_level(command: &ChangeAccount) -> u64 {
     match &command.change {
+        Some(
+            Change::RecordCheck(_)
+            | Change::SignIn(SignIn {
+                standing: Some(_), ..
+            }),
+        ) => level::PROVIDER_CHECKS,
         Some(Change::SignIn(sign_in)) if sign_in.subject.starts_with(DIRECTORY_SUBJECT) => {
             level::DIRECTORY_SUBJECTS
         }
@@ -72,6 +80,38 @@ pub fn list<V: View + ?Sized>(
         items: named.take(limit).collect(),
         has_more,
     })
+}
+
+/// Returns when the identity provider last vouched for a user.
+pub fn confirmed_at_unix_ms(account: &Account) -> u64 {
+    match &account.standing {
+        Some(standing) => standing.confirmed_at_unix_ms,
+        None => account.signed_in_at_unix_ms,
+    }
+}
+
+/// Returns whether the identity provider has refused a user since the last sign-in.
+pub fn is_refused(account: &Account) -> bool {
+    account.standing.as_ref().is_some_and(|it| it.is_refused)
+}
+
+/// Returns the time of the last upgrade or failover, or 0. Users had no reason to sign in here
+/// before it.
+pub fn grace_start_unix_ms<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
+    let row = view.row(&keys::accounts::grace_start())?;
+    Ok(row.unwrap_or_default().value)
+}
+
+/// Records an upgrade or a failover.
+pub(super) fn restart_grace<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+) -> Result<(), Fault> {
+    if read::feature_level(transaction)? >= level::PROVIDER_CHECKS {
+        let value = moment.unix_ms;
+        transaction.put(&keys::accounts::grace_start(), &Counter { value });
+    }
+    Ok(())
 }
 
 pub(super) fn change<V: View + ?Sized>(
@@ -183,6 +223,9 @@ fn audit_entry(change: &Change, has_provenance: bool) -> Option<(&'static str, S
             (SIGN_IN, format!("session={}", sign_in.session.as_ref()?.id))
         }
         Change::SignOut(id) if has_provenance => (SIGN_OUT, format!("session={id}")),
+        Change::RecordCheck(check) if check.standing.as_ref()?.is_refused => {
+            (PAUSE, "reason=refused by the identity provider".to_owned())
+        }
         _ => return None,
     })
 }
@@ -194,6 +237,20 @@ fn tie_to_entry(account: &mut Account, subject: &str) {
         account.tokens.clear();
     }
     subject.clone_into(&mut account.subject);
+}
+
+/// A check loses against a sign-in, a revocation or another check that was committed meanwhile.
+fn record_check(account: &mut Account, check: &RecordCheck) -> Result<(), Reason> {
+    let standing = account.standing.as_mut();
+    let standing = standing
+        .filter(|it| it.asked_at_unix_ms == check.asked_at_unix_ms && !it.sealed_token.is_empty())
+        .ok_or(Reason::CredentialUnknown)?;
+    *standing = check.standing.clone().ok_or(Reason::Invalid)?;
+    if check.admission.is_some() {
+        account.admission.clone_from(&check.admission);
+        account.groups.clone_from(&check.groups);
+    }
+    Ok(())
 }
 
 /// Returns the account after a change, or `None` if the change deletes it.
@@ -216,6 +273,9 @@ fn changed(account: Option<Account>, change: &Change) -> Result<Option<Account>,
             let session = sign_in.session.clone().ok_or(Reason::Invalid)?;
             account.groups.clone_from(&sign_in.groups);
             account.admission.clone_from(&sign_in.admission);
+            if sign_in.standing.is_some() {
+                account.standing.clone_from(&sign_in.standing);
+            }
             account.signed_in_at_unix_ms = session.created_at_unix_ms;
             account.sessions.insert(0, session);
             account.sessions.truncate(ACCOUNT_SESSIONS_MAX);
@@ -250,7 +310,11 @@ fn changed(account: Option<Account>, change: &Change) -> Result<Option<Account>,
         Change::RevokeAll(_) => {
             account.sessions.clear();
             account.tokens.clear();
+            if let Some(standing) = &mut account.standing {
+                standing.sealed_token.clear();
+            }
         }
+        Change::RecordCheck(check) => record_check(&mut account, check)?,
         Change::Adopt(admission) => {
             account.admission.get_or_insert_with(|| admission.clone());
         }

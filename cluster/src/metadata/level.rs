@@ -117,3 +117,6 @@ pub const KEPT_TAGS: u64 = 6;
 pub const EXCEPTIONS: u64 = 6;
 /// The proposer chooses the size of every step of a long operation.
 pub(crate) const CHOSEN_STEPS: u64 = 6;
+
+/// An account stores what its OpenID Connect provider last said, and an encrypted refresh token.
+pub const PROVIDER_CHECKS: u64 = 7;

@@ -265,5 +265,8 @@ pub(super) fn raise_feature_level<V: View + ?Sized>(
     if is_reached(level::SHARED_SCANS) || is_reached(level::INVENTORIES) {
         super::scans::queue::raised(transaction, moment)?;
     }
+    if is_reached(level::PROVIDER_CHECKS) {
+        super::accounts::restart_grace(transaction, moment)?;
+    }
     Ok(done())
 }

@@ -1,12 +1,13 @@
 //! Browser sessions and personal tokens.
 
+use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{accounts, invariant, keys, limits};
 use roadstead_proto::rpc::metadata::change_account::{
-    Change, CreateToken, Delete, RevokeAll, SignIn,
+    Change, CreateToken, Delete, RecordCheck, RevokeAll, SignIn,
 };
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ChangeAccount, Command};
-use roadstead_proto::rpc::state::{Counter, Credential};
+use roadstead_proto::rpc::state::{Admission, Counter, Credential, Standing};
 
 use crate::apply::machine::Machine;
 use crate::apply::render;
@@ -37,6 +38,7 @@ fn sign_in(subject: &str, session: &str) -> Change {
         groups: Vec::new(),
         session: credential(session),
         admission: None,
+        standing: None,
     })
 }
 
@@ -100,5 +102,57 @@ fn sessions_tokens_and_accounts_are_bounded() {
         ("a\0", sign_in("", "s"), "refused INVALID"),
     ] {
         assert_eq!(change(&mut machine, user, step), expected);
+    }
+}
+
+fn standing(asked_at_unix_ms: u64) -> Option<Standing> {
+    Some(Standing {
+        asked_at_unix_ms,
+        sealed_token: "t".into(),
+        ..Standing::default()
+    })
+}
+
+#[test]
+fn a_check_needs_level_7_and_loses_against_later_changes() {
+    let at_provider = |time| {
+        Change::SignIn(SignIn {
+            session: credential("s"),
+            standing: standing(time),
+            ..SignIn::default()
+        })
+    };
+    let check = |from, to, group: &str| {
+        Change::RecordCheck(RecordCheck {
+            asked_at_unix_ms: from,
+            standing: standing(to),
+            admission: (!group.is_empty()).then(Admission::default),
+            groups: vec![group.to_owned()],
+        })
+    };
+    let mut machine = Machine::after("start 1 instance1 7\nstart 2 instance2 7\nlevel 6");
+    for step in [at_provider(1), check(1, 2, "")] {
+        assert_eq!(change(&mut machine, "a", step), "refused FEATURE_LEVEL");
+    }
+    let grace_start = keys::accounts::grace_start();
+    assert!(!machine.state.has(&grace_start).unwrap());
+    machine.given("level 7");
+    assert!(machine.state.has(&grace_start).unwrap());
+    let lost = "refused CREDENTIAL_UNKNOWN";
+    for (step, expected, groups) in [
+        (at_provider(1), "done", ""),
+        (sign_in("", "cli"), "done", ""),
+        (check(1, 2, "new"), "done", "new"),
+        (check(1, 3, "other"), lost, "new"),
+        (check(2, 3, ""), "done", "new"),
+        (at_provider(4), "done", ""),
+        (check(3, 5, "other"), lost, ""),
+        (Change::RevokeAll(RevokeAll {}), "done", ""),
+        (check(4, 5, "other"), lost, ""),
+    ] {
+        let outcome = change(&mut machine, "a", step.clone());
+        let account = accounts::get(&machine.state, "a").unwrap().unwrap();
+        assert_eq!(outcome, expected, "{step:?}");
+        assert_eq!(account.groups.concat(), groups, "{step:?}");
     }
 }

@@ -35,6 +35,7 @@ fn account_changes_keep_their_encoding() {
             groups: vec![text("g")],
             session: Some(Default::default()),
             admission: None,
+            standing: None,
         }),
         Change::SignOut(text("s")),
         Change::CreateToken(CreateToken {
@@ -53,6 +54,38 @@ fn account_changes_keep_their_encoding() {
     });
     expect!["12080a01731201671a00 1a0173 22050a01731200 2a0174 3200 3a00"]
         .assert_eq(&lines.join(" "));
+}
+
+#[test]
+fn provider_checks_keep_their_encoding() {
+    use roadstead_proto::rpc::state::{Account, Standing};
+    use rpc::change_account::{Change, RecordCheck, SignIn};
+    let check = RecordCheck {
+        asked_at_unix_ms: 3,
+        standing: Some(Standing {
+            confirmed_at_unix_ms: 1,
+            asked_at_unix_ms: 2,
+            sealed_token: "t".into(),
+            is_refused: true,
+        }),
+        admission: Some(Default::default()),
+        groups: vec![text("g")],
+    };
+    let lines = [
+        encoded(&rpc::ChangeAccount {
+            user: String::new(),
+            change: Some(Change::RecordCheck(check)),
+        }),
+        encoded(&SignIn {
+            standing: Some(Standing::default()),
+            ..Default::default()
+        }),
+        encoded(&Account {
+            standing: Some(Standing::default()),
+            ..Default::default()
+        }),
+    ];
+    expect!["c23e1208031209080110021a017420011a00220167 c23e00 c23e00"].assert_eq(&lines.join(" "));
 }
 
 #[test]

@@ -245,6 +245,7 @@ fn accounts() -> String {
         sessions: vec![state::Credential::default()],
         tokens: vec![token],
         admission: None,
+        standing: None,
     };
     line(&keys::accounts::account("u"), &row)
 }

@@ -194,5 +194,6 @@ fn user(name: String, account: Account, resources: &Snapshot) -> User {
         tokens: tokens.collect(),
         is_disabled: matches!(spec, Some(Spec::User(local)) if local.is_disabled),
         named_in: String::new(),
+        paused_because: String::new(),
     }
 }

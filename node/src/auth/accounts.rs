@@ -353,6 +353,7 @@ impl Accounts {
             groups: user.groups.clone(),
             session: Some(session),
             admission: self.users.admission.clone().filter(|_| has_admission),
+            standing: None,
         };
         self.change(&user.name, Change::SignIn(sign_in)).await?;
         Ok(secret)

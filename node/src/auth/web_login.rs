@@ -195,6 +195,7 @@ impl<'a> WebLogin<'a> {
             groups: holder.user.groups.clone(),
             session: Some(session),
             admission: account.admission,
+            standing: None,
         };
         accounts.change(user, Change::SignIn(sign_in)).await?;
         if let Err(refusal) = claims.check_after(&accounts.account(user).await?) {

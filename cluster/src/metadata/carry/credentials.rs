@@ -22,7 +22,8 @@ impl Amendment<'_> {
             let current = current
                 .filter(|current| account.subject.is_empty() || current.subject == account.subject);
             let is_forgotten = current.is_none() && later.knew(account.signed_in_at_unix_ms);
-            let current = current.unwrap_or_default();
+            let mut current = current.unwrap_or_default();
+            self.standing(&user, &mut account, &mut current);
             let lists = [
                 ("session", &mut account.sessions, &current.sessions),
                 ("personal token", &mut account.tokens, &current.tokens),
@@ -46,10 +47,6 @@ impl Amendment<'_> {
                     }
                 }
             }
-            // Tokens have the groups of the last sign-in.
-            if current.signed_in_at_unix_ms > account.signed_in_at_unix_ms {
-                account.groups = current.groups;
-            }
             if is_forgotten && account.tokens.is_empty() {
                 accounts::remove(&mut self.state, &user)?;
             } else {
@@ -57,6 +54,32 @@ impl Amendment<'_> {
             }
         }
         self.bound_names(later.view)
+    }
+
+    /// Takes what the identity source said later. The provider may also have replaced the refresh
+    /// token, and accept only the newest.
+    fn standing(&mut self, user: &str, own: &mut Account, later: &mut Account) {
+        let asked_at = |account: &Account| match &account.standing {
+            Some(standing) => standing.asked_at_unix_ms,
+            None => account.signed_in_at_unix_ms,
+        };
+        if asked_at(later) < asked_at(own) {
+            return;
+        }
+        if accounts::confirmed_at_unix_ms(later) > accounts::confirmed_at_unix_ms(own) {
+            own.groups.clone_from(&later.groups);
+        }
+        if self.level >= level::PROVIDER_CHECKS && later.standing.is_some() {
+            if accounts::is_refused(later) && !accounts::is_refused(own) {
+                self.carried
+                    .push(format!("the identity provider's refusal of {user}"));
+            }
+            own.standing.clone_from(&later.standing);
+        } else if accounts::is_refused(later) {
+            // This level cannot store a pause, so the credentials end.
+            later.sessions.clear();
+            later.tokens.clear();
+        }
     }
 
     /// Keeps each name that an OpenID Connect subject took later from passing to another subject.

@@ -9,7 +9,7 @@ use roadstead_proto::rpc::metadata::{self as rpc, Command};
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Change, ChangeResources, Group, Kind, Resource, User};
 use roadstead_proto::rpc::scans::{LeaseScan, Scan, Severity, Summary};
-use roadstead_proto::rpc::state::Credential;
+use roadstead_proto::rpc::state::{Credential, Standing};
 
 use super::*;
 use crate::metadata::level;
@@ -257,6 +257,32 @@ fn a_name_stays_bound_to_its_later_subject_without_credentials() {
     let account = accounts::get(&restored.state, "oidc:sam").unwrap().unwrap();
     assert_eq!(account.subject, "first");
     assert!(account.sessions.is_empty());
+}
+
+#[test]
+fn a_later_refusal_by_the_identity_provider_stays_in_force() {
+    let [mut older, mut restored, mut later] = [6, 7, 7].map(Cluster::scanned);
+    for cluster in [&mut older, &mut restored, &mut later] {
+        cluster.sign_in("oidc:sam", "first");
+    }
+    let account = |cluster: &Cluster| accounts::get(&cluster.state, "oidc:sam").unwrap().unwrap();
+    let mut refused = account(&later);
+    refused.standing = Some(Standing {
+        is_refused: true,
+        ..Standing::default()
+    });
+    let mut transaction = Transaction::new(&later.state);
+    transaction.put(&keys::accounts::account("oidc:sam"), &refused);
+    later.write(transaction.into_changes());
+
+    assert_eq!(
+        restored.carry(&later),
+        ["the identity provider's refusal of oidc:sam"]
+    );
+    assert_eq!(account(&restored), refused);
+    older.carry(&later);
+    let ended = account(&older);
+    assert_eq!((ended.standing, ended.sessions.len()), (None, 0));
 }
 
 #[test]

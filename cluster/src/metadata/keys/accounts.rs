@@ -18,3 +18,8 @@ pub fn all() -> Prefix<state::Account> {
 pub fn count() -> Key<state::Counter> {
     counter("accounts")
 }
+
+/// Returns the key of the Unix time of the last upgrade or failover.
+pub fn grace_start() -> Key<state::Counter> {
+    counter("accounts_grace_start")
+}

@@ -132,6 +132,9 @@ pub(in crate::metadata) fn apply<V: View + ?Sized>(
     for fingerprint in &command.withdrawn {
         transaction.put(&keys::resources::withdrawn(fingerprint), &Presence {});
     }
+    if export.origin != last_applied(transaction)?.origin {
+        accounts::restart_grace(transaction, moment)?;
+    }
     transaction.put(&keys::resources::applied_export(), export);
     // Until now, clients have pulled from the other site, whose record of that may be lost.
     activity::restart(transaction, moment);
