@@ -116,18 +116,12 @@ enum Command {
     Apply(resources::Apply),
     /// Print resources for a file that `apply` reads.
     Get(resources::Get),
-    /// Delete a resource, such as a project or a user. Never deletes images.
-    #[command(hide = true)]
-    Delete(resources::Delete),
     /// Manage projects and their members.
     Project(members::Arguments<members::ProjectCommand>),
     /// Manage groups of users.
     Group(members::Arguments<members::GroupCommand>),
     #[command(skip)]
     Resource(kinds::Call),
-    /// Back up the metadata to a file. The layers stay in the store.
-    #[command(hide = true)]
-    Backup(cluster::Backup),
     /// Manage cluster members, backups and certificates.
     Cluster(cluster::Arguments),
     /// Inspect and control garbage collection.
@@ -165,7 +159,6 @@ enum Command {
     /// Search the audit log.
     Audit(audit::Arguments),
     /// Manage webhooks and their deliveries.
-    #[command(alias = "notifications")]
     Webhook(notifications::Arguments),
     /// Manage and run replication rules.
     Replication(replication::Arguments),
@@ -182,7 +175,6 @@ enum Command {
     /// Test access rules.
     Access(access::Arguments),
     /// Check a running registry, and print a remedy for each problem.
-    #[command(alias = "status")]
     Doctor(doctor::Arguments),
     /// Check the object store against the metadata while the registry runs.
     Verify(verify::Arguments),
@@ -249,14 +241,12 @@ fn dispatch(arguments: Vec<OsString>) -> ExitCode {
         Command::Login(arguments) => remote::run(login::login(arguments)),
         Command::Whoami(options) => remote::run(login::show(&options)),
         Command::Logout(arguments) => remote::run(login::logout(arguments)),
-        Command::Context(arguments) => remote::run(login::context(arguments)),
+        Command::Context(arguments) => remote::exit_code(login::context(arguments)),
         Command::Apply(arguments) => remote::run(resources::apply(arguments)),
         Command::Get(arguments) => remote::run(resources::get(arguments)),
-        Command::Delete(arguments) => remote::run(resources::delete(arguments)),
         Command::Project(arguments) => remote::run(members::project(arguments)),
         Command::Group(arguments) => remote::run(members::group(arguments)),
         Command::Resource(call) => remote::run(kinds::run(call)),
-        Command::Backup(arguments) => cluster::run(arguments.into()),
         Command::Cluster(arguments) => cluster::run(arguments),
         Command::Gc(arguments) => remote::run(collection::run(arguments)),
         Command::GarbageCollect(arguments) => remote::run(garbage_collect::run(arguments)),

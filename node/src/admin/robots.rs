@@ -154,10 +154,10 @@ impl Service {
         executed.map_err(|error| match error.reason() {
             Some(Reason::RobotUnknown) => not_found(name),
             Some(Reason::RobotExists) => Status::already_exists(format!(
-                "robot account {name} already exists; rotate or revoke it"
+                "robot account {name} already exists; rotate or delete it"
             )),
             Some(Reason::LimitExceeded) => Status::failed_precondition(format!(
-                "the limit of {ROBOTS_MAX} robot accounts is reached; revoke unused ones"
+                "the limit of {ROBOTS_MAX} robot accounts is reached; delete unused ones"
             )),
             _ => status::of_command(error),
         })

@@ -51,7 +51,6 @@ enum Command {
     /// Push the images of a bundle, or of a file from Docker, Podman, skopeo, crane, ORAS or Hauler.
     Import(Import),
     /// Check a bundle and list its images, without a registry.
-    #[command(alias = "inspect")]
     Show(Source),
 }
 

@@ -136,7 +136,14 @@ enum Online {
     },
     /// Back up the metadata to a file. The layers stay in the store.
     #[command(after_help = EXIT_CODES)]
-    Backup(BackupFile),
+    Backup {
+        /// Output file, written atomically.
+        file: PathBuf,
+        /// Read the data directory of the stopped node with this configuration file. Use this after
+        /// losing quorum.
+        #[arg(long)]
+        config: Option<PathBuf>,
+    },
     /// List the members, grants, keys and visibility that a restore has brought back.
     #[command(after_help = EXIT_CODES)]
     ReviewRestore {
@@ -149,33 +156,6 @@ enum Online {
     Hash,
 }
 
-#[derive(Debug, Args)]
-struct BackupFile {
-    /// Output file, written atomically.
-    file: PathBuf,
-    /// Read the data directory of the stopped node with this configuration file. Use this after
-    /// losing quorum.
-    #[arg(long)]
-    config: Option<PathBuf>,
-}
-
-/// `roadstead backup`, the older spelling of `roadstead cluster backup`.
-#[derive(Debug, Args)]
-#[command(after_help = EXIT_CODES)]
-pub(super) struct Backup {
-    #[command(flatten)]
-    options: Options,
-    #[command(flatten)]
-    file: BackupFile,
-}
-
-impl From<Backup> for Arguments {
-    fn from(Backup { options, file }: Backup) -> Self {
-        let command = Command::Online(Online::Backup(file));
-        Self { options, command }
-    }
-}
-
 impl Online {
     fn needs_quorum(&self) -> bool {
         matches!(
@@ -185,7 +165,7 @@ impl Online {
                 | Self::Promote { .. }
                 | Self::Transfer { .. }
                 | Self::RaiseFeatureLevel { .. }
-                | Self::Backup(_)
+                | Self::Backup { .. }
         )
     }
 }
@@ -201,10 +181,10 @@ pub(super) fn run(arguments: Arguments) -> ExitCode {
         Command::RepairMarker(arguments) => {
             remote::exit_code(marker::run(options.output, &arguments))
         }
-        Command::Online(Online::Backup(BackupFile {
+        Command::Online(Online::Backup {
             file,
             config: Some(config),
-        })) => remote::exit_code(backup::salvage(options.output, &file, config)),
+        }) => remote::exit_code(backup::salvage(options.output, &file, config)),
         Command::Online(command) => remote::run(run_online(options, command)),
     }
 }
@@ -216,7 +196,7 @@ async fn run_online(options: Options, command: Online) -> Result<(), CliError> {
         status::require_quorum(&fetch_status(&mut node).await?)?;
     }
     match command {
-        Online::Backup(BackupFile { file, .. }) => backup::back_up(node, output, &file).await,
+        Online::Backup { file, .. } => backup::back_up(node, output, &file).await,
         Online::ReviewRestore { accept } => review::run(&node, output, accept).await,
         Online::Status { watch: None } => status::show(&fetch_status(&mut node).await?, output),
         Online::Status {

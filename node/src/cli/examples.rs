@@ -192,7 +192,6 @@ mod tests {
     fn without_example(command: &Command) -> Vec<String> {
         let help = command.get_after_help().map(ToString::to_string);
         let is_missing = !command.is_subcommand_required_set()
-            && !command.is_hide_set()
             && !help.is_some_and(|it| it.starts_with("Examples:\n  roadstead "));
         let name = command.get_name();
         let below = command.get_subcommands().flat_map(without_example);

@@ -1,7 +1,6 @@
 //! The tree of commands, and the rules that apply to all of them.
 //!
-//! A command is `roadstead NOUN VERB`, and the help shows one spelling for each job. An older
-//! spelling is a hidden command or alias.
+//! A command is `roadstead NOUN VERB`, and each job has one spelling.
 
 #[cfg(test)]
 mod tests;

@@ -33,15 +33,15 @@ pub(super) fn attach(root: Command) -> Command {
     ))
 }
 
-/// Names the visible commands that are in no group.
+/// Names the commands that are in no group.
 fn closing_line(root: &Command) -> String {
     let is_grouped = |name: &&str| {
         GROUPS
             .iter()
             .any(|it| it.1.split(' ').any(|it| it == *name))
     };
-    let visible = root.get_subcommands().filter(|it| !it.is_hide_set());
-    let mut names = Vec::from_iter(visible.map(Command::get_name).filter(|it| !is_grouped(it)));
+    let all = root.get_subcommands().map(Command::get_name);
+    let mut names = Vec::from_iter(all.filter(|it| !is_grouped(it)));
     names.sort_unstable();
     let (mut text, mut line) = (String::new(), "Other commands:".to_owned());
     for word in names.join(", ").split(' ') {
@@ -67,14 +67,13 @@ mod tests {
     }
 
     #[test]
-    fn the_help_names_every_visible_command_once() {
+    fn the_help_names_every_command_once() {
         let root = tree();
         let closing = closing_line(&root).replace("Other commands:", "");
         let others = closing.split(',').map(str::trim);
         let grouped = GROUPS.iter().flat_map(|it| it.1.split(' '));
         let mut named = Vec::from_iter(grouped.chain(others));
-        let visible = root.get_subcommands().filter(|it| !it.is_hide_set());
-        let mut commands = Vec::from_iter(visible.map(Command::get_name));
+        let mut commands = Vec::from_iter(root.get_subcommands().map(Command::get_name));
         named.sort_unstable();
         commands.sort_unstable();
         assert_eq!(named, commands);

@@ -42,7 +42,6 @@ enum Command {
         untagged: bool,
     },
     /// Show the tags, platforms, layers and attachments of an image, and where it runs.
-    #[command(alias = "inspect")]
     Show {
         /// REPOSITORY:TAG or REPOSITORY@DIGEST, with or without the registry's host.
         image: String,

@@ -62,7 +62,6 @@ enum Command {
     /// List the sources and their last reports.
     List,
     /// Delete a source, which ends the protection of its images.
-    #[command(alias = "forget")]
     Delete {
         /// Name of the source.
         name: String,

@@ -79,9 +79,6 @@ enum Command {
     },
     /// Connect to the local node by default again, and keep the saved contexts.
     Unset,
-    /// Show the node that commands connect to, and your user and role there.
-    #[command(hide = true)]
-    Show,
 }
 
 /// Returns whether a URL uses TLS, and its address.
@@ -284,7 +281,7 @@ async fn end_session(target: &Target) -> Result<(), CliError> {
     }
 }
 
-pub(super) async fn context(Arguments { options, command }: Arguments) -> Result<(), CliError> {
+pub(super) fn context(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let select = |name: Option<String>, text: &str| {
         let document = json!({ "current": name });
         Contexts::update(|saved| {
@@ -301,7 +298,6 @@ pub(super) async fn context(Arguments { options, command }: Arguments) -> Result
             select(Some(name), &text)
         }
         Command::Unset => select(None, "commands now connect to the local node"),
-        Command::Show => show(&options).await,
     }
 }
 

@@ -65,18 +65,6 @@ pub(super) struct Apply {
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = EXIT_CODES)]
-pub(super) struct Delete {
-    #[command(flatten)]
-    options: Options,
-    /// Kind of resource, such as project or user.
-    #[arg(value_parser = kind)]
-    kind: Kind,
-    #[command(flatten)]
-    deletion: Deletion,
-}
-
-#[derive(Debug, Args)]
 struct Deletion {
     /// Name of the resource.
     name: String,
@@ -125,14 +113,8 @@ pub(super) async fn apply(arguments: Apply) -> Result<(), CliError> {
     // The policy is a call of its own, so the resources are checked before it takes effect.
     let mut projects = BTreeMap::new();
     let mut previewed = None;
-    let is_as_team = !request.as_team.is_empty();
-    if arguments.dry_run || asks || policy.is_some() || is_as_team {
+    if arguments.dry_run || asks || policy.is_some() {
         let plan = send(true).await?;
-        if is_as_team && !plan.is_as_team {
-            return Err(CliError::general(
-                "this node is too old for --as-team, so nothing was changed; upgrade it",
-            ));
-        }
         if arguments.dry_run {
             projects = effects::changed_projects(&request, &plan);
             previewed = Some(plan);
@@ -242,12 +224,6 @@ async fn confirm(confirmation: Confirmation, plan: &ResourceResults) -> Result<(
     let warnings = String::from_iter(plan.warnings.iter().flat_map(|it| ["warning: ", it, "\n"]));
     let question = format!("{warnings}Delete {}?", names.join(", "));
     confirmation.ask(&question).await
-}
-
-pub(super) async fn delete(arguments: Delete) -> Result<(), CliError> {
-    let node = Node::connect(&arguments.options).await?;
-    let (output, kind) = (arguments.options.output, arguments.kind);
-    arguments.deletion.run(&node, output, kind).await
 }
 
 impl Deletion {

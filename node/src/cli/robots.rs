@@ -8,14 +8,13 @@ use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::credentials_client::CredentialsClient;
 use roadstead_proto::rpc::admin::robots_client::RobotsClient;
 use roadstead_proto::rpc::admin::{
-    CreateRobotRequest, ListRobotsRequest, OverlapRobotSecretRequest, RenewRequest, Renewal,
-    RevokeRobotRequest, Robot, RobotCredential, RobotGrant, RotateRobotRequest,
+    CreateRobotRequest, ListRobotsRequest, OverlapRobotSecretRequest, RenewRequest, Renewal, Robot,
+    RobotCredential, RobotGrant, RotateRobotRequest,
 };
 use serde_json::{Value, json};
 
 use super::audit::or_dash;
 use super::format::time;
-use super::prompt::Confirmation;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left};
 use super::{prompt, write_line};
@@ -78,14 +77,6 @@ enum Command {
         /// New lifetime from now, or `never` [default: 90d].
         #[arg(long, value_name = "DURATION", value_parser = lifetime_ms)]
         expires: Option<u64>,
-    },
-    /// Delete a robot account and invalidate its tokens.
-    #[command(hide = true)]
-    Revoke {
-        /// Account name.
-        name: String,
-        #[command(flatten)]
-        confirmation: Confirmation,
     },
 }
 
@@ -175,18 +166,6 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 })
                 .await;
             print_renewal(options.output, renewed.map_err(failed)?.into_inner())
-        }
-        Command::Revoke { name, confirmation } => {
-            confirmation.ask(&format!("Delete Robot {name}?")).await?;
-            client
-                .revoke_robot(RevokeRobotRequest { name: name.clone() })
-                .await
-                .map_err(failed)?;
-            print_either(
-                options.output,
-                &json!({ "name": name, "is_revoked": true }),
-                &format!("robot account {name} revoked"),
-            )
         }
     }
 }

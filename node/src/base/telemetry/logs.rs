@@ -27,7 +27,6 @@ use record::{Fields, Record};
 use style::Style;
 use subscriber::Lines;
 
-mod moved;
 mod record;
 mod style;
 mod subscriber;
@@ -152,7 +151,7 @@ fn filter(level: config::Level, refinement: &str) -> Result<EnvFilter, Error> {
 }
 
 fn parse(directives: &str, text: &str) -> Result<EnvFilter, Error> {
-    let parsed = EnvFilter::builder().parse(moved::with_current_paths(directives));
+    let parsed = EnvFilter::builder().parse(directives);
     parsed.map_err(|source| Error::Filter {
         text: text.to_owned(),
         source,

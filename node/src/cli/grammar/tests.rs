@@ -1,6 +1,4 @@
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::Path;
 
 use roadstead_cluster::resources::{KINDS, kind_name};
 
@@ -13,18 +11,13 @@ const WITHOUT_NOUN: &str = "apply completions doctor export garbage-collect get 
 /// Words for what the grammar calls `list`, `show`, `create` and `delete`.
 const SYNONYMS: &str = "ls get describe info inspect view add new destroy drop remove rm";
 
-fn read(path: &str) -> String {
-    let package = std::env::var_os("CARGO_MANIFEST_DIR").expect("set by cargo");
-    fs::read_to_string(Path::new(&package).join(path)).expect("a readable file")
-}
-
-/// Returns each command that `descend` accepts together with its parents, with its words.
-fn walk(descend: fn(&Command) -> bool) -> Vec<(String, Command)> {
+/// Returns each command with its words.
+fn walk() -> Vec<(String, Command)> {
     let mut root = tree().disable_help_subcommand(true);
     root.build();
     let (mut found, mut pending) = (Vec::new(), vec![(String::new(), root)]);
     while let Some((words, command)) = pending.pop() {
-        for child in command.get_subcommands().filter(|child| descend(child)) {
+        for child in command.get_subcommands() {
             let words = format!("{words} {}", child.get_name()).trim().to_owned();
             found.push((words.clone(), child.clone()));
             pending.push((words, child.clone()));
@@ -34,12 +27,8 @@ fn walk(descend: fn(&Command) -> bool) -> Vec<(String, Command)> {
     found
 }
 
-fn visible() -> Vec<(String, Command)> {
-    walk(|command| !command.is_hide_set())
-}
-
 fn words_where(is_selected: impl Fn(&str, &Command) -> bool) -> Vec<String> {
-    let selected = visible().into_iter().filter(|it| is_selected(&it.0, &it.1));
+    let selected = walk().into_iter().filter(|it| is_selected(&it.0, &it.1));
     selected.map(|(words, _)| words).collect()
 }
 
@@ -83,11 +72,13 @@ fn no_verb_is_a_synonym_of_the_four() {
 }
 
 #[test]
-fn the_help_shows_one_spelling_for_each_job() {
-    let aliased = words_where(|_, command| command.get_visible_aliases().next().is_some());
-    assert_eq!(aliased, [""; 0]);
+fn each_job_has_one_spelling() {
+    let others = words_where(|_, command| {
+        command.is_hide_set() || command.get_all_aliases().next().is_some()
+    });
+    assert_eq!(others, [""; 0]);
     let mut jobs = BTreeMap::new();
-    for (words, command) in visible() {
+    for (words, command) in walk() {
         let about = command.get_about().expect("every command has help");
         assert_eq!(
             jobs.insert(about.to_string(), words.clone()),
@@ -99,7 +90,7 @@ fn the_help_shows_one_spelling_for_each_job() {
 
 #[test]
 fn a_letter_has_one_meaning_in_a_command() {
-    for (words, command) in walk(|_| true) {
+    for (words, command) in walk() {
         let mut letters = Vec::from_iter(command.get_arguments().filter_map(Arg::get_short));
         letters.sort_unstable();
         assert!(letters.windows(2).all(|it| it[0] != it[1]), "{words}");
@@ -136,29 +127,4 @@ fn every_deletion_without_an_undo_takes_yes() {
             && flag(command, "yes").and_then(Arg::get_short) != Some('y')
     });
     assert_eq!(without, ["tag delete"]);
-}
-
-#[test]
-fn an_alias_selects_the_same_command() {
-    for (older, newer) in [
-        ("user add alice", "user create alice"),
-        ("image inspect app:1", "image show app:1"),
-        ("bundle inspect week", "bundle show week"),
-        ("in-use forget prod", "in-use delete prod"),
-        ("notifications skip ci --all", "webhook skip ci --all"),
-        ("status", "doctor"),
-    ] {
-        assert_eq!(parse(older).unwrap(), parse(newer).unwrap());
-    }
-}
-
-#[test]
-fn every_released_command_line_parses() {
-    let text = read("src/cli/grammar/released.txt");
-    let lines = Vec::from_iter(text.lines().filter(|line| !line.starts_with('#')));
-    assert!(lines.len() > 116);
-    let failures = lines
-        .iter()
-        .filter_map(|line| Some(format!("{line}: {}", parse(line).err()?)));
-    assert_eq!(Vec::from_iter(failures), [""; 0]);
 }

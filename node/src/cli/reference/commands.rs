@@ -39,9 +39,6 @@ pub(super) fn render() -> String {
 }
 
 fn section(command: &Command, shared: &[&Arg]) -> String {
-    if command.is_hide_set() {
-        return String::new();
-    }
     let mut children = Vec::from_iter(command.get_subcommands());
     children.sort_by_key(|child| child.get_display_order());
     let children: String = children
@@ -58,7 +55,7 @@ fn section(command: &Command, shared: &[&Arg]) -> String {
     let usage = usage.trim_start_matches("Usage: ");
     let own = command.get_arguments().filter(|argument| {
         let is_shared = argument.is_global_set() && shared.contains(argument);
-        !is_shared && !argument.is_hide_set() && argument.get_id() != "help"
+        !is_shared && argument.get_id() != "help"
     });
     let own = table(own);
     format!("\n## {name}\n\n{about}\n\n```text\n{usage}\n```\n{own}{children}")

@@ -159,7 +159,6 @@ impl Noun {
             "create" => command
                 .arg(name)
                 .args((self.flags)())
-                .aliases((self.kind == Kind::User).then_some("add"))
                 .about(format!(
                     "Create a {label}. For other settings and later changes, use `get` and `apply`"
                 )),
