@@ -10,7 +10,7 @@ use roadstead_proto::rpc::replication::ListReplicationRulesRequest;
 use roadstead_proto::rpc::replication::replication_client::ReplicationClient;
 use tonic::client::GrpcService;
 use tonic::codegen::Body;
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use crate::base::conditions::content::Backlogs;
 
@@ -47,9 +47,6 @@ where
 pub(crate) fn part<T>(response: Result<Response<T>, Status>) -> Result<T, String> {
     match response {
         Ok(response) => Ok(response.into_inner()),
-        Err(status) if status.code() == Code::Unimplemented => {
-            Err("the node runs an older release".to_owned())
-        }
         Err(status) => Err(status.message().to_owned()),
     }
 }

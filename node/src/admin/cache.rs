@@ -12,7 +12,7 @@ use roadstead_proto::rpc::admin::{
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::events::{Events, events};
 use super::limits::CACHE_STATUS_TIMEOUT;
@@ -106,7 +106,11 @@ async fn peer_status(peer: Result<CacheClient<Channel>, String>) -> Result<NodeC
     let call = peer.get_cache_status(GetCacheStatusRequest { local: true });
     let response = timeout(CACHE_STATUS_TIMEOUT, call).await;
     let response = response.map_err(|_| "the request timed out")?;
-    let found = response.map_err(reason)?.into_inner().nodes.pop();
+    let found = response
+        .map_err(|status| status.message().to_owned())?
+        .into_inner()
+        .nodes
+        .pop();
     found.ok_or_else(|| "the response is empty".to_owned())
 }
 
@@ -117,17 +121,13 @@ async fn warm_peer(
     let mut events = peer?
         .warm_cache(request)
         .await
-        .map_err(reason)?
+        .map_err(|status| status.message().to_owned())?
         .into_inner();
-    let warmed = events.message().await.map_err(reason)?;
+    let warmed = events
+        .message()
+        .await
+        .map_err(|status| status.message().to_owned())?;
     warmed.ok_or_else(|| "the response is empty".to_owned())
-}
-
-fn reason(status: Status) -> String {
-    match status.code() {
-        Code::Unimplemented => "this version has no blob cache; upgrade the node".to_owned(),
-        _ => status.message().to_owned(),
-    }
 }
 
 #[tonic::async_trait]

@@ -31,8 +31,7 @@ pub(super) fn target(traffic: &Traffic) -> Option<String> {
     let Route::Through(targets) = traffic.route() else {
         return None;
     };
-    let target = targets.into_iter().find(|it| it.accepts_admin_calls)?;
-    Some(target.address)
+    targets.into_iter().next()
 }
 
 /// Sends a call to `member`, and returns its streaming response.

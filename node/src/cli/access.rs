@@ -9,7 +9,6 @@ use roadstead_proto::rpc::resources::{
 };
 use roadstead_proto::{Reference, RepositoryName};
 use serde_json::{Value, json};
-use tonic::Code;
 
 use super::remote::{CliError, Node, Options, Output, print_either};
 use super::table::{Table, left};
@@ -104,11 +103,6 @@ async fn run_test(test: &Test, options: &Options) -> Result<(), CliError> {
         None => test.ask_node(options, None).await?,
     };
     let has_reference = test.image.reference.is_some();
-    if has_reference && answer.is_allowed && answer.image.is_none() {
-        return Err(CliError::general(
-            "the node is too old to check an image; upgrade it, or omit the tag or digest",
-        ));
-    }
     print_answer(options.output, answer, has_reference)
 }
 
@@ -218,7 +212,6 @@ impl Test {
         options: &Options,
         file: Option<&Rules>,
     ) -> Result<ProjectAccess, CliError> {
-        let with_rules = file.is_none();
         let user = self.name().unwrap_or_default();
         let file_groups = file.map(|rules| {
             let groups = rules.groups.iter();
@@ -239,20 +232,11 @@ impl Test {
                 .iter()
                 .map(Reference::to_string)
                 .collect(),
-            with_rules,
+            with_rules: file.is_none(),
         };
         let node = Node::connect(options).await?;
-        let mut client = node.resources();
-        // Such a cluster has no projects.
-        let is_old = |code| matches!(code, Code::Unimplemented | Code::FailedPrecondition);
-        match client.explain_project_access(request).await {
-            Ok(answer) if with_rules && !answer.get_ref().has_rules => Err(CliError::config(
-                "the node is too old to explain its access rules; pass its file with --config",
-            )),
-            Ok(answer) => Ok(answer.into_inner()),
-            Err(status) if !with_rules && is_old(status.code()) => Ok(ProjectAccess::default()),
-            Err(status) => Err(node.failed(&status)),
-        }
+        let answer = node.resources().explain_project_access(request).await;
+        Ok(answer.map_err(|status| node.failed(&status))?.into_inner())
     }
 
     /// Applies the rules of a file in place of the node's.

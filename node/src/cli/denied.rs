@@ -4,7 +4,6 @@ use roadstead_cluster::policy::has_gate_rules;
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
 use roadstead_proto::rpc::policy::{DeniedImage, ListDeniedImagesRequest, Policy};
 use serde_json::{Value, json};
-use tonic::Code;
 
 use super::format::count;
 use super::remote::{CliError, Node};
@@ -18,22 +17,13 @@ pub(super) async fn list(
     if !has_gate_rules(policy) && policy.signatures.is_empty() {
         return Ok(None);
     }
-    let policy = Some(policy.clone());
-    let mut client = PoliciesClient::new(node.channel.clone());
-    let mut stream = match client
-        .list_denied_images(ListDeniedImagesRequest {
-            policy,
-            project: project.to_owned(),
-        })
-        .await
-    {
-        // Earlier releases have signature rules, but no preview.
-        Err(status) if status.code() == Code::Unimplemented => return Ok(None),
-
-        response => response
-            .map_err(|status| node.failed(&status))?
-            .into_inner(),
+    let request = ListDeniedImagesRequest {
+        policy: Some(policy.clone()),
+        project: project.to_owned(),
     };
+    let mut client = PoliciesClient::new(node.channel.clone());
+    let response = client.list_denied_images(request).await;
+    let mut stream = response.map_err(|it| node.failed(&it))?.into_inner();
     let mut images = Vec::new();
     while let Some(image) = stream.message().await.map_err(|it| node.failed(&it))? {
         images.push(image);

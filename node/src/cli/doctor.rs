@@ -15,7 +15,7 @@ use roadstead_proto::rpc::admin::{
 use roadstead_proto::rpc::peer::{Condition, NodeHealth};
 use serde_json::{Value, json};
 
-use super::cluster::status::{condition, conditions_of};
+use super::cluster::status::condition;
 use super::format::{age, count};
 use super::remote::{CliError, Node, Options, print_either};
 use crate::admin::backlogs::{self, part};
@@ -63,7 +63,7 @@ impl Facts {
     /// again, so that the result includes the operator's last command. `seen` are those that only
     /// this machine can find.
     fn conditions(&self, seen: Found) -> Vec<Condition> {
-        let reported = conditions_of(&self.cluster);
+        let reported = &self.cluster.conditions;
         let mut found = Found(reported.clone());
         let is_store_usable = !reported
             .iter()
@@ -100,7 +100,7 @@ impl Facts {
         self.backlogs.check(&mut found);
         self.check_own_clock(&mut found);
         found.0.extend(seen.0);
-        found.finish(&reported)
+        found.finish(reported)
     }
 
     /// Only a client can notice that all clocks of the cluster are wrong.

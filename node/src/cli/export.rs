@@ -238,7 +238,7 @@ async fn write(
     };
     let written = match item {
         Item::Tag(tag) => destination
-            .tag(&repository, &tag, &digest, tag_details.as_ref())
+            .tag(&repository, &tag, &digest, &tag_details.unwrap_or_default())
             .await
             .map(|conflict| match conflict {
                 None => Written::Tag,

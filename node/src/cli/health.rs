@@ -4,9 +4,8 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
+use roadstead_proto::rpc::admin::GetQuorumRequest;
 use roadstead_proto::rpc::admin::probe_client::ProbeClient;
-use roadstead_proto::rpc::admin::{GetClusterStatusRequest, GetQuorumRequest};
 
 use super::remote::{CliError, print};
 use crate::base::error::with_causes;
@@ -65,22 +64,9 @@ async fn check_ready(scheme: &str, listener: &Address) -> Result<(), Box<dyn Err
 async fn check_quorum(config: &NodeConfig) -> Result<(), Box<dyn Error>> {
     let admin = &config.cluster.administration.addr;
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{admin}"))?;
-    let channel = endpoint.connect().await?;
-    let probed = ProbeClient::new(channel.clone())
-        .get_quorum(GetQuorumRequest {})
-        .await;
-    let has_quorum = match probed {
-        // The running node may be an earlier release.
-        Err(status) if status.code() == tonic::Code::Unimplemented => {
-            let mut client = AdministrationClient::new(channel);
-            let status = client
-                .get_cluster_status(GetClusterStatusRequest {})
-                .await?;
-            status.into_inner().has_quorum
-        }
-        probed => probed?.into_inner().has_quorum,
-    };
-    if has_quorum {
+    let mut client = ProbeClient::new(endpoint.connect().await?);
+    let probed = client.get_quorum(GetQuorumRequest {}).await?;
+    if probed.get_ref().has_quorum {
         Ok(())
     } else {
         Err("the cluster has no quorum".into())

@@ -4,17 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use roadstead_cluster::metadata::level;
-use roadstead_cluster::policy::{has_scoped_exceptions, needs_level_4};
-use roadstead_cluster::retention::needs_level_3;
-use roadstead_proto::rpc::admin::in_use_client::InUseClient;
-use roadstead_proto::rpc::admin::{GetClusterStatusRequest, ListSourcesRequest};
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
 use roadstead_proto::rpc::policy::{
     ApplyPolicyRequest, ApplyPolicyResponse, GetPolicyRequest, ListExpiredTagsRequest, Policy,
 };
-use roadstead_proto::rpc::scans::GetOverviewRequest;
-use roadstead_proto::rpc::scans::vulnerabilities_client::VulnerabilitiesClient;
 use serde_json::{Value, json};
 
 use super::format::time;
@@ -67,49 +60,6 @@ pub(super) fn load(file: &Path) -> Result<Policy, CliError> {
     Ok(policy)
 }
 
-/// Fails if the node would ignore fields of the document. Without its selector, a rule would apply
-/// to every tag.
-pub(super) async fn check_support(node: &Node, policy: &Policy) -> Result<(), CliError> {
-    if needs_level_3(policy) {
-        // Only releases that know these fields have this call.
-        let probe = InUseClient::new(node.channel.clone())
-            .list_sources(ListSourcesRequest {})
-            .await;
-        // A project member may not make it, but has reached a release that knows roles.
-        if let Err(status) = probe
-            && status.code() != tonic::Code::PermissionDenied
-        {
-            return Err(node.failed(&status));
-        }
-    }
-    if needs_level_4(policy) {
-        // Likewise. The limit is invalid, so that the node computes nothing.
-        let probe = VulnerabilitiesClient::new(node.channel.clone())
-            .get_overview(GetOverviewRequest {
-                limit: u32::MAX,
-                ..GetOverviewRequest::default()
-            })
-            .await;
-        if let Err(status) = probe
-            && status.code() == tonic::Code::Unimplemented
-        {
-            return Err(node.failed(&status));
-        }
-    }
-    if has_scoped_exceptions(policy) {
-        let mut client = node.client.clone();
-        let status = client.get_cluster_status(GetClusterStatusRequest {}).await;
-        if status.is_ok_and(|it| it.get_ref().feature_level < level::EXCEPTIONS) {
-            let level = level::EXCEPTIONS;
-            return Err(node.failed(&tonic::Status::failed_precondition(format!(
-                "`repositories` in an `allow` entry requires feature level {level}; upgrade every \
-                 node, and run `roadstead cluster raise-feature-level {level}`"
-            ))));
-        }
-    }
-    Ok(())
-}
-
 /// What a policy changes. `policy apply` and `apply` both report it.
 pub(super) struct Change {
     pub(super) response: ApplyPolicyResponse,
@@ -125,7 +75,6 @@ pub(super) async fn change(
     projects: BTreeMap<String, Policy>,
     dry_run: bool,
 ) -> Result<Change, CliError> {
-    check_support(node, &policy).await?;
     let request = ApplyPolicyRequest {
         policy: Some(policy.clone()),
         dry_run,

@@ -87,9 +87,6 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         ..ListExpiredTagsRequest::default()
     };
     let node = Node::connect(&options).await?;
-    if let Some(document) = &request.policy {
-        super::policy::check_support(&node, document).await?;
-    }
     if options.output == Output::Table {
         return print(
             &visit_expired(&node, request, print_table)

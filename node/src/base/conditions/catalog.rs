@@ -80,9 +80,6 @@ kinds! {
     MIXED_VERSIONS: "mixed_versions", "versions", Warning,
         "The members run different releases.",
         "finish the upgrade, one node at a time (docs/guides/upgrades.md)";
-    NODE_TOO_OLD: "node_too_old", "versions", Warning,
-        "A member's release does not report all conditions.",
-        "upgrade it (docs/guides/upgrades.md)";
     FEATURE_LEVEL_LOW: "feature_level_low", "versions", Warning,
         "All members support a higher feature level.",
         "once you no longer need to roll back, run `roadstead cluster raise-feature-level`";

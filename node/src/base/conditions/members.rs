@@ -9,7 +9,7 @@ use roadstead_proto::rpc::peer::{Link, NodeStatus};
 
 use super::catalog::{
     APPLY_LAG, CLOCK_SKEW, CLOCK_WRONG, EVEN_VOTERS, FEATURE_LEVEL_LOW, MIXED_VERSIONS, NO_QUORUM,
-    NODE_DRAINING, NODE_ISOLATED, NODE_LEARNER, NODE_TOO_OLD, NODE_UNREACHABLE, PEER_LINK_DOWN,
+    NODE_DRAINING, NODE_ISOLATED, NODE_LEARNER, NODE_UNREACHABLE, PEER_LINK_DOWN,
 };
 use super::limits::{APPLY_LAG_MAX, CLOCK_ERROR_MAX, CLOCK_SKEW_MAX, LINK_FAILURE_MIN};
 use super::{CLUSTER, Found, slow_links};
@@ -31,7 +31,7 @@ pub(crate) fn statuses(cluster: &ClusterStatus) -> impl Iterator<Item = &NodeSta
     cluster.members.iter().filter_map(status_of)
 }
 
-/// Returns the result of `from`'s last attempt to connect to `to`, unless its release reports none.
+/// Returns the result of `from`'s last attempt to connect to `to`, if it has made one.
 pub(crate) fn link(from: &NodeStatus, to: u64) -> Option<&Link> {
     from.report.as_ref()?.links.iter().find(|it| it.node == to)
 }
@@ -182,15 +182,6 @@ fn versions(cluster: &ClusterStatus, found: &mut Found) {
         let versions = Vec::from_iter(versions).join(", ");
         let cause = format!("the members run different versions ({versions})");
         found.add(&MIXED_VERSIONS, CLUSTER, cause);
-    }
-    if statuses(cluster).any(|it| it.report.is_some()) {
-        for old in statuses(cluster).filter(|it| it.report.is_none() && it.health.is_some()) {
-            let cause = format!(
-                "{} is too old to report its links, disk latency and background jobs",
-                name_of(cluster, old.node)
-            );
-            found.add(&NODE_TOO_OLD, old.node, cause);
-        }
     }
     let (level, max) = (cluster.feature_level, cluster.feature_level_max);
     if level < max {

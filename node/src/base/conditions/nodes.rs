@@ -6,8 +6,7 @@ use roadstead_proto::rpc::peer::{Authentication, Condition, NodeHealth, NodeStat
 use super::Found;
 use super::catalog::{
     ANONYMOUS_WRITES, AUTH_MISSING, CERTIFICATE_EXPIRED, CERTIFICATE_EXPIRING, DISK_FULL, DISK_LOW,
-    NODE_NOT_READY, NODE_TOO_OLD, PEER_PORT_OPEN, PLAINTEXT_CREDENTIALS, REGISTRY_OPEN,
-    STORE_UNAVAILABLE,
+    NODE_NOT_READY, PEER_PORT_OPEN, PLAINTEXT_CREDENTIALS, REGISTRY_OPEN, STORE_UNAVAILABLE,
 };
 use super::limits::{CERTIFICATE_NOTICE, DISK_FULL_PERCENT, DISK_LOW_PERCENT};
 use crate::base::format::{duration, size};
@@ -17,9 +16,6 @@ pub(super) fn check(status: &NodeStatus, member: &str, found: &mut Found) {
     let node = status.node;
     disk(status, member, found);
     let Some(health) = &status.health else {
-        let cause =
-            format!("{member} is too old to report its certificates, clock, store and listeners");
-        found.add(&NODE_TOO_OLD, node, cause);
         return;
     };
     for (kind, state, error) in [

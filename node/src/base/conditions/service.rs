@@ -61,7 +61,7 @@ pub(crate) fn of(cluster: &ClusterStatus, status: &NodeStatus) -> Service {
     let reported = match status.report.as_deref() {
         _ if status.is_draining => Service::Nothing,
         Some(report) if report.service() != Service::Unspecified => report.service(),
-        // The node is starting, or its release does not report a service.
+        // The node is starting.
         Some(report) if !report.is_fit => left.unwrap_or(Service::Nothing),
         _ => Service::Everything,
     };

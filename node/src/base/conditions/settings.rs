@@ -115,7 +115,7 @@ fn difference_summary(cluster: &ClusterStatus, difference: &SettingDifference) -
     format!("{}: {values}", difference.setting)
 }
 
-/// Returns the name of an authentication method, or `None` for a release that does not report it.
+/// Returns the name of an authentication method, or `None` if the node reports none.
 pub(crate) fn authentication_name(authentication: Authentication) -> Option<&'static str> {
     Some(match authentication {
         Authentication::Unspecified => return None,

@@ -1,7 +1,7 @@
 //! What a cluster would lose without some of its nodes.
 //!
 //! This answers `ok-to-stop`, `cluster drain` and `cluster remove`, and gives the failure
-//! tolerance. It needs only the cluster status, so it also works with nodes of earlier releases.
+//! tolerance. It needs only the cluster status.
 
 use roadstead_proto::rpc::admin::{ClusterStatus, Member};
 use roadstead_proto::rpc::peer::{NodeStatus, Service};

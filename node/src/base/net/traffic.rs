@@ -50,18 +50,10 @@ pub(crate) enum Route {
     Here,
     /// The node is not ready because of this condition, so load balancers choose another.
     Elsewhere(String),
-    /// The node forwards them to these members.
-    Through(Vec<Target>),
+    /// The node forwards them to the members with these peer addresses.
+    Through(Vec<String>),
     /// The node is not ready because it is about to be removed.
     Leaving,
-}
-
-/// A member to which a sick node can forward its clients.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Target {
-    /// The address of its peer port.
-    pub(crate) address: String,
-    pub(crate) accepts_admin_calls: bool,
 }
 
 /// Clones share their state.
@@ -148,10 +140,7 @@ impl Traffic {
         // Linux prefers even source ports.
         let first = usize::from(client.port() / 2) % members.len().max(1);
         members.rotate_left(first);
-        for Target {
-            address: member, ..
-        } in members
-        {
+        for member in members {
             let (mut sender, requests) = mpsc::channel(0);
             let responses = match open(metadata, &member, client, requests).await {
                 Ok(responses) => responses,

@@ -11,8 +11,8 @@ use crate::base::conditions::catalog::{
 };
 use crate::base::conditions::members::has_running_majority;
 use crate::base::conditions::settings::{authentication_name, member_warnings};
+use crate::base::conditions::severity;
 use crate::base::conditions::tolerance::failure_tolerance;
-use crate::base::conditions::{self, severity};
 use crate::cli::format::{age, size};
 use crate::cli::remote::{CliError, Output, print, print_either, print_event};
 use crate::cli::table::{Table, left, right};
@@ -48,7 +48,7 @@ pub(in crate::cli) fn document(status: &ClusterStatus) -> Value {
         "answered_by": status.answered_by,
         "members": members,
         "warnings": member_warnings(status),
-        "conditions": Value::from_iter(conditions_of(status).iter().map(condition)),
+        "conditions": Value::from_iter(status.conditions.iter().map(condition)),
         "differences": status.differences.iter().map(difference).collect::<Value>(),
         "archive": archive(status).map(|archive| json!({
             "is_synchronous": archive.is_synchronous,
@@ -57,15 +57,6 @@ pub(in crate::cli) fn document(status: &ClusterStatus) -> Value {
             "error": (!archive.error.is_empty()).then_some(&archive.error),
         })),
     })
-}
-
-/// Returns the cluster's conditions. For release 0.3.0 and older, they are derived here.
-pub(in crate::cli) fn conditions_of(status: &ClusterStatus) -> Vec<Condition> {
-    if conditions::members::statuses(status).any(|it| it.report.is_some()) {
-        status.conditions.clone()
-    } else {
-        conditions::evaluate(status)
-    }
 }
 
 pub(in crate::cli) fn condition(condition: &Condition) -> Value {
@@ -163,9 +154,9 @@ fn render_text(status: &ClusterStatus) -> String {
     };
     facts.field("feature level", format!("{}{raise}", status.feature_level));
     facts.field("archive", archive_summary(status));
-    let conditions = conditions_of(status);
     let shown_elsewhere = [NO_QUORUM, NODE_UNREACHABLE, FEATURE_LEVEL_LOW].map(|it| it.name);
-    for it in conditions
+    for it in status
+        .conditions
         .iter()
         .filter(|it| !shown_elsewhere.contains(&it.name.as_str()))
     {
@@ -192,7 +183,7 @@ fn render_text(status: &ClusterStatus) -> String {
     let last = last.filter_map(|member| Some(member.status.as_ref()?.last_log_index));
     let last = last.max().unwrap_or_default();
     for member in &status.members {
-        table.row(row(member, last, &conditions));
+        table.row(row(member, last, &status.conditions));
     }
     format!("{facts}\n{table}")
 }

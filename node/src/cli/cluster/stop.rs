@@ -162,7 +162,7 @@ fn has_untested_disk(cluster: &ClusterStatus, status: &NodeStatus, waited: Durat
         return false;
     };
     let age_ms = health.unix_ms.saturating_sub(report.disk_tested_unix_ms);
-    // A single node tests its disk rarely, and release 0.4.0 does not report when.
+    // A single node tests its disk rarely, and a node that has just started has no result yet.
     cluster.members.len() > 1
         && report.disk_tested_unix_ms > 0
         && age_ms > milliseconds(waited)

@@ -151,7 +151,7 @@ async fn report(
     is_dry: bool,
     frees_all: bool,
 ) -> Result<(), CliError> {
-    // The run has succeeded even if this fails, as it does on a node of an older release.
+    // The run has succeeded even if this fails.
     let pending = pending(node).await;
     if output == Output::Json {
         let mut event = progress_json(last);

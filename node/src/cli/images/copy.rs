@@ -9,7 +9,6 @@ use serde_json::Value;
 use crate::cli::print_warning;
 use crate::cli::remote::{CliError, Node, Output, print_either};
 use crate::cli::table::Table;
-use crate::content::image_deletion::Target;
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -40,15 +39,8 @@ pub(super) async fn run(node: &Node, output: Output, copy: Arguments) -> Result<
         });
     }
     let mut client = ImagesClient::new(node.channel.clone());
-    let response = client.copy_image(request).await.map_err(|status| {
-        let saw_no_target = ""
-            .parse::<Target>()
-            .is_err_and(|it| it.to_string() == status.message());
-        if saw_no_target && !copy.source.is_empty() && !copy.target.is_empty() {
-            return CliError::general("this node is too old for that option; nothing was changed");
-        }
-        node.failed(&status)
-    })?;
+    let response = client.copy_image(request).await;
+    let response = response.map_err(|status| node.failed(&status))?;
     let document: Value = serde_json::from_str(&response.get_ref().json)
         .map_err(|error| CliError::general(error.to_string()))?;
 

@@ -4,7 +4,6 @@ use std::io::{self, BufRead, Read, Write};
 
 use roadstead_proto::rpc::admin::web_login_client::WebLoginClient;
 use roadstead_proto::rpc::admin::{GetLoginPageRequest, RedeemLoginCodeRequest, SignInResponse};
-use tonic::Code;
 
 use super::failed;
 use crate::admin::limits::PUBLIC_MESSAGE_BYTES_MAX;
@@ -43,14 +42,7 @@ async fn login_page(target: &Target, code_challenge: String) -> Result<String, C
     let mut client = WebLoginClient::new(node.channel.clone());
     let request = GetLoginPageRequest { code_challenge };
     let page = client.get_login_page(request).await;
-    let page = page.map_err(|status| match status.code() {
-        // A node demands credentials for every method that it does not know.
-        Code::Unauthenticated => CliError::general(format!(
-            "the node at {} does not support --web; upgrade it, or log in with a password or token",
-            target.address
-        )),
-        _ => failed(&node, target, &status),
-    });
+    let page = page.map_err(|status| failed(&node, target, &status));
     let page = page?.into_inner();
     let registry = reachable(&page.registry_url, &target.url());
     let url = registry.and_then(|registry| registry.join(&page.path).ok());

@@ -156,12 +156,9 @@ impl Noun {
         let command = match verb {
             "list" => command.about(format!("List the {label}s")),
             "show" => command.arg(name).about(format!("Show a {label}")),
-            "create" => command
-                .arg(name)
-                .args((self.flags)())
-                .about(format!(
-                    "Create a {label}. For other settings and later changes, use `get` and `apply`"
-                )),
+            "create" => command.arg(name).args((self.flags)()).about(format!(
+                "Create a {label}. For other settings and later changes, use `get` and `apply`"
+            )),
             _ => Deletion::augment_args(command)
                 .mut_arg("name", |name| name.help(self.name))
                 .about(format!("Delete a {label}, {}", self.deletes)),

@@ -61,18 +61,17 @@ impl Destination {
     }
 
     /// Writes a tag and its push time. Returns a description of the conflict instead if the
-    /// destination has a newer change. Nodes of release 0.2.0 send no `details`.
+    /// destination has a newer change.
     pub(crate) async fn tag(
         &self,
         repository: &str,
         tag: &str,
         digest: &Digest,
-        details: Option<&ExportedTag>,
+        details: &ExportedTag,
     ) -> Result<Option<String>, StoreError> {
         let tree = Tree::new(&*self.store, self.layout.clone());
         let stored = tree.tag(repository, tag).await?;
-        if let Some(details) = details
-            && !self.overwrites
+        if !self.overwrites
             && let Some(reason) =
                 conflict::find(digest, details, stored.as_ref(), self.is_imported_tree)
         {
@@ -88,9 +87,7 @@ impl Destination {
             self.store.put(&link, digest.to_string().into()).await?;
         }
         // After the link, because a record that is much older than its link is ignored.
-        if let Some(details) = details
-            && !current.is_some_and(|stored| self.has_push_time(&stored, details))
-        {
+        if !current.is_some_and(|stored| self.has_push_time(&stored, details)) {
             let pushed = details.pushed_unix_ms;
             let record = self.layout.tag_record(repository, tag)?;
             self.store

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 use crate::base::conditions::limits::APPLY_LAG_MAX;
 use crate::base::conditions::members::{link, statuses};
 use crate::base::conditions::{service, slow_links};
-use crate::base::net::traffic::Target;
 use crate::server::limits::{
     FRESH_ROUND_TRIPS, HANDOVER_DELAY_MAX, HANDOVER_DELAY_MIN, SICK_AFTER, WELL_AFTER,
 };
@@ -130,18 +129,13 @@ pub(super) fn has_better_peer(cluster: &ClusterStatus, sickness: &Condition) -> 
     !better_peers(cluster, sickness).is_empty()
 }
 
-/// Returns the better members to which the responding node can open a tunnel.
-pub(super) fn forwarding_targets(cluster: &ClusterStatus, sickness: &Condition) -> Vec<Target> {
+/// Returns the addresses of the better members to which the responding node can open a tunnel.
+pub(super) fn forwarding_targets(cluster: &ClusterStatus, sickness: &Condition) -> Vec<String> {
     let is_quick = |link| own_status(cluster).is_some_and(|own| !slow_links::is_slow(own, link));
     let better = better_peers(cluster, sickness).into_iter();
     let usable = better
         .filter(|it| it.report.accepts_forwarded && it.link.error.is_empty() && is_quick(it.link));
-    let targets = usable.map(|peer| Target {
-        address: peer.member.address.clone(),
-        // Both came with release 0.5.0.
-        accepts_admin_calls: peer.report.service() != Service::Unspecified,
-    });
-    targets.collect()
+    usable.map(|peer| peer.member.address.clone()).collect()
 }
 
 /// Returns a voter that has caught up and would lead better, preferably one that reaches all others.

@@ -199,7 +199,7 @@ impl Client {
     }
 
     /// Tells the registry why updates of the database fail, or that one has succeeded. The response is
-    /// ignored, because older nodes do not know this request.
+    /// ignored, because a lost report must not stop the worker.
     pub(super) async fn report_update(&self, failure: Option<&str>) {
         let request = self
             .request(Method::PUT, "update")
