@@ -7,6 +7,7 @@
 pub(crate) mod limits;
 
 mod collection;
+mod denial;
 mod free_space;
 mod operation;
 pub(crate) mod policy;
@@ -26,6 +27,8 @@ use roadstead_proto::upload::ContentRangeError;
 use roadstead_proto::{Digest, RepositoryName};
 
 pub use self::collection::CollectionError;
+pub use self::denial::Denial;
+pub(crate) use self::denial::QUOTA_EXCEEDED;
 pub use self::free_space::FreeSpace;
 use self::free_space::METADATA_DISK;
 use self::limits::{MANIFEST_BYTES_MAX, TAGS_PER_PUT_MAX};
@@ -94,7 +97,7 @@ pub enum RegistryError {
     #[error("{0}")]
     ManifestForbidden(String),
     #[error("{0}")]
-    Denied(String),
+    Denied(Denial),
     #[error("request body interrupted; push the manifest again")]
     ManifestBroken,
     #[error("request body timed out; push the manifest again")]
@@ -230,6 +233,11 @@ impl RegistryError {
         )
     }
 
+    /// Creates an error for a request that a policy refuses.
+    pub(crate) fn denied(message: impl Into<String>) -> Self {
+        Self::Denied(Denial::from(message.into()))
+    }
+
     /// Creates an error for a violated internal invariant.
     pub fn internal(what: impl Into<String>) -> Self {
         Self::Internal(what.into().into())
@@ -312,9 +320,7 @@ impl From<Refusal> for RegistryError {
             Reason::Deleting => Self::Deleting,
             Reason::Immutable => policy::immutable(&refusal.digests),
             Reason::ImmutableSignature => policy::immutable_signature(&refusal.digests),
-            Reason::Protected => {
-                Self::Denied("the image is in use, or was restored recently".to_owned())
-            }
+            Reason::Protected => Self::denied("the image is in use, or was restored recently"),
             Reason::QuotaExceeded => {
                 match refusal
                     .quota

@@ -143,7 +143,7 @@ impl PullRules {
             if !rule.is_audit {
                 self.counters.count(Check::Blocklist, Outcome::Denied);
                 let message = describe(repository, digest.as_str(), &reason);
-                return Err(RegistryError::Denied(message));
+                return Err(RegistryError::denied(message));
             }
             tracing::warn!(%repository, %digest, reason, "{}", Check::Blocklist.audit_message());
             is_audited = true;

@@ -90,7 +90,7 @@ impl CacheError {
         let what = match &self {
             Self::Upstream(error @ remote_registry::Error::Refused { reason, .. }) => {
                 if error.is_forbidden() {
-                    return RegistryError::Denied(format!("at the upstream registry, {reason}"));
+                    return RegistryError::denied(format!("at the upstream registry, {reason}"));
                 }
                 "the upstream's vulnerability scan of this image"
             }

@@ -171,8 +171,8 @@ pub(super) async fn serve(
             drain(&mut payload).await;
         }
         let mut response = refuse(&shared, endpoint.as_ref(), &error);
-        if let RegistryError::Denied(message) = &error {
-            super::reason_phrase::explain(&request, &mut response, message);
+        if let RegistryError::Denied(denial) = &error {
+            super::reason_phrase::explain(&request, &mut response, denial.message());
         }
         response
     };

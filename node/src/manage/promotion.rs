@@ -89,7 +89,7 @@ impl CopyOptions {
     fn check(self, pull: &Decision, message: &str) -> Result<(), RegistryError> {
         match pull.why_stopped() {
             Some(reason) if self.requires_pullable && pull.result == Admission::Refused => {
-                Err(RegistryError::Denied(format!("{message} {reason}")))
+                Err(RegistryError::denied(format!("{message} {reason}")))
             }
             _ => Ok(()),
         }

@@ -234,7 +234,7 @@ impl Gate {
     async fn refuse(&self, pull: &Pull<'_>, violation: Violation) -> PullError {
         let message = describe(pull.repository, pull.digest, &violation.reason());
         let Violation::Waiting(manifests, _) = violation else {
-            return RegistryError::Denied(message).into();
+            return RegistryError::denied(message).into();
         };
         for digest in &manifests {
             let repository = pull.repository.as_str();

@@ -3,18 +3,11 @@
 use indicatif::HumanBytes;
 use roadstead_proto::rpc::metadata::QuotaExcess;
 
-use super::RegistryError;
-
-/// Starts the message of every exceeded quota, before its prefix.
-pub(crate) const QUOTA_EXCEEDED: &str = "quota exceeded for `";
-
-/// Say which allowance of a quota is exceeded.
-const BY_PENDING: &str = " by layers of unfinished or refused pushes";
-const BY_MANIFESTS: &str = " by manifests";
+use super::{Denial, RegistryError};
 
 /// Builds the error for `Reason::Immutable` from the refusal's `details`.
 pub(crate) fn immutable(details: &[String]) -> RegistryError {
-    RegistryError::Denied(match details.first() {
+    RegistryError::denied(match details.first() {
         Some(tag) => format!(
             "tag `{tag}` is immutable: the repository policy does not allow moving it or deleting \
              it or its image"
@@ -28,7 +21,7 @@ pub(crate) fn immutable(details: &[String]) -> RegistryError {
 /// Builds the error for `Reason::ImmutableSignature`.
 pub(super) fn immutable_signature(details: &[String]) -> RegistryError {
     match details.first() {
-        Some(tag) => RegistryError::Denied(format!(
+        Some(tag) => RegistryError::denied(format!(
             "this would remove a signature of `{tag}`, which is immutable; an operator can \
              withdraw the image with `roadstead image block`, or if none of these signatures is \
              valid, remove them with `roadstead image delete`"
@@ -42,41 +35,32 @@ pub(crate) fn quota_exceeded(excess: &QuotaExcess) -> RegistryError {
     let (prefix, used, limit) = (&excess.prefix, excess.used_bytes, excess.limit_bytes);
     let (what, remedy) = match excess.pending_for_ms {
         Some(ms) => (
-            BY_PENDING,
+            " by layers of unfinished or refused pushes",
             format!(
                 "they are freed in about {}, or when an administrator runs `roadstead gc run --older-than 1h`",
                 crate::base::format::duration(ms)
             ),
         ),
         None if excess.is_for_manifests => (
-            BY_MANIFESTS,
+            " by manifests",
             "deleted images count until they leave the trash".to_owned(),
         ),
         None => ("", "delete images or ask for a larger quota".to_owned()),
     };
-    RegistryError::Denied(format!(
-        "{QUOTA_EXCEEDED}{prefix}`: {} of {} used{what} ({used} of {limit} bytes), and this push \
-         needs {} more; {remedy}",
+    let figures = format!(
+        "{} of {} used{what} ({used} of {limit} bytes), and this push needs {} more",
         HumanBytes(used),
         HumanBytes(limit),
         HumanBytes(excess.added_bytes)
-    ))
+    );
+    RegistryError::Denied(Denial::of_quota(prefix, what, &figures, &remedy))
 }
 
 /// Removes the figures from the error of an exceeded quota, unless the client may see those of its
-/// prefix. The released `Denied` has only a text, so the prefix is read from that.
+/// prefix.
 pub(crate) fn conceal_quota(error: &mut RegistryError, may_see: impl FnOnce(&str) -> bool) {
-    if let RegistryError::Denied(message) = error
-        && let Some(rest) = message.strip_prefix(QUOTA_EXCEEDED)
-        && let Some((prefix, _)) = rest.split_once('`')
-        && !may_see(prefix)
-    {
-        let mut causes = [BY_PENDING, BY_MANIFESTS].into_iter();
-        let cause = causes
-            .find(|cause| rest.contains(cause))
-            .unwrap_or_default();
-        let remedy = rest.rsplit_once("; ").map_or("", |(_, remedy)| remedy);
-        *message = format!("{QUOTA_EXCEEDED}{prefix}`{cause}; {remedy}");
+    if let RegistryError::Denied(denial) = error {
+        denial.conceal_quota(may_see);
     }
 }
 

@@ -7,7 +7,7 @@ use roadstead_proto::{Algorithm, Digest, RepositoryName};
 
 use super::limits::LOOKUPS_MAX;
 use super::{Error, unthrottled};
-use crate::base::error::policy::QUOTA_EXCEEDED;
+use crate::base::error::QUOTA_EXCEEDED;
 use crate::base::format::size;
 use crate::base::remote_registry::Client;
 use crate::base::remote_registry::sites::Question;

@@ -155,7 +155,7 @@ impl Policy {
                 config.media_type
             ),
         };
-        Err(RegistryError::Denied(reason))
+        Err(RegistryError::denied(reason))
     }
 
     /// Checks the `urls` of foreign layers against the configured rules, if there are any.

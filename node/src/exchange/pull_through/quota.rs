@@ -11,8 +11,7 @@ use tokio::time::Instant;
 
 use super::CachedRepository;
 use super::limits::QUOTA_NOTICE_INTERVAL;
-use crate::base::error::RegistryError;
-use crate::base::error::policy::QUOTA_EXCEEDED;
+use crate::base::error::{Denial, RegistryError};
 use crate::base::mutex::lock;
 
 impl CachedRepository {
@@ -47,10 +46,12 @@ impl CachedRepository {
                     ..QuotaExcess::default()
                 };
                 Box::pin(self.report_quota(digest, &excess)).await;
-                Err(RegistryError::Denied(format!(
-                    "{QUOTA_EXCEEDED}{prefix}`: {free} of {limit} bytes are free, and the cache \
-                     needs {size} for this blob; raise the quota, or set `proxy.maxsize` below it"
-                )))
+                let figures = format!(
+                    "{free} of {limit} bytes are free, and the cache needs {size} for this blob"
+                );
+                let remedy = "raise the quota, or set `proxy.maxsize` below it";
+                let denial = Denial::of_quota(&excess.prefix, "", &figures, remedy);
+                Err(RegistryError::Denied(denial))
             }
             Some((free, ..)) => Ok(free >= self.state.config.spool_bytes),
             None => Ok(true),

@@ -61,7 +61,7 @@ fn refuse(
         PullError::Registry(error) => Err(error),
         PullError::Waiting(message) => {
             let endpoint = Endpoint::Manifest(name.clone(), reference.clone());
-            let denial = RegistryError::Denied(message.clone());
+            let denial = RegistryError::denied(message.clone());
             let challenge = guard::challenge_or_deny(shared, request, &endpoint, denial);
             Ok(challenge.unwrap_or_else(|_| crate::http::error::waiting(request, &message)))
         }

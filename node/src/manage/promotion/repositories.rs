@@ -230,7 +230,7 @@ impl Promoter {
             Ok(None) => return Ok(("skip", "it was deleted during the copy".to_owned())),
             // No deployment can pin a digest that the gate refuses.
             Err(OperationError::Registry(RegistryError::Denied(reason))) if tag.is_none() => {
-                return Ok(("skip", reason));
+                return Ok(("skip", reason.to_string()));
             }
             Err(error) => return Err(error),
         };

@@ -143,8 +143,9 @@ impl Reader<'_> {
             Err(PullError::Registry(RegistryError::ManifestUnknown(_))) => Ok(None),
             // A denial may be wrong if the upstream's signatures could not be fetched.
             Err(PullError::Registry(error)) => match prefetched.err().unwrap_or(error) {
-                RegistryError::Denied(message) => {
-                    Err(RegistryError::Denied(self.explain(message)).into())
+                RegistryError::Denied(denial) => {
+                    let denial = denial.reworded(|message| self.explain(message));
+                    Err(RegistryError::Denied(denial).into())
                 }
                 error => Err(error.into()),
             },
