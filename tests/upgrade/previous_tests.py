@@ -12,7 +12,7 @@ from pathlib import Path
 
 DIRECTORY = Path(__file__).resolve().parent
 LIST = "expected-failures.txt"
-KINDS = "corrected|wording|version"
+KINDS = "corrected|wording|version|removed"
 # The exit status of Rust's test harness after a failed test.
 FAILED = 101
 

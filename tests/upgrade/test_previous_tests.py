@@ -1,8 +1,9 @@
 """Unit tests of the rules of `make previous-tests`."""
 
+import subprocess
 import unittest
 
-from previous_tests import FAILED, LIST, Error, expected_failures, select, verdict
+from previous_tests import DIRECTORY, FAILED, LIST, Error, expected_failures, select, verdict
 
 TESTS = {"auth::login", "auth::logout", "web::search"}
 ALL_PASS = "\ntest result: ok. 3 passed; 0 failed; 0 ignored\n"
@@ -49,11 +50,13 @@ class Input(unittest.TestCase):
     def test_each_kind_of_reason_is_accepted(self) -> None:
         text = "# Comment\n\nauth::login corrected: was 500\nauth::logout wording: hint\nweb::search version: 1.0\n"
         self.assertEqual(expected_failures(text, TESTS), TESTS)
+        self.assertEqual(expected_failures("web::search removed: the old page", TESTS), {"web::search"})
 
     def test_invalid_entries_are_refused(self) -> None:
         for text, message in [
             ("auth::login", ":1: malformed"),
             ("auth::login corrected: ", ":1: malformed"),
+            ("auth::login removed:", ":1: malformed"),
             ("auth::login redesign: simpler", ":1: malformed"),
             ("auth::log wording: hint", ":1: the release runs no test"),
             ("auth::login wording: hint\n" * 2, ":2: auth::login is listed twice"),
@@ -68,3 +71,22 @@ class Input(unittest.TestCase):
     def test_every_filter_must_match(self) -> None:
         self.assertRaisesRegex(Error, "typo", select, TESTS, ["auth", "typo"])
         self.assertRaises(Error, select, set(), [])
+
+
+class Spellings(unittest.TestCase):
+    def translate(self, source: str) -> str:
+        return subprocess.check_output(["sed", "-E", "-f", str(DIRECTORY / "spellings.sed")], input=source, text=True)
+
+    def test_lines_and_lists_of_arguments_are_translated(self) -> None:
+        for older, current in [
+            ('"delete user dev"', '"user delete dev"'),
+            ('["delete", "webhook", "ci"]', '["webhook", "delete", "ci"]'),
+            ('["robot revoke a", "robot revoke b"]', '["robot delete a", "robot delete b"]'),
+            ('["notifications", "status"]', '["webhook", "status"]'),
+        ]:
+            with self.subTest(older):
+                self.assertEqual(self.translate(older), current)
+
+    def test_other_uses_of_the_words_stay(self) -> None:
+        source = '.with("notifications", "allow: {}"), "user revoke mia", "delete app:gone", ["cluster", "status"]'
+        self.assertEqual(self.translate(source), source)
