@@ -91,12 +91,12 @@ ifdef SUITE
 	$(build_test)
 	$(suite) "$(SUITE)" $(ONLY)
 else
-	$(cargo) build $(selection) --bin roadstead --examples --tests
+	$(cargo) build $(selection) --bin roadstead --tests
 	$(cargo_test) --tests --no-fail-fast -- $(ONLY)
 endif
 
 # --all-targets omits slow_suites. The benchmark selection includes the unit tests.
-every_target := --lib --bins --examples --benches --test '*'
+every_target := --lib --bins --benches --test '*'
 verify: lint ## Check formatting, lints, documentation, layout and dependencies
 	@deploy/setup verify
 	cargo fmt --all --check

@@ -15,7 +15,6 @@ use rustls::pki_types::CertificateDer;
 use tokio::time::Instant;
 use x509_parser::parse_x509_certificate;
 
-pub use crate::compat::conditions::*;
 use crate::limits::{RELOAD_ERROR_BYTES_MAX, SETTINGS_REPORTED_MAX};
 use crate::mutex::lock;
 
@@ -34,7 +33,6 @@ pub struct Board(Arc<Mutex<Facts>>);
 
 /// The contents of a [`Board`]. No text may contain a secret.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Facts {
     /// How the node authenticates registry clients.
     pub authentication: Authentication,
@@ -63,7 +61,6 @@ pub struct Facts {
 
 /// The attempts of a background job since its last success.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct JobState {
     /// Whether its failures end with the leadership.
     pub is_leader_only: bool,

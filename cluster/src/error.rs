@@ -10,7 +10,6 @@ type Source = Box<dyn StdError + Send + Sync>;
 /// The reason why a read or proposal failed. A refusal by the state machine is a response, not an
 /// error.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// There is no leader or no quorum. The caller can retry later.
     #[error("the cluster has no leader or no quorum")]
@@ -73,7 +72,6 @@ impl Error {
 
 /// The reason why the metadata could not be opened. Each message names the location and the remedy.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum OpenError {
     /// The data directory cannot be created, read or written.
     #[error("cannot use the data directory {}: {source}; {hint}", .path.display())]

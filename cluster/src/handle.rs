@@ -236,7 +236,7 @@ impl Metadata {
     ///
     /// # Errors
     /// [`OpenError`]. A data directory that cannot be trusted is left unchanged.
-    pub async fn open_on(board: &Board, options: &Options) -> Result<Self, OpenError> {
+    pub async fn open(board: &Board, options: &Options) -> Result<Self, OpenError> {
         // An `async fn` is compiled in each crate that awaits it, and this one contains all of Raft.
         fn boxed(board: Board, options: &Options) -> BoxFuture<'_, Result<Metadata, OpenError>> {
             Box::pin(Metadata::open_and_start(board, options))
@@ -462,7 +462,7 @@ impl Metadata {
     /// bytes. Compaction writes new files before it deletes the old ones. The function does not
     /// keep the database open.
     pub fn compaction_bytes(&self) -> impl Fn() -> u64 + Send + use<> {
-        self.state.merging_bytes()
+        self.state.compaction_bytes()
     }
 
     /// Returns this node's Raft role and log positions.

@@ -18,7 +18,6 @@ use crate::metadata::{Fault, View};
 
 /// The reasons for which a manifest is still needed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Holds {
     /// A tag points to it.
     pub by_tag: bool,
@@ -41,7 +40,6 @@ impl Holds {
 
 /// A manifest with its platform manifests and attachments.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Image {
     /// Why the manifest is needed.
     pub holds: Holds,

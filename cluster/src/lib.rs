@@ -17,7 +17,6 @@ pub mod retention;
 
 mod batcher;
 mod clock;
-mod compat;
 mod consensus;
 mod context;
 mod error;
@@ -35,7 +34,6 @@ mod statistics;
 mod store;
 
 pub use clock::{milliseconds, unix_ms};
-pub use compat::create_folder;
 pub use context::RequestContext;
 pub use error::{Error, OpenError};
 pub use handle::{ArchiveProgress, BACKUP_FORMAT, Replay, Restore, StoreCheck, restore, salvage};

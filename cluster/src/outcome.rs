@@ -14,7 +14,6 @@ use crate::error::Error;
 
 /// The reason why [`Metadata::execute`](crate::Metadata::execute) did not return an outcome.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CommandError {
     /// The proposal failed. The inner error tells whether the command may have been applied.
     #[error(transparent)]

@@ -59,7 +59,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
     ///
     /// # Errors
     /// Fails if the first load fails. After a later failure, the previous value stays in use.
-    pub fn watch_on(
+    pub fn watch(
         board: &Board,
         setting: &'static str,
         paths: Vec<PathBuf>,
@@ -70,7 +70,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         Self::follow(board, setting, paths, Ok(contents), value, false, parse)
     }
 
-    /// Like [`Self::watch_on`], for files that grant access. A mistake must not keep a removed entry
+    /// Like [`Self::watch`], for files that grant access. A mistake must not keep a removed entry
     /// in force, so a reload uses the valid entries, and takes unreadable files for empty.
     ///
     /// # Errors
@@ -95,7 +95,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         Self::poll(board, setting, paths, Ok(contents), value, false, load)
     }
 
-    /// Like [`Self::watch_on`], for a `value` that was loaded after `contents` were read. With
+    /// Like [`Self::watch`], for a `value` that was loaded after `contents` were read. With
     /// `retries`, refused contents are parsed again at each poll.
     pub(crate) fn follow(
         board: &Board,

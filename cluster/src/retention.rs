@@ -41,7 +41,6 @@ pub struct Expiry {
 
 /// The inputs to a plan that come from outside the metadata.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Facts {
     /// The creation times of images by digest, for tags whose push time is unknown.
     pub created_unix_ms: HashMap<String, u64>,
@@ -53,7 +52,6 @@ pub struct Facts {
 
 /// The plan for one repository.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Plan {
     /// The expired tags, oldest first, and then the expired untagged images.
     pub expired: Vec<Expiry>,

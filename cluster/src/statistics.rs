@@ -21,7 +21,6 @@ pub trait LatencyObserver: Debug + Send + Sync {
 
 /// This node's view of the cluster's health.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Statistics {
     /// Whether this node recently heard from a leader or, as the leader, from a quorum.
     pub has_leader: bool,

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::{Cluster, LatencyObserver, Metadata, Options, Timing, read};
 use roadstead_proto::rpc::admin::backup_piece;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -60,7 +61,9 @@ impl Follower {
                 },
             }),
         };
-        let metadata = Metadata::open(&options).await.expect("the node starts");
+        let metadata = Metadata::open(&Board::default(), &options)
+            .await
+            .expect("the node starts");
         let bootstrap = Action::FoundCluster(FoundCluster {
             cluster_id: "c".to_owned(),
             grace_ms: 1_000,

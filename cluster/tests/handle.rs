@@ -8,6 +8,7 @@ use std::io::Read;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::{CommandError, Error, Metadata, OpenError, Options, read};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -37,7 +38,9 @@ async fn start(directory: &Path) -> Metadata {
 }
 
 async fn start_with(options: &Options) -> Metadata {
-    let metadata = Metadata::open(options).await.expect("the metadata open");
+    let metadata = Metadata::open(&Board::default(), options)
+        .await
+        .expect("the metadata open");
     let bootstrap = FoundCluster {
         cluster_id: "c".to_owned(),
         grace_ms: 1_000,
@@ -188,7 +191,9 @@ async fn a_state_that_is_ahead_of_its_log_can_still_be_rebuilt() {
     second.close().await.unwrap();
     assert!(log.metadata().unwrap().len() > kept);
     log.set_len(kept).unwrap();
-    let third = Metadata::open(&options(directory.path())).await.unwrap();
+    let third = Metadata::open(&Board::default(), &options(directory.path()))
+        .await
+        .unwrap();
     third.close().await.unwrap();
     std::fs::remove_dir_all(directory.path().join("state")).unwrap();
     let fourth = start(directory.path()).await;
@@ -226,7 +231,7 @@ async fn the_first_read_waits_for_log_replay() {
     futures::future::join_all(puts).await;
     first.close().await.unwrap();
     remove_write_ahead_log_of_the_state(directory.path());
-    let second = Metadata::open(&many).await.unwrap();
+    let second = Metadata::open(&Board::default(), &many).await.unwrap();
     let last = format!("t{}", TAGS - 1);
     assert_eq!(tag(&second, &last).await.as_deref(), Some(DIGEST));
     second.shutdown().await.unwrap();
@@ -323,12 +328,16 @@ async fn an_older_version_does_not_open_a_higher_feature_level() {
     let raise = RaiseFeatureLevel { level: 2 };
     propose(&metadata, Action::RaiseFeatureLevel(raise)).await;
     metadata.close().await.unwrap();
-    let refused = Metadata::open(&older).await.expect_err("it is older");
+    let refused = Metadata::open(&Board::default(), &older)
+        .await
+        .expect_err("it is older");
     assert!(
         refused.to_string().contains("upgrade roadstead"),
         "{refused}"
     );
-    let metadata = Metadata::open(&newer).await.expect("it is as it was");
+    let metadata = Metadata::open(&Board::default(), &newer)
+        .await
+        .expect("it is as it was");
     metadata.close().await.unwrap();
 }
 
@@ -340,7 +349,7 @@ async fn corruption_is_reported_and_the_files_are_left_unchanged() {
         metadata.close().await.unwrap();
         let path = directory.path().join(damaged);
         std::fs::write(&path, "garbage").unwrap();
-        let error = Metadata::open(&options(directory.path()))
+        let error = Metadata::open(&Board::default(), &options(directory.path()))
             .await
             .expect_err(damaged);
         assert!(
@@ -426,7 +435,7 @@ async fn close_times_out_while_another_handle_is_open() {
 async fn a_data_directory_cannot_be_opened_twice() {
     let directory = tempfile::tempdir().unwrap();
     let first = start(directory.path()).await;
-    let error = Metadata::open(&options(directory.path()))
+    let error = Metadata::open(&Board::default(), &options(directory.path()))
         .await
         .expect_err("the folder is in use");
     assert!(matches!(error, OpenError::Locked(_)), "{error}");

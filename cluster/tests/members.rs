@@ -4,6 +4,7 @@
 use std::net::TcpListener;
 use std::time::Duration;
 
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::{Cluster, Metadata, OpenError, Options, Timing, read};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
@@ -56,7 +57,7 @@ impl Site {
 
 /// Opens a node and proposes the commands of a normal startup.
 async fn start(options: Options) -> Result<Metadata, OpenError> {
-    let metadata = Metadata::open(&options).await?;
+    let metadata = Metadata::open(&Board::default(), &options).await?;
     drop(options);
     let settings = metadata.read(|view| read::settings(view)).await;
     let settings = settings.expect("there is a quorum");
@@ -264,7 +265,7 @@ async fn node_joins_a_cluster_of_one() {
 async fn joined_and_stopped(other: &Site) -> Site {
     let (site, listener) = Site::new();
     let options = site.options(listener, &[], Some(&other.address));
-    let joined = timeout(STEP_TIMEOUT, Metadata::open(&options)).await;
+    let joined = timeout(STEP_TIMEOUT, Metadata::open(&Board::default(), &options)).await;
     let joined = joined.expect("in time").expect("it joins");
     joined.close().await.expect("it stops");
     site
@@ -314,7 +315,7 @@ async fn bootstrap_does_not_wait_for_a_removed_member() {
     let members = [first.address.clone(), second.address.clone()];
     let bootstrapping = tokio::spawn(start(first.options(first_listener, &members, None)));
     let options = second.options(second_listener, &members, None);
-    let joined = timeout(STEP_TIMEOUT, Metadata::open(&options)).await;
+    let joined = timeout(STEP_TIMEOUT, Metadata::open(&Board::default(), &options)).await;
     let joined = joined.expect("in time").expect("it joins");
     let removed = joined.change(Change::Remove(joined.identity().node)).await;
     removed.expect("it can be removed");

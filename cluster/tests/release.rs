@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::metadata::invariant;
 use roadstead_cluster::{FEATURE_LEVEL, Metadata, Options};
 
@@ -37,7 +38,9 @@ async fn check_release(release: &str, removed: &[&str]) {
         feature_level_max: FEATURE_LEVEL,
         cluster: None,
     };
-    let metadata = Metadata::open(&options).await.expect("the fixture opens");
+    let metadata = Metadata::open(&Board::default(), &options)
+        .await
+        .expect("the fixture opens");
     let violations = metadata.read(|view| invariant::check(view)).await;
     assert_eq!(violations.expect("all rows decode"), [""; 0]);
     let expected = fs::read_to_string(directory.path().join("hash")).expect("a saved hash");

@@ -126,21 +126,21 @@ const SERVICE: &str = <AdministrationServer<Service> as NamedService>::NAME;
 
 /// The dependencies of the admin API.
 #[derive(Debug, Clone)]
-pub struct Tools {
+pub(crate) struct Tools {
     /// The replicated metadata.
-    pub metadata: Metadata,
+    pub(crate) metadata: Metadata,
     /// This node's garbage collector.
-    pub collector: Collector,
+    pub(crate) collector: Collector,
     /// This node's upload manager.
-    pub uploads: Uploads,
+    pub(crate) uploads: Uploads,
     /// The verifier that compares the store with the metadata.
-    pub verifier: Verifier,
+    pub(crate) verifier: Verifier,
     /// `storage.maintenance.readonly`: nothing is deleted.
-    pub is_read_only: bool,
+    pub(crate) is_read_only: bool,
     /// This node's metrics.
-    pub metrics: Arc<Metrics>,
+    pub(crate) metrics: Arc<Metrics>,
     /// This node's log filter.
-    pub log_filter: logs::Filter,
+    pub(crate) log_filter: logs::Filter,
 }
 
 impl Tools {
@@ -205,7 +205,7 @@ fn truncate_page<T>(mut found: Vec<T>, length: usize) -> (Vec<T>, bool) {
 
 /// A handle to the running admin API.
 #[derive(Debug)]
-pub struct Administration {
+pub(crate) struct Administration {
     /// The entrance for in-process calls.
     pub(crate) services: Gateway,
     health: HealthReporter,
@@ -220,7 +220,7 @@ impl Administration {
     ///
     /// # Errors
     /// Fails if the listener cannot be used.
-    pub fn start(bound: Option<Bound>, tools: Tools, runtime: &Handle) -> io::Result<Self> {
+    pub(crate) fn start(bound: Option<Bound>, tools: Tools, runtime: &Handle) -> io::Result<Self> {
         let policies = Policies::new(tools.metadata.clone(), None);
         let features = Features {
             notifier: Notifier::idle(tools.metadata.clone()),
@@ -452,7 +452,7 @@ impl Administration {
 
     /// Stops the admin API. Long-running operations that it started continue in their own tasks, or
     /// resume after the node restarts.
-    pub async fn stop(mut self) {
+    pub(crate) async fn stop(mut self) {
         self.stopping.send_replace(true);
         for name in ["", SERVICE] {
             // Clearing the status ends the health watch streams.

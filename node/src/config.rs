@@ -79,48 +79,48 @@ mod yaml;
 #[cfg(test)]
 mod tests;
 
-pub use access::Access;
+pub(crate) use access::Access;
 pub(crate) use access::{ADMIN_GROUP, Action, Grant, ROBOT_PREFIX, Rule, Rules};
-pub use address::Address;
+pub(crate) use address::Address;
 pub(crate) use administration::{AdminAccess, REMOTE_ADMIN_PORT};
-pub use archive::Archive;
-pub use audit::Audit;
-pub use auth::{Auth, TokenServer};
+pub(crate) use archive::Archive;
+pub(crate) use audit::Audit;
+pub(crate) use auth::{Auth, TokenServer};
 pub(crate) use ca::Ca;
-pub use clients::Clients;
+pub(crate) use clients::Clients;
 pub(crate) use cluster::ClusterConfig;
-pub use cluster::{ADMINISTRATION_PORT, Administration, DataDirectory};
-pub use collection::Untagged;
+pub(crate) use cluster::{ADMINISTRATION_PORT, Administration, DataDirectory};
+pub(crate) use collection::Untagged;
 pub(crate) use collection::{CollectionConfig, anchored_patterns};
 pub(crate) use destinations::Destinations;
-pub use error::ConfigError;
-pub use group::{Drain, Group, Reads, Tls};
-pub use headers::Header;
-pub use health::{CheckSchedule, FileCheck, Health, HttpCheck, StorageDriver, TcpCheck};
-pub use http::{Debug, Http, Prometheus};
-pub use import::ImportMode;
+pub(crate) use error::ConfigError;
+pub(crate) use group::{Drain, Group, Reads, Tls};
+pub(crate) use headers::Header;
+pub(crate) use health::{CheckSchedule, FileCheck, Health, HttpCheck, StorageDriver, TcpCheck};
+pub(crate) use http::{Debug, Http, Prometheus};
+pub(crate) use import::ImportMode;
 pub(crate) use leniency::UnknownKeys;
-pub use log::{Formatter, Level, Log};
-pub use notifications::Notifications;
+pub(crate) use log::{Formatter, Level, Log};
+pub(crate) use notifications::Notifications;
 pub(crate) use notifications::{Webhook, WebhookFormat};
-pub use proxy::Proxy;
+pub(crate) use proxy::Proxy;
 pub(crate) use proxy::{UPSTREAMS_MAX, Upstream};
-pub use reference::reference;
+pub(crate) use reference::reference;
 pub(crate) use remote::{Login, Remote};
-pub use replication::Replication;
+pub(crate) use replication::Replication;
 pub(crate) use replication::{Direction, RULES_MAX, ReplicationRule};
 pub(crate) use roles::Role;
 pub(crate) use scanning::Scanning;
 pub(crate) use scrub::Scrub;
-pub use sign_in::SignIn;
-pub use size::Reserve;
+pub(crate) use sign_in::SignIn;
+pub(crate) use size::Reserve;
 pub(crate) use size::bytes as parse_size;
 pub(crate) use storage::StorageConfig;
-pub use storage::{Driver, UploadPurging};
-pub use tls::HttpTls;
+pub(crate) use storage::{Driver, UploadPurging};
+pub(crate) use tls::HttpTls;
 pub(crate) use tls::{Acme, CertificateSource};
-pub use ui::Ui;
-pub use validation::{Platform, Platforms, Urls, Validation};
+pub(crate) use ui::Ui;
+pub(crate) use validation::{Platform, Platforms, Urls, Validation};
 
 use error::Report;
 use flat_keys::FlatKeys;
@@ -131,9 +131,6 @@ use resources::settings::Declared;
 use schema::{Key, Shape};
 use secrets::SecretsConfig;
 use tree::{Kind, Node, Origin, Scalar, Value};
-
-pub use crate::compat::config::{Cluster, Collection, Config, Loaded, Policies, Storage};
-pub use crate::compat::renamed::config::{DataFolder, Pace};
 
 /// The top-level keys.
 const KEYS: &[Key] = &[
@@ -254,18 +251,18 @@ pub(crate) struct ResourcesConfig {
 
 /// The settings of `catalog`, the repository listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Catalog {
+pub(crate) struct Catalog {
     /// `catalog.maxentries`: the maximum number of repositories on a page, from 1 to 1,000,000.
     /// Defaults to 1000, as in Distribution.
-    pub entries_per_page_max: u32,
+    pub(crate) entries_per_page_max: u32,
 }
 
 /// The settings of `tags`, the tag listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tags {
+pub(crate) struct Tags {
     /// `tags.maxtags`: the maximum number of tags on a page, from 1 to 1,000,000. Defaults to 1000,
     /// as in Distribution.
-    pub tags_per_page_max: u32,
+    pub(crate) tags_per_page_max: u32,
 }
 
 /// A loaded configuration with its warnings and source.
@@ -281,11 +278,11 @@ pub(crate) struct LoadedConfig {
 
 /// Where a configuration came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Source {
+pub(crate) struct Source {
     /// The file, if there was one.
-    pub file: Option<PathBuf>,
+    pub(crate) file: Option<PathBuf>,
     /// The names of the environment variables that were applied, in order.
-    pub variables: Vec<String>,
+    pub(crate) variables: Vec<String>,
 }
 
 /// The set of defaults for keys that are not set.

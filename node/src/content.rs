@@ -8,4 +8,4 @@ pub(crate) mod cache_warming;
 pub(crate) mod gate_rules;
 pub(crate) mod image_deletion;
 pub(crate) mod in_use;
-pub mod registry;
+pub(crate) mod registry;

@@ -35,14 +35,10 @@ mod web;
 
 pub(crate) use events::EventSource;
 pub(crate) use guard::Guard;
-pub use server::Server;
-pub use startup::StartupListener;
-pub use state::Shared;
+pub(crate) use server::Server;
+pub(crate) use startup::StartupListener;
+pub(crate) use state::Shared;
 pub(crate) use web::Web;
-
-pub use crate::compat::renamed::http::Anteroom;
-
-pub use crate::compat::moved::Bound;
 
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing {

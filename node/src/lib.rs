@@ -13,11 +13,11 @@ pub mod cli;
 
 mod client;
 
-pub mod server;
+mod server;
 
-pub mod http;
+mod http;
 
-pub mod admin;
+mod admin;
 
 mod manage;
 
@@ -33,14 +33,15 @@ mod auth;
 
 mod base;
 
-pub mod config;
+mod config;
 
-// Not layers: the paths of earlier releases, and test support.
-mod compat;
+// Not layers: test support.
+#[cfg(feature = "bench")]
+#[doc(hidden)]
+#[path = "../../tests/bench/among.rs"]
+pub mod among;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzzing;
 #[cfg(test)]
 mod testing;
-
-pub use compat::*;

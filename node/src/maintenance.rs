@@ -2,8 +2,8 @@
 //! verification and moves between stores.
 
 pub(crate) mod archive;
-pub mod gc;
+pub(crate) mod gc;
 pub(crate) mod repository_policy;
 pub(crate) mod space;
 pub(crate) mod store_move;
-pub mod verify;
+pub(crate) mod verify;

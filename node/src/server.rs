@@ -5,7 +5,7 @@
 
 mod access_record;
 mod blob_cache;
-pub mod bootstrap;
+pub(crate) mod bootstrap;
 mod ca_files;
 mod closing;
 mod diagnostics;
@@ -23,7 +23,7 @@ pub(crate) mod recovery;
 mod reload;
 mod remotes;
 mod resources;
-pub mod restore;
+pub(crate) mod restore;
 mod scratch;
 mod serving;
 mod signals;
@@ -57,12 +57,11 @@ use crate::base::error::with_causes;
 use crate::base::net::ListenSocket;
 use crate::base::runtime::limits::{Capacity, FILE_DESCRIPTORS_MIN};
 use crate::base::secrets::Keyring;
-pub use crate::base::store::open as open_store;
+pub(crate) use crate::base::store::open as open_store;
 use crate::base::task::SpawnBoxed;
 use crate::base::telemetry::Metrics;
 use crate::base::telemetry::logs::{self, Logs};
 use crate::base::telemetry::traces;
-pub use crate::compat::config::run;
 use crate::config::{LoadedConfig, NodeConfig};
 use crate::content::registry::Policy;
 use crate::exchange::notifications::Endpoints;
@@ -71,7 +70,7 @@ use crate::maintenance::archive;
 
 /// The reason why a node failed to start or stopped with an error.
 #[derive(Debug)]
-pub enum Stopped {
+pub(crate) enum Stopped {
     /// The configuration is invalid.
     Config(String),
     /// The node could not start.

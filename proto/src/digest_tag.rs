@@ -4,7 +4,6 @@ use crate::{Digest, Tag};
 
 /// What a [`DigestTag`] holds, according to its suffix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Suffix {
     /// The referrers on a registry without the referrers API, or the manifest itself.
     None,

@@ -6,7 +6,6 @@ use std::fmt;
 
 /// One kind of call on a store, a writer or a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub enum Action {
     /// `BlobStore::create`
     Create,

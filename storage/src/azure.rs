@@ -62,7 +62,6 @@ pub struct Options {
 
 /// A source of Azure credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Credentials {
     /// `accountkey`, in base64.
     SharedKey(Secret),

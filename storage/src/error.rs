@@ -20,7 +20,6 @@ pub type Cause = Box<dyn std::error::Error + Send + Sync>;
 /// `subject` describes the operation and its target, so that an operator can act on a single log
 /// line.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The object does not exist. This is definitive: an outage is never reported as `NotFound`.
     #[error("{subject}: object not found")]

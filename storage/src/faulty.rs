@@ -31,8 +31,6 @@ pub use plan::{Fault, InjectedError, Plan};
 
 use plan::Calls;
 
-pub use crate::compat::Failure;
-
 /// A store that injects the faults of a plan.
 ///
 /// `ReadBody` faults are counted per chunk. `List`, `Delete` and `DiscardUnfinished` faults are

@@ -49,7 +49,6 @@ pub struct Options {
 
 /// A source of Google credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Credentials {
     /// `keyfile`: the path of a service account key.
     KeyFile(PathBuf),

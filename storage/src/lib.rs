@@ -35,18 +35,18 @@
 //! Modules in reading order: [`path`], [`store`], [`checkpoint`], [`marker`], [`error`],
 //! [`memory`], [`filesystem`], the code shared by object stores (`parts`, `remote`), [`s3`], `rest`
 //! with [`gcs`], [`azure`] and [`swift`], then the decorators [`middleware`], [`measured`] and
-//! [`faulty`].
+//! `faulty`, which only tests use.
 
 pub mod action;
 pub mod azure;
 mod backoff;
 pub mod batch_delete;
 pub mod checkpoint;
-mod compat;
 #[cfg(any(test, feature = "contract"))]
 pub mod contract;
 mod deferred;
 pub mod error;
+#[cfg(any(test, feature = "contract"))]
 pub mod faulty;
 pub mod filesystem;
 mod forward;
@@ -73,6 +73,7 @@ pub use backoff::Backoff;
 pub use checkpoint::Checkpoint;
 pub use deferred::Deferred;
 pub use error::{Error, Result};
+#[cfg(any(test, feature = "contract"))]
 pub use faulty::Faulty;
 pub use filesystem::Filesystem;
 pub use marker::Marker;

@@ -28,7 +28,6 @@ mod tests;
 
 /// How an action ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum Outcome {
     /// The action succeeded.
     Succeeded,

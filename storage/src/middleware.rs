@@ -20,7 +20,6 @@ pub use cloudfront::CloudFront;
 
 /// One entry of `middleware.storage`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Middleware {
     /// `redirect`: send clients to the object's key under this URL, without a signature.
     Redirect(Url),

@@ -18,15 +18,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt, TryStreamExt};
-use roadstead::collection::{Counts, Pace, Pass, Progress, Run, Tools};
-use roadstead::founding;
-use roadstead::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
-use roadstead::space::Space;
-use roadstead::store_guard::StoreGuard;
-use roadstead::telemetry::Metrics;
-use roadstead::upload::{self, Chunk, Piece, Upload};
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::{Metadata, Options, garbage, read};
+use roadstead_cluster::{FEATURE_LEVEL, Metadata, Options, garbage, read};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{
@@ -39,6 +33,14 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 use uuid::Uuid;
+
+use crate::base::integrity::disk_space::Space;
+use crate::base::integrity::marker::StoreGuard;
+use crate::base::telemetry::Metrics;
+use crate::content::registry::upload::{self, Chunk, Piece, Upload};
+use crate::maintenance::gc::{Counts, Pass, Progress, Run, Throttle, Tools};
+use crate::server::bootstrap;
+use crate::server::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -62,7 +64,8 @@ const BATCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The process counts as idle if its CPU time during this interval is less than 5% of it.
 const QUIET_FOR: Duration = Duration::from_millis(200);
 
-fn main() -> Result<(), BoxError> {
+/// Runs the step that the arguments name.
+pub fn run() -> Result<(), BoxError> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -84,10 +87,10 @@ async fn open(directory: &Path, snapshot_after_entries: u64) -> Result<Metadata,
         proposal_timeout: BATCH_TIMEOUT,
         snapshot_after_entries,
         keep_entries: LOG_ENTRIES_KEPT,
-        feature_level_max: 1,
+        feature_level_max: FEATURE_LEVEL,
         cluster: None,
     };
-    Ok(Metadata::open(&options).await?)
+    Ok(Metadata::open(&Board::default(), &options).await?)
 }
 
 async fn propose(metadata: &Metadata, action: Action) -> Result<Outcome, BoxError> {
@@ -102,7 +105,7 @@ async fn propose(metadata: &Metadata, action: Action) -> Result<Outcome, BoxErro
 
 async fn seed(directory: &Path, live: u64) -> Result<(), BoxError> {
     let metadata = open(directory, SEEDED_PER_SNAPSHOT).await?;
-    founding::join_or_bootstrap(&metadata, &Memory::new()).await?;
+    bootstrap::join_or_bootstrap(&metadata, &Memory::new()).await?;
     let began = Instant::now();
     stream::iter(0..live.div_ceil(BLOBS_PER_MANIFEST))
         .map(|number| seed_manifest(&metadata, number))
@@ -185,7 +188,7 @@ async fn collect(directory: &Path, batches: u64, dead: u64) -> Result<(), BoxErr
         incarnation: settings.incarnation,
     };
     store.write_marker(&marker).await?;
-    founding::join_or_bootstrap(&metadata, store.as_ref()).await?;
+    bootstrap::join_or_bootstrap(&metadata, store.as_ref()).await?;
     let change = ChangeSettings {
         grace_ms: Some(GRACE_MS),
         reading_delay_ms: Some(0),
@@ -204,7 +207,7 @@ async fn collect(directory: &Path, batches: u64, dead: u64) -> Result<(), BoxErr
         metrics: Arc::new(Metrics::new()),
         space: Space::default(),
     };
-    let mut pass = Pass::new(tools, Pace::new(RATE, Arc::new(Metrics::new())));
+    let mut pass = Pass::new(tools, Throttle::with_limits(RATE, 100));
     for _ in 0..batches {
         stream::iter(0..dead)
             .map(|number| push(&pushing, number % REPOSITORIES))

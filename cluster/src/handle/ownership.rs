@@ -4,7 +4,6 @@ use super::Metadata;
 
 /// Whether the object store was found to belong to this metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StoreCheck {
     /// It does, or nothing checks it.
     #[default]

@@ -9,7 +9,6 @@ use crate::metadata::{Fault, View, immutability, keys};
 
 /// What the deletion of one image removes.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Deletion {
     /// The image's digest.
     pub digest: String,
@@ -25,7 +24,6 @@ pub struct Deletion {
 
 /// Why an image cannot be deleted.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub enum Obstacle {
     /// It has an immutable tag, or belongs to an image that has one.
     Immutable(Refusal),

@@ -26,7 +26,6 @@ use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::state;
 
 pub use self::table::Table;
-pub use crate::compat::Front;
 
 /// The number of leading text parts in a key prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

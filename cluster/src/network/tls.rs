@@ -102,7 +102,7 @@ impl Tls {
     ///
     /// # Errors
     /// [`TlsError`], which names the file and the problem.
-    pub fn open_on(board: &Board, files: TlsFiles) -> Result<Self, TlsError> {
+    pub fn open(board: &Board, files: TlsFiles) -> Result<Self, TlsError> {
         // The files are parsed by path, so that a command can take them from pipes.
         let paths = vec![
             files.ca.clone(),

@@ -147,8 +147,8 @@ impl StateStore {
         current(&self.generation)
     }
 
-    /// See `Metadata::merging_bytes`.
-    pub(crate) fn merging_bytes(&self) -> impl Fn() -> u64 + Send + use<> {
+    /// See `Metadata::compaction_bytes`.
+    pub(crate) fn compaction_bytes(&self) -> impl Fn() -> u64 + Send + use<> {
         let generation = Arc::downgrade(&self.generation);
         move || {
             let generation = generation.upgrade();

@@ -8,29 +8,29 @@ pub(super) const MOVE_PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for a snapshot that an operator requests. Tens of gigabytes are hard-linked rather than
 /// copied, but unflushed data must be written first. No test reaches this limit, because it would
 /// need a snapshot that takes this long.
-pub const SNAPSHOT_TIME: Duration = Duration::from_secs(60);
+pub(crate) const SNAPSHOT_TIME: Duration = Duration::from_secs(60);
 
 /// Maximum number of repositories or uploads on one page.
-pub const ADMINISTRATION_PAGE: usize = 1_000;
+pub(crate) const ADMINISTRATION_PAGE: usize = 1_000;
 
 /// Maximum number of repositories in a digest explanation, and of tags and manifests in each.
-pub const EXPLANATION_ITEMS_MAX: usize = 20;
+pub(crate) const EXPLANATION_ITEMS_MAX: usize = 20;
 
 /// Interval between progress events.
-pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Maximum number of events buffered for one client.
-pub const EVENTS_BUFFERED: usize = 4;
+pub(crate) const EVENTS_BUFFERED: usize = 4;
 
 /// Maximum number of concurrent calls on one connection. The limit is advertised to clients, which
 /// observe it.
-pub const ADMINISTRATION_CALLS: u32 = 32;
+pub(crate) const ADMINISTRATION_CALLS: u32 = 32;
 
 /// Maximum number of concurrent connections to each listener. Further connections are closed.
-pub const ADMINISTRATION_CONNECTIONS: usize = 64;
+pub(crate) const ADMINISTRATION_CONNECTIONS: usize = 64;
 
 /// Idle timeout of a connection.
-pub const ADMINISTRATION_IDLE_TIMEOUT: Duration = Duration::from_secs(90);
+pub(crate) const ADMINISTRATION_IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Timeout of a TLS handshake.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,7 +61,7 @@ pub(super) const WITHDRAW_RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) const WITHDRAW_CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a stopping node waits for admin calls in progress.
-pub const ADMINISTRATION_STOP: Duration = Duration::from_secs(2);
+pub(crate) const ADMINISTRATION_STOP: Duration = Duration::from_secs(2);
 
 /// Size of an in-use report as a gRPC message.
 pub(crate) const REPORT_MESSAGE_BYTES_MAX: usize = 128 << 20;

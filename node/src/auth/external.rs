@@ -27,7 +27,7 @@ impl External {
             .collect();
         let server = config.clone();
         let reported = board.clone();
-        let current = Reloading::watch_on(board, "auth.token", paths.clone(), move |contents| {
+        let current = Reloading::watch(board, "auth.token", paths.clone(), move |contents| {
             let mut keys = TrustedKeys::default();
             for (path, bytes) in paths.iter().zip(contents) {
                 let added = if server.root_bundle.as_ref() == Some(path) {

@@ -90,7 +90,7 @@ impl Passwords {
     pub(super) fn load(board: &Board, path: &Path) -> Result<Self, String> {
         let name = path.display().to_string();
         let latest = RefCell::new((None, 0));
-        let source = Reloading::watch_on(
+        let source = Reloading::watch(
             board,
             "auth.htpasswd",
             vec![path.to_owned()],

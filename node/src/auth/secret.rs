@@ -38,7 +38,7 @@ pub(super) fn load(
         SecretSource::Text(text) => (Vec::new(), text.clone()),
         SecretSource::File(path) => (vec![path.clone()], String::new()),
     };
-    Reloading::watch_on(board, setting, paths, move |files| {
+    Reloading::watch(board, setting, paths, move |files| {
         let text = files
             .first()
             .map_or_else(|| inline.clone(), |file| decode(file));

@@ -26,27 +26,25 @@ use roadstead_proto::rpc::metadata::{Refusal, Response};
 use roadstead_proto::upload::ContentRangeError;
 use roadstead_proto::{Digest, RepositoryName};
 
-pub use self::collection::CollectionError;
-pub use self::denial::Denial;
+pub(crate) use self::collection::CollectionError;
+pub(crate) use self::denial::Denial;
 pub(crate) use self::denial::QUOTA_EXCEEDED;
-pub use self::free_space::FreeSpace;
+pub(crate) use self::free_space::FreeSpace;
 use self::free_space::METADATA_DISK;
 use self::limits::{MANIFEST_BYTES_MAX, TAGS_PER_PUT_MAX};
 pub(crate) use self::operation::OperationError;
-
-pub use crate::compat::renamed::error::Room;
 
 /// Advice for an operator who has no space for blobs.
 const FREE_SPACE_HINT: &str = "enlarge it, or delete unused images and run `roadstead gc run \
     --older-than 0s`, which also destroys the trash and the blobs that older backups need";
 
 /// The underlying cause of an error. It is logged but not shown to clients.
-pub type Source = Box<dyn Error + Send + Sync>;
+pub(crate) type Source = Box<dyn Error + Send + Sync>;
 
 /// The reason a request failed.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "each variant is the sentence that it prints")]
-pub enum RegistryError {
+pub(crate) enum RegistryError {
     #[error("path not found: {0}")]
     PathUnknown(String),
     #[error("method {method} is not allowed; allowed methods: {allowed}")]
@@ -177,7 +175,7 @@ fn limited_resource(label: &str) -> &str {
 
 impl RegistryError {
     /// Converts the error from parsing a reference, which is either a tag or a digest.
-    pub fn reference(error: ReferenceError) -> Self {
+    pub(crate) fn reference(error: ReferenceError) -> Self {
         match error {
             ReferenceError::Tag(error) => Self::TagInvalid(error),
             ReferenceError::Digest(error) => Self::DigestInvalid(error),
@@ -185,7 +183,7 @@ impl RegistryError {
     }
 
     /// Converts an error from a metadata read or proposal.
-    pub fn metadata(error: roadstead_cluster::Error) -> Self {
+    pub(crate) fn metadata(error: roadstead_cluster::Error) -> Self {
         match error {
             roadstead_cluster::Error::TooLarge { .. } => Self::ManifestTooComplex,
             roadstead_cluster::Error::Fault(_) => Self::Internal(error.into()),
@@ -208,7 +206,7 @@ impl RegistryError {
 
     /// Converts an object store error, for operations in which a missing object is not a valid
     /// result.
-    pub fn store(error: roadstead_storage::Error) -> Self {
+    pub(crate) fn store(error: roadstead_storage::Error) -> Self {
         use roadstead_storage::Error as E;
         match error {
             E::NoSpace { .. } => Self::NoSpace(error.into()),
@@ -226,7 +224,7 @@ impl RegistryError {
 
     /// Returns whether the client may still be sending a request body. A body that was interrupted
     /// or timed out has already ended.
-    pub fn leaves_a_body(&self) -> bool {
+    pub(crate) fn leaves_a_body(&self) -> bool {
         !matches!(
             self,
             Self::BodyBroken | Self::BodySlow | Self::ManifestBroken | Self::ManifestSlow
@@ -239,13 +237,13 @@ impl RegistryError {
     }
 
     /// Creates an error for a violated internal invariant.
-    pub fn internal(what: impl Into<String>) -> Self {
+    pub(crate) fn internal(what: impl Into<String>) -> Self {
         Self::Internal(what.into().into())
     }
 }
 
 /// Formats an error with its chain of causes, omitting causes that the message already contains.
-pub fn with_causes(error: &dyn Error) -> String {
+pub(crate) fn with_causes(error: &dyn Error) -> String {
     let mut message = error.to_string();
     let mut cause = error.source();
     while let Some(source) = cause {
@@ -260,7 +258,7 @@ pub fn with_causes(error: &dyn Error) -> String {
 }
 
 /// Returns the outcome of a command, or a refusal for the caller to convert to an error.
-pub fn outcome(response: Response) -> Result<Outcome, Refused> {
+pub(crate) fn outcome(response: Response) -> Result<Outcome, Refused> {
     match response.outcome {
         Some(Outcome::Refusal(refusal)) => Err(Refused::from(refusal)),
         Some(outcome) => Ok(outcome),
@@ -273,11 +271,11 @@ pub fn outcome(response: Response) -> Result<Outcome, Refused> {
 
 /// A refusal by the state machine.
 #[derive(Debug)]
-pub struct Refused {
+pub(crate) struct Refused {
     /// The reason for the refusal.
-    pub reason: Reason,
+    pub(crate) reason: Reason,
     /// The digests, or other details, that caused the refusal.
-    pub digests: Vec<String>,
+    pub(crate) digests: Vec<String>,
 }
 
 impl From<Refusal> for Refused {
@@ -292,7 +290,7 @@ impl From<Refusal> for Refused {
 impl Refused {
     /// Converts the refusals that any command can receive. The caller must first handle those that
     /// are specific to its command.
-    pub fn other(self) -> RegistryError {
+    pub(crate) fn other(self) -> RegistryError {
         RegistryError::from(Refusal {
             reason: self.reason.into(),
             digests: self.digests,

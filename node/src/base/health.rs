@@ -27,7 +27,7 @@ pub(crate) mod limits;
 mod tests;
 
 /// The health checks of a node. Dropping this value stops them.
-pub struct Health {
+pub(crate) struct Health {
     results: Arc<Results>,
     tasks: Vec<AbortHandle>,
 }
@@ -44,7 +44,11 @@ struct Results {
 impl Health {
     /// Starts every configured check on `runtime`. Each check first runs immediately, and counts as
     /// passing until it reaches its failure threshold.
-    pub fn start(config: &config::Health, store: Arc<dyn BlobStore>, runtime: &Handle) -> Self {
+    pub(crate) fn start(
+        config: &config::Health,
+        store: Arc<dyn BlobStore>,
+        runtime: &Handle,
+    ) -> Self {
         let results = Arc::new(Results {
             is_healthy: AtomicBool::new(true),
             advisory: config
@@ -66,26 +70,26 @@ impl Health {
 
     /// Returns whether all checks pass, ignoring an advisory check. This is cheap enough to call
     /// for every request.
-    pub fn is_healthy(&self) -> bool {
+    pub(crate) fn is_healthy(&self) -> bool {
         self.results.is_healthy.load(Ordering::Acquire)
     }
 
     /// Returns the name of each failing check, with the reason for its latest failure.
-    pub fn failures(&self) -> Vec<(String, String)> {
+    pub(crate) fn failures(&self) -> Vec<(String, String)> {
         let failures = self.results.failures().clone();
         failures.into_iter().collect()
     }
 
     /// Returns the body of `/debug/health`: a JSON object that maps the names of failing checks to
     /// reasons. The object is empty if all checks pass.
-    pub fn report_json(&self) -> String {
+    pub(crate) fn report_json(&self) -> String {
         let failures = self.failures().into_iter();
         let failures = failures.map(|(name, reason)| (name, Value::String(reason)));
         Value::Object(failures.collect()).to_string()
     }
 
     /// Stops the checks. Their last results remain available.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         for task in &self.tasks {
             task.abort();
         }

@@ -7,5 +7,5 @@ pub(crate) mod tls;
 pub(crate) mod traffic;
 pub(crate) mod withdrawal;
 
-pub use listener::Bound;
+pub(crate) use listener::Bound;
 pub(crate) use listener::{ListenSocket, Listener};

@@ -15,14 +15,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The pool of threads that actors run on.
 #[derive(Debug, Clone)]
-pub struct Arbiters {
+pub(crate) struct Arbiters {
     handles: Arc<[ArbiterHandle]>,
     next: Arc<AtomicUsize>,
 }
 
 impl Arbiters {
     /// Creates a pool from `handles`, which must not be empty.
-    pub fn new(handles: Vec<ArbiterHandle>) -> Self {
+    pub(crate) fn new(handles: Vec<ArbiterHandle>) -> Self {
         assert!(!handles.is_empty(), "at least one actor thread is required");
         Self {
             handles: handles.into(),

@@ -10,7 +10,7 @@ use crate::config::Driver;
 ///
 /// # Errors
 /// Fails if the store cannot be opened.
-pub async fn open(driver: Driver) -> roadstead_storage::Result<Arc<dyn BlobStore>> {
+pub(crate) async fn open(driver: Driver) -> roadstead_storage::Result<Arc<dyn BlobStore>> {
     Ok(match driver {
         Driver::Filesystem { root } => Arc::new(Filesystem::open(root).await?),
         Driver::InMemory => Arc::new(Memory::new()),

@@ -3,16 +3,16 @@
 //! This module does not affect responses to clients or any other behaviour of the node. Invariant:
 //! no request or actor ever blocks on a log or a scrape.
 
-pub mod access_log;
+pub(crate) mod access_log;
 pub(crate) mod cluster;
 pub(crate) mod conditions;
 pub(crate) mod limits;
-pub mod logs;
-pub mod metrics;
+pub(crate) mod logs;
+pub(crate) mod metrics;
 mod spool;
 pub(crate) mod traces;
 
-pub use access_log::AccessLog;
-pub use logs::Logs;
-pub use metrics::Metrics;
-pub use spool::Dropped;
+pub(crate) use access_log::AccessLog;
+pub(crate) use logs::Logs;
+pub(crate) use metrics::Metrics;
+pub(crate) use spool::Dropped;

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use roadstead_storage::Backoff;
 
-pub use crate::client::limits::*;
+pub(crate) use crate::client::limits::*;
 
 /// Size in bytes from which a freed buffer is returned to the operating system. Manifest buffers
 /// reach this size; blob chunks do not.
-pub const LARGE_BUFFER_BYTES: i32 = 1 << 20;
+pub(crate) const LARGE_BUFFER_BYTES: i32 = 1 << 20;
 
 /// Bytes of smaller freed buffers that each allocator arena retains, enough to reuse the chunks of
 /// a few uploads.
-pub const FREED_BYTES_KEPT: i32 = 16 << 20;
+pub(crate) const FREED_BYTES_KEPT: i32 = 16 << 20;
 
 /// Width of the program's help in characters.
 pub(super) const HELP_COLUMNS: usize = 80;
@@ -25,27 +25,27 @@ pub(super) const EDIT_BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 
 /// Maximum number of affected tags of each kind that a restore lists. The rest are only counted.
-pub const MISSING_SHOWN: usize = 20;
+pub(crate) const MISSING_SHOWN: usize = 20;
 
 /// Default validity in days of the node certificates that `roadstead cluster certs` issues.
-pub const CERTIFICATE_DAYS: u32 = 365;
+pub(crate) const CERTIFICATE_DAYS: u32 = 365;
 
 /// `roadstead init --update` renews a certificate this many days before it expires.
 pub(super) const RENEWAL_DAYS: u64 = 60;
 
 /// Validity in days of the generated CA, and the maximum for any certificate: ten years.
-pub const CA_DAYS: u32 = 3_650;
+pub(crate) const CA_DAYS: u32 = 3_650;
 
 /// How often `roadstead cluster drain` checks whether the node has stopped.
-pub const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Number of consecutive failed polls after which a draining node is considered stopped.
-pub const DRAIN_FAILED_POLLS: u32 = 3;
+pub(crate) const DRAIN_FAILED_POLLS: u32 = 3;
 
 /// How long `roadstead cluster drain` waits: twice the default time that a node may take to
 /// announce its shutdown and finish its requests. No test reaches this limit, because it would have
 /// to wait this long.
-pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(150);
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// How often `roadstead cluster ok-to-stop --wait` checks the cluster.
 pub(super) const STOP_POLL_INTERVAL: Duration = Duration::from_millis(500);

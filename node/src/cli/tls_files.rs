@@ -21,7 +21,7 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), String> {
         && let Some(tls) = &group.tls
         && all_exist("cluster.tls", [&tls.ca, &tls.certificate, &tls.key])
     {
-        let opened = Tls::open_on(
+        let opened = Tls::open(
             &Board::default(),
             TlsFiles {
                 ca: tls.ca.clone(),

@@ -72,7 +72,7 @@ pub(crate) const ADMIN_GROUP: &str = "roadstead-admins";
 
 /// The settings of `access`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Access {
+pub(crate) struct Access {
     pub(crate) rules: Rules,
     pub(crate) uses_certificates: bool,
     pub(crate) token_lifetime: Duration,

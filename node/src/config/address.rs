@@ -11,7 +11,7 @@ use super::limits::HOST_NAME_BYTES_MAX;
 
 /// A host and a port. Implements [`ToSocketAddrs`] for binding and connecting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Address {
+pub(crate) struct Address {
     /// The host without brackets, or `None` for all interfaces.
     ///
     /// Invariant: an IP address, or a name made of letters, digits, `-`, `.` and `_`.
@@ -33,7 +33,7 @@ impl Address {
 
     /// Returns whether the address is reachable only from this machine. Names are not resolved:
     /// only `localhost` is trusted to be local.
-    pub fn is_loopback(&self) -> bool {
+    pub(crate) fn is_loopback(&self) -> bool {
         self.host.as_deref().is_some_and(|host| {
             let address = host.parse::<IpAddr>();
             host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|it| it.is_loopback())
@@ -63,12 +63,12 @@ impl Address {
     }
 
     /// Returns the host without brackets, or `None` for all interfaces.
-    pub fn host(&self) -> Option<&str> {
+    pub(crate) fn host(&self) -> Option<&str> {
         self.host.as_deref()
     }
 
     /// Returns the port. Zero lets the operating system choose one when binding.
-    pub fn port(&self) -> u16 {
+    pub(crate) fn port(&self) -> u16 {
         self.port
     }
 }

@@ -20,7 +20,7 @@ pub(super) const KEYS: &[Key] = &[
 
 /// How the metadata is archived. The leader's values apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Archive {
+pub(crate) struct Archive {
     pub(crate) is_enabled: bool,
     pub(crate) is_synchronous: bool,
     /// The node has no data directory, and restores its metadata at every start.

@@ -20,7 +20,7 @@ pub(super) const KEYS: &[Key] = &[
 
 /// Limits of the event log. The leader's values apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Audit {
+pub(crate) struct Audit {
     pub(crate) retention: Duration,
     pub(crate) entries_max: u32,
 }

@@ -58,8 +58,7 @@ const SILLY: &[Key] = &[
 
 /// The authentication backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Auth {
+pub(crate) enum Auth {
     /// No backend.
     None,
     /// `auth.htpasswd`: passwords from a file.
@@ -82,7 +81,7 @@ pub enum Auth {
 
 /// The settings of `auth.token`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TokenServer {
+pub(crate) struct TokenServer {
     pub(crate) realm: String,
     pub(crate) service: String,
     pub(crate) issuer: String,

@@ -28,7 +28,7 @@ pub(super) const RATE_LIMIT: Key = Key::section(
 
 /// How clients are identified and limited.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Clients {
+pub(crate) struct Clients {
     pub(crate) trusted_proxies: Vec<IpNet>,
     pub(crate) rate_limit: Option<RateLimit>,
 }

@@ -112,7 +112,7 @@ pub(super) const KEYS: &[Key] = &[
 ];
 
 /// The default port of the admin API.
-pub const ADMINISTRATION_PORT: u16 = 5055;
+pub(crate) const ADMINISTRATION_PORT: u16 = 5055;
 
 /// This node's cluster settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -135,18 +135,18 @@ pub(crate) struct ClusterConfig {
 
 /// The settings of the gRPC admin API.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Administration {
+pub(crate) struct Administration {
     /// `cluster.admin.addr`: the listen address. It must be a loopback address, because it has no
     /// TLS and by default gives full access to any client. Defaults to `127.0.0.1:5055`.
-    pub addr: Address,
+    pub(crate) addr: Address,
     /// Whether the address was set explicitly. If so, the node fails to start when it cannot bind
     /// it.
-    pub is_given: bool,
+    pub(crate) is_given: bool,
 }
 
 /// The location of a node's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DataDirectory {
+pub(crate) enum DataDirectory {
     /// A persistent directory.
     At(PathBuf),
     /// A temporary directory. With an object store, the metadata is restored from the archive at

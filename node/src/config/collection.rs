@@ -106,7 +106,7 @@ pub(crate) struct CollectionConfig {
 
 /// The policy for manifests that no tag, index or subject holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Untagged {
+pub(crate) enum Untagged {
     /// `untagged: keep` or `untagged.policy: keep`: untagged manifests are kept.
     Keep,
     /// `policy: expire`: untagged manifests are deleted.

@@ -10,20 +10,20 @@ use super::tree::Origin;
 /// An invalid configuration. Its message lists one problem per line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", problems.join("\n"))]
-pub struct ConfigError {
+pub(crate) struct ConfigError {
     problems: Vec<String>,
     warnings: Vec<String>,
 }
 
 impl ConfigError {
     /// Returns every problem with its location: lines of the file first, then variables by name.
-    pub fn problems(&self) -> &[String] {
+    pub(crate) fn problems(&self) -> &[String] {
         &self.problems
     }
 
     /// Returns the warnings found along with the problems. A misspelled variable often explains a
     /// problem.
-    pub fn warnings(&self) -> &[String] {
+    pub(crate) fn warnings(&self) -> &[String] {
         &self.warnings
     }
 }

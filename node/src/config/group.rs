@@ -17,54 +17,54 @@ const NAME: Expected = expected("a name for the cluster, the same on every node"
 
 /// The settings of a node in a multi-node cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Group {
+pub(crate) struct Group {
     /// `cluster.name`. Default `roadstead`.
-    pub name: String,
+    pub(crate) name: String,
     /// `cluster.listen`.
-    pub listen: Address,
+    pub(crate) listen: Address,
     /// `cluster.advertise`: the address at which peers reach this node. Defaults to
     /// `cluster.listen`, if that names a host.
-    pub advertise: Address,
+    pub(crate) advertise: Address,
     /// `cluster.members`, read at the first start only.
-    pub members: Vec<Address>,
+    pub(crate) members: Vec<Address>,
     /// `cluster.join`, read at the first start only.
-    pub join: Option<Address>,
+    pub(crate) join: Option<Address>,
     /// `cluster.heartbeat` and `cluster.election`. Default 200 ms, and 700 ms to 1.1 s.
-    pub timing: Timing,
+    pub(crate) timing: Timing,
     /// `cluster.proposaltimeout`: how long a write or a read waits for a leader. Default 10 s.
-    pub proposal_timeout: Duration,
+    pub(crate) proposal_timeout: Duration,
     /// `cluster.tls`: this node's certificate and the CA that it trusts. `None` means plaintext.
-    pub tls: Option<Tls>,
+    pub(crate) tls: Option<Tls>,
     /// `cluster.reads`: how reads are served without a quorum.
-    pub reads: Reads,
+    pub(crate) reads: Reads,
     /// `cluster.featurelevel`: the highest level that the cluster may be raised to. Defaults to the
     /// highest that this version supports.
-    pub feature_level: Option<u64>,
+    pub(crate) feature_level: Option<u64>,
     /// `cluster.drain`: the timing of a graceful shutdown.
-    pub drain: Drain,
+    pub(crate) drain: Drain,
 }
 
 /// The PEM files for peer TLS, which are reloaded on change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Tls {
+pub(crate) struct Tls {
     /// `ca`: the trusted CAs. Any holder of a certificate that they issued is a cluster member or
     /// an administrator.
-    pub ca: PathBuf,
+    pub(crate) ca: PathBuf,
     /// `certificate`: this node's certificate chain, valid for the host in `cluster.advertise`.
-    pub certificate: PathBuf,
+    pub(crate) certificate: PathBuf,
     /// `key`: the certificate's private key.
-    pub key: PathBuf,
+    pub(crate) key: PathBuf,
 }
 
 /// The settings for reads without a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reads {
+pub(crate) struct Reads {
     /// `local_after`: how long a read by digest waits for a quorum before it is served from local
     /// state. Defaults to 5 s, which is longer than a leader election.
-    pub local_after: Duration,
+    pub(crate) local_after: Duration,
     /// `stale_tags: during-outage`: whether tags are also served from local state, with a warning.
     /// Defaults to `never`.
-    pub are_stale_tags_served: bool,
+    pub(crate) are_stale_tags_served: bool,
 }
 
 impl Default for Reads {
@@ -78,12 +78,12 @@ impl Default for Reads {
 
 /// The timing of a graceful shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Drain {
+pub(crate) struct Drain {
     /// `notice`: how long `/readyz` fails while the node still serves requests. Defaults to 5 s.
-    pub notice: Duration,
+    pub(crate) notice: Duration,
     /// `timeout`: how long requests in flight may take after the notice. Defaults to
     /// `http.draintimeout`.
-    pub timeout: Option<Duration>,
+    pub(crate) timeout: Option<Duration>,
 }
 
 impl Group {

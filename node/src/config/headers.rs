@@ -9,11 +9,11 @@ use super::tree::{Scalar, Value};
 ///
 /// Invariant: the name is a token, and no value contains a control character other than a tab.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Header {
+pub(crate) struct Header {
     /// The name of the header.
-    pub name: String,
+    pub(crate) name: String,
     /// The values, each sent as a separate header line.
-    pub values: Vec<String>,
+    pub(crate) values: Vec<String>,
 }
 
 /// Reads a map of header names to lists of values. Duplicate names are rejected.

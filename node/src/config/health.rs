@@ -73,74 +73,74 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The checks that must pass for the node to report itself healthy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Health {
+pub(crate) struct Health {
     /// `health.storagedriver`: the check that the store is reachable.
-    pub storage_driver: StorageDriver,
+    pub(crate) storage_driver: StorageDriver,
     /// `health.file`: files that must not exist. Default none, as in Distribution.
-    pub files: Vec<FileCheck>,
+    pub(crate) files: Vec<FileCheck>,
     /// `health.http`: URLs that must respond. Default none, as in Distribution.
-    pub http: Vec<HttpCheck>,
+    pub(crate) http: Vec<HttpCheck>,
     /// `health.tcp`: ports that must accept connections. Default none, as in Distribution.
-    pub tcp: Vec<TcpCheck>,
+    pub(crate) tcp: Vec<TcpCheck>,
 }
 
 /// The interval and failure threshold of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CheckSchedule {
+pub(crate) struct CheckSchedule {
     /// `interval`: the time between two checks. Default 10 s, as in Distribution.
-    pub interval: Duration,
+    pub(crate) interval: Duration,
     /// `threshold`: the number of consecutive failures that make the node unhealthy. At least 1.
     /// Default 1, as in Distribution.
-    pub threshold: u32,
+    pub(crate) threshold: u32,
 }
 
 /// The check that the store is reachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StorageDriver {
+pub(crate) struct StorageDriver {
     /// `health.storagedriver.enabled`: whether the check runs. Defaults to true with object storage
     /// or without a configuration file, and otherwise to false, as in Distribution.
-    pub is_enabled: bool,
+    pub(crate) is_enabled: bool,
     /// Whether a failure is only reported, which is the case unless the section is present. The
     /// node then keeps serving requests that do not need the store.
-    pub is_advisory: bool,
+    pub(crate) is_advisory: bool,
     /// The interval and threshold. If the check is on by default, the threshold defaults to 3, as
     /// in Distribution's examples.
-    pub pace: CheckSchedule,
+    pub(crate) pace: CheckSchedule,
 }
 
 /// A file whose existence takes the node out of service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FileCheck {
+pub(crate) struct FileCheck {
     /// `file`: the path. Required.
-    pub file: PathBuf,
+    pub(crate) file: PathBuf,
     /// The interval and threshold. Distribution has no threshold for file checks.
-    pub pace: CheckSchedule,
+    pub(crate) pace: CheckSchedule,
 }
 
 /// A URL that must respond with the expected status.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HttpCheck {
+pub(crate) struct HttpCheck {
     /// `uri`: the URL to request. Required.
-    pub uri: Url,
+    pub(crate) uri: Url,
     /// `headers`: the request headers. Default none, as in Distribution.
-    pub headers: Vec<Header>,
+    pub(crate) headers: Vec<Header>,
     /// `statuscode`: the expected status, from 100 to 599. Default 200, as in Distribution.
-    pub status_code: u16,
+    pub(crate) status_code: u16,
     /// `timeout`: the request timeout. Default 3 s; Distribution waits forever.
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
     /// The interval and threshold.
-    pub pace: CheckSchedule,
+    pub(crate) pace: CheckSchedule,
 }
 
 /// A port that must accept connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TcpCheck {
+pub(crate) struct TcpCheck {
     /// `addr`: the host and port. Required.
-    pub addr: Address,
+    pub(crate) addr: Address,
     /// `timeout`: the connection timeout. Default 3 s; Distribution waits forever.
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
     /// The interval and threshold.
-    pub pace: CheckSchedule,
+    pub(crate) pace: CheckSchedule,
 }
 
 impl Health {

@@ -60,57 +60,57 @@ const ADDRESS: super::reader::Expected = expected(
 
 /// Where and how the registry is served.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Http {
+pub(crate) struct Http {
     /// `http.addr`: the listen address. Default `:5000`, as in Distribution's examples.
-    pub addr: Address,
+    pub(crate) addr: Address,
     /// `http.prefix`: the path below which everything is served. It begins and ends with `/`.
     /// Default `/`, as in Distribution.
-    pub prefix: String,
+    pub(crate) prefix: String,
     /// `http.host`: the external URL, used in `Location` headers. It is `http` or `https` and has
     /// no user, query or fragment. By default it is derived from each request, as in Distribution.
-    pub host: Option<Url>,
+    pub(crate) host: Option<Url>,
     /// `http.relativeurls`: whether `Location` holds a path only. Default false, as in
     /// Distribution.
-    pub uses_relative_urls: bool,
+    pub(crate) uses_relative_urls: bool,
     /// `http.draintimeout`: how long requests may take to finish after a stop signal. Default 60 s.
     /// Distribution's default is zero, which in both registries means no wait.
-    pub drain_timeout: Duration,
+    pub(crate) drain_timeout: Duration,
     /// `http.headers`: headers for every response. Default none, as in Distribution.
-    pub headers: Vec<Header>,
+    pub(crate) headers: Vec<Header>,
     /// `http.http2.disabled`: whether only HTTP/1.1 is served. Default false, as in Distribution.
-    pub is_http2_disabled: bool,
+    pub(crate) is_http2_disabled: bool,
     /// `http.h2c.enabled`: whether HTTP/2 is accepted without TLS. Defaults to false with a
     /// configuration file, as in Distribution. Without one, it defaults to true unless HTTP/2 is
     /// disabled.
-    pub is_h2c_enabled: bool,
+    pub(crate) is_h2c_enabled: bool,
     /// `http.debug`: a second port, for operators. Default none, as in Distribution.
-    pub debug: Option<Debug>,
+    pub(crate) debug: Option<Debug>,
     /// `http.trustedproxies` and `http.ratelimit`.
-    pub clients: Clients,
+    pub(crate) clients: Clients,
     /// `http.tls`: TLS for the registry API. Default none.
-    pub tls: Option<HttpTls>,
+    pub(crate) tls: Option<HttpTls>,
     /// `http.addr` when `http.net` is `unix`. It replaces `addr`.
-    pub unix_socket: Option<PathBuf>,
+    pub(crate) unix_socket: Option<PathBuf>,
 }
 
 /// The debug listener for operators, which must not be publicly reachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Debug {
+pub(crate) struct Debug {
     /// `http.debug.addr`: the listen address. Without it, there is no debug listener.
-    pub addr: Address,
+    pub(crate) addr: Address,
     /// `http.debug.prometheus`: metrics.
-    pub prometheus: Prometheus,
+    pub(crate) prometheus: Prometheus,
 }
 
 /// Metrics for Prometheus on the debug port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Prometheus {
+pub(crate) struct Prometheus {
     /// `http.debug.prometheus.enabled`: whether metrics are served. Default false, as in
     /// Distribution.
-    pub is_enabled: bool,
+    pub(crate) is_enabled: bool,
     /// `http.debug.prometheus.path`: the path of the metrics endpoint, which begins with `/`.
     /// Default `/metrics`, as in Distribution.
-    pub path: String,
+    pub(crate) path: String,
 }
 
 impl Http {

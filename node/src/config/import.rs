@@ -11,8 +11,7 @@ pub(super) const KEYS: &[Key] = &[Key::string(
 
 /// When the first import starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ImportMode {
+pub(crate) enum ImportMode {
     /// No mode is configured: only on request.
     Unset,
     /// Only on request.

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 /// Default of `cluster.proposaltimeout`.
-pub const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Default of `cluster.drain.notice`: enough for two typical load balancer probes.
-pub const DRAIN_NOTICE: Duration = Duration::from_secs(5);
+pub(crate) const DRAIN_NOTICE: Duration = Duration::from_secs(5);
 
 /// Default of `cluster.reads.local_after`: longer than a leader election.
-pub const LOCAL_AFTER: Duration = Duration::from_secs(5);
+pub(crate) const LOCAL_AFTER: Duration = Duration::from_secs(5);
 
 /// Lifetime of a redirect URL, as in Distribution. GC keeps objects at least this long.
-pub const REDIRECT_LIFETIME: Duration = Duration::from_secs(20 * 60);
+pub(crate) const REDIRECT_LIFETIME: Duration = Duration::from_secs(20 * 60);
 
 /// The bcrypt costs that `htpasswd -C` accepts.
 pub(crate) const BCRYPT_COSTS: std::ops::RangeInclusive<u32> = 4..=17;
@@ -28,25 +28,25 @@ pub(super) const PBKDF2_SALT_BYTES: std::ops::RangeInclusive<usize> = 1..=64;
 pub(super) const PBKDF2_KEY_BYTES: std::ops::RangeInclusive<usize> = 16..=32;
 
 /// Largest configurable page size.
-pub const PAGE_SETTING_MAX: u32 = 1_000_000;
+pub(crate) const PAGE_SETTING_MAX: u32 = 1_000_000;
 
 /// Largest failure threshold of a health check.
-pub const HEALTH_THRESHOLD_MAX: u32 = 1_000_000;
+pub(crate) const HEALTH_THRESHOLD_MAX: u32 = 1_000_000;
 
 /// Largest configuration file, in bytes.
-pub const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
+pub(crate) const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Largest `chunksize`, in bytes: the S3 part size limit.
-pub const S3_CHUNK_BYTES_MAX: u64 = 5 << 30;
+pub(crate) const S3_CHUNK_BYTES_MAX: u64 = 5 << 30;
 
 /// Longest S3 `rootdirectory`, in bytes: half of the key length limit.
-pub const S3_ROOT_BYTES_MAX: usize = 512;
+pub(crate) const S3_ROOT_BYTES_MAX: usize = 512;
 
 /// Deepest nesting of maps and lists.
-pub const CONFIG_DEPTH_MAX: usize = 32;
+pub(crate) const CONFIG_DEPTH_MAX: usize = 32;
 
 /// Maximum number of values in a configuration, after aliases are expanded.
-pub const CONFIG_VALUES_MAX: usize = 10_000;
+pub(crate) const CONFIG_VALUES_MAX: usize = 10_000;
 
 /// Maximum number of values in a file of many documents.
 pub(crate) const STREAM_VALUES_MAX: usize = 1_000_000;
@@ -55,25 +55,25 @@ pub(crate) const STREAM_VALUES_MAX: usize = 1_000_000;
 pub(crate) const CONFIG_BYTES_PER_VALUE: usize = 256;
 
 /// Maximum number of problems listed in one error; the rest are counted.
-pub const CONFIG_PROBLEMS_SHOWN_MAX: usize = 100;
+pub(crate) const CONFIG_PROBLEMS_SHOWN_MAX: usize = 100;
 
 /// Maximum number of characters of an invalid value quoted in an error.
-pub const CONFIG_VALUE_SHOWN_MAX: usize = 60;
+pub(crate) const CONFIG_VALUE_SHOWN_MAX: usize = 60;
 
 /// Longest host name, in bytes: the DNS limit.
-pub const HOST_NAME_BYTES_MAX: usize = 253;
+pub(crate) const HOST_NAME_BYTES_MAX: usize = 253;
 
 /// Longest duration, in nanoseconds: Go's limit of about 292 years.
-pub const DURATION_NANOSECONDS_MAX: u128 = i64::MAX as u128;
+pub(crate) const DURATION_NANOSECONDS_MAX: u128 = i64::MAX as u128;
 
 /// Significant fractional digits of a duration: an hour has 13 digits of nanoseconds.
-pub const DURATION_DIGITS_MAX: usize = 13;
+pub(crate) const DURATION_DIGITS_MAX: usize = 13;
 
 /// Shortest age and interval for upload purging.
-pub const UPLOAD_PURGING_TIME_MIN: Duration = Duration::from_secs(1);
+pub(crate) const UPLOAD_PURGING_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// Longest key that gets a spelling suggestion; the comparison is quadratic.
-pub const COMPARED_CHARACTERS_MAX: usize = 64;
+pub(crate) const COMPARED_CHARACTERS_MAX: usize = 64;
 
 /// Maximum number of characters in a reason or ID of the policy document.
 pub(crate) const POLICY_TEXT_CHARS_MAX: usize = 256;

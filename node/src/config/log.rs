@@ -26,23 +26,23 @@ pub(super) const KEYS: &[Key] = &[
 
 /// Logging settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Log {
+pub(crate) struct Log {
     /// `log.level`: the minimum severity that is logged. Default `info`, as in Distribution.
-    pub level: Level,
+    pub(crate) level: Level,
     /// `log.formatter`: the log format. Default `text`, as in Distribution.
-    pub formatter: Formatter,
+    pub(crate) formatter: Formatter,
     /// `log.fields`: fields added to every line. Default none, as in Distribution.
-    pub fields: BTreeMap<String, String>,
+    pub(crate) fields: BTreeMap<String, String>,
     /// `log.accesslog.disabled`: whether the access log is off. Default false, as in Distribution.
-    pub is_access_log_disabled: bool,
+    pub(crate) is_access_log_disabled: bool,
     /// `log.reportcaller`: whether each line includes its source location. Default false, as in
     /// Distribution.
-    pub reports_caller: bool,
+    pub(crate) reports_caller: bool,
 }
 
 /// The minimum severity of logged events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Level {
+pub(crate) enum Level {
     /// Only errors, which need an operator's attention.
     Error,
     /// Errors and warnings.
@@ -56,7 +56,7 @@ pub enum Level {
 
 /// The format of a log line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Formatter {
+pub(crate) enum Formatter {
     /// Human-readable text.
     #[default]
     Text,

@@ -95,7 +95,7 @@ const IGNORE: &[Key] = &[
 
 /// Webhook settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Notifications {
+pub(crate) struct Notifications {
     pub(crate) includes_references: bool,
     /// The endpoints that are not disabled.
     pub(crate) endpoints: Vec<Webhook>,

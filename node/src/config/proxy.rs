@@ -86,7 +86,7 @@ pub(super) const UPSTREAM: &[Key] = &[
 
 /// Pull-through cache settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proxy {
+pub(crate) struct Proxy {
     /// The upstream without a prefix, if any, is last.
     pub(crate) upstreams: Vec<Upstream>,
     pub(crate) bytes_max: Option<u64>,

@@ -6,7 +6,7 @@ use super::schema::{Key, Shape, Support};
 const HEADER: &str = "| Key and variable | Type | Default | Description |\n|---|---|---|---|\n";
 
 /// Renders every configuration key, in one Markdown table per top-level section.
-pub fn reference() -> String {
+pub(crate) fn reference() -> String {
     let mut general = String::new();
     let mut sections = Vec::new();
     for key in KEYS {

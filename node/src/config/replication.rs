@@ -65,7 +65,7 @@ pub(super) const RULE: &[Key] = &[
 
 /// Replication settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Replication {
+pub(crate) struct Replication {
     pub(crate) rules: Vec<ReplicationRule>,
 }
 

@@ -14,7 +14,7 @@ use super::reader::Section;
 
 /// Identity sources other than htpasswd, and the lifetimes of sessions and personal tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SignIn {
+pub(crate) struct SignIn {
     pub(crate) ldap: Option<Ldap>,
     pub(crate) oidc: Option<Oidc>,
     pub(crate) workloads: Vec<Provider>,

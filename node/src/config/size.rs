@@ -15,7 +15,7 @@ const UNITS: [(&str, u64); 9] = [
 
 /// The amount of a file system that is kept free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reserve {
+pub(crate) enum Reserve {
     /// A number of bytes; 0 reserves nothing.
     Bytes(u64),
     /// A percentage of the file system, from 0 to 99.
@@ -27,7 +27,7 @@ pub enum Reserve {
 
 impl Reserve {
     /// Returns the bytes reserved on a file system of `total` bytes.
-    pub fn of(self, total: u64) -> u64 {
+    pub(crate) fn of(self, total: u64) -> u64 {
         let percent = |part: u8| (u128::from(total) * u128::from(part) / 100) as u64;
         match self {
             Self::Bytes(bytes) => bytes,

@@ -130,7 +130,7 @@ pub(crate) struct StorageConfig {
 
 /// A storage driver and its options.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Driver {
+pub(crate) enum Driver {
     /// `storage.filesystem`: files under a root directory.
     Filesystem {
         /// `storage.filesystem.rootdirectory`. Default `/var/lib/registry` with a file, as in
@@ -182,20 +182,20 @@ impl Driver {
 ///
 /// Distribution requires all four keys if the section is present; here each has a default.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UploadPurging {
+pub(crate) struct UploadPurging {
     /// `enabled`: whether abandoned uploads are removed. Default true, as in Distribution.
-    pub is_enabled: bool,
+    pub(crate) is_enabled: bool,
     /// `age`: the time since an upload's last request ended after which it is abandoned. At least
     /// one second. Defaults to one week, as in Distribution.
-    pub age: Duration,
+    pub(crate) age: Duration,
     /// `interval`: the time between purges. At least one second. Defaults to one day, as in
     /// Distribution.
-    pub interval: Duration,
+    pub(crate) interval: Duration,
     /// `dryrun`: whether abandoned uploads are only logged. Default false, as in Distribution.
-    pub is_dry_run: bool,
+    pub(crate) is_dry_run: bool,
     /// Whether the section is present. If so, its age becomes the cluster's setting when the node
     /// starts.
-    pub is_given: bool,
+    pub(crate) is_given: bool,
 }
 
 impl StorageConfig {

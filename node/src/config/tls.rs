@@ -77,8 +77,7 @@ const CLIENT_CAS: Expected = expected("a list of paths", "[/certs/ca.crt]");
 
 /// TLS for the registry API.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct HttpTls {
+pub(crate) struct HttpTls {
     pub(crate) certificate: CertificateSource,
     /// Client certificates are requested only if this is not empty.
     pub(crate) client_cas: Vec<PathBuf>,

@@ -11,7 +11,7 @@ pub(super) const KEYS: &[Key] = &[Key::boolean(
 
 /// The web UI and its JSON API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ui {
+pub(crate) struct Ui {
     pub(crate) is_enabled: bool,
 }
 

@@ -45,17 +45,17 @@ const PLATFORM: &[Key] = &[
 
 /// The requirements for pushed manifests.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Validation {
+pub(crate) struct Validation {
     /// `validation.disabled`: whether manifests may reference missing blobs and manifests, and use
     /// any `urls`. Default false, as in Distribution, which requires an image's blobs even when
     /// validation is disabled. As in Distribution, the deprecated `validation.enabled` overrides
     /// this when true and has no effect when false.
-    pub is_disabled: bool,
+    pub(crate) is_disabled: bool,
     /// `validation.manifests.urls`: the URLs that a layer may reference.
-    pub urls: Urls,
+    pub(crate) urls: Urls,
     /// `validation.manifests.indexes`: which manifests of an index must exist. Defaults to all, as
     /// in Distribution.
-    pub platforms: Platforms,
+    pub(crate) platforms: Platforms,
 }
 
 /// The URLs allowed in a layer's `urls`, as regular expressions in Go's syntax.
@@ -65,16 +65,16 @@ pub struct Validation {
 /// specification allows them, clients set them on non-distributable layers, and the registry never
 /// fetches them. `deny: [".*"]` gives Distribution's default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Urls {
+pub(crate) struct Urls {
     /// `allow`: one of these must match, if there are any.
-    pub allow: Vec<String>,
+    pub(crate) allow: Vec<String>,
     /// `deny`: none of these may match.
-    pub deny: Vec<String>,
+    pub(crate) deny: Vec<String>,
 }
 
 /// Which manifests of an index must exist when the index is pushed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Platforms {
+pub(crate) enum Platforms {
     /// `all`: every manifest must exist.
     #[default]
     All,
@@ -86,11 +86,11 @@ pub enum Platforms {
 
 /// A platform as in the OCI image index. An empty field matches any value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Platform {
+pub(crate) struct Platform {
     /// `architecture`, such as `amd64`.
-    pub architecture: String,
+    pub(crate) architecture: String,
     /// `os`, such as `linux`.
-    pub os: String,
+    pub(crate) os: String,
 }
 
 /// The values of `platforms`.

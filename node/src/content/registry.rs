@@ -6,7 +6,6 @@ pub(crate) mod arrivals;
 pub(crate) mod attachments;
 mod blob_pulls;
 mod blobs;
-mod compat;
 pub(crate) mod damage;
 mod download;
 pub(crate) mod limits;
@@ -23,7 +22,7 @@ mod repository_actor;
 pub(crate) mod room;
 mod signature_tags;
 mod transfer;
-pub mod upload;
+pub(crate) mod upload;
 mod visibility;
 mod write_order;
 
@@ -38,14 +37,14 @@ use crate::base::error::RegistryError;
 use crate::config::limits::LOCAL_AFTER;
 use crate::content::blob_cache::BlobCache;
 pub(crate) use download::Client;
-pub use download::OpenBlob;
+pub(crate) use download::OpenBlob;
 pub(crate) use manifests::{Provenance, manifest_command};
-pub use manifests::{Pushed, StoredManifest};
-pub use policy::Policy;
+pub(crate) use manifests::{Pushed, StoredManifest};
+pub(crate) use policy::Policy;
 pub(crate) use policy::WriteAccess;
 pub(crate) use pulls::Pulls;
 pub(crate) use push::Push;
-pub use repository_actor::{Repositories, finish_deletion};
+pub(crate) use repository_actor::{Repositories, finish_deletion};
 pub(crate) use transfer::Transfers;
 
 use self::upload::Uploads;
@@ -55,7 +54,7 @@ use crate::content::gate_rules::PullRules;
 
 /// The entry point for registry operations. Clones share its state.
 #[derive(Debug, Clone)]
-pub struct Registry {
+pub(crate) struct Registry {
     metadata: Metadata,
     store: Arc<dyn BlobStore>,
     uploads: Uploads,
@@ -70,7 +69,7 @@ pub struct Registry {
 
 impl Registry {
     /// Creates a registry from its components.
-    pub fn new(
+    pub(crate) fn new(
         metadata: Metadata,
         store: Arc<dyn BlobStore>,
         uploads: Uploads,
@@ -106,7 +105,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if it is not.
-    pub async fn check_metadata(&self) -> Result<(), RegistryError> {
+    pub(crate) async fn check_metadata(&self) -> Result<(), RegistryError> {
         self.check_owner()?;
         self.metadata
             .read(|_view| Ok(()))
@@ -209,24 +208,24 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::ReadOnly`], [`RegistryError::Short`] if a disk is low on space, or
     /// [`RegistryError::StoreChanged`].
-    pub fn check_push(&self) -> Result<(), RegistryError> {
+    pub(crate) fn check_push(&self) -> Result<(), RegistryError> {
         self.policy.check_write()?;
         self.guard.check()?;
         self.space.check()
     }
 
     /// Returns the free space monitor.
-    pub fn space(&self) -> &Space {
+    pub(crate) fn space(&self) -> &Space {
         &self.space
     }
 
     /// Returns whether blobs are stored in local files.
-    pub fn has_files(&self) -> bool {
+    pub(crate) fn has_files(&self) -> bool {
         self.store.is_local()
     }
 
     /// Returns the policy that restricts clients.
-    pub fn policy(&self) -> &Policy {
+    pub(crate) fn policy(&self) -> &Policy {
         &self.policy
     }
 }

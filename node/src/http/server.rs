@@ -20,7 +20,7 @@ use crate::base::telemetry::Metrics;
 use crate::config::Http;
 
 /// A running server.
-pub struct Server {
+pub(crate) struct Server {
     handle: ServerHandle,
     ended: tokio::task::JoinHandle<io::Result<()>>,
     renewal: Option<AbortOnDropHandle<()>>,
@@ -37,7 +37,7 @@ impl Server {
     ///
     /// # Errors
     /// Fails if the certificates cannot be loaded or threads cannot be started.
-    pub fn start(bound: Bound, http: &Http, shared: &Arc<Shared>) -> io::Result<Self> {
+    pub(crate) fn start(bound: Bound, http: &Http, shared: &Arc<Shared>) -> io::Result<Self> {
         let open = |tls| Acceptor::open(shared.registry.metadata().board(), tls);
         let tls = http.tls.as_ref().map(open).transpose();
         let listener = Listener {
@@ -86,7 +86,7 @@ impl Server {
     ///
     /// # Errors
     /// See [`Self::start`].
-    pub fn start_debug(
+    pub(crate) fn start_debug(
         bound: Bound,
         config: &crate::config::Debug,
         shared: &Arc<Shared>,
@@ -151,7 +151,7 @@ impl Server {
 
     /// Stops accepting connections. If `is_graceful` is set, waits up to `http.draintimeout` for
     /// requests in flight to complete.
-    pub async fn stop(self, is_graceful: bool) {
+    pub(crate) async fn stop(self, is_graceful: bool) {
         self.handle.stop(is_graceful).await;
         if let Ok(Err(error)) = self.ended.await {
             tracing::error!(%error, "HTTP server failed");

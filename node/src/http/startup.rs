@@ -28,7 +28,7 @@ use crate::base::task::spawn_local;
 
 /// The listener that serves requests until the node has found its cluster.
 #[derive(Debug)]
-pub struct StartupListener {
+pub(crate) struct StartupListener {
     server: Server,
     rejector: Option<JoinHandle<()>>,
 }
@@ -39,7 +39,7 @@ impl StartupListener {
     ///
     /// # Errors
     /// Fails if threads or file descriptors cannot be allocated.
-    pub fn start<'b>(
+    pub(crate) fn start<'b>(
         http: impl IntoIterator<Item = &'b Bound>,
         administration: Option<&Bound>,
         capacity: Capacity,
@@ -88,7 +88,7 @@ impl StartupListener {
     }
 
     /// Stops serving, and leaves the sockets open for the servers that follow.
-    pub async fn stop(self) {
+    pub(crate) async fn stop(self) {
         if let Some(rejector) = self.rejector {
             rejector.abort();
         }

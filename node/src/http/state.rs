@@ -34,7 +34,7 @@ use crate::supply_chain::scan_queue::{Jobs, Updates};
 
 /// The state available to every request handler.
 #[derive(Debug)]
-pub struct Shared {
+pub(crate) struct Shared {
     pub(crate) registry: Registry,
     pub(super) health: Health,
     pub(crate) guard: Guard,
@@ -71,7 +71,7 @@ pub struct Shared {
 
 impl Shared {
     /// Creates the shared state, with all optional features disabled.
-    pub fn new(
+    pub(crate) fn new(
         registry: Registry,
         health: Health,
         metrics: Arc<Metrics>,
@@ -184,7 +184,7 @@ impl Shared {
     }
 
     /// Marks the node as draining, which tells load balancers to send requests elsewhere.
-    pub fn drain(&self) {
+    pub(crate) fn drain(&self) {
         self.is_draining.store(true, Ordering::Release);
     }
 

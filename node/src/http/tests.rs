@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use actix_rt::{Arbiter, System};
 use bytes::Bytes;
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::{Metadata, Options};
 use roadstead_proto::rpc::metadata::ChangeSettings;
 use roadstead_proto::rpc::metadata::command::Action as Command;
@@ -84,7 +85,9 @@ async fn open(runtime: &Runtime, directory: &tempfile::TempDir, store: Faulty) -
         cluster: None,
     };
     let opening = async move {
-        let metadata = Metadata::open(&options).await.expect("the metadata open");
+        let metadata = Metadata::open(&Board::default(), &options)
+            .await
+            .expect("the metadata open");
         let taken = bootstrap::join_or_bootstrap(&metadata, &store).await;
         taken.expect("the node founds its cluster");
         metadata

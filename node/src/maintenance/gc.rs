@@ -39,23 +39,20 @@ mod trash;
 mod untagged;
 mod worker;
 
-pub use collector::{Collector, Running};
-pub use metrics::CollectionState;
-pub use options::Options as CollectorOptions;
-pub use pass::Pass;
+pub(crate) use collector::{Collector, Running};
+pub(crate) use metrics::CollectionState;
+pub(crate) use options::Options as CollectorOptions;
+pub(crate) use pass::Pass;
 pub(crate) use policy::Policy;
-pub use progress::{BacklogSnapshot, Counts, Phase, Progress, SweepReport};
+pub(crate) use progress::{BacklogSnapshot, Counts, Phase, Progress, SweepReport};
 pub(crate) use settings::{sync_ages, sync_trash, sync_trash_later};
-pub use status::Status;
+pub(crate) use status::Status;
 pub(crate) use sweeper::Orphans;
-pub use throttle::Throttle;
-pub use worker::{Run, Tools};
+pub(crate) use throttle::Throttle;
+pub(crate) use worker::{Run, Tools};
 
-pub use crate::base::error::CollectionError;
-pub use crate::base::integrity::divergence::change_settings;
-pub use crate::compat::config::sync_settings;
-pub use crate::compat::moved::{Factor, Pace};
-pub use crate::compat::renamed_gc::{Swept, Waits, settle_ages};
+pub(crate) use crate::base::error::CollectionError;
+pub(crate) use crate::base::integrity::divergence::change_settings;
 
 /// The fraction of `gc.rate` in effect, as reported by the API and metrics. The rate is never
 /// lowered.

@@ -40,12 +40,11 @@ use crate::maintenance::archive;
 use crate::maintenance::gc::limits::VERIFY_CONCURRENCY;
 use crate::maintenance::gc::{self, CollectionError, Tools};
 
-pub use self::report::{Event, Finding, Kind, Report};
-pub use crate::compat::renamed::verify::Wanted;
+pub(crate) use self::report::{Event, Finding, Kind, Report};
 
 /// Compares the object store with the metadata.
 #[derive(Debug, Clone)]
-pub struct Verifier {
+pub(crate) struct Verifier {
     pub(crate) tools: Tools,
     // Whether the store belongs to this cluster. If so, its marker is checked, and a completed
     // verification lets a restored cluster delete again.
@@ -54,12 +53,12 @@ pub struct Verifier {
 
 /// The options of a verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct VerifyOptions {
+pub(crate) struct VerifyOptions {
     /// Whether to read every object and compare its digest. Otherwise only its existence and size
     /// are checked.
-    pub hash: bool,
+    pub(crate) hash: bool,
     /// The maximum rate of hashing, in bytes per second.
-    pub bytes_per_second: u64,
+    pub(crate) bytes_per_second: u64,
 }
 
 impl Default for VerifyOptions {
@@ -73,7 +72,7 @@ impl Default for VerifyOptions {
 
 /// The reason a verification did not complete.
 #[derive(Debug, thiserror::Error)]
-pub enum VerifyError {
+pub(crate) enum VerifyError {
     /// The caller stopped receiving events.
     #[error("the client disconnected")]
     Abandoned,
@@ -123,14 +122,14 @@ struct Checked {
 
 impl Verifier {
     /// Creates a verifier for a store that this cluster owns.
-    pub fn new(tools: Tools) -> Self {
+    pub(crate) fn new(tools: Tools) -> Self {
         let is_owned = true;
         Self { tools, is_owned }
     }
 
     /// Creates a verifier for metadata that is being restored and does not own the store yet. The
     /// marker does not match, and no operator has reviewed the findings.
-    pub fn for_restore(tools: Tools) -> Self {
+    pub(crate) fn for_restore(tools: Tools) -> Self {
         let is_owned = false;
         Self { tools, is_owned }
     }
@@ -140,7 +139,7 @@ impl Verifier {
     ///
     /// # Errors
     /// Returns [`VerifyError`]. Findings that were already reported remain valid.
-    pub async fn run(
+    pub(crate) async fn run(
         &self,
         options: VerifyOptions,
         events: &mpsc::Sender<Event>,

@@ -21,18 +21,16 @@ use crate::base::integrity::marker::marker_of;
 use crate::base::runtime::quorum::QuorumError;
 use crate::maintenance::archive;
 
-pub use crate::compat::renamed::bootstrap::{FoundingError, take_part};
-
 /// Returns the highest feature level that this node advertises: the level that its version
 /// supports, capped by `cluster.featurelevel`.
-pub fn feature_level(allowed: Option<u64>) -> u64 {
+pub(crate) fn feature_level(allowed: Option<u64>) -> u64 {
     let supported = bound("ROADSTEAD_FEATURE_LEVEL", FEATURE_LEVEL);
     allowed.map_or(supported, |allowed| allowed.min(supported))
 }
 
 /// The reason why a node must not serve with this store and metadata.
 #[derive(Debug, thiserror::Error)]
-pub enum BootstrapError {
+pub(crate) enum BootstrapError {
     /// The node has no metadata, but the store belongs to a cluster.
     #[error(
         "the object store belongs to cluster {found}, but this node has no metadata; point \
@@ -109,7 +107,7 @@ impl QuorumError for BootstrapError {
 /// # Errors
 /// Returns [`BootstrapError::StoreInUse`] or [`BootstrapError::StoreUnmarked`] if the store is not
 /// empty.
-pub async fn check_fresh(store: &dyn BlobStore) -> Result<(), BootstrapError> {
+pub(crate) async fn check_fresh(store: &dyn BlobStore) -> Result<(), BootstrapError> {
     check_unmarked(store).await?;
     // A registry that has only imported content or manifests has an archive, but no objects.
     let prefixes = [path::OBJECTS_PREFIX, path::ARCHIVE_LOG_PREFIX];
@@ -140,7 +138,7 @@ async fn check_unmarked(store: &dyn BlobStore) -> Result<(), BootstrapError> {
 ///
 /// # Errors
 /// Returns a [`BootstrapError`], after which the node must not serve.
-pub async fn join_or_bootstrap(
+pub(crate) async fn join_or_bootstrap(
     metadata: &Metadata,
     store: &dyn BlobStore,
 ) -> Result<Settings, BootstrapError> {

@@ -17,7 +17,7 @@ pub(super) fn watch(board: &Board, config: &NodeConfig) -> Result<Vec<Reloading<
     for (setting, mut paths) in configured(config) {
         // A pipe can be read only once. An invalid file stops the startup only if a client uses it.
         paths.retain(|path| path.is_file() && check(path).is_ok());
-        watchers.push(Reloading::watch_on(
+        watchers.push(Reloading::watch(
             board,
             setting,
             paths.clone(),

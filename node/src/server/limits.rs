@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// How long a stopping node tries to release its uploads, in addition to the drain timeout.
-pub const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a stopping node waits for Raft to stop, and then for its databases to close.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,22 +21,22 @@ pub(super) const SPARE_FREE_FACTOR: u64 = 3;
 /// Free bytes below which no snapshot is taken to free space. A snapshot first flushes up to 32 MiB
 /// that only the log holds, and a failed snapshot stops the node. No test reaches this limit,
 /// because it would need exact timing.
-pub const SNAPSHOT_BYTES: u64 = 48 << 20;
+pub(crate) const SNAPSHOT_BYTES: u64 = 48 << 20;
 
 /// Number of log entries after which a snapshot is taken, unless one is being sent. A restart
 /// replays about this many entries.
-pub const SNAPSHOT_AFTER_ENTRIES: u64 = 10_000;
+pub(crate) const SNAPSHOT_AFTER_ENTRIES: u64 = 10_000;
 
 /// How often the size of the log is checked. No test waits for this interval, but the compaction
 /// itself is tested.
-pub const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Log entries kept after a snapshot, for followers and the archive to catch up from.
-pub const LOG_ENTRIES_KEPT: u64 = 10_000;
+pub(crate) const LOG_ENTRIES_KEPT: u64 = 10_000;
 
 /// The initial grace period of a new cluster: the minimum time that content stays usable after a
 /// client has seen it. Tests check this value, and exercise its effect with a different one.
-pub const GRACE: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const GRACE: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// How often a restore checks the archive for signs of a running node.
 pub(super) const OWNER_POLL_INTERVAL: Duration = Duration::from_millis(500);

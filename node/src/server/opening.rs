@@ -180,7 +180,7 @@ async fn open(
         cluster,
     };
     spare::release_if_needed(&options.datadir);
-    let metadata = Metadata::open_on(board, &options).await?;
+    let metadata = Metadata::open(board, &options).await?;
     closing.own_metadata(metadata.clone());
     if let Some(error) = failure {
         with_quorum(|| stores.check(&metadata)).await?;
@@ -237,7 +237,7 @@ async fn cluster_of(
     };
     tracing::info!("advertising peer address {}", group.advertise);
     let tls = group.tls.map(|files| {
-        Tls::open_on(
+        Tls::open(
             board,
             TlsFiles {
                 ca: files.ca,

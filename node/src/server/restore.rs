@@ -47,7 +47,7 @@ use crate::maintenance::verify::{Event, Report, Verifier, VerifyError, VerifyOpt
 
 /// The reason why a restore failed.
 #[derive(Debug, thiserror::Error)]
-pub enum RestoreError {
+pub(crate) enum RestoreError {
     /// The data directory already contains metadata.
     #[error(
         "{} already contains metadata; move it or set another `cluster.datadir`",
@@ -133,7 +133,7 @@ pub enum RestoreError {
 ///
 /// # Errors
 /// Returns a [`RestoreError`], in which case the data directory does not exist.
-pub async fn restore(
+pub(crate) async fn restore(
     config: &Config,
     head: &BackupHead,
     pieces: impl Stream<Item = io::Result<BackupPiece>> + Send + Unpin,
@@ -350,7 +350,7 @@ async fn open_offline(config: &NodeConfig, datadir: &Path) -> Result<Metadata, O
         feature_level_max: bootstrap::feature_level(allowed),
         cluster: None,
     };
-    Box::pin(Metadata::open_on(&Board::default(), &options)).await
+    Box::pin(Metadata::open(&Board::default(), &options)).await
 }
 
 /// Returns the absolute path of the data directory, and the sibling staging directory that is
@@ -431,13 +431,13 @@ async fn propose(metadata: &Metadata, action: Action) -> Result<(), RestoreError
 
 /// Returns the period for which a backup's blobs are guaranteed to be kept, if the backup is older
 /// than that.
-pub fn is_too_old(head: &BackupHead, now_unix_ms: u64) -> Option<Duration> {
+pub(crate) fn is_too_old(head: &BackupHead, now_unix_ms: u64) -> Option<Duration> {
     let age_ms = now_unix_ms.saturating_sub(head.taken_at_unix_ms);
     (age_ms > head.reading_delay_ms).then(|| Duration::from_millis(head.reading_delay_ms))
 }
 
 /// Formats the error and its causes for the operator.
-pub fn sentence(error: &RestoreError) -> String {
+pub(crate) fn sentence(error: &RestoreError) -> String {
     with_causes(error)
 }
 

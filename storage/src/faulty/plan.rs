@@ -10,7 +10,6 @@ use crate::error::Error;
 
 /// The error that an injected failure returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum InjectedError {
     /// [`Error::Unavailable`]
     Unavailable,
@@ -42,7 +41,6 @@ impl InjectedError {
 
 /// The fault injected into one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Fault {
     /// Returns an error without making the call.
     Fail(InjectedError),

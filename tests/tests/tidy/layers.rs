@@ -35,7 +35,7 @@ const GROUPS: [&str; 7] = [
 ];
 
 /// The top-level modules that are not layers.
-const EXEMPT: [&str; 3] = ["compat", "fuzzing", "testing"];
+const EXEMPT: [&str; 3] = ["among", "fuzzing", "testing"];
 
 /// For each pair of importing and imported module, one file that contains such an import.
 type Imports<'a> = BTreeMap<(String, String), &'a str>;
@@ -237,17 +237,16 @@ fn released_paths_are_detected() {
 }
 
 #[test]
-fn downward_imports_tests_and_reexports_are_allowed() {
+fn downward_imports_and_tests_are_allowed() {
     assert_none(check(&[
         ("cli.rs", "use crate::base;"),
         (
             "base/a.rs",
             "use crate::base::{a::X, b::{Y, cli}}; // crate::cli",
         ),
-        ("base/a/x.rs", "use super::cli; pub use crate::compat::Old;"),
+        ("base/a/x.rs", "use super::cli;"),
         ("base/a/tests.rs", "use crate::cli;"),
         ("base/b.rs", "#[cfg(test)]\nuse crate::cli;"),
-        ("compat.rs", "pub use crate::cli;"),
         ("testing.rs", "use crate::cli;"),
     ]));
 }

@@ -276,7 +276,6 @@ fn is_same_name(a: &[u8], b: &[u8]) -> bool {
 
 /// What a search has found in a summary.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Match {
     /// The highest severity.
     pub severity: Severity,

@@ -49,7 +49,6 @@ const UNSCANNABLE_LAYERS: [(&str, &str); 7] = [
 
 /// What the descriptors of a manifest say about running and scanning it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Class {
     /// Docker accepts the descriptors, so it runs if a layer is a file system.
     Image,

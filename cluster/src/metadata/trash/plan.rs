@@ -14,7 +14,6 @@ use crate::metadata::{Fault, View};
 
 /// A set of entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Selection {
     /// What a retention run or an image deletion removed.
     Run(u64),
@@ -248,7 +247,6 @@ fn page<R: prost::Message + Default>(
 
 /// What a purge of some images destroys.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Purge {
     /// Tags precede manifests. A manifest that a remaining entry needs is not included.
     pub items: Vec<TrashItem>,

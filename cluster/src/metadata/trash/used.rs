@@ -16,7 +16,6 @@ use crate::metadata::{Fault, View, in_use, read};
 
 /// How an entry of the trash is in use.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Use {
     /// The sources that report its image.
     pub sources: BTreeSet<String>,

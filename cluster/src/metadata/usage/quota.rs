@@ -15,7 +15,6 @@ use crate::metadata::{keys, read};
 
 /// The bytes under a prefix, as its quota counts them.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Usage {
     /// What counts toward the quota.
     pub used: u64,

@@ -73,7 +73,7 @@ impl KeySource {
             let discovery = Discovery::new(board, provider)?;
             return Ok(Self::Discovery(Box::new(discovery)));
         };
-        let keys = Reloading::watch_on(board, "auth.workloads", vec![path.clone()], move |files| {
+        let keys = Reloading::watch(board, "auth.workloads", vec![path.clone()], move |files| {
             let set: Value = serde_json::from_str(&decode(&files[0]))
                 .map_err(|error| format!("{}: invalid JSON: {error}", path.display()))?;
             Keys::parse(&set).map_err(|error| format!("{}: {error}", path.display()))

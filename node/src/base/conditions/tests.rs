@@ -219,9 +219,7 @@ async fn two_nodes_in_one_process_report_their_own_conditions() {
             feature_level_max: FEATURE_LEVEL,
             cluster: None,
         };
-        let node = Metadata::open_on(&Board::default(), &options)
-            .await
-            .unwrap();
+        let node = Metadata::open(&Board::default(), &options).await.unwrap();
         let mut found = Found::default();
         found.add(&catalog::DISK_LOW, THIS_NODE, name);
         raise_for(node.board(), "test", found, Duration::ZERO);

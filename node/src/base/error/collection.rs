@@ -2,7 +2,7 @@
 
 /// The reason a GC cycle did not complete. The next cycle starts from the beginning.
 #[derive(Debug, thiserror::Error)]
-pub enum CollectionError {
+pub(crate) enum CollectionError {
     /// This node is not the leader, and only the leader runs GC.
     #[error("garbage collection runs on the leader, which has just changed; try again")]
     NotLeader,
@@ -56,7 +56,7 @@ impl From<roadstead_cluster::CommandError> for CollectionError {
 
 impl CollectionError {
     /// Returns whether the cycle was interrupted by an expected condition rather than a failure.
-    pub fn is_pause(&self) -> bool {
+    pub(crate) fn is_pause(&self) -> bool {
         matches!(
             self,
             Self::Paused | Self::Unverified | Self::NotLeader | Self::Stopping

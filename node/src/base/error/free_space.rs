@@ -10,7 +10,7 @@ pub(super) const METADATA_DISK: &str = "the metadata disk (`cluster.datadir`)";
 
 /// The free space on a file system, and the amount that must stay free.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FreeSpace {
+pub(crate) struct FreeSpace {
     pub(crate) directory: PathBuf,
     pub(crate) has_blobs: bool,
     pub(crate) free: u64,

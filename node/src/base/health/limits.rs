@@ -3,4 +3,4 @@
 use std::time::Duration;
 
 /// Timeout of the health checks that have no configurable timeout.
-pub const HEALTH_CHECK_TIME: Duration = Duration::from_secs(10);
+pub(crate) const HEALTH_CHECK_TIME: Duration = Duration::from_secs(10);

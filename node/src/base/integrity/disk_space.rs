@@ -15,12 +15,10 @@ use rustix::fs::statvfs;
 use tokio::sync::Notify;
 
 use super::limits::SPACE_CHECK_INTERVAL;
-pub use crate::base::error::FreeSpace;
+pub(crate) use crate::base::error::FreeSpace;
 use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
 use crate::config::Reserve;
-
-pub use crate::compat::renamed::disk_space::{CopyRoom, Room};
 
 /// A directory whose file system is monitored.
 pub(crate) struct Disk {
@@ -35,7 +33,7 @@ pub(crate) struct Disk {
 /// The free space monitor of a node. Clones share its state, and polling stops when the last one is
 /// dropped. A monitor without directories always reports enough space.
 #[derive(Clone, Debug, Default)]
-pub struct Space {
+pub(crate) struct Space {
     usage: Arc<Usage>,
     // The polling thread exits when all clones of this sender are dropped.
     _poller: Option<mpsc::SyncSender<()>>,
@@ -55,7 +53,7 @@ struct Usage {
 /// A disk space reservation for copying blobs. Dropping it releases the space.
 #[derive(Debug)]
 #[must_use = "it lasts as long as the copy"]
-pub struct CopyReservation {
+pub(crate) struct CopyReservation {
     space: Space,
     bytes: u64,
 }
@@ -65,7 +63,7 @@ impl CopyReservation {
     ///
     /// # Errors
     /// Returns [`RegistryError::Short`], or the error of the copy.
-    pub async fn copy<T>(
+    pub(crate) async fn copy<T>(
         &self,
         copying: impl Future<Output = Result<T, RegistryError>>,
     ) -> Result<T, RegistryError> {
@@ -144,7 +142,7 @@ impl Space {
     ///
     /// # Errors
     /// Returns [`RegistryError::Short`] with the state of the file system that is low on space.
-    pub fn check(&self) -> Result<(), RegistryError> {
+    pub(crate) fn check(&self) -> Result<(), RegistryError> {
         if !self.usage.is_low.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -162,7 +160,7 @@ impl Space {
     ///
     /// # Errors
     /// See [`Self::check`].
-    pub fn set_aside(&self, bytes: u64) -> Result<CopyReservation, RegistryError> {
+    pub(crate) fn set_aside(&self, bytes: u64) -> Result<CopyReservation, RegistryError> {
         let (filesystems, copying) = (lock(&self.usage.filesystems), &self.usage.copying);
         if bytes > 0 {
             let others = copying.load(Ordering::Relaxed);

@@ -26,8 +26,6 @@ use super::marker::{GuardError, StoreGuard};
 use crate::base::error::{CollectionError, Source};
 use crate::base::runtime::leader::LeaderWorker;
 
-pub use crate::compat::renamed::divergence::{leave, of_life};
-
 /// Checks the store for heartbeats that are ahead of the metadata, and suspends GC until
 /// `roadstead verify` if there are any. Returns the resulting settings and the keys of all
 /// heartbeats of this cluster.
@@ -35,7 +33,9 @@ pub use crate::compat::renamed::divergence::{leave, of_life};
 /// # Errors
 /// Returns [`CollectionError`] if the metadata or the store is unavailable, or the store belongs to
 /// another cluster.
-pub async fn compare(guard: &StoreGuard) -> Result<(Settings, Vec<ObjectKey>), CollectionError> {
+pub(crate) async fn compare(
+    guard: &StoreGuard,
+) -> Result<(Settings, Vec<ObjectKey>), CollectionError> {
     let metadata = guard.metadata();
     let found = list_all(guard.store()).await?;
     // Read the settings after the listing. Earlier settings could miss a heartbeat written in
@@ -95,7 +95,7 @@ async fn list_all(store: &dyn BlobStore) -> Result<Vec<ObjectKey>, StoreError> {
 ///
 /// # Errors
 /// Fails if the store cannot be listed.
-pub async fn heartbeats_of(
+pub(crate) async fn heartbeats_of(
     store: &dyn BlobStore,
     marker: &Marker,
 ) -> Result<Vec<ObjectKey>, StoreError> {
@@ -123,13 +123,13 @@ pub(crate) async fn last_heartbeat(
 ///
 /// # Errors
 /// Returns [`CollectionError`] if deleting is not safe.
-pub async fn allow_delete(guard: &StoreGuard) -> Result<(), CollectionError> {
+pub(crate) async fn allow_delete(guard: &StoreGuard) -> Result<(), CollectionError> {
     let (settings, _keys) = compare(guard).await?;
     Ok(super::ownership::check_settings(&settings)?)
 }
 
 /// Returns the time between two heartbeats. Another writer is detected within three intervals.
-pub fn interval() -> Duration {
+pub(crate) fn interval() -> Duration {
     let usual = milliseconds(HEARTBEAT);
     // Tests override the interval with a shorter one.
     Duration::from_millis(bound("ROADSTEAD_HEARTBEAT_MS", usual))
@@ -139,7 +139,7 @@ pub fn interval() -> Duration {
 ///
 /// # Errors
 /// See [`compare`]. The next heartbeat makes up for a failed one.
-pub async fn write_heartbeat(guard: &StoreGuard) -> Result<(), CollectionError> {
+pub(crate) async fn write_heartbeat(guard: &StoreGuard) -> Result<(), CollectionError> {
     let (settings, previous) = compare(guard).await?;
     // Use a random step. Two clusters that write at the same moment would not detect each other if
     // both added one.
@@ -176,7 +176,7 @@ fn prefix(settings: &Settings) -> String {
 ///
 /// # Errors
 /// Returns [`CollectionError`] if the proposal fails or is refused.
-pub async fn change_settings(
+pub(crate) async fn change_settings(
     metadata: &Metadata,
     change: ChangeSettings,
 ) -> Result<(), CollectionError> {

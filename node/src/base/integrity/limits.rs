@@ -4,16 +4,16 @@ use std::time::Duration;
 
 /// Interval at which a node checks that the object store still belongs to its cluster. A cluster
 /// whose store was taken over can keep accepting pushes for this long.
-pub const STORE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const STORE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Interval at which the leader writes a heartbeat object to the store. A rollback of the metadata
 /// by less than this goes undetected. Each heartbeat also persists cluster time, so a killed leader
 /// loses at most this much of it. No test waits so long: the tests of copied metadata shorten it.
-pub const HEARTBEAT: Duration = Duration::from_secs(60);
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(60);
 
 /// Interval at which free disk space is polled. In this time, a fast disk writes less than the
 /// usual reserve of a large one. If it writes more, the write itself fails.
-pub const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long an operation with an outside effect waits for the first check of the store.
 pub(crate) const FIRST_CHECK_TIMEOUT: Duration = Duration::from_secs(5);

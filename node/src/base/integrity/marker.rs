@@ -23,7 +23,7 @@ use crate::base::mutex::lock;
 
 /// Checks the store's marker and keeps the resulting alarm. Clones share the alarm.
 #[derive(Debug, Clone)]
-pub struct StoreGuard {
+pub(crate) struct StoreGuard {
     metadata: Metadata,
     store: Arc<dyn BlobStore>,
     alarm: Arc<Mutex<Alarm>>,
@@ -68,7 +68,7 @@ impl Alarm {
 
 /// The reason a marker check failed.
 #[derive(Debug, thiserror::Error)]
-pub enum GuardError {
+pub(crate) enum GuardError {
     /// The store does not belong to this cluster.
     #[error("{0}")]
     Alarm(String),
@@ -92,7 +92,7 @@ impl From<GuardError> for RegistryError {
 
 impl StoreGuard {
     /// Creates a guard for `store`.
-    pub fn new(metadata: Metadata, store: Arc<dyn BlobStore>) -> Self {
+    pub(crate) fn new(metadata: Metadata, store: Arc<dyn BlobStore>) -> Self {
         Self {
             metadata,
             store,
@@ -108,7 +108,7 @@ impl StoreGuard {
     ///
     /// # Errors
     /// Returns [`GuardError`], in which case nothing may be deleted.
-    pub async fn recheck(&self) -> Result<Settings, GuardError> {
+    pub(crate) async fn recheck(&self) -> Result<Settings, GuardError> {
         let settings = self.metadata.settings().await?;
         let own = Uuid::try_parse(&settings.cluster_id).ok();
         let recheck = lock(&self.alarm).begin();
@@ -186,17 +186,17 @@ impl StoreGuard {
     }
 
     /// Returns the cluster's metadata.
-    pub fn metadata(&self) -> &Metadata {
+    pub(crate) fn metadata(&self) -> &Metadata {
         &self.metadata
     }
 
     /// Returns the guarded store.
-    pub fn store(&self) -> &dyn BlobStore {
+    pub(crate) fn store(&self) -> &dyn BlobStore {
         &*self.store
     }
 
     /// Returns the reason for the alarm, if it is raised.
-    pub fn alarm(&self) -> Option<String> {
+    pub(crate) fn alarm(&self) -> Option<String> {
         lock(&self.alarm).reason.clone()
     }
 
@@ -204,7 +204,7 @@ impl StoreGuard {
     ///
     /// # Errors
     /// Returns [`RegistryError::StoreChanged`] while the alarm is raised.
-    pub fn check(&self) -> Result<(), RegistryError> {
+    pub(crate) fn check(&self) -> Result<(), RegistryError> {
         self.alarm()
             .map_or(Ok(()), |_reason| Err(RegistryError::StoreChanged))
     }

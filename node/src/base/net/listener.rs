@@ -14,10 +14,10 @@ use crate::config::Address;
 
 /// A TCP listener that is bound but not yet served.
 #[derive(Debug)]
-pub struct Bound {
+pub(crate) struct Bound {
     listener: TcpListener,
     /// The local address of the listener.
-    pub address: SocketAddr,
+    pub(crate) address: SocketAddr,
 }
 
 impl Bound {
@@ -30,7 +30,7 @@ impl Bound {
     ///
     /// # Errors
     /// Returns the error of the last attempt.
-    pub fn bind(address: &Address) -> io::Result<Self> {
+    pub(crate) fn bind(address: &Address) -> io::Result<Self> {
         let mut last = io::Error::new(
             io::ErrorKind::AddrNotAvailable,
             "the host resolves to no address",
@@ -50,7 +50,7 @@ impl Bound {
     }
 
     /// Returns the underlying listener, for use by another server.
-    pub fn into_listener(self) -> TcpListener {
+    pub(crate) fn into_listener(self) -> TcpListener {
         self.listener
     }
 }

@@ -72,11 +72,11 @@ impl Acceptor {
                     report_expiry(&reported, names[0], &parsed);
                     Ok(parsed)
                 };
-                Source::Files(Reloading::watch_on(board, names[0], paths, parse)?)
+                Source::Files(Reloading::watch(board, names[0], paths, parse)?)
             }
             CertificateSource::Acme(acme) => Source::Acme(Arc::new(Issuer::open(board, acme)?)),
         };
-        let config = Reloading::watch_on(board, names[1], settings.client_cas.clone(), {
+        let config = Reloading::watch(board, names[1], settings.client_cas.clone(), {
             let board = board.clone();
             let settings = settings.clone();
             let source = source.clone();

@@ -1,39 +1,39 @@
 //! Limits of the process, derived from its file descriptor limit.
 
 /// Maximum number of open connections per node. Further connections wait in the kernel's backlog.
-pub const CONNECTIONS_MAX: usize = 16_384;
+pub(crate) const CONNECTIONS_MAX: usize = 16_384;
 
 /// Maximum number of blobs that a node streams in chunks concurrently: those from a bucket, and all
 /// over HTTP/2. Each holds two of the store's chunks in memory. Further requests wait, then get
 /// 429.
-pub const BLOBS_IN_CHUNKS_MAX: usize = 1_024;
+pub(crate) const BLOBS_IN_CHUNKS_MAX: usize = 1_024;
 
 /// Maximum number of open upload sessions per node. Idle sessions are evicted when the limit is
 /// reached. If none is idle, new uploads wait, then get 429.
-pub const UPLOADS_OPEN_MAX: usize = 2_048;
+pub(crate) const UPLOADS_OPEN_MAX: usize = 2_048;
 
 /// File descriptors reserved for the databases, plus a few for the rest of the process.
-pub const FILES_RESERVED: u64 = 640;
+pub(crate) const FILES_RESERVED: u64 = 640;
 
 /// Minimum file descriptor limit at which the node starts. It covers the databases, connections and
 /// uploads.
-pub const FILE_DESCRIPTORS_MIN: u64 = 1_024;
+pub(crate) const FILE_DESCRIPTORS_MIN: u64 = 1_024;
 
 /// Concurrency limits that keep a node from running out of file descriptors. Each connection can
 /// hold a socket and a blob file. Each upload, and each blob streamed in chunks, can hold one file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Capacity {
+pub(crate) struct Capacity {
     /// The maximum number of connections, across all workers.
-    pub connections: usize,
+    pub(crate) connections: usize,
     /// The maximum number of upload sessions.
-    pub uploads: usize,
+    pub(crate) uploads: usize,
     /// The maximum number of blobs streamed in chunks.
-    pub in_chunks: usize,
+    pub(crate) in_chunks: usize,
 }
 
 impl Capacity {
     /// Returns the capacity for a limit of `files` open files. `None` means unlimited.
-    pub fn of(files: Option<u64>) -> Self {
+    pub(crate) fn of(files: Option<u64>) -> Self {
         let spare = files.map_or(u64::MAX, |files| files.saturating_sub(FILES_RESERVED));
         let part = |share: u64, max: usize| {
             usize::try_from(spare / share)

@@ -123,7 +123,7 @@ impl Keyring {
             Some((name, contents)) => Keys::parse(contents).map_err(|it| format!("{name}: {it}")),
             None => Ok(Keys::default()),
         };
-        let keys = Reloading::watch_on(board, "secrets.keyfile", paths, parse);
+        let keys = Reloading::watch(board, "secrets.keyfile", paths, parse);
         let file = config.secrets.key_file.clone();
         keys.map(|keys| Self { keys, file })
             .map_err(|error| format!("secrets.keyfile: {error}"))

@@ -18,32 +18,32 @@ use crate::config::Log;
 
 /// The logged fields of a request. Most come from the client and are untrusted.
 #[derive(Clone, Copy, Debug)]
-pub struct Entry<'a> {
+pub(crate) struct Entry<'a> {
     /// The address of the client.
-    pub remote: Option<IpAddr>,
+    pub(crate) remote: Option<IpAddr>,
     /// The authenticated user.
-    pub user: Option<&'a str>,
+    pub(crate) user: Option<&'a str>,
     /// When the request arrived.
-    pub received_at: SystemTime,
+    pub(crate) received_at: SystemTime,
     /// The method, such as `GET`.
-    pub method: &'a str,
+    pub(crate) method: &'a str,
     /// The path and query, as the client sent it.
-    pub target: &'a str,
+    pub(crate) target: &'a str,
     /// The version of the protocol, such as `HTTP/1.1`.
-    pub protocol: &'a str,
+    pub(crate) protocol: &'a str,
     /// The response status.
-    pub status: u16,
+    pub(crate) status: u16,
     /// The number of response body bytes sent.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// The digest of the manifest that was served or stored, or else the `Referer` header.
-    pub referer: Option<&'a [u8]>,
+    pub(crate) referer: Option<&'a [u8]>,
     /// The `User-Agent` header.
-    pub user_agent: Option<&'a [u8]>,
+    pub(crate) user_agent: Option<&'a [u8]>,
 }
 
 /// The access log writer. Clones share the same output.
 #[derive(Clone, Debug)]
-pub struct AccessLog {
+pub(crate) struct AccessLog {
     /// `None` if the access log is disabled.
     spool: Option<Arc<Spool>>,
 }
@@ -53,7 +53,7 @@ impl AccessLog {
     ///
     /// # Errors
     /// Fails if the writer thread cannot be spawned.
-    pub fn start(config: &Log) -> io::Result<Self> {
+    pub(crate) fn start(config: &Log) -> io::Result<Self> {
         if config.is_access_log_disabled {
             return Ok(Self { spool: None });
         }
@@ -67,24 +67,24 @@ impl AccessLog {
     }
 
     /// Returns whether the log is enabled, so that a caller can skip building an entry.
-    pub fn is_enabled(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.spool.is_some()
     }
 
     /// Queues a line without blocking. The line is dropped if the buffer is full.
-    pub fn record(&self, entry: &Entry<'_>) {
+    pub(crate) fn record(&self, entry: &Entry<'_>) {
         if let Some(spool) = &self.spool {
             spool.push(line(entry).as_bytes());
         }
     }
 
     /// Waits until all queued lines are written. Returns false on timeout.
-    pub fn flush(&self, within: Duration) -> bool {
+    pub(crate) fn flush(&self, within: Duration) -> bool {
         self.spool.as_ref().is_none_or(|spool| spool.flush(within))
     }
 
     /// Returns the counter of dropped lines.
-    pub fn dropped(&self) -> Dropped {
+    pub(crate) fn dropped(&self) -> Dropped {
         let spool = self.spool.as_ref();
         spool.map(|spool| spool.dropped()).unwrap_or_default()
     }

@@ -4,26 +4,26 @@ use std::time::Duration;
 
 /// Maximum bytes buffered for one log stream, which is a few thousand lines. The same amount again
 /// may be in the process of being written. Further lines are dropped and counted.
-pub const LOG_PENDING_BYTES_MAX: usize = 1024 * 1024;
+pub(crate) const LOG_PENDING_BYTES_MAX: usize = 1024 * 1024;
 
 /// How long lines are batched after a write. Under load, the writer thread then wakes fifty times a
 /// second instead of once per line. No test reaches it, because it is an optimization and not an
 /// externally visible limit.
-pub const LOG_BATCH_DELAY: Duration = Duration::from_millis(20);
+pub(crate) const LOG_BATCH_DELAY: Duration = Duration::from_millis(20);
 
 /// Buffered bytes that end the batching early: half of the buffer, so that no line is dropped
 /// meanwhile.
-pub const LOG_BATCH_BYTES: usize = LOG_PENDING_BYTES_MAX / 2;
+pub(crate) const LOG_BATCH_BYTES: usize = LOG_PENDING_BYTES_MAX / 2;
 
 /// The delay before the writer retries a non-blocking stream that is full.
-pub const LOG_STREAM_PAUSE: Duration = Duration::from_millis(10);
+pub(crate) const LOG_STREAM_PAUSE: Duration = Duration::from_millis(10);
 
 /// How long an exiting process waits for the last lines to be written. No test reaches it; the wait
 /// is tested with a shorter timeout.
-pub const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum length in bytes of one logged value, which may contain client input.
-pub const LOG_TEXT_BYTES_MAX: usize = 32 * 1024;
+pub(crate) const LOG_TEXT_BYTES_MAX: usize = 32 * 1024;
 
 /// Maximum bytes of a client-controlled field in the access log, before escaping.
-pub const ACCESS_LOG_FIELD_BYTES_MAX: usize = 2_048;
+pub(crate) const ACCESS_LOG_FIELD_BYTES_MAX: usize = 2_048;

@@ -42,8 +42,7 @@ const LIBRARIES: &str = "openraft=error,actix_server=error,actix_http=off,h2=off
 
 /// An error in setting up or reconfiguring the log.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum Error {
+pub(crate) enum Error {
     /// The filter, from `RUST_LOG` or an operator, is invalid.
     #[error("invalid RUST_LOG {text:?}; expected a filter such as info,roadstead=debug")]
     Filter {
@@ -65,14 +64,14 @@ pub enum Error {
 
 /// The log of this process. Dropping it waits briefly for the last lines to be written.
 #[derive(Debug)]
-pub struct Logs {
+pub(crate) struct Logs {
     spool: Arc<Spool>,
     filter: Filter,
 }
 
 /// A handle for changing the log filter at run time. Clones share the filter.
 #[derive(Debug, Clone)]
-pub struct Filter {
+pub(crate) struct Filter {
     handle: reload::Handle<EnvFilter, Registry>,
 }
 
@@ -81,7 +80,7 @@ impl Filter {
     ///
     /// # Errors
     /// Fails if the filter is invalid or the subscriber has been dropped.
-    pub fn set(&self, text: &str) -> Result<(), Error> {
+    pub(crate) fn set(&self, text: &str) -> Result<(), Error> {
         let filter = parse(&format!("{LIBRARIES},{text}"), text)?;
         self.handle.reload(filter).map_err(Error::Gone)
     }
@@ -100,7 +99,7 @@ impl Filter {
 /// # Errors
 /// Fails if `RUST_LOG` is invalid, the writer thread cannot be spawned, or a subscriber is already
 /// installed.
-pub fn install(config: &config::Log) -> Result<Logs, Error> {
+pub(crate) fn install(config: &config::Log) -> Result<Logs, Error> {
     let refinement = std::env::var_os(FILTER_VARIABLE).unwrap_or_default();
     let filter = filter(config.level, &refinement.to_string_lossy())?;
     let style = Arc::new(Style::new(config));
@@ -117,17 +116,17 @@ pub fn install(config: &config::Log) -> Result<Logs, Error> {
 
 impl Logs {
     /// Waits until all queued lines are written. Returns false on timeout.
-    pub fn flush(&self, within: Duration) -> bool {
+    pub(crate) fn flush(&self, within: Duration) -> bool {
         self.spool.flush(within)
     }
 
     /// Returns a handle to the log filter.
-    pub fn filter(&self) -> Filter {
+    pub(crate) fn filter(&self) -> Filter {
         self.filter.clone()
     }
 
     /// Returns the counter of dropped lines.
-    pub fn dropped(&self) -> Dropped {
+    pub(crate) fn dropped(&self) -> Dropped {
         self.spool.dropped()
     }
 }

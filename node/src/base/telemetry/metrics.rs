@@ -35,11 +35,10 @@ mod process;
 #[cfg(test)]
 mod tests;
 
-pub use crate::compat::moved::CollectionState;
-pub use labels::{Handler, Method};
+pub(crate) use labels::{Handler, Method};
 
 /// The content type of the output of [`Metrics::encode`].
-pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 // The default buckets of Distribution's metrics library.
 const REQUEST_SECONDS: [f64; 13] = [
@@ -52,7 +51,7 @@ const STORAGE_SECONDS: [f64; 11] = [
 const SIZES: i32 = 22;
 
 /// All metrics of a node.
-pub struct Metrics {
+pub(crate) struct Metrics {
     registry: Registry,
     http: Http,
     storage_seconds: Family<StorageLabels, Histogram>,
@@ -121,38 +120,38 @@ pub(crate) struct KindLabels {
 
 /// The details of a completed request.
 #[derive(Clone, Copy, Debug)]
-pub struct Completed {
+pub(crate) struct Completed {
     /// The method.
-    pub method: Method,
+    pub(crate) method: Method,
     /// The response status.
-    pub status: u16,
+    pub(crate) status: u16,
     /// The number of request body bytes received.
-    pub request_bytes: u64,
+    pub(crate) request_bytes: u64,
     /// The number of response body bytes sent.
-    pub response_bytes: u64,
+    pub(crate) response_bytes: u64,
 }
 
 /// A node's Raft status, for export as metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RaftState {
+pub(crate) struct RaftState {
     /// Whether this node is the leader.
-    pub is_leader: bool,
+    pub(crate) is_leader: bool,
     /// The current term.
-    pub term: u64,
+    pub(crate) term: u64,
     /// Index of the last entry in the log.
-    pub last_log_index: u64,
+    pub(crate) last_log_index: u64,
     /// Index of the last entry applied on this node.
-    pub last_applied_index: u64,
+    pub(crate) last_applied_index: u64,
     /// Index of the last entry in the snapshot.
-    pub snapshot_index: u64,
+    pub(crate) snapshot_index: u64,
     /// Expiry of the node's peer certificate, in seconds since the Unix epoch.
-    pub certificate_expires: Option<i64>,
+    pub(crate) certificate_expires: Option<i64>,
 }
 
 impl Metrics {
     /// Creates the registry with all metrics at zero.
     #[must_use]
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut registry = Registry::default();
         let labels = [("version", env!("CARGO_PKG_VERSION"))];
         registry.register(
@@ -209,7 +208,7 @@ impl Metrics {
 
     /// Counts a request as in flight until the returned guard is dropped.
     #[must_use]
-    pub fn request_started(self: &Arc<Self>, handler: Handler) -> RequestInFlight {
+    pub(crate) fn request_started(self: &Arc<Self>, handler: Handler) -> RequestInFlight {
         let handler = handler.as_str();
         let in_flight = self
             .http
@@ -226,13 +225,13 @@ impl Metrics {
 
     /// Counts an upload as open until the returned guard is dropped.
     #[must_use]
-    pub fn upload_opened(&self) -> UploadOpen {
+    pub(crate) fn upload_opened(&self) -> UploadOpen {
         self.uploads_open.inc();
         UploadOpen(self.uploads_open.clone())
     }
 
     /// Counts bytes of a blob that a client sent.
-    pub fn upload_bytes_received(&self, bytes: u64) {
+    pub(crate) fn upload_bytes_received(&self, bytes: u64) {
         self.upload_bytes.inc_by(bytes);
     }
 
@@ -242,7 +241,7 @@ impl Metrics {
     }
 
     /// Counts a message that was refused. `actor` is the name of a type of actor.
-    pub fn mailbox_full(&self, actor: &'static str) {
+    pub(crate) fn mailbox_full(&self, actor: &'static str) {
         self.mailbox_full
             .get_or_create(&ActorLabels { actor })
             .inc();
@@ -255,7 +254,7 @@ impl Metrics {
 
     /// Returns the recent average latency of requests that transfer little data, or `None` if there
     /// were none recently.
-    pub fn recent_latency(&self) -> Option<Duration> {
+    pub(crate) fn recent_latency(&self) -> Option<Duration> {
         self.latency.recent()
     }
 
@@ -266,19 +265,19 @@ impl Metrics {
 
     /// Returns whether this node has served clients recently. Probes of the API root, such as those
     /// of load balancers, do not count.
-    pub fn is_serving(&self) -> bool {
+    pub(crate) fn is_serving(&self) -> bool {
         self.latency.is_serving()
     }
 
     /// Exports the number of dropped lines of the log named `log`.
-    pub fn show_dropped(&self, log: &'static str, dropped: Dropped) {
+    pub(crate) fn show_dropped(&self, log: &'static str, dropped: Dropped) {
         lock(&self.sources.dropped).insert(log, dropped);
     }
 
     /// Sets the function that supplies the Raft status at each scrape.
     ///
     /// The Raft metrics are absent until this is called, and while `source` returns `None`.
-    pub fn show_raft(&self, source: impl Fn() -> Option<RaftState> + Send + Sync + 'static) {
+    pub(crate) fn show_raft(&self, source: impl Fn() -> Option<RaftState> + Send + Sync + 'static) {
         *lock(&self.sources.raft) = Some(Arc::new(source));
     }
 
@@ -300,7 +299,7 @@ impl Metrics {
 
     /// Encodes all metrics in the format of [`CONTENT_TYPE`].
     #[must_use]
-    pub fn encode(&self) -> String {
+    pub(crate) fn encode(&self) -> String {
         let mut text = String::new();
         if let Err(error) = text::encode(&mut text, &self.registry) {
             // The partial text lacks the `# EOF` line, so a scraper cannot mistake it for a
@@ -377,7 +376,7 @@ fn register_metric<M: Metric + Clone>(
 
 /// A guard that counts a request as in flight.
 #[derive(Debug)]
-pub struct RequestInFlight {
+pub(crate) struct RequestInFlight {
     metrics: Arc<Metrics>,
     in_flight: Gauge,
     handler: &'static str,
@@ -386,7 +385,7 @@ pub struct RequestInFlight {
 
 impl RequestInFlight {
     /// Counts the request and measures its duration and sizes.
-    pub fn complete(self, completed: Completed) {
+    pub(crate) fn complete(self, completed: Completed) {
         let (http, handler) = (&self.metrics.http, self.handler);
         let took = self.since.elapsed();
         let (method, code) = (completed.method.as_str(), completed.status);
@@ -433,7 +432,7 @@ impl Drop for RequestInFlight {
 
 /// A guard that counts an upload as open on this node.
 #[derive(Debug)]
-pub struct UploadOpen(Gauge);
+pub(crate) struct UploadOpen(Gauge);
 
 impl Drop for UploadOpen {
     fn drop(&mut self) {

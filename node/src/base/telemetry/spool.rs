@@ -21,11 +21,11 @@ pub(super) type Notice = Box<dyn Fn(u64) -> Vec<u8> + Send>;
 
 /// A counter of the lines dropped from one log.
 #[derive(Clone, Debug, Default)]
-pub struct Dropped(Arc<AtomicU64>);
+pub(crate) struct Dropped(Arc<AtomicU64>);
 
 impl Dropped {
     /// Returns the number of lines dropped since the process started.
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 

@@ -38,7 +38,7 @@ impl Registry {
 
     /// Returns the size of a blob (end-2, `HEAD`). A client may rely on a successful `HEAD` for one
     /// grace period, so this renews the hold if less than that remains.
-    pub async fn stat_blob(
+    pub(crate) async fn stat_blob(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
@@ -85,7 +85,7 @@ impl Registry {
     }
 
     /// Removes a blob from a repository (end-10).
-    pub async fn delete_blob(
+    pub(crate) async fn delete_blob(
         &self,
         repository: &RepositoryName,
         digest: &Digest,

@@ -121,7 +121,7 @@ impl Registry {
 
     /// Checks the stored object of a digest before it is pushed again, because the new bytes are
     /// kept only if the blob is absent or marked damaged.
-    pub async fn check_before_push(&self, digest: &Digest) -> Result<(), RegistryError> {
+    pub(crate) async fn check_before_push(&self, digest: &Digest) -> Result<(), RegistryError> {
         self.check_content(digest, STORED_CHECK_TIMEOUT).await
     }
 
@@ -130,7 +130,7 @@ impl Registry {
     ///
     /// Local files are read and hashed, for at most `limit`, because only reading reveals disk
     /// errors. The object must fail twice before it counts as damaged.
-    pub async fn check_stored(
+    pub(crate) async fn check_stored(
         &self,
         digest: &Digest,
         limit: Duration,

@@ -26,7 +26,7 @@ use crate::content::blob_cache::{self, BlobCache, Source};
 
 /// The result of opening a blob for a client.
 #[derive(Debug)]
-pub enum OpenBlob {
+pub(crate) enum OpenBlob {
     /// The store serves the blob directly at this URL.
     Elsewhere(Url),
     /// This node streams the blob.
@@ -76,7 +76,7 @@ impl Registry {
     ///
     /// If the client is redirected to the store, the object is not checked and the store applies
     /// the range.
-    pub async fn open_blob(
+    pub(crate) async fn open_blob(
         &self,
         repository: &RepositoryName,
         digest: &Digest,

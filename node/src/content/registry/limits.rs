@@ -5,28 +5,28 @@ use std::time::Duration;
 /// Maximum time spent reading a stored blob before the same digest is pushed again. If the client
 /// waited longer, a proxy in front of the registry would time out. No test reaches it: that would
 /// take a large blob on a slow disk.
-pub const STORED_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const STORED_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of source repositories tried for a mount without `from`.
-pub const MOUNT_SOURCES_MAX: usize = 10;
+pub(crate) const MOUNT_SOURCES_MAX: usize = 10;
 
 /// Time that a manifest, an upload or a blob download waits for capacity.
-pub const CAPACITY_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const CAPACITY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time that an upload session can be idle before the node releases it. The upload remains, and the
 /// next request claims it.
-pub const UPLOAD_IDLE: Duration = Duration::from_secs(60);
+pub(crate) const UPLOAD_IDLE: Duration = Duration::from_secs(60);
 
 /// Time that a session can be idle while other uploads wait for a slot. An active client sends its
 /// next request sooner.
-pub const UPLOAD_YIELDS: Duration = Duration::from_secs(1);
+pub(crate) const UPLOAD_YIELDS: Duration = Duration::from_secs(1);
 
 /// Maximum number of requests that can wait for an upload while one is being processed. A client
 /// sends one at a time.
-pub const UPLOAD_MAILBOX: usize = 8;
+pub(crate) const UPLOAD_MAILBOX: usize = 8;
 
 /// Maximum number of pending manifest writes per repository. Each takes one write to the Raft log.
-pub const REPOSITORY_MAILBOX: usize = 256;
+pub(crate) const REPOSITORY_MAILBOX: usize = 256;
 
 /// Larger manifests are written one at a time per repository. Concurrent ones would wait for each
 /// other in the Raft log and time out together.
@@ -35,51 +35,51 @@ pub(crate) const PIPELINED_MANIFEST_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of attempts to reach a repository's actor, which is restarted if it stops during
 /// a request. That can happen once by chance, and the limit keeps a request from waiting forever.
 /// No test reaches it: an actor would have to stop repeatedly during one request.
-pub const REPOSITORY_TRIES: usize = 3;
+pub(crate) const REPOSITORY_TRIES: usize = 3;
 
 /// Maximum number of repository actors per node.
-pub const REPOSITORIES_ACTIVE_MAX: usize = 10_000;
+pub(crate) const REPOSITORIES_ACTIVE_MAX: usize = 10_000;
 
 /// Time that a repository can be idle before its actor stops.
-pub const REPOSITORY_IDLE: Duration = Duration::from_secs(60);
+pub(crate) const REPOSITORY_IDLE: Duration = Duration::from_secs(60);
 
 /// Maximum number of concurrent upload claims per node. Each may have to copy the upload with its
 /// own buffers. Further claims wait.
-pub const CLAIMS_MAX: usize = 64;
+pub(crate) const CLAIMS_MAX: usize = 64;
 
 /// Maximum number of attempts to claim an upload when another node wins the race. No test reaches
 /// it: another node would have to win every time.
-pub const CLAIM_TRIES: usize = 5;
+pub(crate) const CLAIM_TRIES: usize = 5;
 
 /// Maximum number of interrupted deletions resumed per scan. The rest follow in the next scan. No
 /// test reaches it: that many deletions would have to be interrupted together.
-pub const DELETIONS_RESUMED: usize = 100;
+pub(crate) const DELETIONS_RESUMED: usize = 100;
 
 /// Interval between scans for interrupted deletions.
-pub const DELETIONS_SCAN_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const DELETIONS_SCAN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Default reading delay of a new cluster: how long a collected object stays in the store. It
 /// exceeds the lifetime of a redirect URL.
-pub const READING_DELAY: Duration = Duration::from_secs(60 * 60);
+pub(crate) const READING_DELAY: Duration = Duration::from_secs(60 * 60);
 
 /// Minimum reading delay at which clients are redirected. With less, the URL could expire before a
 /// slow client, or one with a skewed clock, has followed it.
-pub const REDIRECT_VALID_MIN: Duration = Duration::from_secs(60);
+pub(crate) const REDIRECT_VALID_MIN: Duration = Duration::from_secs(60);
 
 /// Interval at which an upload that is receiving data checks that it still exists. It may have
 /// expired or been cancelled, and its data would then only waste disk space.
-pub const UPLOAD_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+pub(crate) const UPLOAD_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// An upload offers its buffered data to the store each time it has waited this long in total for
 /// its client.
 pub(super) const UPLOAD_WAIT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time that cancelling an upload waits for a request in progress on it.
-pub const CANCEL_WAIT: Duration = Duration::from_secs(2);
+pub(crate) const CANCEL_WAIT: Duration = Duration::from_secs(2);
 
 /// Maximum number of characters of an unknown path or a forbidden URL that an error response
 /// quotes.
-pub const QUOTED_PATH_MAX: usize = 200;
+pub(crate) const QUOTED_PATH_MAX: usize = 200;
 
 /// How often a node writes its pulls to the metadata.
 pub(crate) const PULLS_FLUSH_INTERVAL: Duration = Duration::from_secs(1);

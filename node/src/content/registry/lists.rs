@@ -9,7 +9,7 @@ use crate::base::error::RegistryError;
 
 impl Registry {
     /// Lists at most `limit` tags after `last` (end-8).
-    pub async fn tags(
+    pub(crate) async fn tags(
         &self,
         repository: &RepositoryName,
         last: Option<&str>,
@@ -27,7 +27,7 @@ impl Registry {
     }
 
     /// Lists at most `limit` repositories after `last`.
-    pub async fn catalog(
+    pub(crate) async fn catalog(
         &self,
         last: Option<&str>,
         limit: usize,
@@ -41,7 +41,7 @@ impl Registry {
     }
 
     /// Lists at most `limit` manifests after `last` whose subject is `subject` (end-12).
-    pub async fn referrers(
+    pub(crate) async fn referrers(
         &self,
         repository: &RepositoryName,
         subject: &Digest,

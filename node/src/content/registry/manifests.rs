@@ -16,21 +16,21 @@ use crate::base::remote_registry::sites::TagTimes;
 
 /// A manifest as it was pushed.
 #[derive(Debug, Clone)]
-pub struct StoredManifest {
+pub(crate) struct StoredManifest {
     /// The digest of the manifest.
-    pub digest: String,
+    pub(crate) digest: String,
     /// The `Content-Type` that it was pushed with.
-    pub media_type: String,
+    pub(crate) media_type: String,
     /// The size of the body in bytes.
-    pub size: u64,
+    pub(crate) size: u64,
     /// The body, or empty if it is larger than the caller's limit.
-    pub body: Bytes,
+    pub(crate) body: Bytes,
     // When the manifest became unreferenced, if it is.
     unheld_since_ms: Option<u64>,
     // Cluster time at the read, if its barrier supplied it.
     read_at_ms: Option<u64>,
     /// Whether it was read from local state without quorum, in which case a tag may be stale.
-    pub is_local: bool,
+    pub(crate) is_local: bool,
 }
 
 impl StoredManifest {
@@ -46,11 +46,11 @@ impl StoredManifest {
 
 /// The result of a manifest push.
 #[derive(Debug, Clone)]
-pub struct Pushed {
+pub(crate) struct Pushed {
     /// The digest of the manifest.
-    pub digest: Digest,
+    pub(crate) digest: Digest,
     /// The digest of its subject, if it has one.
-    pub subject: Option<Digest>,
+    pub(crate) subject: Option<Digest>,
 }
 
 /// The origin of a manifest that is being stored.
@@ -70,7 +70,7 @@ fn reference_unknown(reference: &Reference) -> RegistryError {
 impl Registry {
     /// Returns a manifest by tag or digest (end-3). The body is included only if it has at most
     /// `body_max` bytes.
-    pub async fn manifest(
+    pub(crate) async fn manifest(
         &self,
         repository: &RepositoryName,
         reference: &Reference,
@@ -139,7 +139,7 @@ impl Registry {
 
     /// Returns a manifest without its body (end-3, `HEAD`). A client may rely on a successful
     /// `HEAD`, so this renews an unreferenced manifest that is older than the grace period.
-    pub async fn stat_manifest(
+    pub(crate) async fn stat_manifest(
         &self,
         repository: &RepositoryName,
         reference: &Reference,
@@ -180,7 +180,7 @@ impl Registry {
     }
 
     /// Deletes a tag, or a manifest with its tags (end-9).
-    pub async fn delete_manifest(
+    pub(crate) async fn delete_manifest(
         &self,
         repository: &RepositoryName,
         reference: &Reference,

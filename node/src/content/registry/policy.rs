@@ -13,7 +13,7 @@ use crate::config::{NodeConfig, Platforms, Reads, Validation};
 
 /// The settings and rules that requests are checked against.
 #[derive(Debug, Clone)]
-pub struct Policy {
+pub(crate) struct Policy {
     is_delete_enabled: bool,
     is_read_only: bool,
     may_redirect: bool,
@@ -24,9 +24,9 @@ pub struct Policy {
     classes: Vec<String>,
     reads: Reads,
     /// The maximum number of names on a page of `_catalog`.
-    pub catalog_entries_max: usize,
+    pub(crate) catalog_entries_max: usize,
     /// The maximum number of tags on a page, if the client specifies a page size.
-    pub tags_max: usize,
+    pub(crate) tags_max: usize,
 }
 
 /// Proof that the node is not read-only. The operator's use cases take it, so that a new caller
@@ -77,12 +77,12 @@ impl Policy {
     }
 
     /// Returns the settings for reads without quorum.
-    pub fn reads(&self) -> Reads {
+    pub(crate) fn reads(&self) -> Reads {
         self.reads
     }
 
     /// Fails if the registry is read-only.
-    pub fn check_write(&self) -> Result<(), RegistryError> {
+    pub(crate) fn check_write(&self) -> Result<(), RegistryError> {
         self.write_access().map(drop)
     }
 
@@ -92,7 +92,7 @@ impl Policy {
     }
 
     /// Fails if the registry is read-only or deletes are disabled.
-    pub fn check_delete(&self) -> Result<(), RegistryError> {
+    pub(crate) fn check_delete(&self) -> Result<(), RegistryError> {
         self.check_write()?;
         if self.is_delete_enabled {
             Ok(())
@@ -102,12 +102,12 @@ impl Policy {
     }
 
     /// Returns whether blob downloads may be redirected to the store.
-    pub fn may_redirect(&self) -> bool {
+    pub(crate) fn may_redirect(&self) -> bool {
         self.may_redirect
     }
 
     /// Returns whether the content of `requirement` must exist for the manifest to be accepted.
-    pub fn demands(&self, requirement: &Requirement<'_>) -> bool {
+    pub(crate) fn demands(&self, requirement: &Requirement<'_>) -> bool {
         if self.is_validation_disabled || requirement.is_optional {
             return false;
         }
@@ -159,7 +159,7 @@ impl Policy {
     }
 
     /// Checks the `urls` of foreign layers against the configured rules, if there are any.
-    pub fn check_urls(&self, manifest: &Manifest) -> Result<(), RegistryError> {
+    pub(crate) fn check_urls(&self, manifest: &Manifest) -> Result<(), RegistryError> {
         let has_rules = !self.allowed_urls.is_empty() || !self.denied_urls.is_empty();
         if self.is_validation_disabled || !has_rules {
             return Ok(());

@@ -89,7 +89,7 @@ async fn propose(metadata: &Metadata, action: Action) -> Result<Response, Regist
 }
 
 /// Continues a deletion until it is finished. Also succeeds if it has already finished.
-pub async fn finish_deletion(
+pub(crate) async fn finish_deletion(
     metadata: &Metadata,
     repository: &str,
     digest: &str,
@@ -172,7 +172,7 @@ impl Handler<DeleteManifest> for RepositoryActor {
 
 /// The handle that routes each write to the actor of its repository.
 #[derive(Clone)]
-pub struct Repositories {
+pub(crate) struct Repositories {
     metadata: Metadata,
     arbiters: Arbiters,
     active: Arc<Mutex<HashMap<RepositoryName, Mailbox<RepositoryActor>>>>,
@@ -186,7 +186,7 @@ impl std::fmt::Debug for Repositories {
 
 impl Repositories {
     /// Creates a handle with no active repositories.
-    pub fn new(metadata: Metadata, arbiters: Arbiters) -> Self {
+    pub(crate) fn new(metadata: Metadata, arbiters: Arbiters) -> Self {
         Self {
             metadata,
             arbiters,
@@ -195,7 +195,7 @@ impl Repositories {
     }
 
     /// Stores a manifest and sets tags.
-    pub async fn put_manifest(
+    pub(crate) async fn put_manifest(
         &self,
         repository: &RepositoryName,
         put: command::PutManifest,
@@ -207,7 +207,7 @@ impl Repositories {
     }
 
     /// Deletes a manifest and the tags that point at it.
-    pub async fn delete_manifest(
+    pub(crate) async fn delete_manifest(
         &self,
         repository: &RepositoryName,
         delete: command::DeleteManifest,
@@ -219,7 +219,7 @@ impl Repositories {
     }
 
     /// Deletes a tag.
-    pub async fn delete_tag(
+    pub(crate) async fn delete_tag(
         &self,
         repository: &RepositoryName,
         delete: command::DeleteTag,

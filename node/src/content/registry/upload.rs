@@ -26,15 +26,13 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
-pub use self::sessions::Uploads;
+pub(crate) use self::sessions::Uploads;
 use super::limits::{UPLOAD_CHECK_INTERVAL, UPLOAD_WAIT_INTERVAL};
 use crate::base::error::RegistryError;
 use crate::base::integrity::disk_space::Space;
 use crate::base::integrity::marker::StoreGuard;
 use crate::base::telemetry::Metrics;
 use crate::base::telemetry::metrics::UploadOpen;
-
-pub use crate::compat::renamed::upload::Failure;
 
 mod claim;
 mod claim_slots;
@@ -47,7 +45,7 @@ mod sessions;
 
 /// A piece of a request body. If the channel closes without `End`, the body was interrupted.
 #[derive(Debug)]
-pub enum Piece {
+pub(crate) enum Piece {
     /// The next bytes of the body.
     Data(Bytes),
     /// The body is complete.
@@ -56,33 +54,33 @@ pub enum Piece {
 
 /// The chunk that a request carries.
 #[derive(Debug)]
-pub struct Chunk {
+pub(crate) struct Chunk {
     /// The start offset, if the request specifies one (`Content-Range`).
-    pub start: Option<u64>,
+    pub(crate) start: Option<u64>,
     /// The length, if the request specifies one.
-    pub length: Option<u64>,
+    pub(crate) length: Option<u64>,
     /// The content of the chunk.
-    pub body: mpsc::Receiver<Piece>,
+    pub(crate) body: mpsc::Receiver<Piece>,
 }
 
 /// The dependencies of an upload.
 #[derive(Debug, Clone)]
-pub struct Tools {
+pub(crate) struct Tools {
     /// The metadata that records uploads.
-    pub metadata: Metadata,
+    pub(crate) metadata: Metadata,
     /// The store that receives the data.
-    pub store: Arc<dyn BlobStore>,
+    pub(crate) store: Arc<dyn BlobStore>,
     /// The guard that checks whether the store still belongs to the cluster.
-    pub guard: StoreGuard,
+    pub(crate) guard: StoreGuard,
     /// The free space monitor.
-    pub space: Space,
+    pub(crate) space: Space,
     /// The metrics that count uploads and their bytes.
-    pub metrics: Arc<Metrics>,
+    pub(crate) metrics: Arc<Metrics>,
 }
 
 /// An upload that this node owns.
 #[derive(Debug)]
-pub struct Upload {
+pub(crate) struct Upload {
     tools: Tools,
     id: UploadId,
     repository: RepositoryName,
@@ -117,12 +115,12 @@ struct Acknowledged {
 
 /// An upload error, and whether the upload can continue after it.
 #[derive(Debug)]
-pub struct UploadError {
+pub(crate) struct UploadError {
     /// The error to return to the client.
-    pub error: RegistryError,
+    pub(crate) error: RegistryError,
     /// Whether the `Upload` is still usable. If not, it must be dropped, and the next request
     /// claims the upload at its acknowledged offset.
-    pub is_usable: bool,
+    pub(crate) is_usable: bool,
 }
 
 impl UploadError {
@@ -162,7 +160,7 @@ impl Tools {
     }
 
     /// Reads the metadata row of an upload.
-    pub async fn row(&self, id: UploadId) -> Result<state::Upload, RegistryError> {
+    pub(crate) async fn row(&self, id: UploadId) -> Result<state::Upload, RegistryError> {
         let upload = id.to_string();
         let row = self.metadata.read(|view| read::upload(view, &upload)).await;
         let row = row.map_err(RegistryError::metadata)?;
@@ -185,7 +183,7 @@ impl Tools {
     }
 
     /// Cancels an upload regardless of its owner. GC deletes its data.
-    pub async fn cancel(&self, id: UploadId) -> Result<(), RegistryError> {
+    pub(crate) async fn cancel(&self, id: UploadId) -> Result<(), RegistryError> {
         let epoch = self.row(id).await?.epoch;
         let upload = id.to_string();
         self.propose(id, Action::CancelUpload(CancelUpload { upload, epoch }))
@@ -195,7 +193,7 @@ impl Tools {
 
     /// Handles a retried commit (end-6) for an upload that no longer exists. Succeeds if the same
     /// commit was applied before and the blob is not damaged.
-    pub async fn repeat_commit(
+    pub(crate) async fn repeat_commit(
         &self,
         id: UploadId,
         repository: &RepositoryName,
@@ -236,7 +234,7 @@ impl Tools {
 
 impl Upload {
     /// Records a new upload (end-4). Nothing is written to the store yet.
-    pub async fn begin(
+    pub(crate) async fn begin(
         tools: &Tools,
         repository: &RepositoryName,
         algorithm: Algorithm,
@@ -273,17 +271,17 @@ impl Upload {
     }
 
     /// Returns the upload ID.
-    pub fn id(&self) -> UploadId {
+    pub(crate) fn id(&self) -> UploadId {
         self.id
     }
 
     /// Returns the repository in which the upload was started.
-    pub fn repository(&self) -> &RepositoryName {
+    pub(crate) fn repository(&self) -> &RepositoryName {
         &self.repository
     }
 
     /// Appends the data of a chunk. If the body is interrupted, the bytes received so far are kept.
-    pub async fn append(&mut self, chunk: Chunk) -> Result<(), UploadError> {
+    pub(crate) async fn append(&mut self, chunk: Chunk) -> Result<(), UploadError> {
         let Chunk {
             start,
             length,
@@ -431,7 +429,7 @@ impl Upload {
     }
 
     /// Makes all received data durable, records it, and returns the offset to report to the client.
-    pub async fn acknowledge(&mut self) -> Result<u64, UploadError> {
+    pub(crate) async fn acknowledge(&mut self) -> Result<u64, UploadError> {
         if self.offset != self.acknowledged.offset {
             self.checkpoint().await?;
         } else {
@@ -488,7 +486,7 @@ impl Upload {
 
     /// Switches to the algorithm of the expected digest, provided that no data has been received
     /// yet.
-    pub fn expect(&mut self, algorithm: Algorithm) {
+    pub(crate) fn expect(&mut self, algorithm: Algorithm) {
         if self.offset == 0 {
             self.algorithm = algorithm;
             self.hasher = Some(Hasher::new(algorithm));
@@ -497,7 +495,7 @@ impl Upload {
 
     /// Finishes the object and, if it matches `digest`, links it as a blob of the repository
     /// (end-6).
-    pub async fn commit(mut self, digest: &Digest) -> Result<(), RegistryError> {
+    pub(crate) async fn commit(mut self, digest: &Digest) -> Result<(), RegistryError> {
         let hasher = self.hasher.take();
         let hasher = hasher.filter(|hasher| hasher.algorithm() == digest.algorithm());
         let hashed = hasher.map(Hasher::finish);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use roadstead_crash::bound;
 
 /// Longest message of a backup: a snapshot chunk and its framing.
-pub const BACKUP_PIECE_BYTES_MAX: usize = 2 << 20;
+pub(crate) const BACKUP_PIECE_BYTES_MAX: usize = 2 << 20;
 
 /// The smallest step of a wall clock that a restore treats as a correction.
 pub(super) const CLOCK_STEP_MS_MIN: i128 = 2_000;

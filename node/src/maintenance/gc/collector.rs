@@ -23,7 +23,7 @@ use crate::base::task::SpawnBoxed;
 
 /// A handle to this node's garbage collector. Clones refer to the same collector.
 #[derive(Debug, Clone)]
-pub struct Collector {
+pub(crate) struct Collector {
     runs: Mailbox<GarbageCollector>,
     // The same actor with a separate bound, so that queued runs cannot crowd out status requests.
     queries: Mailbox<GarbageCollector>,
@@ -36,16 +36,16 @@ pub struct Collector {
 
 /// A collection run that an operator requested.
 #[derive(Debug)]
-pub struct Running {
+pub(crate) struct Running {
     /// The phase and counts of this run.
-    pub progress: Arc<Progress>,
+    pub(crate) progress: Arc<Progress>,
     /// The task that yields the result of the run.
-    pub ended: tokio::task::JoinHandle<Result<(), RegistryError>>,
+    pub(crate) ended: tokio::task::JoinHandle<Result<(), RegistryError>>,
 }
 
 impl Collector {
     /// Starts the actor on one of the arbiters. The workers run on `runtime`.
-    pub fn spawn(
+    pub(crate) fn spawn(
         tools: Tools,
         options: Options,
         duty_cycle: u32,
@@ -76,7 +76,7 @@ impl Collector {
 
     /// Starts a run: a scan, deletes and, if requested, a sweep. Each stage first waits for earlier
     /// work of the same kind. A dry run does not wait.
-    pub fn collect(&self, run: Run) -> Running {
+    pub(crate) fn collect(&self, run: Run) -> Running {
         self.start_run(run.is_dry, |mailbox, progress| async move {
             mailbox.ask(Collect { run, progress }).await
         })
@@ -134,7 +134,7 @@ impl Collector {
     ///
     /// # Errors
     /// [`RegistryError`] if the setting cannot be changed.
-    pub async fn set_paused(&self, is_paused: bool) -> Result<(), RegistryError> {
+    pub(crate) async fn set_paused(&self, is_paused: bool) -> Result<(), RegistryError> {
         let metadata = &self.tools.metadata;
         let change = ChangeSettings {
             collection_paused: Some(is_paused),
@@ -150,7 +150,7 @@ impl Collector {
     }
 
     /// Prevents the workers from starting another step. Called when the node shuts down.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
     }
 
@@ -158,22 +158,22 @@ impl Collector {
     ///
     /// # Errors
     /// [`RegistryError::Unavailable`] if the metadata cannot be read.
-    pub async fn status(&self) -> Result<Status, RegistryError> {
+    pub(crate) async fn status(&self) -> Result<Status, RegistryError> {
         to_registry_result(self.queries.ask(GetStatus).await)
     }
 
     /// Returns the progress of all collection on this node since it started.
-    pub fn progress(&self) -> &Progress {
+    pub(crate) fn progress(&self) -> &Progress {
         &self.progress
     }
 
     /// Returns whether the store was found not to belong to this cluster.
-    pub fn is_alarmed(&self) -> bool {
+    pub(crate) fn is_alarmed(&self) -> bool {
         self.tools.guard.alarm().is_some()
     }
 
     /// Returns the fraction of `gc.rate` in effect.
-    pub fn factor(&self) -> f64 {
+    pub(crate) fn factor(&self) -> f64 {
         RATE_FACTOR
     }
 }

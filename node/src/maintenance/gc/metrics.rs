@@ -14,17 +14,17 @@ use crate::base::telemetry::metrics::{KindLabels, Metrics, Scrape};
 
 /// The values that a node's garbage collection metrics report.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct CollectionState {
+pub(crate) struct CollectionState {
     /// The totals since the node started.
-    pub counts: Counts,
+    pub(crate) counts: Counts,
     /// The most recently measured backlog, or `None` before the first measurement.
-    pub waits: Option<BacklogSnapshot>,
+    pub(crate) waits: Option<BacklogSnapshot>,
     /// The report of this node's latest sweep.
-    pub swept: Option<SweepReport>,
+    pub(crate) swept: Option<SweepReport>,
     /// The fraction of `gc.rate` in effect.
-    pub factor: f64,
+    pub(crate) factor: f64,
     /// Whether the store was found not to belong to this cluster.
-    pub is_alarmed: bool,
+    pub(crate) is_alarmed: bool,
 }
 
 /// A gauge of fractional seconds, labelled by kind.
@@ -32,7 +32,10 @@ type Seconds = Family<KindLabels, Gauge<f64, AtomicU64>>;
 
 impl Metrics {
     /// Reports the garbage collection state that `source` returns at each scrape.
-    pub fn show_collection(&self, source: impl Fn() -> CollectionState + Send + Sync + 'static) {
+    pub(crate) fn show_collection(
+        &self,
+        source: impl Fn() -> CollectionState + Send + Sync + 'static,
+    ) {
         self.set_source("gc", move |scrape| scrape.collection(&source()));
     }
 }

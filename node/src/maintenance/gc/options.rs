@@ -6,15 +6,15 @@ use crate::config;
 
 /// The garbage collection settings of this node.
 #[derive(Debug, Clone)]
-pub struct Options {
+pub(crate) struct Options {
     /// `gc.rate`, in objects per second.
-    pub rate: u32,
+    pub(crate) rate: u32,
     /// The interval between sweeps (`gc.sweep`).
-    pub sweep: Duration,
+    pub(crate) sweep: Duration,
     /// The interval between scans for untagged manifests.
-    pub untagged_look: Duration,
+    pub(crate) untagged_look: Duration,
     /// `storage.maintenance.uploadpurging`.
-    pub purging: config::UploadPurging,
+    pub(crate) purging: config::UploadPurging,
     /// Whether `storage.maintenance.readonly` is set, which disables collection.
-    pub is_read_only: bool,
+    pub(crate) is_read_only: bool,
 }

@@ -12,7 +12,7 @@ use super::{CollectionError, Progress, Run, SweepReport, Throttle, Tools};
 
 /// A scanner, a deleter and a sweeper that the caller drives one at a time. They share a throttle.
 #[derive(Debug)]
-pub struct Pass {
+pub(crate) struct Pass {
     pub(super) worker: Arc<Worker>,
     scanner: Scanner,
     deleter: Deleter,
@@ -21,7 +21,7 @@ pub struct Pass {
 
 impl Pass {
     /// Creates a pass that starts at the beginning of every queue.
-    pub fn new(tools: Tools, throttle: Throttle) -> Self {
+    pub(crate) fn new(tools: Tools, throttle: Throttle) -> Self {
         Self::with_worker(Worker::new(tools, throttle))
     }
 
@@ -35,12 +35,12 @@ impl Pass {
     }
 
     /// Returns a new pass that shares this one's rate limit and stop flag.
-    pub fn sibling(&self) -> Self {
+    pub(crate) fn sibling(&self) -> Self {
         Self::with_worker(self.worker.sibling())
     }
 
     /// Returns the stop flag. Once it is set, no further step starts.
-    pub fn stopping(&self) -> Arc<AtomicBool> {
+    pub(crate) fn stopping(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.worker.is_stopping)
     }
 
@@ -48,7 +48,11 @@ impl Pass {
     ///
     /// # Errors
     /// [`CollectionError`]. The next scan resumes the unfinished work.
-    pub async fn run(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
+    pub(crate) async fn run(
+        &mut self,
+        run: Run,
+        progress: &Progress,
+    ) -> Result<(), CollectionError> {
         self.scanner.run(run, progress).await
     }
 
@@ -56,7 +60,11 @@ impl Pass {
     ///
     /// # Errors
     /// [`CollectionError`]. The next scan resumes the unfinished work.
-    pub async fn scan(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
+    pub(crate) async fn scan(
+        &mut self,
+        run: Run,
+        progress: &Progress,
+    ) -> Result<(), CollectionError> {
         self.scanner.scan(run, progress).await
     }
 
@@ -64,7 +72,7 @@ impl Pass {
     ///
     /// # Errors
     /// [`CollectionError`] if this node is not the leader or cannot read the metadata.
-    pub async fn list_abandoned(&self, age: Duration) -> Result<(), CollectionError> {
+    pub(crate) async fn list_abandoned(&self, age: Duration) -> Result<(), CollectionError> {
         self.scanner.list_abandoned(age).await
     }
 
@@ -73,7 +81,7 @@ impl Pass {
     ///
     /// # Errors
     /// [`CollectionError`] if collection is interrupted or fails.
-    pub async fn run_deletes(
+    pub(crate) async fn run_deletes(
         &mut self,
         run: Run,
         progress: &Progress,
@@ -85,7 +93,11 @@ impl Pass {
     ///
     /// # Errors
     /// [`CollectionError`]. The next turn resumes the unfinished work.
-    pub async fn delete(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
+    pub(crate) async fn delete(
+        &mut self,
+        run: Run,
+        progress: &Progress,
+    ) -> Result<(), CollectionError> {
         self.deleter.delete(run, progress).await
     }
 
@@ -93,7 +105,7 @@ impl Pass {
     ///
     /// # Errors
     /// [`CollectionError`]. The next sweep starts from the beginning.
-    pub async fn sweep(
+    pub(crate) async fn sweep(
         &mut self,
         run: Run,
         progress: &Progress,

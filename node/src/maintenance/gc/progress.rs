@@ -11,30 +11,30 @@ use crate::base::mutex::lock;
 
 /// Totals of collected garbage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
+pub(crate) struct Counts {
     /// Abandoned uploads that were expired.
-    pub uploads: u64,
+    pub(crate) uploads: u64,
     /// Untagged manifests that were deleted.
-    pub manifests: u64,
+    pub(crate) manifests: u64,
     /// Links that were removed.
-    pub links: u64,
+    pub(crate) links: u64,
     /// Objects that were deleted from the store.
-    pub objects: u64,
+    pub(crate) objects: u64,
     /// The size of the deleted objects in bytes, where it is known.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// Orphaned objects that were deleted. May include an object that the deleter removed during
     /// the sweep.
-    pub orphans: u64,
+    pub(crate) orphans: u64,
     /// Unfinished writes that were discarded under the key of a live object. May include a write
     /// that finished during the sweep.
-    pub leftovers: u64,
+    pub(crate) leftovers: u64,
     /// Deletes that the store refused.
-    pub failures: u64,
+    pub(crate) failures: u64,
 }
 
 impl Counts {
     /// Returns whether anything was removed, in which case another cycle may find more.
-    pub fn is_any(&self) -> bool {
+    pub(crate) fn is_any(&self) -> bool {
         self.uploads + self.manifests + self.links + self.objects > 0
     }
 }
@@ -42,7 +42,7 @@ impl Counts {
 /// The current activity of garbage collection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub enum Phase {
+pub(crate) enum Phase {
     #[default]
     Idle,
     AwaitLook,
@@ -57,7 +57,7 @@ pub enum Phase {
 
 impl Phase {
     /// Returns the description that is shown to operators.
-    pub fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Idle => "idle",
             Self::AwaitLook => "waiting for a look that is under way",
@@ -74,23 +74,23 @@ impl Phase {
 
 /// The report of a sweep.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct SweepReport {
+pub(crate) struct SweepReport {
     /// The wall-clock start time, for display only.
-    pub started_at_unix_ms: u64,
+    pub(crate) started_at_unix_ms: u64,
     /// The duration of the sweep, or the time elapsed if it is still running.
-    pub duration: Duration,
+    pub(crate) duration: Duration,
     /// Objects and unfinished writes that were examined.
-    pub objects: u64,
+    pub(crate) objects: u64,
     /// Examined entries that the metadata does not refer to.
-    pub orphans: u64,
+    pub(crate) orphans: u64,
     /// Examined entries that are unfinished writes under the key of a live object.
-    pub leftovers: u64,
+    pub(crate) leftovers: u64,
     /// Orphans and leftovers that the store refused to delete.
-    pub refused: u64,
+    pub(crate) refused: u64,
     /// Entries that the registry did not write. They are kept.
-    pub foreign: u64,
+    pub(crate) foreign: u64,
     /// The reason why the sweep failed or left garbage behind.
-    pub error: Option<String>,
+    pub(crate) error: Option<String>,
 }
 
 impl SweepReport {
@@ -98,7 +98,7 @@ impl SweepReport {
     ///
     /// # Errors
     /// [`CollectionError::Undeleted`] if it refused any.
-    pub fn check(&self) -> Result<(), CollectionError> {
+    pub(crate) fn check(&self) -> Result<(), CollectionError> {
         match self.refused {
             0 => Ok(()),
             refused => Err(CollectionError::Undeleted(refused)),
@@ -108,22 +108,22 @@ impl SweepReport {
 
 /// A snapshot of the backlog, and of the settings that suspend its collection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct BacklogSnapshot {
+pub(crate) struct BacklogSnapshot {
     /// The queued links, objects and manifests.
-    pub backlog: Backlog,
+    pub(crate) backlog: Backlog,
     /// Repository and manifest deletions in progress.
-    pub deletions: u64,
+    pub(crate) deletions: u64,
     /// The cluster time of the snapshot.
-    pub now_ms: u64,
+    pub(crate) now_ms: u64,
     /// Whether an operator has paused collection.
-    pub is_paused: bool,
+    pub(crate) is_paused: bool,
     /// Whether collection is suspended until `roadstead verify` runs.
-    pub is_verify_due: bool,
+    pub(crate) is_verify_due: bool,
 }
 
 /// The phase and totals of a run or a node. Workers update it, and status requests read it.
 #[derive(Debug, Default)]
-pub struct Progress {
+pub(crate) struct Progress {
     state: Mutex<State>,
     // The node's tracker, which receives every update of this run as well.
     node: Option<Arc<Progress>>,
@@ -144,7 +144,7 @@ struct State {
 
 impl Progress {
     /// Returns a tracker for one run, whose updates also count towards `node`.
-    pub fn of_run(node: Arc<Progress>) -> Self {
+    pub(crate) fn of_run(node: Arc<Progress>) -> Self {
         Self {
             state: Mutex::default(),
             node: Some(node),
@@ -153,7 +153,7 @@ impl Progress {
 
     /// Returns the current phase. Deletes and sweeps run concurrently with scans, and are reported
     /// only when no other phase is active.
-    pub fn phase(&self) -> Phase {
+    pub(crate) fn phase(&self) -> Phase {
         let state = lock(&self.state);
         match state.phase {
             Phase::Idle => state.concurrent.first().copied().unwrap_or_default(),
@@ -162,17 +162,17 @@ impl Progress {
     }
 
     /// Returns the totals so far.
-    pub fn counts(&self) -> Counts {
+    pub(crate) fn counts(&self) -> Counts {
         lock(&self.state).counts
     }
 
     /// Returns the report of the latest sweep, which may still be running.
-    pub fn swept(&self) -> Option<SweepReport> {
+    pub(crate) fn swept(&self) -> Option<SweepReport> {
         lock(&self.state).swept.clone()
     }
 
     /// Returns the most recently measured backlog.
-    pub fn waits(&self) -> Option<BacklogSnapshot> {
+    pub(crate) fn waits(&self) -> Option<BacklogSnapshot> {
         lock(&self.state).waits
     }
 

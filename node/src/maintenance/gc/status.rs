@@ -11,27 +11,27 @@ use crate::base::integrity::ownership;
 
 /// The state of garbage collection, as seen by one node.
 #[derive(Debug, Clone)]
-pub struct Status {
+pub(crate) struct Status {
     /// Whether this node is the leader, and therefore the one that collects.
-    pub is_leader: bool,
+    pub(crate) is_leader: bool,
     /// Whether this node is configured as read-only.
-    pub is_read_only: bool,
+    pub(crate) is_read_only: bool,
     /// The reason why a safety check has suspended collection, if one has.
-    pub alarm: Option<String>,
+    pub(crate) alarm: Option<String>,
     /// A description of the current phase.
-    pub phase: &'static str,
+    pub(crate) phase: &'static str,
     /// The configured `gc.rate`, in objects per second.
-    pub rate: u32,
+    pub(crate) rate: u32,
     /// The fraction of `gc.rate` in effect.
-    pub factor: f64,
+    pub(crate) factor: f64,
     /// The backlog of garbage.
-    pub waits: BacklogSnapshot,
+    pub(crate) waits: BacklogSnapshot,
     /// The totals since this node started.
-    pub counts: Counts,
+    pub(crate) counts: Counts,
     /// The report of this node's latest sweep.
-    pub swept: Option<SweepReport>,
+    pub(crate) swept: Option<SweepReport>,
     /// The cluster settings, which include the ages and policies that collection uses.
-    pub settings: Settings,
+    pub(crate) settings: Settings,
 }
 
 impl Status {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::{Metadata, Options, garbage, read};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ChangeSettings, DeleteBlob, RenewHold};
@@ -60,7 +61,9 @@ async fn node() -> Node {
         feature_level_max: 1,
         cluster: None,
     };
-    let metadata = Metadata::open(&options).await.expect("the metadata open");
+    let metadata = Metadata::open(&Board::default(), &options)
+        .await
+        .expect("the metadata open");
     let store = Arc::new(Shim::default());
     bootstrap::join_or_bootstrap(&metadata, store.as_ref())
         .await

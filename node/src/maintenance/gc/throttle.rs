@@ -13,7 +13,7 @@ use crate::base::mutex::lock;
 
 /// The throttle of one worker. Each clone is another worker that shares the rate.
 #[derive(Debug)]
-pub struct Throttle {
+pub(crate) struct Throttle {
     rate: u32,
     duty_cycle: u32,
     /// The time at which the items taken so far fit within the rate.
@@ -33,7 +33,7 @@ impl Clone for Throttle {
 
 impl Throttle {
     /// Allows `rate` items per second, and work for `duty_cycle` percent of the time.
-    pub fn with_limits(rate: u32, duty_cycle: u32) -> Self {
+    pub(crate) fn with_limits(rate: u32, duty_cycle: u32) -> Self {
         Self {
             rate: rate.max(1),
             duty_cycle: duty_cycle.clamp(1, 100),

@@ -17,30 +17,30 @@ use crate::base::integrity::ownership;
 
 /// The dependencies of garbage collection.
 #[derive(Debug, Clone)]
-pub struct Tools {
+pub(crate) struct Tools {
     /// The replicated metadata.
-    pub metadata: Metadata,
+    pub(crate) metadata: Metadata,
     /// The object store.
-    pub store: Arc<dyn BlobStore>,
+    pub(crate) store: Arc<dyn BlobStore>,
     /// Checks that the store still belongs to this cluster.
-    pub guard: StoreGuard,
+    pub(crate) guard: StoreGuard,
 }
 
 /// The options of a collection run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Run {
+pub(crate) struct Run {
     /// Whether to count garbage without removing it. The count may include manifests that an
     /// existing subject still holds.
-    pub is_dry: bool,
+    pub(crate) is_dry: bool,
     /// Whether to expire abandoned uploads.
-    pub uploads: bool,
+    pub(crate) uploads: bool,
     /// Whether to expire untagged manifests.
-    pub manifests: bool,
+    pub(crate) manifests: bool,
     /// Whether to delete orphans, which takes a separate call to
     /// [`Pass::sweep`](super::Pass::sweep).
-    pub sweep: bool,
+    pub(crate) sweep: bool,
     /// Whether an operator requested the run. The same throttle applies either way.
-    pub is_awaited: bool,
+    pub(crate) is_awaited: bool,
 }
 
 /// The context in which a worker takes its steps: the dependencies, a throttle and the stop flag.

@@ -12,7 +12,7 @@ use crate::base::telemetry::metrics::{KindLabels, Metrics, Scrape};
 
 impl Metrics {
     /// Records the result of a completed verification.
-    pub fn verified(&self, report: Report) {
+    pub(crate) fn verified(&self, report: Report) {
         let at = SystemTime::now();
         self.set_source("verify", move |scrape| scrape.verified(at, &report));
     }

@@ -2,34 +2,34 @@
 
 /// The running totals of a verification.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Report {
+pub(crate) struct Report {
     /// Blobs that were checked.
-    pub blobs: u64,
+    pub(crate) blobs: u64,
     /// The total size of the checked blobs: the bytes read, or the recorded sizes.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// Objects and unfinished writes that the store listed.
-    pub objects: u64,
+    pub(crate) objects: u64,
     /// Blobs without an object.
-    pub missing: u64,
+    pub(crate) missing: u64,
     /// Blobs whose object has the wrong size.
-    pub wrong_size: u64,
+    pub(crate) wrong_size: u64,
     /// Blobs whose object has the wrong digest, or data that the disk has lost.
-    pub wrong_hash: u64,
+    pub(crate) wrong_hash: u64,
     /// Blobs and directories that the store failed to read.
-    pub unreadable: u64,
+    pub(crate) unreadable: u64,
     /// Blobs that were already marked damaged and remain so, although their object has the right
     /// size. Only hashing clears the mark.
-    pub marked_before: u64,
+    pub(crate) marked_before: u64,
     /// Objects that the metadata does not refer to.
-    pub orphans: u64,
+    pub(crate) orphans: u64,
     /// Blobs that this verification marked damaged.
-    pub marked_now: u64,
+    pub(crate) marked_now: u64,
 }
 
 /// The kind of problem found with an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each name says it")]
-pub enum Kind {
+pub(crate) enum Kind {
     Missing,
     WrongSize,
     WrongHash,
@@ -41,22 +41,22 @@ pub enum Kind {
 
 /// A problem found by a verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finding {
+pub(crate) struct Finding {
     /// The kind of problem.
-    pub kind: Kind,
+    pub(crate) kind: Kind,
     /// The digest of the blob, or empty for an orphan.
-    pub digest: String,
+    pub(crate) digest: String,
     /// The key of the object.
-    pub object_key: String,
+    pub(crate) object_key: String,
     /// A human-readable description.
-    pub detail: String,
+    pub(crate) detail: String,
     /// The first few repositories that contain the blob.
-    pub repositories: Vec<String>,
+    pub(crate) repositories: Vec<String>,
 }
 
 /// An update that is streamed to the caller of a verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Event {
+pub(crate) enum Event {
     /// The current phase and the totals so far.
     Progress(&'static str, Report),
     /// A problem was found.

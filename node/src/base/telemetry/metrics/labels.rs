@@ -4,7 +4,7 @@
 
 /// The `handler` label. The values are Distribution's, except for `referrers` and `other`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Handler {
+pub(crate) enum Handler {
     /// `/v2/`
     Base,
     /// `/v2/<name>/manifests/<reference>`
@@ -27,7 +27,7 @@ pub enum Handler {
 
 impl Handler {
     /// Returns the label value.
-    pub fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Base => "base",
             Self::Manifest => "manifest",
@@ -44,7 +44,7 @@ impl Handler {
 
 /// The `method` label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Method {
+pub(crate) enum Method {
     /// `GET`
     Get,
     /// `HEAD`
@@ -65,7 +65,7 @@ pub enum Method {
 
 impl Method {
     /// Maps a request method to its label. Matching is case-sensitive, as in HTTP.
-    pub fn of(name: &str) -> Self {
+    pub(crate) fn of(name: &str) -> Self {
         match name {
             "GET" => Self::Get,
             "HEAD" => Self::Head,
@@ -79,7 +79,7 @@ impl Method {
     }
 
     /// Returns the label value, which is lowercase as in Distribution.
-    pub fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Get => "get",
             Self::Head => "head",

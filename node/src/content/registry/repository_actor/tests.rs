@@ -6,6 +6,7 @@ use std::time::Duration;
 use actix_rt::{Arbiter, System};
 use futures::future::{join, join_all};
 use roadstead_cluster::Options;
+use roadstead_cluster::conditions::Board;
 use roadstead_storage::Memory;
 use tokio::runtime::{Builder, Runtime};
 
@@ -44,7 +45,9 @@ async fn fixture(arbiter: &Arbiter) -> Fixture {
     let runtime = Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.expect("the system gives threads");
     let opened = runtime.spawn(async move {
-        let metadata = Metadata::open(&options).await.expect("the metadata open");
+        let metadata = Metadata::open(&Board::default(), &options)
+            .await
+            .expect("the metadata open");
         let taken = bootstrap::join_or_bootstrap(&metadata, &Memory::new()).await;
         taken.expect("the node founds its cluster");
         metadata

@@ -21,7 +21,7 @@ impl Upload {
     ///
     /// # Errors
     /// Returns [`RegistryError::UploadMoving`] if another node claimed it first.
-    pub async fn claim(
+    pub(crate) async fn claim(
         tools: &Tools,
         id: UploadId,
         repository: &RepositoryName,

@@ -86,7 +86,7 @@ impl Upload {
     }
 
     /// Cancels the upload and deletes its data, which no client can ever read (end-14).
-    pub async fn cancel(mut self) -> Result<(), RegistryError> {
+    pub(crate) async fn cancel(mut self) -> Result<(), RegistryError> {
         let cancel = CancelUpload {
             upload: self.id.to_string(),
             epoch: self.epoch,
@@ -100,7 +100,7 @@ impl Upload {
 
     /// Releases the upload at its acknowledged offset, so that the next owner continues without
     /// copying.
-    pub async fn release(mut self) -> Result<(), RegistryError> {
+    pub(crate) async fn release(mut self) -> Result<(), RegistryError> {
         let Some(acknowledged) = self.acknowledged.checkpoint.take() else {
             // There is nothing durable to hand over.
             return Ok(());

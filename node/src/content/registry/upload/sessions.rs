@@ -23,7 +23,7 @@ use crate::content::registry::limits::{CANCEL_WAIT, CAPACITY_TIMEOUT, CLAIM_TRIE
 
 /// The handle that routes upload requests to their session actors.
 #[derive(Clone)]
-pub struct Uploads {
+pub(crate) struct Uploads {
     tools: Tools,
     sessions: OpenSessions,
     claims: Claims,
@@ -50,7 +50,7 @@ fn session_error(undelivered: Undelivered) -> RegistryError {
 
 impl Uploads {
     /// Creates a handle that allows at most `capacity` open sessions.
-    pub fn start(tools: Tools, arbiters: Arbiters, capacity: usize) -> Self {
+    pub(crate) fn start(tools: Tools, arbiters: Arbiters, capacity: usize) -> Self {
         Self {
             tools,
             sessions: OpenSessions::new(arbiters),
@@ -60,7 +60,7 @@ impl Uploads {
     }
 
     /// Starts an upload (end-4).
-    pub async fn begin(
+    pub(crate) async fn begin(
         &self,
         repository: &RepositoryName,
         algorithm: Algorithm,
@@ -112,7 +112,7 @@ impl Uploads {
     }
 
     /// Appends a chunk and returns the acknowledged offset (end-5).
-    pub async fn append(
+    pub(crate) async fn append(
         &self,
         repository: &RepositoryName,
         id: UploadId,
@@ -128,7 +128,7 @@ impl Uploads {
 
     /// Uploads a whole blob in one request (end-4b). The client never learns the upload ID, so a
     /// failure also cancels the upload, even if the client has disconnected.
-    pub async fn commit_monolithic(
+    pub(crate) async fn commit_monolithic(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
@@ -177,7 +177,7 @@ impl Uploads {
     }
 
     /// Appends the final chunk and commits the upload as a blob (end-6).
-    pub async fn commit(
+    pub(crate) async fn commit(
         &self,
         repository: &RepositoryName,
         id: UploadId,
@@ -208,7 +208,7 @@ impl Uploads {
 
     /// Returns the acknowledged offset (end-13). An upload without a session on this node is not
     /// claimed, because a status request would then abort a request in progress on another node.
-    pub async fn status(
+    pub(crate) async fn status(
         &self,
         repository: &RepositoryName,
         id: UploadId,
@@ -229,7 +229,7 @@ impl Uploads {
     }
 
     /// Cancels an upload (end-14).
-    pub async fn cancel(
+    pub(crate) async fn cancel(
         &self,
         repository: &RepositoryName,
         id: UploadId,
@@ -250,7 +250,7 @@ impl Uploads {
     /// Cancels an upload in any repository. The upload is not claimed first, because that could
     /// copy gigabytes. A session that is too busy to respond in time stops when it next records
     /// something.
-    pub async fn cancel_any(&self, id: UploadId) -> Result<(), RegistryError> {
+    pub(crate) async fn cancel_any(&self, id: UploadId) -> Result<(), RegistryError> {
         for _ in 0..CLAIM_TRIES {
             let reply = match self.sessions.find(id) {
                 Some(session) => timeout(CANCEL_WAIT, session.mailbox.ask(Cancel)).await.ok(),
@@ -369,7 +369,7 @@ impl Uploads {
     }
 
     /// Releases an upload for which another node has received a request.
-    pub async fn release(&self, id: UploadId) {
+    pub(crate) async fn release(&self, id: UploadId) {
         let Some(session) = self.sessions.find(id) else {
             return;
         };
@@ -381,7 +381,7 @@ impl Uploads {
     }
 
     /// Releases every upload, so that the node can continue them after a restart without copying.
-    pub async fn release_all(&self) {
+    pub(crate) async fn release_all(&self) {
         let sessions = self.sessions.all();
         let releases = sessions.iter().map(|session| session.mailbox.ask(Release));
         for released in futures::future::join_all(releases).await {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use roadstead_cluster::conditions::Board;
 use roadstead_cluster::{Options, read};
 use roadstead_storage::faulty::{self, Fault, Plan};
 use roadstead_storage::{Action as StoreAction, Faulty, Memory, Result as StoreResult};
@@ -32,7 +33,9 @@ async fn node_on(store: Memory) -> Node {
         feature_level_max: 1,
         cluster: None,
     };
-    let metadata = Metadata::open(&options).await.expect("the metadata open");
+    let metadata = Metadata::open(&Board::default(), &options)
+        .await
+        .expect("the metadata open");
     bootstrap::join_or_bootstrap(&metadata, &store)
         .await
         .expect("the node founds its cluster");
