@@ -452,8 +452,11 @@ impl Metadata {
     /// Sets the boot number that `StartNode` returned. All later proposals carry it.
     pub fn set_boot(&self, boot: u64) {
         self.shared.boot.store(boot, Ordering::Release);
-        // At level 1, an older release may start this node without updating the record.
-        if !self.is_sole_voter() && self.feature_level().is_ok_and(|level| level > 1) {
+        if !self.is_sole_voter()
+            && self
+                .feature_level()
+                .is_ok_and(crate::metadata::level::records_every_boot)
+        {
             self.shared.local.record.set_boot(boot);
         }
     }

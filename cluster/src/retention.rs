@@ -14,9 +14,8 @@ pub use self::copies::{USER, caused, has_expired};
 pub use self::order::push_time;
 use self::order::{dated_by_image, drop_newest, drop_newest_images};
 use self::rules::selects;
-pub use self::rules::{groups, keeps_tags, needs_level_3, rule_for, rule_for_tag};
+pub use self::rules::{groups, keeps_tags, rule_for, rule_for_tag};
 use crate::image::graph::{Graph, Tagged};
-pub use crate::metadata::level::PUSH_TIMES as PUSH_TIME_LEVEL;
 use crate::metadata::policy::Immutability;
 use crate::metadata::{Fault, View, activity, read};
 

@@ -52,6 +52,6 @@ pub(crate) use credentials::Credentials;
 pub(crate) use error::{AuthError, Denied};
 pub(crate) use issuer::SERVICE;
 pub(crate) use principal::{Principal, Requirement, User};
-pub(crate) use replicated::{Intent, has_level};
+pub(crate) use replicated::Intent;
 pub(crate) use scope::Scope;
 pub(crate) use users::Inquiry;

@@ -52,6 +52,7 @@ pub(crate) mod policy_document;
 pub(crate) mod projects;
 mod proxy;
 mod reader;
+#[cfg(test)]
 mod reference;
 mod remote;
 mod replication;
@@ -94,10 +95,12 @@ pub(crate) use collection::Untagged;
 pub(crate) use collection::{CollectionConfig, anchored_patterns};
 pub(crate) use destinations::Destinations;
 pub(crate) use error::ConfigError;
-pub(crate) use group::{Drain, Group, Reads, Tls};
+pub(crate) use group::{Group, Reads, Tls};
 pub(crate) use headers::Header;
-pub(crate) use health::{CheckSchedule, FileCheck, Health, HttpCheck, StorageDriver, TcpCheck};
-pub(crate) use http::{Debug, Http, Prometheus};
+pub(crate) use health::{CheckSchedule, Health, HttpCheck, TcpCheck};
+#[cfg(test)]
+pub(crate) use health::{FileCheck, StorageDriver};
+pub(crate) use http::{Debug, Http};
 pub(crate) use import::ImportMode;
 pub(crate) use leniency::UnknownKeys;
 pub(crate) use log::{Formatter, Level, Log};
@@ -105,6 +108,7 @@ pub(crate) use notifications::Notifications;
 pub(crate) use notifications::{Webhook, WebhookFormat};
 pub(crate) use proxy::Proxy;
 pub(crate) use proxy::{UPSTREAMS_MAX, Upstream};
+#[cfg(test)]
 pub(crate) use reference::reference;
 pub(crate) use remote::{Login, Remote};
 pub(crate) use replication::Replication;
@@ -120,7 +124,7 @@ pub(crate) use storage::{Driver, UploadPurging};
 pub(crate) use tls::HttpTls;
 pub(crate) use tls::{Acme, CertificateSource};
 pub(crate) use ui::Ui;
-pub(crate) use validation::{Platform, Platforms, Urls, Validation};
+pub(crate) use validation::{Platforms, Validation};
 
 use error::Report;
 use flat_keys::FlatKeys;

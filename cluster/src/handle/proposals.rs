@@ -18,7 +18,7 @@ use crate::limits::{
     COMMAND_BYTES_MAX, LIGHT_REMOVALS_MAX, RETRY_AFTER, STEP_PAUSE_FACTOR, STEP_PAUSE_MAX,
 };
 use crate::metadata::command_level;
-use crate::metadata::{events, level};
+use crate::metadata::level;
 use crate::outcome::{self, CommandError, FromOutcome};
 
 impl Metadata {
@@ -87,13 +87,15 @@ impl Metadata {
             serial: serial.number(),
             lowest_outstanding: serial.lowest_outstanding(),
         });
-        let (context, level) = (RequestContext::current(), self.feature_level()?);
-        let caller = context.caller.filter(|_| level >= level::EVENTS);
-        let caller = caller.map(|caller| Box::new(events::caller_at(level, &caller)));
-        // A leader on the first release has no batch call.
-        let is_batched = level > level::BASE && context.trace.is_none();
-        let is_sized = is_step(&action) && level >= level::CHOSEN_STEPS;
-        let step_items = if is_sized { self.items_per_step() } else { 0 };
+        let context = RequestContext::current();
+        let caller = context.caller.map(|caller| Box::new((*caller).clone()));
+        // The leader of a cluster below the floor may lack the batch call.
+        let is_batched = self.feature_level()? >= level::FLOOR && context.trace.is_none();
+        let step_items = if is_step(&action) {
+            self.items_per_step()
+        } else {
+            0
+        };
         let command = Command {
             now_ms: 0,
             unix_ms: 0,

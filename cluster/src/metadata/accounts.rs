@@ -8,7 +8,6 @@ use roadstead_proto::rpc::metadata::{ChangeAccount, Response};
 use roadstead_proto::rpc::state::{Account, AdminCall, Counter};
 
 use super::level;
-pub use super::level::PROVENANCE as PROVENANCE_LEVEL;
 use super::limits::{
     ACCOUNT_CHANGE_BYTES_MAX, ACCOUNT_SESSIONS_MAX, ACCOUNT_TOKENS_MAX, ACCOUNTS_MAX,
 };
@@ -28,36 +27,6 @@ const PAUSE: &str = "PauseUserCredentials";
 
 /// Starts the subject of an LDAP user. That of an OpenID Connect user starts with a URL.
 pub const DIRECTORY_SUBJECT: &str = "ldap#";
-
-pub(super) fn required_level(command: &ChangeAccount) -> u64 {
-    match &command.change {
-        Some(
-            Change::RecordCheck(_)
-            | Change::SignIn(SignIn {
-                standing: Some(_), ..
-            }),
-        ) => level::PROVIDER_CHECKS,
-        Some(Change::SignIn(sign_in)) if sign_in.subject.starts_with(DIRECTORY_SUBJECT) => {
-            level::DIRECTORY_SUBJECTS
-        }
-        Some(
-            Change::Adopt(_)
-            | Change::SignIn(SignIn {
-                admission: Some(_), ..
-            }),
-        ) => level::PROVENANCE,
-        Some(Change::CreateToken(create))
-            if create
-                .token
-                .as_ref()
-                .is_some_and(|it| !it.limits.is_empty()) =>
-        {
-            level::PROVENANCE
-        }
-        Some(Change::RenewToken(_)) => level::TEAMS,
-        _ => 2,
-    }
-}
 
 /// Returns a user's account, including expired credentials.
 pub fn get<V: View + ?Sized>(view: &V, user: &str) -> Result<Option<Account>, Fault> {

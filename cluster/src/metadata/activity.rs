@@ -6,7 +6,6 @@ use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::state::{Activity, Counter};
 
 use super::keys;
-pub use super::level::{BLOB_PULLS as BLOB_LEVEL, ORIGIN_TIMES as ORIGIN_TIMES_LEVEL};
 use super::limits::PULL_RESOLUTION_MS;
 use super::moment::Moment;
 use super::refusal::done;

@@ -1,7 +1,7 @@
 //! Carries repairs and withdrawn trust from a later state into one that is being restored.
 //!
-//! These changes are not commands. They are made before the state has any replica, so they work at
-//! every feature level, and write only what the restored level can store.
+//! These changes are not commands. They are made before the state has any replica, and begin by raising
+//! an older state to [`level::FLOOR`].
 
 mod credentials;
 mod revocations;
@@ -17,12 +17,11 @@ use roadstead_proto::rpc::state::{AdminCall, Blob, Caller, Event, Object, Restor
 
 use self::revocations::Revocations;
 use super::level;
-pub use super::level::RESTORE_REVIEW as REVIEW_LEVEL;
 use super::moment::Moment;
 use super::refusal::done;
 use super::transaction::{Changes, Transaction};
 use super::view::{Fault, View, ViewExt};
-use super::{events, import, imported, keys, read, scans, store_move, upload, usage};
+use super::{events, import, imported, keys, membership, read, scans, store_move, upload, usage};
 
 /// The user who makes the changes of a restore.
 const USER: &str = "system:restore";
@@ -129,18 +128,23 @@ impl Later<'_> {
 }
 
 impl<'a> Amendment<'a> {
-    /// Starts without changes.
+    /// Starts with one change: a state below [`level::FLOOR`] is raised to it. Its members do not
+    /// matter, because a restore removes them.
     pub fn new(view: &'a dyn View, unix_ms: u64) -> Result<Self, Fault> {
         let mut state = Transaction::new(view);
         state.user = USER.to_owned();
+        let moment = Moment {
+            now_ms: read::now_ms(view)?,
+            unix_ms,
+        };
+        if let Some(settings) = read::settings(view)?.filter(|it| it.feature_level < level::FLOOR) {
+            membership::set_feature_level(&mut state, moment, settings, level::FLOOR)?;
+        }
         Ok(Self {
             original: view,
+            level: read::feature_level(&state)?,
             state,
-            moment: Moment {
-                now_ms: read::now_ms(view)?,
-                unix_ms,
-            },
-            level: read::feature_level(view)?,
+            moment,
             carried: Vec::new(),
         })
     }
@@ -164,13 +168,11 @@ impl<'a> Amendment<'a> {
         imported::carry_withdrawals(&mut self.state, view)?;
         super::resources::deleted::carry(&mut self.state, view)?;
         super::resources::export::carry(&mut self.state, view)?;
-        if self.level >= level::RESOURCES {
-            self.resources(later)?;
-            self.global_blocklist(view)?;
-            self.sources(view)?;
-            self.blocking_projects(view)?;
-            self.protected_users(view)?;
-        }
+        self.resources(later)?;
+        self.global_blocklist(view)?;
+        self.sources(view)?;
+        self.blocking_projects(view)?;
+        self.protected_users(view)?;
         match scans::carry::newer_verdicts(&mut self.state, self.moment, view, later.fork_unix_ms)?
         {
             0 => {}
@@ -184,16 +186,13 @@ impl<'a> Amendment<'a> {
         Ok(std::mem::take(&mut self.carried))
     }
 
-    /// Stores what an administrator must review. Returns `false` if the feature level cannot.
-    pub fn request_review(&mut self, items: Vec<String>) -> bool {
-        if self.level >= level::RESTORE_REVIEW {
-            self.state
-                .put(&keys::restore::review(), &RestoreReview { items });
-        }
-        self.level >= level::RESTORE_REVIEW
+    /// Stores what an administrator must review.
+    pub fn request_review(&mut self, items: Vec<String>) {
+        self.state
+            .put(&keys::restore::review(), &RestoreReview { items });
     }
 
-    /// Adds the restore to the audit log, if the feature level has one.
+    /// Adds the restore to the audit log.
     pub fn record_restore(
         &mut self,
         mut arguments: String,
@@ -246,10 +245,7 @@ impl<'a> Amendment<'a> {
         if let Some(State::Reclaimed(it)) = own.as_ref().and_then(|it| it.state.as_ref()) {
             state.delete(&keys::reclaimable(it.since_ms, key));
         }
-        let mut object = known
-            .filter(|_| self.level >= level::STORE_MOVES)
-            .or(own)
-            .unwrap_or_default();
+        let mut object = known.or(own).unwrap_or_default();
         object.state = Some(State::Live(digest.to_owned()));
         state.put(&row, &object);
 

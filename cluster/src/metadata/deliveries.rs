@@ -3,7 +3,6 @@
 use roadstead_proto::rpc::metadata::{RecordDeliveries, Response};
 use roadstead_proto::rpc::state::Delivery;
 
-pub use super::level::DELIVERIES as LEVEL;
 use super::limits::DELIVERIES_MAX;
 use super::refusal::done;
 use super::transaction::Transaction;

@@ -10,7 +10,6 @@ use roadstead_proto::rpc::state::Description;
 
 use super::events::{CHANGE_DESCRIPTION, repository_call};
 use super::keys::{self as all, description as keys};
-pub use super::level::DESCRIPTIONS as LEVEL;
 use super::limits::DESCRIPTION_BYTES_MAX;
 use super::moment::Moment;
 use super::read;

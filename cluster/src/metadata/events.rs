@@ -14,9 +14,6 @@ use roadstead_proto::rpc::state::{AdminCall, Caller, Counter, Cursor, Event, Pre
 
 use super::keys::{self, Prefix, Table};
 use super::level;
-pub use super::level::{
-    CURSOR_BATCHES as BATCH_LEVEL, EVENT_EVICTION as EVICTION_LEVEL, EVENTS as LEVEL,
-};
 use super::limits::{CURSORS_MAX, EVENTS_PER_TRIM};
 use super::moment::Moment;
 use super::project_events::{self, Indexer};
@@ -76,15 +73,6 @@ fn next<V: View + ?Sized>(view: &V, position: u64) -> Result<Option<Event>, Faul
         None if position < last(view)? => Ok(after(view, position, 1)?.pop()),
         event => Ok(event),
     }
-}
-
-/// Returns a copy of `caller` without the fields that the feature level does not support.
-pub(crate) fn caller_at(level: u64, caller: &Caller) -> Caller {
-    let mut caller = caller.clone();
-    if level < level::PROVENANCE {
-        caller.credential.clear();
-    }
-    caller
 }
 
 /// Returns up to `limit` events that follow `position`, oldest first.

@@ -8,7 +8,6 @@ use roadstead_proto::rpc::metadata::{
 use roadstead_proto::rpc::state::{Link, Settings};
 
 use super::collection::{condemn_if, expire_unheld, has_live_subject};
-pub use super::level::FORCED_COLLECTION as LEVEL;
 use super::moment::Moment;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};

@@ -19,7 +19,6 @@ use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Blob, Import, ImportMark, Tag, object};
 
 use super::level;
-pub use super::level::{IMPORT as LEVEL, PUSH_TIMES as PUSH_TIME_LEVEL};
 use super::moment::Moment;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;

@@ -104,9 +104,6 @@ pub(super) fn carry_withdrawals<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     later: &dyn View,
 ) -> Result<(), Fault> {
-    if read::feature_level(transaction)? < level::IMPORTED_CREDENTIALS {
-        return Ok(());
-    }
     let marks = keys::resources::withdrawals();
     for_each(later, &marks, Vec::new(), |key, row| {
         transaction.put(&keys::resources::withdrawn(&keys::last_part(key)), &row);

@@ -13,8 +13,6 @@ use roadstead_proto::rpc::state::{InUseImage, InUseSource, Presence};
 use roadstead_proto::wildcard;
 
 use super::keys::{self as all, in_use as keys};
-use super::level;
-pub use super::level::{IN_USE as LEVEL, IN_USE_DETAILS as DETAILS_LEVEL};
 use super::limits::{IN_USE_IMAGES_MAX, IN_USE_IMAGES_PER_STEP, IN_USE_SOURCES_MAX};
 use super::moment::Moment;
 use super::refusal::{deletion, done, refuse, respond};
@@ -111,10 +109,6 @@ pub(crate) fn by_source(users: Vec<(String, InUseImage)>) -> Vec<(String, InUseI
 /// Returns whether there is any source.
 pub(crate) fn has_sources<V: View + ?Sized>(view: &V) -> Result<bool, Fault> {
     view.any(&keys::sources())
-}
-
-pub(super) fn counts_unresolved(change: &ChangeInUse) -> bool {
-    matches!(&change.change, Some(Change::Step(step)) if step.unresolved > 0)
 }
 
 pub(super) fn change<V: View + ?Sized>(
@@ -247,15 +241,4 @@ pub(super) fn check<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) ->
         }
     }
     Ok(())
-}
-
-/// Returns the part of a row that a feature level can store.
-pub fn at_level(level: u64, image: InUseImage) -> InUseImage {
-    if level >= level::IN_USE_DETAILS {
-        return image;
-    }
-    InUseImage {
-        workloads: image.workloads,
-        ..InUseImage::default()
-    }
 }

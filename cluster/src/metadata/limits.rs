@@ -138,9 +138,6 @@ pub const REMOVED_FOR_MS: u64 = 24 * 60 * 60 * 1_000;
 /// Expired records of removals that one command drops.
 pub const REMOVED_PER_TRIM: usize = 512;
 
-/// Events that are searched for removed content below feature level 3.
-pub const REMOVED_EVENTS_SEARCHED: usize = 10_000;
-
 /// Rows after which a command that restores, purges or expires trash ends. Its last image may exceed
 /// the limit.
 pub const TRASH_ROWS_PER_STEP: usize = 1_024;

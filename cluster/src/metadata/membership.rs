@@ -247,7 +247,7 @@ pub(super) fn raise_feature_level<V: View + ?Sized>(
     moment: Moment,
     raise: &RaiseFeatureLevel,
 ) -> Result<Response, Fault> {
-    let mut settings = transaction.row(&keys::settings())?.unwrap_or_default();
+    let settings = transaction.row(&keys::settings())?.unwrap_or_default();
     if raise.level < settings.feature_level {
         return Ok(refuse(Reason::FeatureLevel));
     }
@@ -256,17 +256,28 @@ pub(super) fn raise_feature_level<V: View + ?Sized>(
     if !members.iter().all(|(_, member)| can_apply(member)) {
         return Ok(refuse(Reason::FeatureLevel));
     }
-    if settings.feature_level < level::POLICIES && raise.level >= level::POLICIES {
+    set_feature_level(transaction, moment, settings, raise.level)?;
+    Ok(done())
+}
+
+/// Stores a higher feature level, and starts the background work of the levels that it passes.
+pub(super) fn set_feature_level<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    mut settings: Settings,
+    raised: u64,
+) -> Result<(), Fault> {
+    let former = std::mem::replace(&mut settings.feature_level, raised);
+    let is_reached = |level| former < level && raised >= level;
+    if is_reached(level::POLICIES) {
         usage::backfill::begin(transaction, moment)?;
     }
-    let former = std::mem::replace(&mut settings.feature_level, raise.level);
     transaction.put(&keys::settings(), &settings);
-    let is_reached = |level| former < level && raise.level >= level;
     if is_reached(level::SHARED_SCANS) || is_reached(level::INVENTORIES) {
         super::scans::queue::raised(transaction, moment)?;
     }
     if is_reached(level::PROVIDER_CHECKS) {
         super::accounts::restart_grace(transaction, moment)?;
     }
-    Ok(done())
+    Ok(())
 }

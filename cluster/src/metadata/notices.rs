@@ -9,7 +9,6 @@ use roadstead_proto::rpc::state::{Event, Notice};
 
 use super::events::event;
 use super::level;
-pub use super::level::NOTICES as LEVEL;
 use super::limits::NOTICE_BYTES_MAX;
 use super::read;
 use super::refusal::{done, refuse};

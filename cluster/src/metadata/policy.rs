@@ -9,7 +9,6 @@ use roadstead_proto::rpc::state::Counter;
 pub use super::immutability::{Immutability, check_signature_tag, immutability, is_immutable};
 use super::keys::policy as keys;
 use super::level;
-pub use super::level::POLICIES as LEVEL;
 use super::limits::POLICY_BYTES_MAX;
 use super::moment::Moment;
 use super::refusal::{done, refuse};
@@ -21,27 +20,13 @@ pub(super) fn is_enabled<V: View + ?Sized>(view: &V) -> Result<bool, Fault> {
     Ok(read::feature_level(view)? >= level::POLICIES)
 }
 
-/// Returns whether a document has rules for the pull gate that require feature level 3.
+/// Returns whether a document has rules for the pull gate other than those for signatures.
 pub fn has_gate_rules(policy: &Policy) -> bool {
     let mut signatures = policy.signatures.iter();
     signatures.any(|rule| !rule.cosign_identities.is_empty())
         || !policy.vulnerabilities.is_empty()
         || !policy.blocklist.is_empty()
         || !policy.minimum_age.is_empty()
-}
-
-/// Returns whether a rule names in-use sources or keeps aliases, which requires feature level 4.
-pub fn needs_level_4(policy: &Policy) -> bool {
-    let vulnerabilities = policy.vulnerabilities.iter().map(|it| &it.in_use_sources);
-    let minimum_age = policy.minimum_age.iter().map(|it| &it.in_use_sources);
-    vulnerabilities.chain(minimum_age).any(|it| !it.is_empty())
-        || policy.retention.iter().any(|it| it.keeps_aliases)
-}
-
-/// Returns whether an exception names repositories, which requires [`level::EXCEPTIONS`].
-pub fn has_scoped_exceptions(policy: &Policy) -> bool {
-    let mut rules = policy.vulnerabilities.iter();
-    rules.any(|rule| !rule.scoped_allow.is_empty())
 }
 
 /// Returns the revision of the document, or 0 if none was ever applied.

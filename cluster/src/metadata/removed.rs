@@ -4,18 +4,14 @@
 //! validation is relaxed, because the client believes the content to be there. Content that the
 //! repository never had is not affected, so deliberately sparse manifests still work.
 
-use std::collections::BTreeSet;
-
-use roadstead_proto::rpc::metadata::PutManifest;
 use roadstead_proto::rpc::state::Counter;
-use roadstead_proto::rpc::state::event::Kind;
 
 use super::level;
-use super::limits::{REMOVED_EVENTS_SEARCHED, REMOVED_FOR_MS, REMOVED_PER_TRIM};
+use super::limits::{REMOVED_FOR_MS, REMOVED_PER_TRIM};
 use super::moment::Moment;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{events, keys, read};
+use super::{keys, read};
 
 fn period(now_ms: u64) -> u64 {
     now_ms / REMOVED_FOR_MS
@@ -71,45 +67,4 @@ pub(super) fn is_recent<V: View + ?Sized>(
         }
     }
     Ok(false)
-}
-
-/// Below feature level 3, makes a command require the content that the event log shows to have
-/// been pushed recently. `apply` then refuses the manifest if that content is gone.
-pub fn require_pushed(view: &dyn View, put: &mut PutManifest) -> Result<(), Fault> {
-    if put.contents.iter().all(|it| it.is_required)
-        || read::feature_level(view)? >= level::REMOVED_TAGS
-    {
-        return Ok(());
-    }
-    let mut absent = BTreeSet::new();
-    for content in put.contents.iter().filter(|it| !it.is_required) {
-        if !view.has(&keys::link(&put.repository, &content.digest))?
-            && !view.has(&keys::manifest(&put.repository, &content.digest))?
-        {
-            absent.insert(content.digest.clone());
-        }
-    }
-    if absent.is_empty() {
-        return Ok(());
-    }
-    let since_ms = read::now_ms(view)?.saturating_sub(REMOVED_FOR_MS);
-    let position = events::bounds(view)?.last;
-    let position = position.saturating_sub(REMOVED_EVENTS_SEARCHED as u64);
-    let mut pushed = BTreeSet::new();
-    for event in events::after(view, position, REMOVED_EVENTS_SEARCHED)? {
-        if event.repository != put.repository || !absent.contains(&event.digest) {
-            continue;
-        }
-        match event.kind() {
-            Kind::BlobPush | Kind::BlobMount | Kind::ManifestPush if event.at_ms >= since_ms => {
-                pushed.insert(event.digest);
-            }
-            Kind::BlobDelete => drop(pushed.remove(&event.digest)),
-            _ => {}
-        }
-    }
-    for content in &mut put.contents {
-        content.is_required |= pushed.contains(&content.digest);
-    }
-    Ok(())
 }

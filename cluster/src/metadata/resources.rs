@@ -18,7 +18,6 @@ use roadstead_proto::rpc::state::Robot;
 pub use self::names::{KINDS, PROJECT_SEPARATOR, is_within, kind_name, kind_of, project_of};
 pub use self::policies::{Policies, policies};
 pub use self::snapshot::Snapshot;
-pub use super::level::{RESOURCES as LEVEL, TEAMS as TEAMS_LEVEL};
 use super::limits::ROBOTS_MAX;
 use super::view::{Fault, View, ViewExt, for_each};
 use super::{imported, keys, read};
@@ -145,51 +144,3 @@ pub(super) fn check<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) ->
 
 /// Stands for the creation time of a robot that becomes a member in the command that creates it.
 pub const CREATED_NOW: u64 = u64::MAX;
-
-/// Returns whether a command needs [`crate::metadata::level::EXCEPTIONS`].
-pub fn has_scoped_exceptions(command: &rpc::ChangeResources) -> bool {
-    let mut resources = command.changes.iter().flat_map(|change| &change.resource);
-    resources.any(|resource| match &resource.spec {
-        Some(Spec::Project(project)) => {
-            let policy = project.policy.as_ref();
-            policy.is_some_and(super::policy::has_scoped_exceptions)
-        }
-        _ => false,
-    })
-}
-
-/// Returns whether a command needs [`crate::metadata::level::TEAMS`].
-pub fn needs_level_4(command: &rpc::ChangeResources) -> bool {
-    command.changes.iter().any(|change| {
-        match change.resource.as_ref().and_then(|it| it.spec.as_ref()) {
-            Some(Spec::Project(it)) => {
-                it.is_delegated
-                    || it.members.iter().any(|it| it.robot_unix_ms > 0)
-                    || it.policy.as_ref().is_some_and(super::policy::needs_level_4)
-            }
-            Some(Spec::User(it)) => {
-                !it.superseded_hash.is_empty() || imported::is_hash(it.password_hash.as_bytes())
-            }
-            Some(Spec::Robot(it)) if it.login.is_some() || it.is_disabled => true,
-            _ => change.secret.as_ref().is_some_and(|it| {
-                it.overlap_until_unix_ms > 0
-                    || it.credential_id == change.previous_credential_id
-                    || imported::is_hash(&it.secret_hash)
-            }),
-        }
-    })
-}
-
-/// Returns whether a command has a field of [`super::level::PLATFORM_PARTS`] or
-/// [`super::level::FORMER_PASSWORDS`].
-pub(super) fn needs_level_5(command: &rpc::ChangeResources) -> bool {
-    let resources = command.changes.iter().flat_map(|change| &change.resource);
-    let mut specs = resources.flat_map(|resource| &resource.spec);
-    specs.any(|spec| match spec {
-        Spec::Project(project) => !project.seeded.is_empty(),
-        Spec::User(user) => !user.former_hashes.is_empty(),
-        Spec::Robot(robot) => robot.part() != Part::Unspecified,
-        Spec::Webhook(webhook) => webhook.part() != Part::Unspecified,
-        _ => false,
-    })
-}

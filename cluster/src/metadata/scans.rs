@@ -34,7 +34,6 @@ pub use self::scannable::{Class, classify, is_layer_type};
 pub use self::sharing::inventory;
 pub use self::verdicts::{SCANNERS, is_outdated, job_scanner, newest_unix_ms, union, verdicts};
 use super::keys::{self as all, scans as keys};
-pub use super::level::{SCANS as LEVEL, SHARED_SCANS as SHARED_LEVEL};
 use super::limits::{SCAN_INDEXES_MAX, SCAN_PLATFORMS_MAX};
 use super::reach::Reach;
 use super::view::{Fault, View, ViewExt, decode};

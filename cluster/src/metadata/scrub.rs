@@ -4,7 +4,6 @@ use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::state::Scrub;
 
 use super::keys;
-pub use super::level::SCRUB_PROGRESS as LEVEL;
 use super::refusal::done;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};

@@ -17,7 +17,6 @@ use roadstead_proto::rpc::state::{Object, StoreMove};
 
 use super::garbage::Page;
 use super::keys::{self, Prefix, Table};
-pub use super::level::STORE_MOVES as LEVEL;
 use super::moment::Moment;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;

@@ -31,7 +31,6 @@ pub use self::used::{Use, removed_tag, tagged_repositories, use_of};
 pub use self::walk::{Next, entries_within, walk};
 use super::keys;
 use super::level;
-pub use super::level::TRASH as LEVEL;
 use super::moment::Moment;
 use super::refusal::refuse;
 use super::transaction::Transaction;

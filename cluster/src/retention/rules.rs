@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use roadstead_proto::rpc::policy::{Policy, RetentionRule};
 use roadstead_proto::wildcard;
 
-use crate::metadata::policy::has_gate_rules;
-
 fn matching<'p>(
     policy: &'p Policy,
     repository: &'p str,
@@ -28,17 +26,6 @@ pub fn keeps_tags(rule: &RetentionRule) -> bool {
         || rule.keep_pushed_within_ms > 0
         || rule.keep_pulled_within_ms > 0
         || !rule.keep_tags.is_empty()
-}
-
-/// Returns whether a document has a field that releases before feature level 3 would ignore.
-pub fn needs_level_3(policy: &Policy) -> bool {
-    policy.retention.iter().any(|rule| {
-        rule.uses_creation_time
-            || rule.counts_images
-            || rule.untagged_ms > 0
-            || !rule.tags.is_empty()
-            || !rule.excluded_repositories.is_empty()
-    }) || has_gate_rules(policy)
 }
 
 fn is_for_tags(rule: &RetentionRule) -> bool {

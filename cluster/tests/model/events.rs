@@ -22,7 +22,7 @@ pub(crate) fn check(before: &Facts, emitted: &[Event], after: &Facts) -> Result<
     if after
         .settings
         .as_ref()
-        .is_none_or(|it| it.feature_level < events::LEVEL)
+        .is_none_or(|it| it.feature_level < 2)
     {
         prop_assert!(emitted.is_empty());
         return Ok(());

@@ -159,7 +159,7 @@ fn execute_or_mistake(state: &mut Memory, command: Command) -> bool {
         }
         // The model otherwise stays at level 1, because the event log has infinitely many states.
         (Command::ForceCondemn { .. }, action) => {
-            set_level(state, forced::LEVEL);
+            set_level(state, 2);
             let is_done = execute(state, NOW_MS, action);
             set_level(state, 1);
             is_done

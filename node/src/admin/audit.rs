@@ -8,7 +8,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, RequestContext};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::state::{AdminCall, Caller};
@@ -158,11 +157,7 @@ async fn record(metadata: &Metadata, caller: &Caller, call: AdminCall) {
         address = caller.address,
         "administration call"
     );
-    if metadata
-        .feature_level()
-        .is_ok_and(|level| level >= level::EVENTS)
-        && let Err(error) = metadata.propose(Action::RecordAdminCall(call)).await
-    {
+    if let Err(error) = metadata.propose(Action::RecordAdminCall(call)).await {
         tracing::warn!(
             error = with_causes(&error),
             "failed to write an audit entry"

@@ -1,7 +1,6 @@
 //! Requests the status of the leader's queues, for `roadstead doctor` and for the leader itself.
 
 use bytes::Bytes;
-use roadstead_cluster::metadata::level;
 use roadstead_proto::rpc::admin::GetCollectionStatusRequest;
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 use roadstead_proto::rpc::events::ListEndpointsRequest;
@@ -15,32 +14,28 @@ use tonic::{Response, Status};
 use crate::base::conditions::content::Backlogs;
 
 /// Each request waits for a leader.
-pub(crate) async fn fetch<T, B>(channel: T, feature_level: u64) -> Backlogs
+pub(crate) async fn fetch<T, B>(channel: T) -> Backlogs
 where
     T: GrpcService<tonic::body::Body, ResponseBody = B> + Clone,
     B: Body<Data = Bytes, Error = Status> + Send + 'static,
 {
-    let mut client = AdministrationClient::new(channel.clone());
-    let mut backlogs = Backlogs {
-        collection: part(
-            client
-                .get_collection_status(GetCollectionStatusRequest {})
-                .await,
-        ),
-        endpoints: Ok(Vec::new()),
-        rules: Ok(Vec::new()),
+    let mut administration = AdministrationClient::new(channel.clone());
+    let collection = administration
+        .get_collection_status(GetCollectionStatusRequest {})
+        .await;
+    let mut events = EventsClient::new(channel.clone());
+    let endpoints = events.list_endpoints(ListEndpointsRequest {}).await;
+    let request = ListReplicationRulesRequest {
+        omit_warnings: true,
     };
-    if feature_level >= level::EVENTS {
-        let mut client = EventsClient::new(channel.clone());
-        let listed = client.list_endpoints(ListEndpointsRequest {}).await;
-        backlogs.endpoints = part(listed).map(|it| it.endpoints);
-        let mut client = ReplicationClient::new(channel);
-        let listed = client.list_replication_rules(ListReplicationRulesRequest {
-            omit_warnings: true,
-        });
-        backlogs.rules = part(listed.await).map(|it| it.rules);
+    let rules = ReplicationClient::new(channel)
+        .list_replication_rules(request)
+        .await;
+    Backlogs {
+        collection: part(collection),
+        endpoints: part(endpoints).map(|it| it.endpoints),
+        rules: part(rules).map(|it| it.rules),
     }
-    backlogs
 }
 
 /// Returns a response, or the reason why it is unavailable.

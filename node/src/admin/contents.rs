@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::{activity, retention, unix_ms};
@@ -118,8 +117,6 @@ pub(super) async fn set_times(tools: &Tools, request: SetOriginTimesRequest) -> 
     }
     tools.write_access()?;
     let metadata = &tools.metadata;
-    let enabled = metadata.require_feature_level(level::ORIGIN_TIMES);
-    enabled.await.map_err(status::of_metadata)?;
     let recorded = metadata.execute(Action::RecordPulls(pulls)).await;
     recorded.map_err(status::of_command)
 }

@@ -1,6 +1,5 @@
 //! The gRPC service for the policy document, usage and retention.
 
-use roadstead_cluster::metadata::level;
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::policy::{
     ApplyPolicyRequest, ApplyPolicyResponse, DeniedImage, ExpiredTags, GetPolicyRequest,
@@ -28,13 +27,7 @@ pub(super) struct Service {
 }
 
 impl Service {
-    async fn require_level(&self) -> Result<(), Status> {
-        let level = self.tools.metadata.require_feature_level(level::POLICIES);
-        level.await.map_err(status::of_metadata)
-    }
-
     async fn current(&self) -> Result<StoredPolicy, Status> {
-        self.require_level().await?;
         self.policies
             .current()
             .await
@@ -136,7 +129,6 @@ impl policies_server::Policies for Service {
         if !prefix.is_empty() {
             policy_document::validate_prefix(prefix).map_err(Status::invalid_argument)?;
         }
-        self.require_level().await?;
         let page = self
             .tools
             .metadata
@@ -203,7 +195,6 @@ impl policies_server::Policies for Service {
         _: Request<RunRetentionRequest>,
     ) -> RpcResult<Events<RetentionTotals>> {
         let access = self.tools.write_access()?;
-        self.require_level().await?;
         let policies = self.policies.clone();
         Ok(Response::new(events(
             &self.stopped,

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::carry;
-use roadstead_cluster::metadata::level;
 use roadstead_proto::rpc::admin::recovery_server::Recovery;
 use roadstead_proto::rpc::admin::{
     AcceptRestoreReviewRequest, BackupPrefixes, GetRestoreReviewRequest, ListBackupPrefixesRequest,
@@ -39,10 +38,6 @@ impl Recovery for Service {
         &self,
         _: Request<GetRestoreReviewRequest>,
     ) -> RpcResult<RestoreReview> {
-        self.0
-            .require_feature_level(level::RESTORE_REVIEW)
-            .await
-            .map_err(status::of_metadata)?;
         self.0
             .read(carry::review)
             .await

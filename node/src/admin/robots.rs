@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::ROBOTS_MAX;
 use roadstead_cluster::resources::project_of;
 use roadstead_cluster::{Metadata, RequestContext, milliseconds, read};
@@ -21,9 +20,9 @@ use tonic::{Request, Response, Status};
 
 use super::members::principal;
 use super::{RpcResult, audit, page_length, status};
+use crate::auth::Principal;
 use crate::auth::limits::ROBOT_LIFETIME;
 use crate::auth::robots::Secret;
-use crate::auth::{Principal, has_level};
 use crate::config::resources::{validate, validate_owned_name};
 use crate::manage::resources::Resources;
 use crate::manage::resources::robots::{self, credential, expiry, rotated_expiry};
@@ -60,7 +59,7 @@ impl Robots for Service {
             credential_id: secret.id,
             grants: robots::grants(&request),
             expires_at_unix_ms,
-            created_by: self.caller().await?,
+            created_by: caller(),
         };
         self.propose(name, Action::CreateRobot(create)).await?;
         tracing::info!(robot = name, "robot account created");
@@ -104,7 +103,7 @@ impl Robots for Service {
             secret_hash: secret.hash,
             credential_id: secret.id,
             expires_at_unix_ms: request.lifetime_ms.map(|_| expires_at_unix_ms),
-            rotated_by: self.caller().await?,
+            rotated_by: caller(),
         };
         self.propose(name, Action::RotateRobot(rotate)).await?;
         tracing::info!(robot = name, "robot secret rotated");
@@ -139,16 +138,13 @@ impl Robots for Service {
     }
 }
 
-impl Service {
-    /// Returns the user of the current call, or an empty string if the feature level cannot record
-    /// it.
-    async fn caller(&self) -> Result<String, Status> {
-        let is_recorded = has_level(&self.0, level::PROVENANCE).await;
-        let is_recorded = is_recorded.map_err(status::of_metadata)?;
-        let caller = RequestContext::current().caller.filter(|_| is_recorded);
-        Ok(caller.map(|it| it.user.clone()).unwrap_or_default())
-    }
+/// Returns the user of the current call.
+fn caller() -> String {
+    let caller = RequestContext::current().caller;
+    caller.map(|it| it.user.clone()).unwrap_or_default()
+}
 
+impl Service {
     async fn propose(&self, name: &str, action: Action) -> Result<(), Status> {
         let executed = self.0.execute(action).await;
         executed.map_err(|error| match error.reason() {

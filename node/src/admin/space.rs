@@ -1,6 +1,5 @@
 //! The `Space` service: pending garbage and forced collection.
 
-use roadstead_cluster::metadata::level;
 use roadstead_proto::rpc::admin::space_server::Space;
 use roadstead_proto::rpc::admin::{
     CollectionProgress, FreeSpaceRequest, GetPendingGarbageRequest, PendingGarbage,
@@ -46,11 +45,6 @@ impl Space for Service {
         audit::arguments(format!(
             "older_than_ms={older_than_ms} dry_run={dry_run} delete_untagged={delete_untagged}"
         ));
-        let enabled = self
-            .tools
-            .metadata
-            .require_feature_level(level::FORCED_COLLECTION);
-        enabled.await.map_err(status::of_metadata)?;
         if delete_untagged && !dry_run {
             // An imported manifest is untagged until its tag or subject follows.
             super::migration::check_no_unfinished_import(&self.tools).await?;

@@ -8,9 +8,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 use roadstead_cluster::metadata::accounts;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::{
     ACCOUNT_TOKENS_MAX, ACCOUNTS_MAX, ROBOT_ACTIONS_MAX, ROBOT_FIELD_BYTES_MAX,
 };
@@ -24,9 +22,8 @@ use roadstead_proto::rpc::state::{self, Account, Credential};
 use sha2::{Digest, Sha256};
 
 use super::User;
-use super::cache::Cache;
 use super::last_use::Recorder;
-use super::limits::{TOKEN_BURST, TOKEN_DESCRIPTION_CHARS_MAX, TOKEN_LIMITS_MAX, TOKENS_PER_HOUR};
+use super::limits::{TOKEN_DESCRIPTION_CHARS_MAX, TOKEN_LIMITS_MAX};
 use super::replicated::{self, Intent};
 use super::robots::parse_grant;
 use super::secret::random;
@@ -152,8 +149,6 @@ pub(crate) enum AccountError {
     TooManyGroups,
     #[error("you already have {ACCOUNT_TOKENS_MAX} tokens; revoke one first")]
     TooManyTokens,
-    #[error("you have created too many tokens recently; try again later")]
-    TooManyNewTokens,
     #[error("the description must be one line of 1 to {TOKEN_DESCRIPTION_CHARS_MAX} characters")]
     Description,
     #[error("the lifetime is missing or longer than this registry allows")]
@@ -181,7 +176,6 @@ pub(crate) struct Accounts {
     pub(crate) users: Arc<Users>,
     pub(super) metadata: Metadata,
     local_after: Duration,
-    new_tokens: Arc<Cache<String, DefaultDirectRateLimiter>>,
     uses: Recorder,
 }
 
@@ -192,7 +186,6 @@ impl Accounts {
             users,
             metadata,
             local_after,
-            new_tokens: Arc::default(),
         }
     }
 
@@ -306,8 +299,7 @@ impl Accounts {
 
     /// Returns the subject of a user who has a password. It is empty unless LDAP identifies the entry.
     async fn directory_subject(&self, user: &User) -> Result<String, RegistryError> {
-        let is_ldap = user.directory_stamp().is_some();
-        if !is_ldap || !self.has_level(level::DIRECTORY_SUBJECTS).await? {
+        if user.directory_stamp().is_none() {
             return Ok(String::new());
         }
         match &user.subject {
@@ -338,8 +330,7 @@ impl Accounts {
         login: Login,
         agent: Agent,
     ) -> Result<String, AccountError> {
-        let has_admission =
-            matches!(login, Login::Oidc(_)) && self.has_level(level::PROVENANCE).await?;
+        let has_admission = matches!(login, Login::Oidc(_));
         let (subject, stamp) = match login {
             Login::Password(stamp) => (
                 self.directory_subject(user).await?,
@@ -396,16 +387,6 @@ impl Accounts {
         if lifetime.is_zero() || lifetime > self.users.personal_token_lifetime {
             return Err(AccountError::Lifetime);
         }
-        // Until the audit log can evict a user's own entries, these would displace everyone's.
-        if !self.has_level(level::EVENT_EVICTION).await? {
-            let quota = Quota::per_hour(TOKENS_PER_HOUR).allow_burst(TOKEN_BURST);
-            let mut limiters = self.new_tokens.lock();
-            let limiter =
-                limiters.get_or_insert(session.user.name.clone(), || RateLimiter::direct(quota));
-            limiter
-                .check()
-                .map_err(|_| AccountError::TooManyNewTokens)?;
-        }
         let (secret, token) = Kind::PersonalToken.generate(
             &session.user.name,
             description,
@@ -450,11 +431,6 @@ impl Accounts {
     ) -> Result<(), AccountError> {
         self.change(&session.user.name, Change::RevokeToken(id.to_owned()))
             .await
-    }
-
-    async fn has_level(&self, level: u64) -> Result<bool, RegistryError> {
-        let found = Box::pin(replicated::has_level(&self.metadata, level)).await;
-        found.map_err(RegistryError::metadata)
     }
 
     pub(super) async fn change(&self, user: &str, change: Change) -> Result<(), AccountError> {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, milliseconds, unix_ms};
 use roadstead_proto::rpc::metadata::RecordUse;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -33,12 +32,7 @@ impl Recorder {
 
     /// Records a use unless the stored time is recent. After a failure, a later use tries again.
     pub(super) fn record(&self, stored_ms: u64, id: &str, owner: impl FnOnce() -> Owner) {
-        if unix_ms().saturating_sub(stored_ms) < milliseconds(LAST_USE_PRECISION)
-            || !self
-                .metadata
-                .feature_level()
-                .is_ok_and(|level| level >= level::PROVENANCE)
-        {
+        if unix_ms().saturating_sub(stored_ms) < milliseconds(LAST_USE_PRECISION) {
             return;
         }
         let mut attempts = self.attempts.lock();

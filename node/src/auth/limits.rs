@@ -1,6 +1,6 @@
 //! Limits of authentication.
 
-use std::num::{NonZeroU32, NonZeroUsize};
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 /// Bytes in an `Authorization` header or in the body of a token request.
@@ -101,12 +101,6 @@ pub(super) const GUESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The longest wait of a paced guess.
 pub(super) const GUESS_WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// Below feature level 3, the tokens that one user can create on one node before the rate applies.
-pub(super) const TOKEN_BURST: NonZeroU32 = NonZeroU32::new(40).unwrap();
-
-/// Below feature level 3, the tokens that one user can create on one node per hour.
-pub(super) const TOKENS_PER_HOUR: NonZeroU32 = NonZeroU32::new(4).unwrap();
 
 /// Time between checks whether the accounts need a scan.
 pub(super) const UPKEEP_INTERVAL: Duration = Duration::from_millis(500);

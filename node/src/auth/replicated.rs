@@ -33,11 +33,3 @@ pub(super) async fn find<T>(
     // The credential may be too new for this node: wait out an election before refusing it.
     Ok(metadata.read_immutable(LOCAL_AFTER, lookup).await?.found)
 }
-
-/// Whether the cluster has reached a feature level, even if this node lags.
-pub(crate) async fn has_level(metadata: &Metadata, level: u64) -> Result<bool, Error> {
-    match metadata.require_feature_level(level).await {
-        Err(Error::FeatureLevel { .. }) => Ok(false),
-        result => result.map(|()| true),
-    }
-}

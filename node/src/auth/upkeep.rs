@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use roadstead_cluster::RequestContext;
 use roadstead_cluster::metadata::accounts;
-use roadstead_cluster::metadata::level;
 use roadstead_proto::rpc::metadata::change_account::Change;
 use roadstead_proto::rpc::state::{Account, Caller};
 
@@ -17,9 +16,6 @@ use crate::base::error::RegistryError;
 use crate::base::runtime::polling::next_poll;
 use crate::config::flat_keys::{FINGERPRINT, HTPASSWD_HASHES, HTPASSWD_USERS};
 
-/// Below this feature level, a member of 0.4 would mistake the reported users for a difference.
-const COMPARED_USERS_LEVEL: u64 = 5;
-
 /// Runs until the node stops.
 pub(super) async fn run(accounts: Accounts) {
     let caller = Caller {
@@ -31,14 +27,11 @@ pub(super) async fn run(accounts: Accounts) {
         trace: None,
     };
     let mut scanned = None;
-    while let Ok(level) = accounts.metadata.feature_level() {
-        let state = (
-            level,
-            accounts.users.file.as_ref().map(Passwords::generation),
-        );
+    loop {
+        let state = accounts.users.file.as_ref().map(Passwords::generation);
         if scanned != Some(state) {
-            report_users(&accounts, level);
-            let result = context.clone().scope(scan(&accounts, level)).await;
+            report_users(&accounts);
+            let result = context.clone().scope(scan(&accounts)).await;
             Job::of_node(accounts.metadata.board(), "account upkeep").record(&result);
             match result {
                 Ok(()) => scanned = Some(state),
@@ -51,10 +44,8 @@ pub(super) async fn run(accounts: Accounts) {
 
 /// Lets the members compare their htpasswd files. The fingerprint of the hashes does not help to
 /// guess a password, because the salts stay secret.
-fn report_users(accounts: &Accounts, level: u64) {
-    if level >= COMPARED_USERS_LEVEL
-        && let Some(file) = &accounts.users.file
-    {
+fn report_users(accounts: &Accounts) {
+    if let Some(file) = &accounts.users.file {
         let mut names = file.names();
         names.sort_unstable();
         let versions = Vec::from_iter(names.iter().filter_map(|name| file.version(name)));
@@ -65,7 +56,7 @@ fn report_users(accounts: &Accounts, level: u64) {
     }
 }
 
-async fn scan(accounts: &Accounts, level: u64) -> Result<(), AccountError> {
+async fn scan(accounts: &Accounts) -> Result<(), AccountError> {
     let (mut last, mut adopted) = (String::new(), 0_u64);
     loop {
         let page = accounts
@@ -73,7 +64,7 @@ async fn scan(accounts: &Accounts, level: u64) -> Result<(), AccountError> {
             .read(|view| accounts::list(view, &last, ACCOUNTS_PER_PAGE));
         let page = page.await.map_err(RegistryError::metadata)?;
         for (name, account) in page.items {
-            for change in changes(accounts, level, &name, account) {
+            for change in changes(accounts, &name, account) {
                 adopted += u64::from(matches!(change, Change::Adopt(_)));
                 match accounts.change(&name, change).await {
                     // The account was deleted meanwhile.
@@ -93,7 +84,7 @@ async fn scan(accounts: &Accounts, level: u64) -> Result<(), AccountError> {
     }
 }
 
-fn changes(accounts: &Accounts, level: u64, name: &str, account: Account) -> Vec<Change> {
+fn changes(accounts: &Accounts, name: &str, account: Account) -> Vec<Change> {
     let lacks_admission = is_oidc(&account) && account.admission.is_none();
     // Other nodes cannot always tell that a password has changed, so these sessions are deleted.
     let sessions = account.sessions.into_iter();
@@ -101,8 +92,8 @@ fn changes(accounts: &Accounts, level: u64, name: &str, account: Account) -> Vec
         .filter(|it| !is_expired(it) && accounts.is_outdated(name, &it.description))
         .map(|session| Change::SignOut(session.id))
         .collect();
-    // An account from a lower feature level is presumed to satisfy the current settings.
-    if level >= level::PROVENANCE && lacks_admission {
+    // An account without an admission is presumed to satisfy the current settings.
+    if lacks_admission {
         changes.extend(accounts.users.admission.clone().map(Change::Adopt));
     }
     changes

@@ -13,6 +13,5 @@ mod spool;
 pub(crate) mod traces;
 
 pub(crate) use access_log::AccessLog;
-pub(crate) use logs::Logs;
 pub(crate) use metrics::Metrics;
 pub(crate) use spool::Dropped;

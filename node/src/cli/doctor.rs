@@ -179,7 +179,7 @@ async fn gather(mut node: Node, with_metrics: bool) -> Result<Facts, CliError> {
     Ok(Facts {
         diagnostics: part(client.get_diagnostics(request).await),
         backlogs: if cluster.has_quorum {
-            backlogs::fetch(node.channel.clone(), cluster.feature_level).await
+            backlogs::fetch(node.channel.clone()).await
         } else {
             Backlogs::unavailable("this node has no quorum")
         },

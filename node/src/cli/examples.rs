@@ -43,7 +43,7 @@ cluster promote 4
 cluster transfer node2.example.com:7400
 cluster drain 2
 cluster snapshot
-cluster raise-feature-level 3
+cluster raise-feature-level 7
 cluster log-level info,roadstead_cluster=debug
 cluster backup metadata.backup
 cluster hash

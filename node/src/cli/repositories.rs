@@ -5,11 +5,10 @@ mod copy;
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use clap::{Args, Subcommand};
-use roadstead_cluster::metadata::level;
 use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
 use roadstead_proto::rpc::admin::{
-    DeleteRepositoryRequest, DeletionProgress, GetClusterStatusRequest, GetIdentityRequest,
-    ListRepositoriesRequest, Repository, RepositoryPage,
+    DeleteRepositoryRequest, DeletionProgress, GetIdentityRequest, ListRepositoriesRequest,
+    Repository, RepositoryPage,
 };
 use serde_json::{Value, json};
 use tonic::Status;
@@ -273,18 +272,6 @@ async fn delete(mut node: Node, output: Output, name: String, purge: bool) -> Re
 
 /// Destroys what the trash has of a repository. Returns whether it had anything.
 async fn purge_trash(node: &mut Node, output: Output, name: &str) -> Result<bool, CliError> {
-    let status = node
-        .client
-        .get_cluster_status(GetClusterStatusRequest {})
-        .await;
-    if status
-        .map_err(|error| node.failed(&error))?
-        .get_ref()
-        .feature_level
-        < level::TRASH
-    {
-        return Ok(false);
-    }
     match super::trash::purge(node, output, name, false).await {
         Ok(totals) => {
             write_line(

@@ -94,7 +94,7 @@ pub(super) const KEYS: &[Key] = &[
     ),
     Key::integer(
         "featurelevel",
-        "Highest feature level that the cluster may be raised to.",
+        "Highest feature level that the cluster may be raised to: 6 or more.",
     )
     .default("the highest that this version supports"),
     Key::section(

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Timing, milliseconds};
 
 use super::address::Address;
@@ -12,7 +13,10 @@ use super::reader::{Expected, Section, expected};
 const LISTEN: Expected = expected("a listen address for peer traffic", "0.0.0.0:7400");
 const NODE: Expected = expected("host:port", "node1.example:7400");
 const NODES: Expected = expected("a list of host:port addresses", "[node1.example:7400]");
-const LEVEL: Expected = expected("a feature level of 1 or more", "1");
+const LEVEL: Expected = expected(
+    "a feature level of 6 or more, or no `featurelevel` at all",
+    "6",
+);
 const NAME: Expected = expected("a name for the cluster, the same on every node", "prod");
 
 /// The settings of a node in a multi-node cluster.
@@ -100,7 +104,7 @@ impl Group {
         let is_insecure = section.boolean("insecure", false);
         let tls = tls(section);
         let reads = reads(&mut section.section("reads"));
-        let feature_level = section.parsed("featurelevel", LEVEL, level);
+        let feature_level = section.parsed("featurelevel", LEVEL, self::feature_level);
         let drain = drain(&mut section.section("drain"));
         let Some(listen) = listen else {
             let has_peer_settings = !members.is_empty() || join.is_some() || advertise.is_some();
@@ -189,8 +193,8 @@ pub(super) fn autoreplace(section: &mut Section<'_>) -> Option<Duration> {
     (!silence.is_zero()).then_some(silence)
 }
 
-fn level(text: &str) -> Option<u64> {
-    text.parse().ok().filter(|level| *level > 0)
+fn feature_level(text: &str) -> Option<u64> {
+    text.parse().ok().filter(|level| *level >= level::FLOOR)
 }
 
 fn drain(section: &mut Section<'_>) -> Drain {

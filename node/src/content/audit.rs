@@ -16,7 +16,6 @@ mod trimmer;
 use std::ops::Range;
 
 use prost::Message;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View, project_events};
 use roadstead_cluster::resources::is_within;
 use roadstead_cluster::{CommandError, Error, Metadata, events, read, unix_ms};
@@ -216,7 +215,6 @@ pub(crate) async fn search_by(
     before: Option<u64>,
     limit: usize,
 ) -> Result<Page, Error> {
-    metadata.require_feature_level(level::EVENTS).await?;
     let read = |view: &dyn View| {
         let (mut found, next) = window(view, project, before.unwrap_or(u64::MAX), limit)?;
         found.retain(&matches);
@@ -272,7 +270,6 @@ pub(crate) async fn tag_history(
     before: Option<u64>,
     limit: usize,
 ) -> Result<Page, Error> {
-    metadata.require_feature_level(level::EVENTS).await?;
     let (repository, tag, before) = (
         repository.as_str(),
         tag.as_str(),

@@ -5,7 +5,6 @@ mod reference;
 
 use roadstead_cluster::image::{self, Deletion, Obstacle};
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, read, trash};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -74,7 +73,6 @@ impl Plan {
                 "select from 1 to {IMAGES_MAX} images"
             )));
         }
-        metadata.require_feature_level(level::TRASH).await?;
         let mut digests = Vec::new();
         for version in versions {
             digests.push(version.resolve(metadata, repository).await?);
@@ -98,7 +96,6 @@ impl Plan {
             Obstacle::Contained { digest, index } => OperationError::Conflict(format!(
                 "{digest} is part of the index {index}; delete that index instead"
             )),
-            other => OperationError::Conflict(format!("cannot delete the image: {other:?}")),
         })?;
         let repository = repository.clone();
         Ok(Self { repository, images })

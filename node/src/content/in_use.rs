@@ -10,7 +10,6 @@ pub(crate) mod trashed;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::{IN_USE_IMAGES_MAX, IN_USE_SOURCES_MAX};
 use roadstead_cluster::metadata::{Table, View, keys};
 use roadstead_cluster::{FromOutcome, Metadata, in_use, milliseconds, unix_ms};
@@ -81,14 +80,12 @@ pub(crate) async fn find(
     metadata: &Metadata,
     name: &str,
 ) -> Result<Option<Source>, OperationError> {
-    metadata.require_feature_level(level::IN_USE).await?;
     let row = metadata.read(|view| in_use::source(view, name)).await?;
     Ok(row.map(|row| describe(name.to_owned(), row)))
 }
 
 /// Returns all sources.
 pub(crate) async fn list(metadata: &Metadata) -> Result<Vec<Source>, OperationError> {
-    metadata.require_feature_level(level::IN_USE).await?;
     let rows = metadata.read(|view| in_use::sources(view)).await?;
     Ok(rows
         .into_iter()
@@ -101,7 +98,6 @@ pub(crate) async fn images(
     metadata: &Metadata,
     name: String,
 ) -> Result<Vec<String>, OperationError> {
-    metadata.require_feature_level(level::IN_USE).await?;
     let source = metadata.read(|view| in_use::source(view, &name)).await?;
     let (source, reader) = (source.ok_or_else(|| unknown(&name))?, metadata.clone());
     let query = move |view: &dyn View| {
@@ -234,13 +230,9 @@ impl Report {
         let row = metadata.read(|view| in_use::source(view, name)).await?;
         let row = row.ok_or_else(|| unknown(name))?;
         let may_be_empty = self.allow_empty || row.images == 0;
-        let level = metadata.feature_level()?;
         let (reader, source) = (metadata.clone(), name.to_owned());
         let compare = move |view: &dyn View| {
             let (mut added, unresolved) = resolve::digests(view, &row, self.references)?;
-            for image in added.values_mut() {
-                *image = in_use::at_level(level, std::mem::take(image));
-            }
             let (images, mut removed, mut kept) = (added.len() as u64, Vec::new(), 0);
             in_use::for_each_image(view, &source, |digest, stored| {
                 match added.get_mut(&digest) {
@@ -273,12 +265,7 @@ impl Report {
             return Err(OperationError::Invalid(report::too_many()));
         }
 
-        let unread = if level >= level::IN_USE_DETAILS {
-            self.unread
-        } else {
-            Vec::new()
-        };
-        let unresolved = unresolved * u64::from(level >= level::UNRESOLVED_TAGS);
+        let unread = self.unread;
         let (mut added, mut removed) = (added.into_iter(), removed.into_iter());
         loop {
             let batch: BTreeMap<_, _> = added.by_ref().take(limits::DIGESTS_PER_COMMAND).collect();

@@ -11,8 +11,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::try_join_all;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::CURSORS_MAX;
 use roadstead_cluster::{Metadata, events};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -23,8 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use self::limits::{
-    POLL_INTERVAL, READ_EVENTS, SAVE_DELAY_MIN, SAVE_DELAY_PER_COMMAND, SAVE_DELAY_PER_ROW,
-    WAITER_LAG_MAX,
+    POLL_INTERVAL, READ_EVENTS, SAVE_DELAY_MIN, SAVE_DELAY_PER_ROW, WAITER_LAG_MAX,
 };
 use crate::base::error::Source;
 use crate::base::live_settings::Version;
@@ -153,7 +150,7 @@ impl Dispatcher {
     }
 
     /// Saves the positions of the waiters, so that the log can be trimmed.
-    async fn save(&mut self, is_batched: bool) -> Result<(), Source> {
+    async fn save(&mut self) -> Result<(), Source> {
         let stored = self.metadata.read_local(|view| events::cursors(view))?;
         let stored = HashMap::<String, Cursor>::from_iter(stored);
         self.wake(|it| !stored.contains_key(&it.consumer.cursor_name()));
@@ -172,12 +169,10 @@ impl Dispatcher {
                 });
             }
         }
-        let actions = if is_batched && !cursors.is_empty() {
-            vec![Action::AdvanceCursors(AdvanceCursors { cursors })]
-        } else {
-            cursors.into_iter().map(Action::AdvanceCursor).collect()
-        };
-        try_join_all(actions.into_iter().map(|it| self.metadata.propose(it))).await?;
+        if !cursors.is_empty() {
+            let advance = Action::AdvanceCursors(AdvanceCursors { cursors });
+            self.metadata.propose(advance).await?;
+        }
         Ok(())
     }
 }
@@ -207,12 +202,11 @@ impl LeaderWorker for Dispatcher {
         if has_moved || !batch.is_empty() {
             self.unsaved_since.get_or_insert_with(Instant::now);
         }
-        if let Some(since) = self.unsaved_since {
-            let is_batched = self.metadata.feature_level()? >= level::CURSOR_BATCHES;
-            if since.elapsed() >= save_delay(self.waiters.len(), is_batched) {
-                self.save(is_batched).await?;
-                self.unsaved_since = None;
-            }
+        if let Some(since) = self.unsaved_since
+            && since.elapsed() >= save_delay(self.waiters.len())
+        {
+            self.save().await?;
+            self.unsaved_since = None;
         }
         Ok(if batch.len() == READ_EVENTS {
             Duration::ZERO
@@ -222,11 +216,6 @@ impl LeaderWorker for Dispatcher {
     }
 }
 
-fn save_delay(waiters: usize, is_batched: bool) -> Duration {
-    let each = if is_batched {
-        SAVE_DELAY_PER_ROW
-    } else {
-        SAVE_DELAY_PER_COMMAND
-    };
-    SAVE_DELAY_MIN.max(each.saturating_mul(waiters.try_into().unwrap_or(u32::MAX)))
+fn save_delay(waiters: usize) -> Duration {
+    SAVE_DELAY_MIN.max(SAVE_DELAY_PER_ROW.saturating_mul(waiters.try_into().unwrap_or(u32::MAX)))
 }

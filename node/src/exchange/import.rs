@@ -20,7 +20,6 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use roadstead_cluster::metadata::import::state;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, garbage};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{AdvanceImport, ReleaseImported};
@@ -114,9 +113,6 @@ impl Importer {
             return Err(Error::Refused(
                 "the import was finalized and cannot be repeated".to_owned(),
             ));
-        }
-        if !dry_run {
-            self.metadata().require_feature_level(level::IMPORT).await?;
         }
         if import.phase() == Phase::None {
             import.prefix = Tree::locate(self.store()).await?.ok_or(Error::NoTree)?;

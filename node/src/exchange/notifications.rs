@@ -18,7 +18,6 @@ mod pace;
 
 use std::sync::Arc;
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View, deliveries};
 use roadstead_cluster::resources::cursors::WEBHOOK_PREFIX;
 use roadstead_cluster::{Metadata, events, read, unix_ms};
@@ -242,16 +241,12 @@ impl Notifier {
 
     /// The backlog of every endpoint that any node has registered.
     pub(crate) async fn backlogs(&self) -> Result<Vec<Backlog>, Error> {
-        self.metadata.require_feature_level(level::EVENTS).await?;
         let read = |view: &dyn View| backlog::read(view, &self.endpoints.get());
         Ok(self.metadata.read(read).await?)
     }
 
     /// The most recent deliveries to an endpoint, newest first. It does not check access.
     pub(crate) async fn deliveries(&self, name: &str) -> Result<Vec<Delivery>, Error> {
-        self.metadata
-            .require_feature_level(level::DELIVERIES)
-            .await?;
         let cursor = cursor_name(name);
         let read = |view: &dyn View| {
             let exists = events::cursor(view, &cursor)?.is_some();

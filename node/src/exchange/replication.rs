@@ -42,7 +42,6 @@ use tokio::runtime::Handle;
 
 use self::local::{AskGate, Local};
 pub(crate) use self::rule::Rule;
-pub(crate) use self::usage::Windows;
 use crate::base::agent::{REPLICATION_AGENT, is_rule};
 use crate::base::error::{RegistryError, with_causes};
 use crate::base::image::TooDeep;

@@ -45,7 +45,7 @@ pub(crate) use options::Options as CollectorOptions;
 pub(crate) use pass::Pass;
 pub(crate) use policy::Policy;
 pub(crate) use progress::{BacklogSnapshot, Counts, Phase, Progress, SweepReport};
-pub(crate) use settings::{sync_ages, sync_trash, sync_trash_later};
+pub(crate) use settings::{sync_ages, sync_trash};
 pub(crate) use status::Status;
 pub(crate) use sweeper::Orphans;
 pub(crate) use throttle::Throttle;

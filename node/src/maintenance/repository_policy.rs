@@ -15,8 +15,6 @@ pub(crate) mod usage;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use roadstead_cluster::metadata::level;
-use roadstead_cluster::retention::needs_level_3;
 use roadstead_cluster::{Metadata, RequestContext, policy};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::{Policy, StoredPolicy};
@@ -69,21 +67,6 @@ impl Policies {
 
     /// Replaces the document with a validated one, and returns the revision in effect.
     pub(crate) async fn replace(&self, document: Policy) -> Result<u64, RegistryError> {
-        if needs_level_3(&document) {
-            let level = self.metadata.require_feature_level(level::PUSH_TIMES).await;
-            level.map_err(RegistryError::metadata)?;
-        }
-        if policy::needs_level_4(&document) {
-            let level = self
-                .metadata
-                .require_feature_level(level::IN_USE_DETAILS)
-                .await;
-            level.map_err(RegistryError::metadata)?;
-        }
-        if policy::has_scoped_exceptions(&document) {
-            let level = self.metadata.require_feature_level(level::EXCEPTIONS).await;
-            level.map_err(RegistryError::metadata)?;
-        }
         self.metadata
             .execute::<()>(Action::SetPolicy(document))
             .await?;

@@ -4,7 +4,6 @@ mod markdown;
 
 use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::description;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::DESCRIPTION_BYTES_MAX;
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::metadata::SetDescription;
@@ -64,8 +63,6 @@ pub(crate) async fn set(
         text: normalize(text)?,
         expected_version,
     });
-    let enabled = metadata.require_feature_level(level::DESCRIPTIONS).await;
-    enabled.map_err(OperationError::from)?;
     let result = metadata.execute(command).await;
     result.map_err(|error| match error.reason() {
         Some(Reason::RepositoryUnknown) => unknown(name).into(),

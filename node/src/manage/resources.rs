@@ -38,8 +38,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use roadstead_cluster::metadata::level;
-use roadstead_cluster::resources::{Snapshot, has_scoped_exceptions, needs_level_4};
+use roadstead_cluster::resources::Snapshot;
 use roadstead_cluster::{Metadata, Opaque};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -222,14 +221,6 @@ impl Resources {
         &self,
         principal: &Principal,
     ) -> Result<(Principal, Arc<Snapshot>), ResourceError> {
-        Box::pin(self.metadata.require_feature_level(level::RESOURCES)).await?;
-        self.at_any_level(principal).await
-    }
-
-    async fn at_any_level(
-        &self,
-        principal: &Principal,
-    ) -> Result<(Principal, Arc<Snapshot>), ResourceError> {
         Box::pin(self.metadata.read(|_| Ok(()))).await?;
         let snapshot = self.metadata.resources()?;
         Ok((principal.with_resources(&snapshot), snapshot))
@@ -250,18 +241,6 @@ impl Resources {
             let planning = move || plan::make(&this, &principal, &snapshot, &planned);
             let Plan { changes, results } = spawn_blocking(planning).await??;
             let command = ChangeResources { revision, changes };
-            if needs_level_4(&command) {
-                Box::pin(self.metadata.require_feature_level(level::TEAMS)).await?;
-            }
-            let needed = command
-                .changes
-                .iter()
-                .filter_map(settings::required_level)
-                .chain(has_scoped_exceptions(&command).then_some(level::EXCEPTIONS))
-                .max();
-            if let Some(needed) = needed {
-                Box::pin(self.metadata.require_feature_level(needed)).await?;
-            }
             if request.is_dry_run || command.changes.is_empty() {
                 return Ok(results);
             }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use roadstead_cluster::events::RECORD_ACCESS;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::reload::poll_interval;
 use roadstead_cluster::{Metadata, RequestContext, unix_ms};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -152,9 +151,6 @@ async fn write(metadata: &Metadata, record: &Record) {
         caller: Some(Arc::new(caller)),
         trace: None,
     };
-    while !metadata.feature_level().is_ok_and(|it| it >= level::EVENTS) {
-        next_poll(ACCESS_RECORD_RETRY).await;
-    }
     for arguments in access::parts(&header, &record.document) {
         let call = AdminCall {
             method: RECORD_ACCESS.to_owned(),

@@ -21,7 +21,7 @@ use crate::base::error::{Source, with_causes};
 use crate::base::integrity::ownership;
 use crate::base::net::{Bound, Listener};
 use crate::base::runtime::quorum::with_quorum;
-use crate::base::task::{SpawnBoxed, spawn};
+use crate::base::task::SpawnBoxed;
 use crate::base::telemetry::Metrics;
 use crate::config::limits::PROPOSAL_TIMEOUT;
 use crate::config::{Group, NodeConfig};
@@ -210,6 +210,7 @@ async fn open(
             started => break started?,
         }
     }
+    metadata.reach_floor().await?;
     // Become a voter only after the store check. A node with the wrong store exits above, and the
     // cluster would lose its vote.
     metadata.vote().await?;
@@ -266,10 +267,8 @@ async fn cluster_of(
 async fn apply_ages(metadata: &Metadata, config: &NodeConfig) -> Result<(), gc::CollectionError> {
     let purging = &config.storage.upload_purging;
     with_quorum(|| gc::sync_ages(metadata, &config.collection, purging)).await?;
-    if let Some(period) = config.collection.trash
-        && !with_quorum(|| gc::sync_trash(metadata, period)).await?
-    {
-        spawn(gc::sync_trash_later(metadata.clone(), period));
+    if let Some(period) = config.collection.trash {
+        with_quorum(|| gc::sync_trash(metadata, period)).await?;
     }
     Ok(())
 }

@@ -1,6 +1,5 @@
 //! Starts the workers for repository policies.
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, policy};
 
 use super::{Environment, Stopped, start_error};
@@ -21,12 +20,6 @@ pub(super) async fn apply_first(config: &NodeConfig, metadata: &Metadata) -> Res
     let Some(path) = &config.policies.file else {
         return Ok(());
     };
-    let level = with_quorum(|| metadata.require_feature_level(level::POLICIES)).await;
-    level.map_err(|error| {
-        Stopped::Start(format!(
-            "remove policy.file until this is resolved: {error}"
-        ))
-    })?;
     let policies = Policies::new(metadata.clone(), None);
     let has_policy = || async {
         let revision = metadata.read(|view| policy::revision(view)).await;

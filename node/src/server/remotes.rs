@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use roadstead_cluster::Metadata;
-use roadstead_cluster::metadata::level;
 
 use super::{Environment, Stopped};
-use crate::base::error::with_causes;
 use crate::base::live_settings::Source;
 use crate::base::remote_registry::Client;
 use crate::base::runtime::quorum::with_quorum;
@@ -32,27 +30,18 @@ impl Remotes {
     }
 }
 
-/// Checks the feature level and registers the rules, waiting for a quorum if necessary.
+/// Registers the rules, waiting for a quorum if necessary.
 pub(super) async fn register(config: &NodeConfig, metadata: &Metadata) -> Result<(), Stopped> {
-    let section = match (
-        config.proxy.upstreams.is_empty(),
-        config.replication.rules.is_empty(),
-    ) {
-        (true, true) => return Ok(()),
-        (true, false) => "replication",
-        (false, _) => "proxy",
-    };
+    if config.proxy.upstreams.is_empty() && config.replication.rules.is_empty() {
+        return Ok(());
+    }
     let register = || async {
-        metadata.require_feature_level(level::EVENTS).await?;
         replication::resume::hold_new(config, metadata).await?;
         replication::register(&config.replication, metadata).await
     };
-    with_quorum(register).await.map_err(|error| {
-        let error = with_causes(&error);
-        Stopped::Start(format!(
-            "remove the {section} section until this is resolved: {error}"
-        ))
-    })
+    with_quorum(register)
+        .await
+        .map_err(|error| super::start_error(&error))
 }
 
 pub(super) fn start(

@@ -40,7 +40,7 @@ use crate::base::error::{Refused, outcome, with_causes};
 use crate::base::integrity::marker::StoreGuard;
 use crate::base::integrity::{divergence, ownership};
 use crate::config::limits::PROPOSAL_TIMEOUT;
-use crate::config::{Config, DataDirectory, NodeConfig};
+use crate::config::{DataDirectory, NodeConfig};
 use crate::exchange::replication::resume;
 use crate::maintenance::gc;
 use crate::maintenance::verify::{Event, Report, Verifier, VerifyError, VerifyOptions};
@@ -125,44 +125,6 @@ pub(crate) enum RestoreError {
     /// The blobs that the backup references could not be checked.
     #[error("{0}")]
     Verify(#[from] VerifyError),
-}
-
-/// Restores a backup and returns the new incarnation. Blobs that are missing from the store are
-/// reported to `events`. Unless `takes_over` is set, waits long enough to detect nodes that are
-/// still running.
-///
-/// # Errors
-/// Returns a [`RestoreError`], in which case the data directory does not exist.
-pub(crate) async fn restore(
-    config: &Config,
-    head: &BackupHead,
-    pieces: impl Stream<Item = io::Result<BackupPiece>> + Send + Unpin,
-    events: &mpsc::Sender<Event>,
-    takes_over: bool,
-) -> Result<u64, RestoreError> {
-    let config = Box::new(config.clone().into_whole());
-    let request = explicit::Request {
-        config: &config,
-        takes_over,
-        is_rehearsal: false,
-        is_dry_run: false,
-        rewinds_all: false,
-        events,
-        progress: &|_, _| {},
-    };
-    let outcome = Box::pin(explicit::from_backup(&request, head, pieces, |_| true)).await?;
-    let outcome = outcome.expect("the restore was confirmed");
-    let blobs = &outcome.preview.blobs;
-    // Otherwise the verifier has already sent its findings and its report.
-    if blobs.missing == 0 {
-        let report = Report {
-            blobs: blobs.total,
-            unreadable: blobs.unreadable,
-            ..Report::default()
-        };
-        let _ = events.send(Event::Report(report)).await;
-    }
-    Ok(outcome.incarnation.expect("this is not a dry run"))
 }
 
 async fn read_marker(store: &dyn BlobStore) -> Result<Marker, RestoreError> {

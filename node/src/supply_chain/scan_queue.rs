@@ -13,7 +13,6 @@ mod referrers;
 mod secret;
 mod updates;
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::scans::State;
 use roadstead_cluster::{Metadata, scans};
@@ -89,7 +88,6 @@ pub(crate) async fn retire(metadata: &Metadata, scanner: &str) -> Result<(), Ope
             "the scanner must be {names}"
         )));
     }
-    metadata.require_feature_level(level::SHARED_SCANS).await?;
     let mut request = RequestScans {
         retired_scanner: scanner.to_owned(),
         sweeps: true,

@@ -84,9 +84,6 @@ impl Amendment<'_> {
 
     /// Keeps each name that an OpenID Connect subject took later from passing to another subject.
     fn bound_names(&mut self, later: &dyn View) -> Result<(), Fault> {
-        if self.level < level::ACCOUNTS {
-            return Ok(());
-        }
         let counter = keys::accounts::count();
         for (user, current) in accounts::list(later, "", ACCOUNTS_MAX as usize)?.items {
             let key = keys::accounts::account(&user);
@@ -107,9 +104,7 @@ impl Amendment<'_> {
                 subject: current.subject,
                 groups: current.groups,
                 signed_in_at_unix_ms: current.signed_in_at_unix_ms,
-                admission: current
-                    .admission
-                    .filter(|_| self.level >= level::PROVENANCE),
+                admission: current.admission,
                 ..Account::default()
             };
             self.state.put(&counter, &Counter { value });
@@ -217,22 +212,9 @@ impl Amendment<'_> {
             .value;
         let value = (count + u64::from(row.is_some())).saturating_sub(self.state.has(&key)?.into());
         self.state.put(&keys::robot_count(), &Counter { value });
-        let Some(mut row) = row else {
+        let Some(row) = row else {
             return imported::store_robot(&mut self.state, name, None);
         };
-        row.previous.take_if(|_| self.level < level::TEAMS);
-        row.belongs_to_platform &= self.level >= level::PLATFORM_PARTS;
-        if self.level < level::PROVENANCE {
-            (row.version, row.last_used_unix_ms) = (0, 0);
-            (row.created_by, row.rotated_by) = Default::default();
-        }
-        if self.level < level::IMPORTED_CREDENTIALS {
-            row.login.clear();
-            // This level cannot store the flag, so the secret must stop working in another way.
-            if std::mem::take(&mut row.is_disabled) {
-                row.expires_at_unix_ms = self.moment.unix_ms;
-            }
-        }
         // The login name has moved to this robot since.
         if let Some(other) = imported::robot_of(&self.state, &row.login)?.filter(|it| it != name)
             && let Some(mut former) = read::robot(&self.state, &other)?

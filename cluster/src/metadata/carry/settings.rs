@@ -8,7 +8,6 @@ use roadstead_proto::rpc::resources::{
 use roadstead_proto::rpc::state::Presence;
 
 use super::{Amendment, Later, is_placeholder};
-use crate::metadata::level;
 use crate::metadata::refusal::done;
 use crate::metadata::view::{Fault, View, ViewExt};
 use crate::metadata::{imported, in_use, keys, policy, resources};
@@ -50,7 +49,7 @@ impl Amendment<'_> {
                 (Some(Spec::User(own)), theirs) => {
                     let mut carried = Vec::new();
                     if let Some(Spec::User(theirs)) = theirs.filter(|_| has_new_secret) {
-                        carried.extend(password(own, theirs, name, self.level));
+                        carried.extend(password(own, theirs, name));
                     }
                     carried.extend(ended_access(own, &entry, current.as_ref()));
                     carried
@@ -124,7 +123,7 @@ impl Amendment<'_> {
                 is_disabled: true,
                 ..User::default()
             };
-            password(&mut user, current, name, self.level);
+            password(&mut user, current, name);
             let resource = Resource {
                 name: name.to_owned(),
                 spec: Some(Spec::User(user)),
@@ -173,7 +172,7 @@ impl Amendment<'_> {
     }
 
     pub(super) fn sources(&mut self, later: &dyn View) -> Result<(), Fault> {
-        for (name, mut current) in in_use::sources(later)? {
+        for (name, current) in in_use::sources(later)? {
             let mut own = in_use::source(&self.state, &name)?.unwrap_or_default();
             if own == current
                 || own.reported_at_unix_ms
@@ -188,19 +187,10 @@ impl Amendment<'_> {
                 in_use::remove(&mut self.state, &name, &mut own, &keys::last_part(&key))?;
             }
             in_use::for_each_image(later, &name, |digest, image| {
-                self.state.put(
-                    &keys::in_use::image(&name, &digest),
-                    &in_use::at_level(self.level, image),
-                );
+                self.state.put(&keys::in_use::image(&name, &digest), &image);
                 self.state
                     .put(&keys::in_use::used_by(&digest, &name), &Presence {});
             })?;
-            if self.level < level::IN_USE_DETAILS {
-                current.unread.clear();
-            }
-            if self.level < level::UNRESOLVED_TAGS {
-                current.unresolved = 0;
-            }
             self.state.put(&keys::in_use::source(&name), &current);
             self.carried
                 .push(format!("in-use source {name} with its last report"));
@@ -222,17 +212,13 @@ fn secret(entry: &Entry) -> &[u8] {
 }
 
 /// Gives a user the current password and describes that, unless the user has it.
-fn password(own: &mut User, current: &User, name: &str, level: u64) -> Option<String> {
+fn password(own: &mut User, current: &User, name: &str) -> Option<String> {
     if own.password_hash == current.password_hash {
         return None;
     }
     own.password_hash.clone_from(&current.password_hash);
-    if level >= level::TEAMS {
-        own.superseded_hash.clone_from(&current.superseded_hash);
-    }
-    if level >= level::FORMER_PASSWORDS {
-        own.former_hashes.clone_from(&current.former_hashes);
-    }
+    own.superseded_hash.clone_from(&current.superseded_hash);
+    own.former_hashes.clone_from(&current.former_hashes);
     Some(format!("the current password of user {name}"))
 }
 

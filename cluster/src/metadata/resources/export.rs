@@ -14,7 +14,7 @@ use crate::metadata::moment::Moment;
 use crate::metadata::refusal::{done, refuse};
 use crate::metadata::transaction::Transaction;
 use crate::metadata::view::{Fault, View, ViewExt, for_each};
-use crate::metadata::{accounts, activity, events, imported, keys, level, policy, read, robot};
+use crate::metadata::{accounts, activity, events, imported, keys, policy, read, robot};
 
 /// Returns an export without its time. It omits the versions and the last uses of robots, which each
 /// site records for itself.
@@ -172,9 +172,7 @@ pub(in crate::metadata) fn carry<V: View + ?Sized>(
     later: &dyn View,
 ) -> Result<(), Fault> {
     let newer = last_applied(later)?;
-    if newer.exported_at_unix_ms > last_applied(transaction)?.exported_at_unix_ms
-        && read::feature_level(transaction)? >= level::ACCOUNT_EXPORTS
-    {
+    if newer.exported_at_unix_ms > last_applied(transaction)?.exported_at_unix_ms {
         transaction.put(&keys::resources::applied_export(), &newer);
     }
     Ok(())

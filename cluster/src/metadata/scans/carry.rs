@@ -8,11 +8,10 @@ use roadstead_proto::rpc::state::Manifest;
 use super::queue::{Change, begin_generation};
 use super::{scan, status, union, verdicts};
 use crate::metadata::keys::{self as all, Prefix, Table, scans as keys};
-use crate::metadata::level;
 use crate::metadata::limits::{ROWS_PER_SCAN, SCAN_DONORS_MAX, SCAN_KEPT_MAX, SCANNERS_MAX};
 use crate::metadata::moment::Moment;
 use crate::metadata::view::ViewExt;
-use crate::metadata::{Fault, Transaction, View, read};
+use crate::metadata::{Fault, Transaction, View};
 
 /// Returns the number of images, including deleted ones, whose verdicts it has replaced.
 pub(in crate::metadata) fn newer_verdicts<V: View + ?Sized>(
@@ -21,8 +20,7 @@ pub(in crate::metadata) fn newer_verdicts<V: View + ?Sized>(
     view: &dyn View,
     fork_unix_ms: Option<u64>,
 ) -> Result<u64, Fault> {
-    let can_store = read::feature_level(transaction)? >= level::SCANS;
-    let Some(queue) = status(view)?.filter(|_| can_store) else {
+    let Some(queue) = status(view)? else {
         return Ok(0);
     };
     let later = Later {

@@ -67,17 +67,6 @@ fn lanes(request: &LeaseScan, priorities: usize) -> impl Iterator<Item = usize> 
         .flat_map(move |priority| [lane_of(0, priority), lane_of(own, priority)])
 }
 
-/// Returns whether a result has fields of [`level::SHARED_SCANS`].
-pub(in crate::metadata) fn has_details(finish: &FinishScan) -> bool {
-    finish.is_postponed
-        || matches!(&finish.verdict, Some(Verdict::Summary(it)) if !it.kind.is_empty())
-}
-
-/// Returns whether a result has fields of [`level::INVENTORIES`].
-pub(in crate::metadata) fn has_coverage(finish: &FinishScan) -> bool {
-    matches!(&finish.verdict, Some(Verdict::Summary(it)) if it.has_sources || it.lacks_packages)
-}
-
 pub(in crate::metadata) fn lease<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,

@@ -13,7 +13,6 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use futures::future::LocalBoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
-use roadstead_cluster::metadata::level;
 use roadstead_proto::{RepositoryName, Tag};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::sleep;
@@ -104,12 +103,6 @@ pub(crate) async fn run(
     let target = Target(node);
     let is_check = step.is_check;
     let here = here::read(node).await?;
-    if !is_check && target.feature_level().await? < level::ORIGIN_TIMES {
-        return Err(CliError::refused(format!(
-            "keeping Harbor's pull times needs feature level {0}; upgrade every node and run `roadstead cluster raise-feature-level {0}`",
-            level::ORIGIN_TIMES
-        )));
-    }
     let source = source::client(&harbor.account).map_err(CliError::general)?;
     let client = if is_check {
         None

@@ -5,8 +5,8 @@ use roadstead_proto::rpc::admin::descriptions_client::DescriptionsClient;
 use roadstead_proto::rpc::admin::migration_client::MigrationClient;
 use roadstead_proto::rpc::admin::set_origin_times_request::Times;
 use roadstead_proto::rpc::admin::{
-    GetClusterStatusRequest, GetCollectionStatusRequest, GetDescriptionRequest,
-    ListContentsRequest, ListRepositoriesRequest, SetDescriptionRequest, SetOriginTimesRequest,
+    GetCollectionStatusRequest, GetDescriptionRequest, ListContentsRequest,
+    ListRepositoriesRequest, SetDescriptionRequest, SetOriginTimesRequest,
 };
 use tonic::{Code, Response, Status};
 
@@ -39,16 +39,6 @@ impl Target<'_> {
             tokio::time::sleep(BACKOFF.delay(retries)).await;
             retries += 1;
         }
-    }
-
-    pub(super) async fn feature_level(&self) -> Result<u64, CliError> {
-        let client = || self.0.client.clone();
-        let status = self.call(async || {
-            client()
-                .get_cluster_status(GetClusterStatusRequest {})
-                .await
-        });
-        Ok(status.await?.feature_level)
     }
 
     /// Returns the age at which untagged images expire, if they do.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::EVENTS_PER_TRIM;
 use roadstead_cluster::{Metadata, events, milliseconds};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -38,13 +37,13 @@ impl Trimmer {
         }
     }
 
-    /// Removes events from the start of the log. Returns whether more are due.
-    async fn trim(&self, keep_max: u64) -> Result<bool, Source> {
+    /// Removes the events that have exceeded their retention. Returns whether more are due.
+    async fn trim(&self) -> Result<bool, Source> {
         let metadata = &self.metadata;
         let now_ms = metadata.cluster_time().await?;
         let trim = TrimEvents {
             before_ms: now_ms.saturating_sub(milliseconds(self.limits.retention)),
-            keep_max,
+            keep_max: u64::MAX,
         };
         let due = metadata
             .read_local(|view| events::trimmable(view, &trim))?
@@ -101,11 +100,7 @@ impl LeaderWorker for Trimmer {
     }
 
     async fn step(&mut self) -> Result<Duration, Source> {
-        let has_more = if self.metadata.feature_level()? < level::EVENT_EVICTION {
-            self.trim(self.limits.entries_max.into()).await?
-        } else {
-            self.trim(u64::MAX).await? || self.evict().await?
-        };
+        let has_more = self.trim().await? || self.evict().await?;
         Ok(if has_more { PAUSE } else { INTERVAL })
     }
 }

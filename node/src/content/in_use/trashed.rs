@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::resources::Snapshot;
 use roadstead_cluster::trash::{self, Use};
 use roadstead_cluster::{CommandError, Error, Metadata, RequestContext, events, in_use, read};
@@ -167,7 +166,7 @@ pub(crate) async fn watch(metadata: Metadata, access: Option<WriteAccess>) {
                 conditions::raise(
                     metadata.board(),
                     NAME,
-                    describe(&kept, metadata.feature_level()?, &*metadata.resources()?),
+                    describe(&kept, &*metadata.resources()?),
                 );
                 searched = state;
             }
@@ -189,7 +188,7 @@ pub(crate) async fn watch(metadata: Metadata, access: Option<WriteAccess>) {
     }
 }
 
-fn describe(kept: &[Used], level: u64, resources: &Snapshot) -> Found {
+fn describe(kept: &[Used], resources: &Snapshot) -> Found {
     let mut found = Found::default();
     // Of the entries of one image, the first is listed, and a tag is the better name.
     let (untagged, tagged): (Vec<_>, Vec<_>) = kept.iter().partition(|it| it.entry.tag.is_empty());
@@ -204,19 +203,11 @@ fn describe(kept: &[Used], level: u64, resources: &Snapshot) -> Found {
         if used.how.was_automatic {
             cause += "; it cannot return while it exceeds a quota, has a damaged blob, or the registry is read-only or unverified";
         }
-        if level < level::IN_USE_DETAILS {
-            cause +=
-                "; once it is due, nothing in the trash expires until you raise the feature level";
-        }
         let condition = found.add(&IN_USE_TRASHED, CLUSTER, cause);
         condition.remedy =
             format!("run `roadstead trash restore {image}`, or stop the workloads that use it");
         condition.key = image;
-        // At a lower level, it holds up the trash of the whole cluster.
-        let project = resources
-            .projects_of(&entry.repository)
-            .next()
-            .filter(|_| level >= level::IN_USE_DETAILS);
+        let project = resources.projects_of(&entry.repository).next();
         condition.project = project.map_or("", |it| it.0.name()).to_owned();
     }
     found

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::{Error, Metadata, activity, milliseconds, unix_ms};
@@ -31,7 +30,7 @@ impl BlobPulls {
     /// Writes the pending pulls, except where one was recorded within `resolution_ms`.
     pub(super) async fn flush(&self, metadata: &Metadata, resolution_ms: u64) -> Result<(), Error> {
         let taken = Vec::from_iter(std::mem::take(&mut *lock(&self.0)));
-        if taken.is_empty() || metadata.feature_level()? < level::BLOB_PULLS {
+        if taken.is_empty() {
             return Ok(());
         }
         let required_ms = metadata.read_local(|view| activity::resolution_ms(view))?;

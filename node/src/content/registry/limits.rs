@@ -123,3 +123,6 @@ pub(super) const WRONG_OBJECT_RETRY: Duration = Duration::from_hours(24);
 
 /// Maximum number of such objects that a node remembers.
 pub(super) const WRONG_OBJECTS_MAX: usize = 4_096;
+
+/// The latest events that are searched for the removals of an attachment.
+pub(super) const EVENTS_SEARCHED_MAX: u64 = 10_000;

@@ -1,8 +1,7 @@
 //! Operations on manifests and tags: pull, push and delete.
 
 use bytes::Bytes;
-use roadstead_cluster::metadata::level;
-use roadstead_cluster::metadata::{View, removed};
+use roadstead_cluster::metadata::View;
 use roadstead_cluster::{CommandError, Seen, expect_outcome, read};
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Content, DeleteManifest, DeleteTag, PutManifest};
@@ -159,24 +158,19 @@ impl Registry {
     }
 
     /// Returns when a tag that was just read was pushed, or 0 if it no longer points to `digest`.
-    /// Returns `None` at feature level 1, where a replicated tag has only the time of its arrival.
     pub(crate) fn tag_time(
         &self,
         repository: &RepositoryName,
         tag: &Tag,
         digest: &str,
-    ) -> Result<Option<u64>, RegistryError> {
-        let level = self.metadata.feature_level();
-        if level.map_err(RegistryError::metadata)? < level::EVENTS {
-            return Ok(None);
-        }
+    ) -> Result<u64, RegistryError> {
         let row = self
             .metadata
             .read_local(|view| read::tag(view, repository.as_str(), tag.as_str()));
         let row = row
             .map_err(RegistryError::metadata)?
             .filter(|row| row.digest == digest);
-        Ok(Some(row.map_or(0, |row| row.updated_at_unix_ms)))
+        Ok(row.map_or(0, |row| row.updated_at_unix_ms))
     }
 
     /// Deletes a tag, or a manifest with its tags (end-9).
@@ -199,15 +193,7 @@ impl Registry {
         cause: Cause,
     ) -> Result<(), RegistryError> {
         self.policy.check_write()?;
-        let level = self
-            .metadata
-            .feature_level()
-            .map_err(RegistryError::metadata)?;
-        let cause = if level >= level::TRASH {
-            cause.into()
-        } else {
-            0
-        };
+        let cause = cause.into();
         let name = repository.to_string();
         let response = match reference {
             Reference::Tag(tag) => {
@@ -292,7 +278,6 @@ impl Push<'_> {
         };
         match provenance {
             Provenance::Client => {}
-            // The cache does not start below feature level 2.
             Provenance::Cache => {
                 put.is_cached = true;
                 for content in &mut put.contents {
@@ -300,25 +285,12 @@ impl Push<'_> {
                 }
             }
             Provenance::Replica(times) => {
-                let level = registry
-                    .metadata
-                    .feature_level()
-                    .map_err(RegistryError::metadata)?;
-                put.replica_unix_ms = (level >= level::EVENTS).then_some(times.tag);
-                if level >= level::PUSH_TIMES {
-                    put.origin_unix_ms = times.push.unwrap_or(0);
-                }
+                put.replica_unix_ms = Some(times.tag);
+                put.origin_unix_ms = times.push.unwrap_or(0);
             }
         }
         if !put.is_cached {
             registry.check_signatures_kept(&put).await?;
-        }
-        if !put.is_cached && put.contents.iter().any(|content| !content.is_required) {
-            registry
-                .metadata
-                .read(|view| removed::require_pushed(view, &mut put))
-                .await
-                .map_err(RegistryError::metadata)?;
         }
         let response = registry.repositories.put_manifest(repository, put).await?;
         match expect_outcome(response) {

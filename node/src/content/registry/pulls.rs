@@ -6,11 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use roadstead_cluster::metadata::level;
-use roadstead_cluster::metadata::{Fault, View, untagged_age_ms};
-use roadstead_cluster::{Error, Metadata, activity, milliseconds, read};
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::{Error, Metadata, activity, milliseconds};
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_proto::rpc::metadata::{ManifestName, RecordPulls, RenewHold};
+use roadstead_proto::rpc::metadata::{ManifestName, RecordPulls};
 
 use super::blob_pulls::BlobPulls;
 use super::limits::{PULLS_FLUSH_INTERVAL, PULLS_PENDING_MAX, PULLS_PER_COMMAND};
@@ -93,8 +92,6 @@ impl Pulls {
         let taken = std::mem::take(&mut *lock(&self.pending));
         if taken.manifests.is_empty() {
             return Ok(());
-        } else if metadata.feature_level()? < level::POLICIES {
-            return renew_untagged(metadata, taken.manifests).await;
         }
         let manifests = Vec::from_iter(taken.manifests);
         let written = self.write(metadata, &manifests, taken.has_overflowed).await;
@@ -135,26 +132,6 @@ impl Pulls {
         }
         Ok(())
     }
-}
-
-/// Feature level 1 cannot record pulls, so a pull restarts the age of an untagged manifest instead.
-async fn renew_untagged(metadata: &Metadata, manifests: HashSet<String>) -> Result<(), Error> {
-    let settings = metadata.read_local(|view| read::settings(view))?;
-    let Some(age_ms) = untagged_age_ms(&settings.unwrap_or_default()) else {
-        return Ok(());
-    };
-    let stale_ms = metadata.cluster_time().await?.saturating_sub(age_ms / 10);
-    for (repository, digest) in manifests.iter().filter_map(|it| it.split_once('@')) {
-        let row = metadata.read_rows(|view| read::manifest(view, repository, digest))?;
-        if row.is_some_and(|row| row.unheld_since_ms.is_some_and(|it| it <= stale_ms)) {
-            let renew = RenewHold {
-                repository: repository.to_owned(),
-                digests: vec![digest.to_owned()],
-            };
-            metadata.propose(Action::RenewHold(renew)).await?;
-        }
-    }
-    Ok(())
 }
 
 /// Returns the manifests that have no pull recorded after `stale_ms`.

@@ -1,6 +1,5 @@
 //! The queries that replication makes about this site's images.
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::retention;
 use roadstead_cluster::{activity, events, image, policy, read, scans};
@@ -39,7 +38,6 @@ pub(crate) fn head(
             image.members.push(member);
         }
     }
-    let level = read::feature_level(view)?;
     let (holds, pulled) = (image.holds, image.used.pulled_at_unix_ms);
     let stored_unix_ms = match manifest.is_replica && manifest.is_first_copy {
         true => 0,
@@ -52,7 +50,7 @@ pub(crate) fn head(
             .filter(|_| !manifest.is_cached)
             .and_then(retention::push_time),
         is_cached: manifest.is_cached,
-        stores_push_time: level >= level::PUSH_TIMES,
+        stores_push_time: true,
         pulled,
         pulled_until: match pulled {
             0 => 0,
@@ -60,9 +58,9 @@ pub(crate) fn head(
         },
         is_replica: match &tag {
             Some(tag) => Some(tag.is_replica),
-            None => (level >= level::PUSH_TIMES).then_some(manifest.is_replica),
+            None => Some(manifest.is_replica),
         },
-        stored: (level >= level::PULL_RULES).then_some(stored_unix_ms),
+        stored: Some(stored_unix_ms),
         is_needed: holds.by_tag || holds.by_index || holds.by_platform || holds.by_use,
         is_protected: holds.by_use,
         is_immutable: match reference {
@@ -75,11 +73,8 @@ pub(crate) fn head(
             .to_string(),
     };
     let mut head = Head::new(digest, &manifest.media_type, None);
-    // At feature level 1, a replicated tag has only the time of its arrival.
-    if level >= level::EVENTS {
-        head.tag_time = tag.map(|tag| tag.updated_at_unix_ms);
-        head.state = Some(Box::new(state));
-    }
+    head.tag_time = tag.map(|tag| tag.updated_at_unix_ms);
+    head.state = Some(Box::new(state));
     Ok(Some(head))
 }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, garbage, read};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -69,9 +68,6 @@ impl Deletion {
         if !before.deleting {
             tracing::info!(repository = %name, "deleting repository");
             let repository = name.to_string();
-            // Below that level, every deletion skips the trash.
-            let purge =
-                purge && metadata.feature_level().map_err(RegistryError::metadata)? >= level::TRASH;
             let action = Action::DeleteRepository(DeleteRepository { repository, purge });
             // An unknown repository means that a concurrent deletion finished first.
             if let Err(error) = metadata.execute::<()>(action).await

@@ -12,7 +12,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use roadstead_cluster::CommandError;
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, read};
 use roadstead_proto::digest::Hasher;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -355,12 +354,9 @@ impl Upload {
         }
     }
 
-    /// Lets the store seal the upload, if every member can resume it then.
+    /// Lets the store seal the upload.
     fn expect_finish(&mut self) {
-        let level = self.tools.metadata.feature_level();
-        if level.is_ok_and(|level| level >= level::SEALED_UPLOADS)
-            && let Some(writer) = &mut self.writer
-        {
+        if let Some(writer) = &mut self.writer {
             writer.expect_finish();
         }
     }

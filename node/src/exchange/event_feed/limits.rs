@@ -16,6 +16,3 @@ pub(super) const SAVE_DELAY_MIN: Duration = Duration::from_secs(1);
 
 /// That delay for each waiting consumer, which limits the rate at which cursors are written.
 pub(super) const SAVE_DELAY_PER_ROW: Duration = Duration::from_millis(20);
-
-/// The same at a feature level at which each cursor needs a command of its own.
-pub(super) const SAVE_DELAY_PER_COMMAND: Duration = Duration::from_millis(200);

@@ -7,7 +7,6 @@ use futures::future::BoxFuture;
 use prost::Message;
 use roadstead_cluster::metadata::import::owns_tag;
 use roadstead_cluster::metadata::keys::{self, Key};
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_proto::manifest::Content;
 use roadstead_proto::rpc::metadata::import_entry::Kind;
@@ -91,8 +90,7 @@ impl<'a> Planner<'a> {
                 let tag = self.row(&keys::tag(self.repository, &name))?;
                 if self.entry.previous == self.entry.digest {
                     let lacks_push_time = owns_tag(mark.as_ref(), tag.as_ref())
-                        && tag.is_some_and(|tag| tag.origin_unix_ms.is_none())
-                        && self.scan.importer.metadata().feature_level()? >= level::PUSH_TIMES;
+                        && tag.is_some_and(|tag| tag.origin_unix_ms.is_none());
                     return Ok(if lacks_push_time && !self.scan.dry_run {
                         Plan::Apply(self.entry)
                     } else {
@@ -119,11 +117,10 @@ impl<'a> Planner<'a> {
         let mark = self.row(&keys::import::mark(self.repository, Kind::Tag, name))?;
         let tag = self.row(&keys::tag(self.repository, name))?;
         let is_owned = owns_tag(mark.as_ref(), tag.as_ref());
-        let can_forget = self.scan.importer.metadata().feature_level()? >= level::FORGOTTEN_TAGS;
         self.entry.previous = mark.unwrap_or_default().digest;
         match self.scan.tree.link(self.repository, Kind::Tag, name).await {
             Ok(None) if is_owned => Ok(Plan::Apply(self.entry)),
-            Ok(None) if tag.is_none() && can_forget => Ok(Plan::Forget(self.entry)),
+            Ok(None) if tag.is_none() => Ok(Plan::Forget(self.entry)),
             Ok(_) | Err(Error::Damaged(_)) => Ok(Plan::Nothing),
             Err(error) => Err(error),
         }

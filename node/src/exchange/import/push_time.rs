@@ -12,7 +12,7 @@ use roadstead_proto::rpc::metadata::ImportEntry;
 use roadstead_proto::rpc::metadata::import_entry::Kind;
 
 use super::limits::{BURST_GAP_MS, COPY_DURATION_MAX_MS, READS_CONCURRENT, TAGS_MAX};
-use super::record::{StoredTag, is_referrers_tag};
+use super::record::StoredTag;
 use super::{Error, Tree};
 
 struct Tag {
@@ -33,8 +33,6 @@ impl Tag {
 pub(super) struct PushTimes {
     /// The digest and the push time of each tag, where 0 means unknown.
     tags: HashMap<String, (Digest, u64)>,
-    /// The latest link of a tag whose push time is unknown.
-    unknown_until_ms: u64,
 }
 
 impl PushTimes {
@@ -77,27 +75,18 @@ impl PushTimes {
     }
 
     fn insert(&mut self, tag: &Tag, pushed_unix_ms: u64) {
-        if pushed_unix_ms == 0 && !is_referrers_tag(&tag.name) {
-            self.unknown_until_ms = self.unknown_until_ms.max(tag.link_unix_ms());
-        }
         let value = (tag.stored.digest.clone(), pushed_unix_ms);
         self.tags.insert(tag.name.clone(), value);
     }
 
     /// Sets the push time of a tag's entry. A tag that was pushed after the times were read keeps
     /// the time of its link.
-    pub(super) fn apply_to(&self, entry: &mut ImportEntry, has_origin_field: bool) {
+    pub(super) fn apply_to(&self, entry: &mut ImportEntry) {
         let found = self.tags.get(&entry.name);
         let Some(&(_, pushed)) = found.filter(|(digest, _)| digest.as_str() == entry.digest) else {
             return;
         };
-        if has_origin_field {
-            entry.origin_unix_ms = Some(pushed);
-        } else {
-            // Older feature levels cannot store an unknown time. All tags that may be older than
-            // such a tag get the same time as it, so that none is removed in favor of another.
-            entry.modified_unix_ms = pushed.max(self.unknown_until_ms);
-        }
+        entry.origin_unix_ms = Some(pushed);
     }
 }
 

@@ -4,7 +4,6 @@
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use prost::Message;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{View, keys};
 use roadstead_proto::RepositoryName;
@@ -203,8 +202,7 @@ impl Scan<'_> {
             Some(times) => times,
             None => times.insert(PushTimes::read(&self.tree, repository).await?),
         };
-        let level = self.importer.metadata().feature_level()?;
-        times.apply_to(entry, level >= level::PUSH_TIMES);
+        times.apply_to(entry);
         Ok(())
     }
 

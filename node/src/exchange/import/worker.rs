@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::metadata::import::state;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, read};
 use roadstead_proto::rpc::metadata::AdvanceImport;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -27,14 +26,14 @@ pub(crate) async fn schedule(
 ) -> Result<(), Error> {
     let query = |view: &dyn View| {
         let is_empty = read::repositories(view, None, 1)?.items.is_empty();
-        Ok((state(view)?.phase(), is_empty, read::feature_level(view)?))
+        Ok((state(view)?.phase(), is_empty))
     };
-    let (phase, is_empty, level) = metadata.read(query).await?;
+    let (phase, is_empty) = metadata.read(query).await?;
     let is_due = match mode {
         ImportMode::Manual => return Ok(()),
         ImportMode::Unset => false,
         ImportMode::InPlace => true,
-        ImportMode::InPlaceIfEmpty => is_empty && level >= level::IMPORT,
+        ImportMode::InPlaceIfEmpty => is_empty,
     };
     if phase != Phase::None || !(is_due || is_empty) {
         return Ok(());

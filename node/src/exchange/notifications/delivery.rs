@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use reqwest::StatusCode;
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::limits::DELIVERIES_MAX;
 use roadstead_cluster::metadata::notices::QUOTA_EXCEEDED;
 use roadstead_cluster::{Metadata, events};
@@ -75,9 +74,7 @@ pub(super) async fn record(
     advance: Option<AdvanceCursor>,
 ) -> Result<(), roadstead_cluster::Error> {
     sent.drain(..sent.len().saturating_sub(DELIVERIES_MAX));
-    let is_recorded = !sent.is_empty()
-        && endpoint.records_deliveries()
-        && metadata.feature_level()? >= level::DELIVERIES;
+    let is_recorded = !sent.is_empty() && endpoint.records_deliveries();
     let action = match advance {
         advance if is_recorded => Action::RecordDeliveries(RecordDeliveries {
             name: cursor_name(endpoint.name()),

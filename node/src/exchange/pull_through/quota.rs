@@ -1,7 +1,6 @@
 //! Checks quotas before a fetch. `apply` enforces them only when the blob is committed, which is
 //! too late to send an error to a client that is already receiving it.
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::notices;
 use roadstead_cluster::{read, usage};
 use roadstead_proto::Digest;
@@ -63,11 +62,7 @@ impl CachedRepository {
         let metadata = self.state.transfers.metadata();
         {
             let mut reported = lock(&self.link().quota_reported);
-            if reported.is_some_and(|at| at.elapsed() < QUOTA_NOTICE_INTERVAL)
-                || !metadata
-                    .feature_level()
-                    .is_ok_and(|it| it >= level::NOTICES)
-            {
+            if reported.is_some_and(|at| at.elapsed() < QUOTA_NOTICE_INTERVAL) {
                 return;
             }
             *reported = Some(Instant::now());

@@ -8,7 +8,6 @@ mod image;
 use std::collections::BTreeSet;
 
 use futures::FutureExt;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::unix_ms;
 use roadstead_proto::Reference;
 use roadstead_proto::rpc::metadata::RecordComparison;
@@ -66,13 +65,11 @@ impl Rule {
         check.result.finished_unix_ms = unix_ms();
         check.result.rule_version = self.version_number();
         let metadata = self.local.metadata();
-        if metadata.feature_level()? >= level::COMPARISONS {
-            let record = RecordComparison {
-                cursor: cursor_name(self.name()),
-                comparison: Some(check.result.clone()),
-            };
-            Box::pin(metadata.propose(Action::RecordComparison(record))).await?;
-        }
+        let record = RecordComparison {
+            cursor: cursor_name(self.name()),
+            comparison: Some(check.result.clone()),
+        };
+        Box::pin(metadata.propose(Action::RecordComparison(record))).await?;
         let summary = Finding {
             rule: self.name().to_owned(),
             action: "summary".to_owned(),

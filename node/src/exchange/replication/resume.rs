@@ -5,11 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::resources::Snapshot;
 use roadstead_cluster::resources::cursors::{HELD, RULE_PREFIX};
-use roadstead_cluster::{Metadata, events, read, unix_ms};
+use roadstead_cluster::{Metadata, events, unix_ms};
 use roadstead_proto::Reference;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{AdvanceCursor, OpenCursor};
@@ -36,9 +35,6 @@ fn is_held(cursor: &Cursor) -> bool {
 /// The rules that a restore of this state must hold. A rule that `config` lacks may be a push rule
 /// on another node.
 pub(crate) fn rules_to_hold(view: &dyn View, config: &Replication) -> Result<Vec<String>, Fault> {
-    if read::feature_level(view)? < level::EVENTS {
-        return Ok(Vec::new());
-    }
     let mut names = BTreeSet::new();
     for (name, _) in events::cursors(view)? {
         names.extend(name.strip_prefix(RULE_PREFIX).map(str::to_owned));

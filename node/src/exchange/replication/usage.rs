@@ -10,33 +10,20 @@ use super::Replicator;
 use crate::base::remote_registry::Head;
 use crate::config::Direction;
 
-/// How recently a tag must have been used to stay, in milliseconds. Zero disables a condition.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Windows {
-    pub(crate) pushed_ms: u64,
-    pub(crate) pulled_ms: u64,
-}
-
-impl Windows {
-    fn keep(self, head: &Head) -> bool {
-        let is_within = |window, time| unix_ms().saturating_sub(time) < window;
-        // Other products report no times.
-        let Some(pushed) = head.tag_time else {
-            return false;
-        };
-        // Release 0.2.0 does not report pulls, so any of its images may be in use.
-        let pulled = head.state.as_ref().map_or(u64::MAX, |it| it.pulled_until);
-        is_within(self.pushed_ms, pushed) || is_within(self.pulled_ms, pulled)
-    }
+/// Returns whether another site may have pulled a tag within `window_ms`.
+fn may_be_pulled(head: &Head, window_ms: u64) -> bool {
+    // Other products report no times. A site that reports no pulls may use any of its images.
+    let pulled = head.state.as_ref().map_or(u64::MAX, |it| it.pulled_until);
+    head.tag_time.is_some() && unix_ms().saturating_sub(pulled) < window_ms
 }
 
 impl Replicator {
-    /// The expired tags that another site uses, or that it cannot be asked about.
+    /// The expired tags that another site has pulled within `window_ms`, or that it cannot be asked about.
     pub(crate) async fn used_elsewhere(
         &self,
         repository: &str,
         expired: &[Expiry],
-        windows: Windows,
+        window_ms: u64,
     ) -> HashSet<String> {
         let mut used = HashSet::new();
         let mut rules = self.rules("");
@@ -57,7 +44,8 @@ impl Replicator {
                 if !has_failed {
                     match rule.route.remote.resolve(&name, &Reference::Tag(tag)).await {
                         Ok(Some(head))
-                            if head.digest.as_str() == expiry.digest && windows.keep(&head) => {}
+                            if head.digest.as_str() == expiry.digest
+                                && may_be_pulled(&head, window_ms) => {}
                         Ok(_) => continue,
                         Err(error) => {
                             tracing::warn!(

@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use roadstead_cluster::metadata::PULL_RULE_CREDENTIAL;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::notices;
 use roadstead_cluster::{events, unix_ms};
 use roadstead_proto::RepositoryName;
@@ -179,9 +178,7 @@ impl Rule {
             cursor.error,
             cursor.reconciliation.unwrap_or_default().error,
         ];
-        if known.iter().any(|it| cause(it) == cause(error))
-            || metadata.feature_level()? < level::NOTICES
-        {
+        if known.iter().any(|it| cause(it) == cause(error)) {
             return Ok(());
         }
         let (name, reference) = image.split_once(['@', ':']).unwrap_or((image, ""));

@@ -2,7 +2,6 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
-use roadstead_cluster::metadata::level;
 use roadstead_proto::RepositoryName;
 
 use super::feedback::{Changed, Feedback};
@@ -34,9 +33,7 @@ struct EditorPage<'a> {
 }
 
 pub(super) fn may_edit(visit: &Visit<'_>, name: &RepositoryName) -> bool {
-    let level = visit.web.metadata.feature_level();
-    level.is_ok_and(|level| level >= level::DESCRIPTIONS)
-        && visit.editor().is_ok()
+    visit.editor().is_ok()
         && visit
             .principal()
             .is_ok_and(|it| descriptions::check_editor(it, name).is_ok())

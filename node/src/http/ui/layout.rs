@@ -1,6 +1,5 @@
 //! The values and links that every page needs.
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::resources::KINDS;
 use roadstead_cluster::scans;
 use url::form_urlencoded::Serializer;
@@ -78,7 +77,6 @@ impl Visit<'_> {
         });
         let role = self.principal.as_ref().and_then(Principal::role);
         let offers_login = self.offers_sign_in() && self.path != "login";
-        let level = self.web.metadata.feature_level().unwrap_or_default();
         let standing = self.principal.as_ref().and_then(Principal::standing);
         let has_standing = standing.is_some_and(|it| it.user.is_some());
         let mut errors = Vec::new();
@@ -110,8 +108,8 @@ impl Visit<'_> {
                 self.web.metadata.read_rows(|view| scans::status(view)),
                 Ok(Some(_))
             ),
-            has_trash: !self.offers_sign_in() && level >= level::TRASH,
-            has_projects: has_standing && level >= level::RESOURCES,
+            has_trash: !self.offers_sign_in(),
+            has_projects: has_standing,
             query: Query::of(request),
         }
     }

@@ -78,9 +78,8 @@ pub(super) fn describe(
         return Ok(());
     }
     let registry = &shared.registry;
-    if let Reference::Tag(tag) = reference
-        && let Some(time) = registry.tag_time(name, tag, digest)?
-    {
+    if let Reference::Tag(tag) = reference {
+        let time = registry.tag_time(name, tag, digest)?;
         response.insert_header((TAG_TIME, time));
     }
     if agent::of(request).is_copier() {

@@ -52,6 +52,8 @@ impl Rebuilt {
     pub(crate) async fn into_backup(
         self,
     ) -> io::Result<(BackupHead, BoxStream<'static, BackupPiece>)> {
+        // Even an empty amendment raises the feature level of an older state.
+        self.replay.amend(|_| Ok(()))?;
         let mut pieces = self.replay.into_backup()?.boxed();
         let mut head = base::header(&mut pieces).await?;
         head.taken_at_unix_ms = self.position.unix_ms;

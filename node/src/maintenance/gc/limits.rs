@@ -76,12 +76,5 @@ pub(crate) const UNTAGGED_DEPTH_MAX: usize = 8;
 /// Events that a forced run reads at a time, in search of recent deletions.
 pub(crate) const EVENTS_PER_STEP: u64 = 256;
 
-/// How often a node with `gc.trash` checks whether the feature level has been raised.
-pub(crate) const LEVEL_POLL_INTERVAL: Duration = Duration::from_secs(1);
-
 /// Maximum number of intact copies that wait for the repair of their blob.
 pub(super) const SPARES_MAX: usize = 10_000;
-
-/// Below feature level 4, an expiry also destroys what becomes due while it is proposed. Entries
-/// this close to their end are therefore checked for use too.
-pub(super) const TRASH_LOOKAHEAD_MS: u64 = 60_000;

@@ -6,12 +6,10 @@
 
 use std::time::Duration;
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, milliseconds};
 use roadstead_proto::rpc::metadata::ChangeSettings;
 use roadstead_proto::rpc::state::{self, Settings};
 
-use super::limits::LEVEL_POLL_INTERVAL;
 use super::{CollectionError, change_settings};
 use crate::config::{CollectionConfig, Untagged, UploadPurging};
 use crate::content::registry::limits::READING_DELAY;
@@ -88,31 +86,20 @@ fn settings_change(
     }
 }
 
-/// Applies `gc.trash`. Returns `false` if the feature level has no trash yet.
+/// Applies `gc.trash`.
 pub(crate) async fn sync_trash(
     metadata: &Metadata,
     period: Duration,
-) -> Result<bool, CollectionError> {
+) -> Result<(), CollectionError> {
     let (settings, trash_ms) = (metadata.settings().await?, Some(milliseconds(period)));
-    let has_trash = settings.feature_level >= level::TRASH;
-    if has_trash && settings.trash_ms != trash_ms {
+    if settings.trash_ms != trash_ms {
         let change = ChangeSettings {
             trash_ms,
             ..ChangeSettings::default()
         };
         change_settings(metadata, change).await?;
     }
-    Ok(has_trash)
-}
-
-/// Applies `gc.trash` once the feature level has been raised.
-pub(crate) async fn sync_trash_later(metadata: Metadata, period: Duration) {
-    while let Ok(level) = metadata.feature_level() {
-        if level >= level::TRASH && sync_trash(&metadata, period).await.is_ok() {
-            return;
-        }
-        tokio::time::sleep(LEVEL_POLL_INTERVAL).await;
-    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,13 +1,11 @@
 //! Expires the trash.
 
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::trash;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ExpireTrash, TrashChanged};
 
 use super::cursor::Turn;
-use super::limits::TRASH_LOOKAHEAD_MS;
 use super::worker::{Run, Worker};
 use super::{CollectionError, Progress};
 use crate::content::in_use::trashed;
@@ -22,9 +20,6 @@ impl Worker {
         progress: &Progress,
     ) -> Result<(), CollectionError> {
         let settings = self.check(run).await?;
-        if settings.feature_level < level::TRASH {
-            return Ok(());
-        }
         let (metadata, now_ms) = (&self.tools.metadata, self.now_ms().await?);
         let until_ms = now_ms
             .checked_sub(trash::period_ms(&settings))
@@ -41,24 +36,16 @@ impl Worker {
         if !has_more {
             return Ok(());
         }
-        let checked_ms =
-            (settings.feature_level >= level::IN_USE_DETAILS).then(|| until_ms.unwrap_or(0));
-        let used = trashed::find(
-            metadata,
-            checked_ms.unwrap_or(until_ms.unwrap_or(0) + TRASH_LOOKAHEAD_MS),
-        )
-        .await?;
+        let checked_ms = until_ms.unwrap_or(0);
+        let used = trashed::find(metadata, checked_ms).await?;
         progress.count_trash_in_use(used.len() as u64);
-        if checked_ms.is_none() && !used.is_empty() {
-            return Ok(());
-        }
         trashed::renew(metadata, &used).await?;
         while has_more {
             let _step = self.step(run, 1).await?;
             let changed: TrashChanged = metadata
                 .execute(Action::ExpireTrash(ExpireTrash {
                     forced_ms,
-                    checked_ms,
+                    checked_ms: Some(checked_ms),
                 }))
                 .await?;
             progress.count_trash(changed.tags, changed.manifests);

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
-use roadstead_cluster::{activity, image, policy, read};
+use roadstead_cluster::{activity, image, policy};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{
     ApplyRetention, ContinueDeletion, ManifestName, Removal, RenewHold,
@@ -96,18 +95,19 @@ impl Worker {
     ) -> Result<(), CollectionError> {
         self.finish_deletions(run, selection.expired).await?;
         for (repository, removals) in selection.attached {
-            let state = |view: &dyn View| Ok((read::feature_level(view)?, policy::revision(view)?));
-            let (level, revision) = self.tools.metadata.read(state).await?;
-            if level >= level::POLICIES {
-                let _step = self.step(run, removals.len()).await?;
-                self.propose(Action::ApplyRetention(ApplyRetention {
-                    revision,
-                    repository,
-                    removals,
-                    ..ApplyRetention::default()
-                }))
+            let revision = self
+                .tools
+                .metadata
+                .read(|view| policy::revision(view))
                 .await?;
-            }
+            let _step = self.step(run, removals.len()).await?;
+            self.propose(Action::ApplyRetention(ApplyRetention {
+                revision,
+                repository,
+                removals,
+                ..ApplyRetention::default()
+            }))
+            .await?;
         }
         Ok(())
     }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::metadata::import;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::step_bytes::next_removals;
 use roadstead_cluster::retention::{self, Facts, Now, Plan};
 use roadstead_cluster::{milliseconds, policy, read, resources, unix_ms};
@@ -27,7 +26,6 @@ use crate::base::task::spawn_blocking;
 use crate::content::image_deletion;
 use crate::content::registry::WriteAccess;
 use crate::content::registry::limits::PULLS_FLUSH_INTERVAL;
-use crate::exchange::replication::Windows;
 
 /// One pass over the repositories, in name order.
 #[derive(Debug)]
@@ -181,7 +179,6 @@ impl Pass {
         mut facts: Facts,
     ) -> Result<Plan, RegistryError> {
         let Policies {
-            metadata,
             registry,
             replicator,
             ..
@@ -200,18 +197,11 @@ impl Pass {
             }
             plan = self.plan(name, &facts).await?;
         }
-        // From that level on, a repeated push at another site arrives here.
-        let misses_pushes =
-            metadata.feature_level().map_err(RegistryError::metadata)? < level::PUSH_TIMES;
-        let windows = Windows {
-            pushed_ms: rule.keep_pushed_within_ms * u64::from(misses_pushes),
-            pulled_ms: rule.keep_pulled_within_ms,
-        };
-        if windows.pushed_ms > 0 || windows.pulled_ms > 0 {
+        if rule.keep_pulled_within_ms > 0 {
             let result: HashSet<_> = plan.expired.iter().map(|it| it.tag.tag.clone()).collect();
             let tagged = plan.expired.partition_point(|it| !it.tag.tag.is_empty());
             facts.used_elsewhere = replicator
-                .used_elsewhere(name, &plan.expired[..tagged], windows)
+                .used_elsewhere(name, &plan.expired[..tagged], rule.keep_pulled_within_ms)
                 .await;
             if !facts.used_elsewhere.is_empty() {
                 plan = self.plan(name, &facts).await?;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::usage::Usage;
 use roadstead_cluster::{Metadata, garbage, read, usage};
@@ -108,9 +107,7 @@ impl LeaderWorker for Backfill {
     const NAME: &'static str = "usage backfill";
 
     async fn step(&mut self) -> Result<Duration, Source> {
-        if self.0.feature_level()? < level::POLICIES
-            || self.0.read_local(|view| usage::is_complete(view))?
-        {
+        if self.0.read_local(|view| usage::is_complete(view))? {
             return Ok(POLL_INTERVAL);
         }
         self.0

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use roadstead_cluster::Metadata;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::store_move;
 use roadstead_proto::rpc::metadata::change_move::{Change, Restore};
 use roadstead_proto::rpc::state::StoreMove;
@@ -94,16 +93,6 @@ pub(crate) async fn open_for_restore(
 pub(crate) async fn adopt(metadata: &Metadata, store: &dyn BlobStore) -> Result<(), Error> {
     let restored = metadata.read(|view| store_move::state(view)).await?;
     let label = Label::read(store).await.map_err(Error::refused)?;
-    if metadata.feature_level()? < level::STORE_MOVES {
-        // Such metadata cannot record the move, and would forget what only the new store has.
-        return match label.filter(|label| label.role == Role::Moving) {
-            Some(_) => Err(Error::Refused(format!(
-                "a state from before feature level 3 cannot be restored during a move between \
-                 stores; choose a later one, or {GUIDE}"
-            ))),
-            None => Ok(()),
-        };
-    }
     let found = label.as_ref().map(Label::to_state);
     let is_consistent = match (&restored, &found) {
         (None, None) => true,

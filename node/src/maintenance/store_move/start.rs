@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use futures::StreamExt;
 use futures::future::join_all;
 use roadstead_cluster::metadata::import;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::read;
 use roadstead_crash::{Point, point};
 use roadstead_proto::rpc::admin::GetMoveReadinessRequest;
@@ -42,7 +41,6 @@ impl Mover {
         bytes_per_second: Option<u64>,
     ) -> Result<(), Error> {
         let metadata = self.metadata();
-        metadata.require_feature_level(level::STORE_MOVES).await?;
         if self.resume(bytes_per_second).await? {
             return Ok(());
         }

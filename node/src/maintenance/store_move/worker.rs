@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::store_move;
 use roadstead_proto::rpc::metadata::change_move::{Change, Copied};
 use roadstead_proto::rpc::state::StoreMove;
@@ -159,7 +158,6 @@ impl LeaderWorker for Worker {
             Some(it) if it.phase() == Phase::Switching => true,
             _ => {
                 self.mover.has_stray_label.load(Ordering::Relaxed)
-                    && metadata.feature_level()? >= level::IMPORT
                     && ownership::check(&metadata).await.is_ok()
             }
         };

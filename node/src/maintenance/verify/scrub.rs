@@ -9,7 +9,6 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{keys, scrub};
 use roadstead_cluster::{Metadata, garbage, milliseconds, unix_ms};
 use roadstead_proto::rpc::admin::ScrubStatus;
@@ -206,7 +205,6 @@ impl Worker {
     async fn record(&mut self, progress: Progress) -> Result<(), VerifyError> {
         let metadata = &self.scrub.metadata;
         if self.recorded_at.elapsed() < self.interval
-            || metadata.feature_level()? < level::SCRUB_PROGRESS
             || self.scrub.recorded()?.as_ref() == Some(&progress)
         {
             return Ok(());

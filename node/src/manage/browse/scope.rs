@@ -2,7 +2,6 @@
 //! trusted. No answer is given without the latter.
 
 use foldhash::fast::RandomState;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, Table, View};
 use roadstead_cluster::scans::State;
 use roadstead_cluster::{read, scans};
@@ -215,8 +214,7 @@ impl Scope {
             Ok((running_as.is_some() || !self.only_in_use).then_some(running_as))
         };
         let queue = scans::status(view)?;
-        let is_complete = queue.as_ref().is_some_and(|it| it.sweep.is_none())
-            && read::feature_level(view)? >= level::SHARED_SCANS;
+        let is_complete = queue.as_ref().is_some_and(|it| it.sweep.is_none());
         let queue = queue.unwrap_or_default();
         let awaits_update = self.updates.are_pending(view)?;
         let oldest = oldest_trusted_unix_ms(&queue);

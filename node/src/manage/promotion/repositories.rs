@@ -3,7 +3,7 @@
 
 use futures::FutureExt;
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, keys, level};
+use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::resources::is_within;
 use roadstead_cluster::{activity, read, retention, scans};
 use roadstead_proto::digest_tag::cosign_subject;
@@ -80,10 +80,6 @@ impl Promoter {
         );
         let registry = self.registry();
         registry.push_as(&principal)?;
-        registry
-            .metadata()
-            .require_feature_level(level::ORIGIN_TIMES)
-            .await?;
         registry.check_metadata().await?;
         let mut pairs = Vec::new();
         for name in self.repositories_within(source.as_str()).await? {

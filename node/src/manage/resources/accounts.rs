@@ -5,7 +5,6 @@ use std::mem::{replace, take};
 use std::sync::Arc;
 
 use roadstead_cluster::metadata::imported::is_hash;
-use roadstead_cluster::metadata::level;
 use roadstead_proto::rpc::admin::ChangePasswordRequest;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Group, Kind, Resource, User};
@@ -50,7 +49,7 @@ impl Handler for Users {
         user.former_hashes.clone_from(&stored.former_hashes);
         if let Some(hash) = replacement {
             refuse_token(context.principal)?;
-            replace_password(context, name, user, hash);
+            replace_password(context, user, hash);
         } else if user.password_hash.is_empty() {
             context.warn(format!("user {name} has no password and cannot log in"));
         }
@@ -165,7 +164,7 @@ fn objection_to_reuse(
 }
 
 /// Sets a new hash, and remembers the last one that an administrator had set, which a file may have.
-fn replace_password(context: &Context<'_>, name: &str, user: &mut User, hash: String) {
+fn replace_password(context: &Context<'_>, user: &mut User, hash: String) {
     let previous = replace(&mut user.password_hash, hash);
     if user.superseded_hash.is_empty() {
         user.superseded_hash = previous;
@@ -175,16 +174,8 @@ fn replace_password(context: &Context<'_>, name: &str, user: &mut User, hash: St
     }
     let former = take(&mut user.superseded_hash);
     // The state remembers imported hashes in another place.
-    if former.is_empty() || is_hash(former.as_bytes()) || user.former_hashes.contains(&former) {
-        return;
-    }
-    if context.level >= level::FORMER_PASSWORDS {
+    if !former.is_empty() && !is_hash(former.as_bytes()) && !user.former_hashes.contains(&former) {
         user.former_hashes.push(former);
-    } else if context.is_edit(Kind::User, name) {
-        context.warn(format!(
-            "a file with the earlier password of {name} can bring it back, until the feature level is {}",
-            level::FORMER_PASSWORDS
-        ));
     }
 }
 

@@ -31,8 +31,6 @@ pub(crate) struct Context<'a> {
     pub(super) documents: BTreeMap<(Kind, &'a str), &'a Document>,
     /// The keys of what the configuration defines.
     pub(super) in_files: BTreeMap<(Kind, String), String>,
-    /// The cluster's feature level.
-    pub(super) level: u64,
     robots: OnceCell<Robots>,
     /// The resources whose documents are not carried out in full.
     partial: RefCell<BTreeSet<(Kind, String)>>,
@@ -50,22 +48,21 @@ impl<'a> Context<'a> {
         snapshot: &'a Snapshot,
         request: &'a Request,
         documents: BTreeMap<(Kind, &'a str), &'a Document>,
-    ) -> Result<Self, ResourceError> {
+    ) -> Self {
         let in_files = resources.handlers.values().flat_map(|it| it.in_files());
         let in_files = in_files.map(|(resource, key)| ((kind_of(&resource), resource.name), key));
-        Ok(Self {
+        Self {
             principal,
             snapshot,
             resources,
             request,
             documents,
             in_files: in_files.collect(),
-            level: (resources.metadata).read_local(|view| read::feature_level(view))?,
             robots: OnceCell::new(),
             partial: RefCell::default(),
             warnings: RefCell::default(),
             omitted_warnings: Cell::default(),
-        })
+        }
     }
 
     /// Returns whether `--as-team` leaves the caller this right.

@@ -31,7 +31,7 @@ pub(super) fn start(context: &Context<'_>, name: &str, project: &mut Project) {
     };
     parts.store(project);
     if is_platforms {
-        seed::record(context, &for_team, project);
+        seed::record(&for_team, project);
     }
     let seeded = seed::replaced(&Project::default(), &project.seeded, &for_team);
     if let Some(settings) = only_in(&seeded, &Project::default()) {
@@ -117,7 +117,7 @@ pub(super) fn set_platform_part(
     };
     parts.store(project);
     if !current.is_delegated && !is_export {
-        seed::record(context, &for_team, project);
+        seed::record(&for_team, project);
     }
     let mut ignored = Vec::from_iter(only_in(&for_team, project));
     // A document that lists the team's settings asks to remove those that it lacks.

@@ -83,7 +83,7 @@ impl Resources {
         let repository = request.repository.as_str();
         let action = parse(&request.action, repository)?;
         // Access rules are older than the feature level of resources.
-        let (principal, snapshot) = self.at_any_level(principal).await?;
+        let (principal, snapshot) = self.current(principal).await?;
         require_examiner(&principal, &snapshot, repository)?;
         let mut answer = Explanation {
             access: ProjectAccess {

@@ -6,7 +6,6 @@ mod tests;
 
 use std::sync::Arc;
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::resources::{Snapshot, export, kind_of};
 use roadstead_cluster::{policy, unix_ms};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -45,7 +44,6 @@ impl Resources {
         principal: &Principal,
         request: ApplyAccountsRequest,
     ) -> Result<ResourceResults, ResourceError> {
-        Box::pin(self.metadata.require_feature_level(level::ACCOUNT_EXPORTS)).await?;
         let request = Arc::new(request);
         for attempt in 1..=ATTEMPTS_MAX {
             let _turn = self.changing.lock().await;

@@ -1,6 +1,6 @@
 //! Decides whether a resource is the platform's or a team's, so that neither undoes the other.
 
-use roadstead_cluster::metadata::{accounts, level};
+use roadstead_cluster::metadata::accounts;
 use roadstead_cluster::resources::{Snapshot, kind_of, project_of};
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Entry, Kind, Part, Resource};
@@ -131,14 +131,6 @@ pub(super) fn next_mark(
             return stored;
         }
         Part::Unspecified | Part::Platform => {}
-    }
-    if context.level < level::PLATFORM_PARTS {
-        context.warn(format!(
-            "the team can change or prune {}, until the feature level is {}",
-            label(kind, name),
-            level::PLATFORM_PARTS
-        ));
-        return Part::Unspecified;
     }
     if current.is_some_and(|it| part_of(context.snapshot, it) == Part::Team) {
         context.warn(format!(

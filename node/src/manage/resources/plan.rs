@@ -56,7 +56,7 @@ pub(super) fn make(
     request: &Request,
 ) -> Result<Plan, ResourceError> {
     let documents = index(&request.documents)?;
-    let context = Context::new(resources, principal, snapshot, request, documents)?;
+    let context = Context::new(resources, principal, snapshot, request, documents);
     accounts::check_password_count(&context)?;
     let mut plan = Plan::default();
     for kind in KINDS {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use roadstead_cluster::metadata::limits::ROBOTS_MAX;
-use roadstead_cluster::metadata::{Fault, View, level};
+use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::policy::{self, Immutability};
 use roadstead_cluster::read;
 use roadstead_cluster::resources::{
@@ -52,7 +52,6 @@ pub(super) fn plan(context: &Context<'_>, plan: &mut Plan) -> Result<(), Resourc
     deleted.retain(|(kind, name)| !context.in_files.contains_key(&(*kind, (*name).to_owned())));
     check_documents(context, &deleted)?;
     warn_of_known_secrets(context, &deleted)?;
-    warn_of_unrecorded_names(context, &deleted);
     // The stored members of a delegated project are not in its document.
     for (index, result) in plan
         .results
@@ -98,19 +97,6 @@ pub(super) fn plan(context: &Context<'_>, plan: &mut Plan) -> Result<(), Resourc
         }
     }
     Ok(())
-}
-
-fn warn_of_unrecorded_names(context: &Context<'_>, deleted: &Names<'_>) {
-    let has_account = deleted
-        .iter()
-        .any(|(kind, _)| matches!(kind, Kind::User | Kind::Group));
-    if has_account && context.level < level::DELETED_NAMES {
-        context.warn(format!(
-            "a file can bring back a deleted user or group, until the feature level is {}; remove \
-             the name from your files and access rules",
-            level::DELETED_NAMES
-        ));
-    }
 }
 
 /// Names the robots that keep a secret which a deleted user has received.

@@ -3,7 +3,6 @@
 //! They are in the team's part, but follow that document until someone else sets them. Deleting a
 //! line from the only file that has it would otherwise withdraw nothing.
 
-use roadstead_cluster::metadata::level;
 use roadstead_proto::rpc::resources::{Kind, Member, Project, Visibility};
 
 use super::Context;
@@ -50,10 +49,8 @@ fn in_both(one: &Project, other: &Project) -> Vec<String> {
 }
 
 /// Records which of the team's settings the platform's first document has.
-pub(super) fn record(context: &Context<'_>, document: &Project, project: &mut Project) {
-    if context.level >= level::PLATFORM_PARTS {
-        project.seeded = in_both(document, project);
-    }
+pub(super) fn record(document: &Project, project: &mut Project) {
+    project.seeded = in_both(document, project);
 }
 
 /// Returns the seeded settings that an edit leaves as they are.
@@ -134,9 +131,7 @@ pub(super) fn follow(
     // The platform describes a project for as long as its team does not.
     if project.description.is_empty() && !for_team.description.is_empty() {
         project.description.clone_from(&for_team.description);
-        if context.level >= level::PLATFORM_PARTS {
-            project.seeded.insert(0, DESCRIPTION.to_owned());
-        }
+        project.seeded.insert(0, DESCRIPTION.to_owned());
     }
     project
 }

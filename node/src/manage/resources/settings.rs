@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, keys, level, notices};
+use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::read;
 use roadstead_cluster::resources::{is_within, kind_name, project_of, pushed_in_trash};
-use roadstead_proto::rpc::resources::{Change, Kind, Resource, Settings};
-use serde_json::Value;
+use roadstead_proto::rpc::resources::{Kind, Resource, Settings};
 use url::Url;
 
 use super::context::label;
@@ -36,24 +35,6 @@ pub(crate) struct SettingsHandler {
 
 fn keys_of(resource: &Resource) -> Option<&Settings> {
     resource.spec.as_ref().and_then(settings::of)
-}
-
-/// Returns the feature level that the keys of a change need, if older releases cannot read them.
-pub(super) fn required_level(change: &Change) -> Option<u64> {
-    let stored = keys_of(change.resource.as_ref()?)?;
-    let keys: Value = serde_json::from_str(&stored.json).ok()?;
-    let mut actions = keys["actions"].as_array().into_iter().flatten();
-    if actions.any(|it| *it == notices::EXCEPTION_EXPIRING || *it == notices::IMAGE_REFUSED) {
-        return Some(level::EXCEPTIONS);
-    }
-    let newest_first = [
-        ("keepdeleted", level::KEPT_TAGS),
-        ("ca", level::INLINE_CA),
-        ("format", level::WEBHOOK_FORMATS),
-    ];
-    newest_first
-        .into_iter()
-        .find_map(|(key, needed)| keys.get(key).map(|_| needed))
 }
 
 /// Returns the format that a well-known chat service requires.

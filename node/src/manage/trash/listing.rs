@@ -7,7 +7,6 @@ mod tests;
 
 use std::collections::HashSet;
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::resources::is_within;
 use roadstead_cluster::trash::Next;
@@ -39,7 +38,6 @@ pub(crate) async fn list(
     filter: Filter,
     listing: Listing,
 ) -> Result<Page<TrashedItem>, OperationError> {
-    metadata.require_feature_level(level::TRASH).await?;
     let now_ms = metadata.cluster_time().await?;
     let (reader, principal) = (metadata.clone(), principal.clone());
     let snapshot = metadata.resources()?;

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, import, keys};
 use roadstead_cluster::trash::{self, Cursor, Purge, Selection};
@@ -25,7 +24,6 @@ pub(crate) async fn purge(
     target: &Target,
     progress: impl Fn(&TrashProgress),
 ) -> Result<TrashProgress, OperationError> {
-    metadata.require_feature_level(level::TRASH).await?;
     let name = target.repository.as_str();
     let plan = match &target.version {
         None => None,

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashSet};
 
 use roadstead_cluster::Metadata;
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::trash::{self, Cursor, Selection};
 use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::media_type::{DOCKER_MANIFEST, OCI_IMAGE_MANIFEST};
@@ -31,7 +30,6 @@ pub(crate) async fn restore(
     target: &Target,
     progress: impl Fn(&TrashProgress),
 ) -> Result<TrashProgress, OperationError> {
-    metadata.require_feature_level(level::TRASH).await?;
     let name = target.repository.as_str();
     let selections = match &target.version {
         None => vec![
@@ -85,7 +83,6 @@ pub(crate) async fn restore_run(
     run: u64,
     progress: impl Fn(&TrashProgress),
 ) -> Result<TrashProgress, OperationError> {
-    metadata.require_feature_level(level::TRASH).await?;
     let mut restorer = Restorer::new(metadata, progress);
     if run > 0 {
         restorer

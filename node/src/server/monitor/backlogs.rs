@@ -1,7 +1,6 @@
 //! Raises the conditions of the cluster's queues while this node is the leader.
 
 use roadstead_cluster::metadata::carry;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::{Metadata, in_use};
 use tokio::time::{sleep, timeout};
 use tonic::service::Routes;
@@ -37,14 +36,11 @@ pub(in crate::server) async fn watch_backlogs(
             content::suspension(&refusal.to_string(), &mut found);
         }
         content::scrub(scrub.status(), &mut found);
-        let level = metadata.feature_level().unwrap_or_default();
         let limit = metadata.allow(BACKLOG_INTERVAL) * BACKLOG_REQUESTS;
-        let backlogs = timeout(limit, Box::pin(fetch(admin.clone(), level))).await;
+        let backlogs = timeout(limit, Box::pin(fetch(admin.clone()))).await;
         let backlogs = backlogs.unwrap_or_else(|_| Backlogs::unavailable("the request timed out"));
         backlogs.check(&mut found);
-        if level >= level::SCANS {
-            scan_queue::health::check(&metadata, is_scanning, &mut found);
-        }
+        scan_queue::health::check(&metadata, is_scanning, &mut found);
         check_sources(&metadata, &mut found);
         check_restore(&metadata, &mut found);
         // An unreadable state stops the node.

@@ -232,7 +232,13 @@ impl Later {
         items.extend(
             (omitted > 0).then(|| format!("and {omitted} more, which the restore has printed")),
         );
-        Ok(!items.is_empty() && state.amend(|it| Ok(it.request_review(items)))?)
+        if items.is_empty() {
+            return Ok(false);
+        }
+        state.amend(|it| {
+            it.request_review(items);
+            Ok(true)
+        })
     }
 }
 

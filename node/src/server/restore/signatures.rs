@@ -88,7 +88,7 @@ pub(super) fn revoke(state: &Replay, revoked: &[Deleted]) -> io::Result<BTreeSet
 
 /// Returns the signatures of `restored` that `later` has deleted without their images.
 pub(super) fn deleted(later: &dyn View, restored: &dyn View) -> Result<Vec<Deleted>, Fault> {
-    let (has_events, mut found) = (read::feature_level(restored)? >= events::LEVEL, Vec::new());
+    let (has_events, mut found) = (events::bounds(restored)?.last > 0, Vec::new());
     let fork_unix_ms = carry::fork_unix_ms(restored, later)?;
     let removals = Removals::read(later, restored)?;
     let unsigned_unix_ms = removals.by_image(later, restored)?;

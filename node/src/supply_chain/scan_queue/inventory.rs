@@ -1,7 +1,7 @@
 //! Decides whether a job may use the SBOM of an earlier scan in place of the image's layers.
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, keys, level};
+use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::{read, scans};
 use roadstead_proto::rpc::scans::{Lease, Scan, Summary};
 use roadstead_proto::{Digest, Manifest};
@@ -23,9 +23,7 @@ pub(super) struct Inventory {
 
 pub(super) fn needs(view: &dyn View, lease: &Lease, row: &Scan) -> Result<Needs, Fault> {
     let (repository, digest) = (lease.repository.as_str(), lease.digest.as_str());
-    let has_inventories = read::feature_level(view)? >= level::INVENTORIES;
     let scanner = row.job.as_ref().and_then(scans::job_scanner);
-    let scanner = scanner.filter(|_| has_inventories);
     let is_own = |it: &&Summary| !it.sbom.is_empty() && scanner.is_none_or(|name| it.kind == name);
     let own = scans::verdicts(row).find(is_own);
     let sbom = own.map_or("", |it| &it.sbom);

@@ -5,7 +5,6 @@ use std::fmt;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use bytes::Bytes;
 use roadstead_cluster::metadata::keys;
-use roadstead_cluster::metadata::level;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::scans::Class;
 use roadstead_cluster::{CommandError, Metadata, milliseconds, read, scans};
@@ -104,7 +103,6 @@ impl Jobs {
         must_return: impl Fn() -> bool,
     ) -> Result<Offer, OperationError> {
         let metadata = self.metadata();
-        metadata.require_feature_level(level::SCANS).await?;
         let (now_ms, started) = (metadata.cluster_time().await?, Instant::now());
         let revision = metadata.read_local(|view| self.updates.revision(view))?;
         if known_revision.is_some_and(|known| known != revision) {
@@ -237,9 +235,8 @@ impl Jobs {
         let (reason, repository, digest) =
             (protocol::reason(reason), &lease.repository, &lease.digest);
         tracing::warn!(repository, digest, reason, is_postponed, "scan failed");
-        let level = self.metadata().feature_level().unwrap_or_default();
         let finish = FinishScan {
-            is_postponed: is_postponed && level >= level::SHARED_SCANS,
+            is_postponed,
             ..without_files(lease, Verdict::Error(reason))
         };
         self.finish(finish).await
@@ -268,11 +265,10 @@ impl Jobs {
         lacks_packages: bool,
     ) -> Result<(), OperationError> {
         let (row, content) = (self.leased(&lease).await?, report.clone());
-        let has_inventories = self.metadata().feature_level()? >= level::INVENTORIES;
         let recording = Recording {
             scanner: row.job.as_ref().and_then(scans::job_scanner),
-            has_sources: has_inventories,
-            lacks_packages: has_inventories && lacks_packages,
+            has_sources: true,
+            lacks_packages,
         };
         let summary = spawn_blocking(move || vulnerabilities::summarize(&content, recording));
         let summary = match summary.await? {

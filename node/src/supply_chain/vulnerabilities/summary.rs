@@ -7,10 +7,10 @@ use sha2::{Digest, Sha256};
 use super::limits::DISTINCT_FINDINGS_MAX;
 use super::{Counts, Notice, Severity, parse};
 
-/// What a verdict can record, which depends on the feature level.
+/// What a verdict records besides its findings.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Recording<'a> {
-    /// The scanner of the lease. Leases name it from the level that can store aliases and packages.
+    /// The scanner of the lease. A stored lease may name none, and then gets no aliases or packages.
     pub(crate) scanner: Option<&'a str>,
     pub(crate) has_sources: bool,
     /// What the worker has found in the image's SBOM.

@@ -236,8 +236,6 @@ fn next_steps(config: &NodeConfig, outcome: &Outcome, is_rehearsal: bool) -> Vec
     }
     if outcome.preview.awaits_review {
         steps.push("Before you let clients connect, run `roadstead cluster review-restore` and withdraw the access that is unwanted.");
-    } else if !outcome.preview.reversal.widened.is_empty() {
-        steps.push("Before you let clients connect, withdraw the access that is unwanted. Keep this output: below feature level 4, the registry does not store the list.");
     }
     if outcome.preview.is_paused {
         steps.push("Garbage collection stays paused until you run `roadstead gc resume`.");

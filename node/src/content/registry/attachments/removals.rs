@@ -1,6 +1,5 @@
 //! Who has removed an attachment or an image, and whether that deletion still holds.
 
-use roadstead_cluster::metadata::limits::REMOVED_EVENTS_SEARCHED;
 use roadstead_cluster::metadata::{Fault, View, carry, trash};
 use roadstead_cluster::{events, read, retention};
 use roadstead_proto::rpc::state::event::Kind;
@@ -9,7 +8,7 @@ use roadstead_proto::rpc::state::{Event, TrashRecord};
 
 use crate::base::agent::{Agent, CACHE_AGENT, is_before_0_6};
 use crate::base::remote_registry::history::Trace;
-use crate::content::registry::limits::EVENTS_PER_SEARCH_STEP;
+use crate::content::registry::limits::{EVENTS_PER_SEARCH_STEP, EVENTS_SEARCHED_MAX};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Actor {
@@ -167,7 +166,7 @@ fn deletions(
     since_unix_ms: u64,
 ) -> Result<Vec<Event>, Fault> {
     let bounds = events::bounds(view)?;
-    let oldest = bounds.last.saturating_sub(REMOVED_EVENTS_SEARCHED as u64);
+    let oldest = bounds.last.saturating_sub(EVENTS_SEARCHED_MAX);
     let (oldest, mut end, mut found) = (oldest.max(bounds.trimmed), bounds.last, Vec::new());
     while end > oldest {
         let start = end.saturating_sub(EVENTS_PER_SEARCH_STEP).max(oldest);

@@ -30,7 +30,7 @@ impl Resources {
         request: &ListAccessRequest,
     ) -> Result<AccessList, ResourceError> {
         let action = parse(&request.action, &request.repository)?;
-        let (asker, resources) = self.at_any_level(principal).await?;
+        let (asker, resources) = self.current(principal).await?;
         require_examiner(&asker, &resources, &request.repository)?;
         let survey = Survey {
             asker,
