@@ -2,11 +2,9 @@
 
 import contextlib
 import json
-import os
 import re
 import shutil
 import unittest
-from unittest import mock
 from urllib.parse import urlencode
 
 import artifacts
@@ -216,15 +214,3 @@ class Credentials(unittest.TestCase):
         names = (LOGIN, "robot$revoked", "robot$later", "ann", "robot$kept")
         self.assertEqual([self.status(it) for it in names], [401, 401, 401, 401, 200])
         self.assertEqual(self.status(LOGIN, rotated), 200)
-
-
-class LowerLevel(unittest.TestCase):
-    def test_imported_credentials_need_level_4(self):
-        with contextlib.ExitStack() as stack:
-            with mock.patch.dict(os.environ, ROADSTEAD_FEATURE_LEVEL="3"):
-                node = Node(stack)
-            only_hash = plain_robot("ci", secrethash=hashed("ci"), expires="never")
-            for document in (only_hash, plain_robot("ci", login="robot$ci"), plain_robot("ci", disabled=True), user("ann")):
-                result = node.run("apply", "-f", "-", stdin=json.dumps(document), status=None)
-                self.assertIn("feature level 4", result.stderr)
-            node.run("apply", "-f", "-", stdin=json.dumps(plain_robot("ci")))

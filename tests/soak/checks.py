@@ -97,9 +97,8 @@ def check_repository(ledger, registry, repository):
                 f"lost referrer: {registry.name} {repository} does not list {short(digest)}",
             )
 
-    if ledger.books[registry.name].has_trash:
-        state.recoverable = (state.recoverable - images.units(needed)) | needed
-        state.recoverable_tags |= found.keys()
+    state.recoverable = (state.recoverable - images.units(needed)) | needed
+    state.recoverable_tags |= found.keys()
     state.doubts = [doubt for doubt in state.doubts if doubt[2] > time.time()]
     state.kept = needed | {digest for tag, digest in found.items() if signed_by(tag) in needed}
     if not state.doubts:

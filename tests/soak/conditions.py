@@ -31,8 +31,6 @@ def is_unrepaired(world, site, condition):
         return "scanning" in world.features and bool(re.search("no (trivy )?worker has been seen", cause))
     if name == "scanner_missing":
         return bool(world.ledger.books[site.name].section("vulnerabilities"))
-    if name == "replication_failing" and "copies nothing" in cause:
-        return not world.is_at_least(0, 6)
     if name == "replication_failing" and "no longer lists" in cause:
         # The only repository of a rule has been deleted at its source.
         return True

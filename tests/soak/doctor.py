@@ -16,11 +16,6 @@ CONFIGURED = {
 }
 
 
-def has_conditions(world):
-    """Earlier releases have no conditions."""
-    return world.is_at_least(0, 4)
-
-
 def wait_for(site, what, accepts):
     """Waits until `doctor` through each running node lists faults that `accepts` returns true for."""
     faults = None
@@ -47,10 +42,8 @@ def names(faults, name, subject):
 
 def require_named(world, site, name, subject="", unless=lambda: False):
     """Every node must report the condition, with `subject` in its cause."""
-    if has_conditions(world):
-        wait_for(site, f"{name} {subject}".strip(), lambda faults: names(faults, name, subject) or unless())
+    wait_for(site, f"{name} {subject}".strip(), lambda faults: names(faults, name, subject) or unless())
 
 
 def require_ended(world, site, name, subject=""):
-    if has_conditions(world):
-        wait_for(site, f"no {name} {subject}".strip(), lambda faults: not names(faults, name, subject))
+    wait_for(site, f"no {name} {subject}".strip(), lambda faults: not names(faults, name, subject))

@@ -116,8 +116,6 @@ class Book:
     policy: dict = field(default_factory=dict)
     # The policy of each project, by name.
     projects: dict = field(default_factory=dict)
-    # Whether the feature level has the trash, images in use and retention selectors.
-    has_trash: bool = False
     # What operations remember about this registry, by feature.
     notes: dict = field(default_factory=lambda: defaultdict(dict))
 
@@ -233,12 +231,11 @@ class Ledger:
             if is_in_doubt:
                 state.doubts.append((tag, push, push.ended))
         if is_acknowledged:
-            if book.has_trash:
-                if push.digest not in state.kept - state.released:
-                    # An attachment that was removed earlier is not restored with this copy of its subject.
-                    state.recoverable -= {it.digest for it in self.images[push.digest].attachments}
-                state.recoverable.add(push.digest)
-                state.recoverable_tags |= {tag} - {None}
+            if push.digest not in state.kept - state.released:
+                # An attachment that was removed earlier is not restored with this copy of its subject.
+                state.recoverable -= {it.digest for it in self.images[push.digest].attachments}
+            state.recoverable.add(push.digest)
+            state.recoverable_tags |= {tag} - {None}
             state.kept.add(push.digest)
             state.history.add((tag, push.digest))
             for flow in self.flows_from(site, repository):

@@ -12,8 +12,6 @@ from ledger import Book
 from operations import CARRIERS
 from servers import PROBLEMS_FOUND
 
-REVIEW_LEVEL = 4
-
 
 @dataclass
 class Point:
@@ -57,11 +55,6 @@ def add_point(world, site, file=None):
     return points(world, site)[-1]
 
 
-def carry_forward(world):
-    """Whether restores keep repairs and withdrawn trust. Those of earlier releases do not."""
-    return world.supports("cluster restore", "--rewind-all")
-
-
 def restore(world, site, *arguments, allow=()):
     """Kills the nodes, and restores into an empty data directory of the first one."""
     site.stop(signal.SIGKILL)
@@ -79,7 +72,7 @@ def rejoin(world, site, may_lack_blobs=False, replaced=None):
     for flow in held:
         flow.is_active = False
         flow.offered.clear()
-    if replaced and carry_forward(world):
+    if replaced:
         for carry in CARRIERS:
             carry(world, site, replaced)
     if site.is_cluster:
@@ -94,15 +87,14 @@ def rejoin(world, site, may_lack_blobs=False, replaced=None):
     world.settle()
     for flow in held:
         flow.is_active = True
-        if world.supports("replication", "resume"):
-            doctor.require_named(world, site, "replication_failing", f"`{flow.name}`")
-            world.log(f"  {site.name} replication resume {flow.name}")
-            site.admin("replication", "resume", flow.name, "--yes")
+        doctor.require_named(world, site, "replication_failing", f"`{flow.name}`")
+        world.log(f"  {site.name} replication resume {flow.name}")
+        site.admin("replication", "resume", flow.name, "--yes")
         world.ledger.changed.add(f"{flow.prefix}/app")
 
 
 def review(world, site):
-    if site.status()["feature_level"] >= REVIEW_LEVEL and site.json("cluster", "review-restore")["items"]:
+    if site.json("cluster", "review-restore")["items"]:
         doctor.require_named(world, site, "restore_unreviewed")
         world.log(f"  {site.name} cluster review-restore --accept")
         site.admin("cluster", "review-restore", "--accept")

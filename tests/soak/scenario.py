@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import conditions
-import doctor
 import operations
 import restores
 import writes
@@ -21,7 +20,7 @@ from world import World
 HISTORY_SHOWN = 40
 # The share of steps that are plain client operations.
 CONTENT_SHARE = 0.5
-# The share of the seeds with all features that start at an old feature level.
+# The share of the seeds with all features that start at the previous release's feature level.
 UPGRADE_SHARE = 0.25
 
 
@@ -92,9 +91,8 @@ def play(world, seed, steps):
         restores.verify(world, site)
     for check in FINAL_CHECKS:
         check(world, random.Random(f"{seed}/final"))
-    if doctor.has_conditions(world):
-        for site in world.sites:
-            conditions.require_cleared(world, site)
+    for site in world.sites:
+        conditions.require_cleared(world, site)
 
 
 def run(binary, seed, steps, features=()):

@@ -9,12 +9,7 @@ from failure import require, until
 from servers import NOT_FOUND, UNREACHABLE, text
 from world import CREATOR
 
-LEVEL = 4
 ALLOWED, FORBIDDEN, UNKNOWN = (200,), (403,), (401, 429)
-
-
-def has_teams(world, site):
-    return world.supports("robot", "renew") and site.status()["feature_level"] >= LEVEL
 
 
 def robot_header(result):

@@ -11,21 +11,8 @@ from scanners import Database, Worker, advisory, base, is_fixable, package, vuln
 from servers import NOT_FOUND, Site
 from world import World
 
-# The feature level from which a verdict belongs to a digest and a scanner, and has aliases and packages.
-SHARED_LEVEL = 4
-# The level from which each scanner rescans from its own SBOM, and a verdict has source packages.
-INVENTORY_LEVEL = 5
 SBOM = "application/vnd.cyclonedx+json"
 PAGE_MAX = 500
-
-
-def has_overview(world: World) -> bool:
-    """Earlier releases have no overview, no coverage and no conditions about scanners."""
-    return world.supports("", "scanner") and world.supports("vulnerabilities", "overview")
-
-
-def is_shared(world: World, site: Site) -> bool:
-    return has_overview(world) and site.status()["feature_level"] >= SHARED_LEVEL
 
 
 def read(site: Site, path: str, **query: object) -> dict[str, Any]:
@@ -35,7 +22,7 @@ def read(site: Site, path: str, **query: object) -> dict[str, Any]:
 
 
 def counted(answer: dict[str, int]) -> dict[str, int]:
-    """Returns the part of a coverage that every release has."""
+    """Returns the counts of a coverage that the model predicts."""
     return {name: answer[name] for name in coverage(0)}
 
 
@@ -106,7 +93,7 @@ def check(world: World, site: Site, *workers: Worker) -> None:
     """Once the queue is idle, the ledger's images have the findings of every scanner, and no others."""
     world.settle()
     wait_for_queue(site, *workers)
-    listed, has_details = set().union(*(it.database.listed for it in workers)), is_shared(world, site)
+    listed = set().union(*(it.database.listed for it in workers))
     for repository in world.repositories(site):
         is_complete = retry_failures(world, site, repository)
         wait_for_queue(site, *workers)
@@ -116,7 +103,7 @@ def check(world: World, site: Site, *workers: Worker) -> None:
         if is_complete:
             until(
                 f"{site.name} {repository} stops changing",
-                lambda repository=repository: check_answers(world, site, repository, workers, has_details),
+                lambda repository=repository: check_answers(world, site, repository, workers),
             )
 
 
@@ -132,14 +119,14 @@ def check_image(site: Site, repository: str, image: Image, listed: set[bytes]) -
         site.client.pull(repository, file["digest"], set())
 
 
-def check_answers(world: World, site: Site, repository: str, workers: tuple[Worker, ...], has_details: bool) -> bool:
+def check_answers(world: World, site: Site, repository: str, workers: tuple[Worker, ...]) -> bool:
     """Checks the searches and the overview of a repository. Returns false if it changed meanwhile."""
     images = stored_images(world, site, repository)
     before = wait_for_queue(site, *workers)
     # Part of the name, in another letter case, finds a package.
     texts = {it: (vulnerability(it), advisory(it), package(it)[3:-3].upper()) for it in BASE_LAYERS}
     answers = {text: search(site, text, repository=repository) for layer in BASE_LAYERS for text in texts[layer]}
-    summary = overview(site, repository=repository) if has_overview(world) else None
+    summary = overview(site, repository=repository)
     after = site.json("vulnerabilities", "status")
     is_same = all(before[it] == after[it] for it in ("waiting", "running", "scanned"))
     if not is_same or images != stored_images(world, site, repository):
@@ -147,23 +134,19 @@ def check_answers(world: World, site: Site, repository: str, workers: tuple[Work
 
     databases = [it.database for it in workers]
     name, listed = f"{site.name} {repository}", set().union(*(it.listed for it in databases))
-    unsupported = set().union(*(it.unsupported for it in databases if has_details))
+    unsupported = set().union(*(it.unsupported for it in databases))
     covered = coverage(len(images), unsupported=sum(base(it) in unsupported for it in images))
     affected = {layer: {it.digest for it in images if base(it) == layer and layer in listed} for layer in BASE_LAYERS}
-    for layer, (cve, *others) in texts.items():
-        for text in [cve, *others] if summary else [cve]:
-            # Verdicts without aliases and packages must not give an all-clear.
-            is_known, answer = text == cve or has_details, answers[text]
+    for layer, queries in texts.items():
+        for text in queries:
+            answer = answers[text]
             found = {it["digest"] for it in answer["images"]["items"]}
-            require(found == (affected[layer] if is_known else set()), f"{name}: wrong search for {text}: {answer}")
-            expected = covered if is_known else {**covered, "outdated": len(images)}
-            is_covered = not summary or counted(answer["coverage"]) == expected
-            require(is_covered, f"{name}: {text} must cover {expected}: {answer}")
-    if summary:
-        counts = {vulnerability(it): (len(found), len(found) * is_fixable(it)) for it, found in affected.items() if found}
-        shown = {it["id"]: (it["images"], it["images_fixable"]) for it in summary["findings"]}
-        is_right = shown == counts and counted(summary["coverage"]) == covered
-        require(is_right, f"{name} must show {counts}, {covered}: {summary}")
-        oldest = min(it.built_unix_ms for it in databases)
-        require(summary["database_unix_ms"] == oldest, f"{name} must show the database of {oldest}: {summary}")
+            require(found == affected[layer], f"{name}: wrong search for {text}: {answer}")
+            require(counted(answer["coverage"]) == covered, f"{name}: {text} must cover {covered}: {answer}")
+    counts = {vulnerability(it): (len(found), len(found) * is_fixable(it)) for it, found in affected.items() if found}
+    shown = {it["id"]: (it["images"], it["images_fixable"]) for it in summary["findings"]}
+    is_right = shown == counts and counted(summary["coverage"]) == covered
+    require(is_right, f"{name} must show {counts}, {covered}: {summary}")
+    oldest = min(it.built_unix_ms for it in databases)
+    require(summary["database_unix_ms"] == oldest, f"{name} must show the database of {oldest}: {summary}")
     return True

@@ -25,7 +25,6 @@ from servers import Distribution, Site
 
 FIRST_PORT = 19000
 CACHE_PREFIX = "cache"
-TRASH_LEVEL = 3
 # A second user, whose personal tokens are revoked.
 DEVELOPER = "bob"
 # A local user who may create projects.
@@ -60,7 +59,6 @@ class World:
         # Each seed has its own loopback address, so the port of a stopped node stays free.
         pid = os.getpid()
         self._host, self._ports = f"127.{64 + (pid >> 16)}.{pid >> 8 & 255}.{pid & 255}", itertools.count(FIRST_PORT)
-        self._supported = {}
 
         self.bucket = Bucket()
         self.ledger = Ledger(plan_flows(rng) if "replication" in features else [])
@@ -70,14 +68,13 @@ class World:
         self.cluster, self.single = self.sites = [Site(self, "A", 3), Site(self, "B", 1)]
         if "upgrade" in features:
             for site in self.sites:
-                site.environment["ROADSTEAD_FEATURE_LEVEL"] = "2"
+                site.environment["ROADSTEAD_FEATURE_LEVEL"] = "6"
         # The names of the rules and the upstream that are resources instead of file settings.
         self.applied = set()
         if "settings" in features:
             (directory / "keys").write_text(f"{rng.getrandbits(256):064x}\n")
-            if "upgrade" not in features:
-                self.applied = {flow.name for flow in self.ledger.flows if flow.is_active}
-                self.applied |= {CACHE_PREFIX} if "cache" in features else set()
+            self.applied = {flow.name for flow in self.ledger.flows if flow.is_active}
+            self.applied |= {CACHE_PREFIX} if "cache" in features else set()
         self.upstream = Distribution(self, "upstream", {"filesystem": {"rootdirectory": str(directory / "upstream")}})
         self.successor = rng.choice(self.sites)
         self.legacy = Distribution(self, "legacy", self.bucket.storage(self.successor.name))
@@ -99,7 +96,7 @@ class World:
 
     @property
     def has_remote_admin(self):
-        return "administration" in self.features and self.supports("", "login")
+        return "administration" in self.features
 
     def certificates(self):
         """The directory with a CA and a certificate for the seed's address."""
@@ -133,10 +130,10 @@ class World:
         flows = [flow for flow in self.ledger.flows if flow.owner == site.name and flow.name not in self.applied]
         if rules := [self._rule(flow) for flow in flows if flow.is_active]:
             config["replication"] = {"rules": rules}
-        if "integrity" in self.features and self.supports("", "doctor"):
+        if "integrity" in self.features:
             # Seeds with many features run longer and have more blobs, so a short period would starve them.
             config["scrub"] = {"period": "5s" if len(self.features) < 10 else "25s"}
-        if "scanning" in self.features and self.supports("", "scanner"):
+        if "scanning" in self.features:
             if not (secret := self.directory / "scanner.secret").exists():
                 secret.write_text(os.urandom(32).hex())
             config["scanning"] = {"secretfile": str(secret)}
@@ -148,15 +145,13 @@ class World:
             )
             config["auth"] = {"htpasswd": {"realm": "soak", "path": str(self.directory / "htpasswd")}}
             rules = [
-                {"repositories": ["**"], "actions": ["admin"], "users": [credentials.USER]},
+                {"repositories": ["**"], "actions": ["admin"], "users": [credentials.USER], "groups": ["roadstead-admins"]},
                 {"repositories": ["local/**"], "actions": ["push"], "users": [DEVELOPER]},
             ]
-            if self.supports("init", "--update"):
-                rules[0]["groups"] = ["roadstead-admins"]
             config["access"] = {"rules": rules}
-            if "access" in self.features and self.supports("robot", "renew"):
+            if "access" in self.features:
                 config["policy"] = {"watchers": [DEVELOPER]}
-            if "teams" in self.features and self.supports("robot", "renew"):
+            if "teams" in self.features:
                 config["access"]["projects"] = {"creators": {"users": [CREATOR]}}
                 config["notifications"] = {"allow": {"networks": [f"{self._host}/32"]}}
             if self.has_remote_admin:
@@ -193,15 +188,10 @@ class World:
                 site.spawn(node)
         for site in self.sites:
             site.form()
-            self.note_level(site)
         for site in self.sites:
             if documents := self.resources(site):
                 self.apply_settings(site, documents)
                 site.wait_for_archive()
-
-    def note_level(self, site):
-        is_raised = site.status()["feature_level"] >= TRASH_LEVEL
-        self.ledger.books[site.name].has_trash = is_raised and self.supports("", "trash")
 
     def close(self):
         for process in self.processes:
@@ -212,17 +202,6 @@ class World:
 
     def log(self, text):
         self.history.append(f"{self.clock()} {text}")
-
-    def supports(self, command, word):
-        """Whether the help of a command mentions a word. Earlier releases lack some commands."""
-        if command not in self._supported:
-            self._supported[command] = self.sites[0].run(*command.split(), "--help").stdout
-        return word in self._supported[command].replace(",", " ").split()
-
-    def is_at_least(self, major, minor):
-        """Whether the binary is this release or a later one, for behavior that no help mentions."""
-        version = self.cluster.run("--version").stdout.split()[1]
-        return [int(part) for part in version.split(".")[:2]] >= [major, minor]
 
     def holders(self, repository):
         """The running registries that can have a repository."""

@@ -298,7 +298,7 @@ class Cluster(Deployment):
         self.sh(f"{SITE} -e roadstead_overwrite=peer.pem")
 
     def refuse_a_late_rollback(self) -> None:
-        self.on(NODE1, "roadstead cluster raise-feature-level 6 --address 127.0.0.1:5055")
+        self.on(NODE1, "roadstead cluster raise-feature-level 7 --address 127.0.0.1:5055")
         self.sh(f"{SITE} -e roadstead_package=previous.deb -e roadstead_timeout=20", fails_with=f"{NODE1} did not become healthy")
         self.sh(SITE)
         self.assertEqual(self.versions(NODE1), {self.sh("roadstead version")})

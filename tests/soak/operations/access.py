@@ -27,17 +27,14 @@ def issued(world, site):
 
 def check_access_test(world: World, site: Site, user: str, header: str, repository: str) -> None:
     """Through every node, `access test` must predict whether the user can read the repository."""
-    if not world.is_at_least(0, 5):
-        return
     response = site.client.request("GET", f"/v2/{repository}/tags/list", headers={"Authorization": header})
     require(response.status in (200, 401, 403, 404), f"{site.name} answers {user} in {repository} with {response}")
     expected = PROBLEMS_FOUND if response.status in (401, 403) else 0
     for node in site.running():
         code = site.through(node, "access", "test", user, "pull", repository, allow=(PROBLEMS_FOUND,))
         require(code == expected, f"{node.name}: {user} gets {response} in {repository}, but `access test` exits with {code}")
-    if world.is_at_least(0, 6):
-        check_access_list(site, user, repository, "pull", is_allowed=not expected)
-        check_push_access(site, user, header, repository)
+    check_access_list(site, user, repository, "pull", is_allowed=not expected)
+    check_push_access(site, user, header, repository)
 
 
 def check_access_list(site: Site, user: str, repository: str, action: str, *, is_allowed: bool) -> None:
@@ -90,7 +87,7 @@ def create_personal_token(world, rng):
     world.log(f"  {site.name}: {DEVELOPER} signs in and creates a token")
     browser = Browser(site.client)
     browser.submit("/ui/login", username=DEVELOPER, password=credentials.PASSWORD)
-    limits = {"repositories": "local/**"} if site.status()["feature_level"] >= 3 and len(world.history) % 2 else {}
+    limits = {"repositories": "local/**"} if len(world.history) % 2 else {}
     secret = attribute(browser.submit("/ui/tokens", description="soak", lifetime="86400", **limits), "data-copy")
     sign_in(world, site, DEVELOPER, {"username": "token", "secret": secret})
 
@@ -119,14 +116,11 @@ def revoke(world, rng):
 def audit_access(world, rng):
     """After any restart, restore or upgrade, the audit log must say who has access."""
     site = rng.choice(world.sites)
-    if not world.is_at_least(0, 6) or site.status()["feature_level"] < 2:
-        return SKIPPED
     world.log(f"  {site.name} audit list --action RecordAccess")
     entries = until(f"{site.name} records access", lambda: site.json("audit", "list", "--action=RecordAccess")["entries"])
     record = json.loads(entries[0]["detail"].partition(" settings=")[2])
     require(DEVELOPER in record["htpasswd"] and record["access"]["rules"], f"{site.name} recorded {record}")
     require(credentials.HASH not in json.dumps(entries), f"{site.name} recorded a password hash")
-    return None
 
 
 @carrier
@@ -134,7 +128,7 @@ def carry_credentials(world, site, replaced):
     accounts = valid(world, site)
     for name, headers in list(accounts.items()):
         current = replaced.notes["credentials"].get(name, [])
-        can_return = name != DEVELOPER or not world.is_at_least(0, 5)
+        can_return = name != DEVELOPER
         if can_return and (not headers or set(headers) - replaced.notes["issued"].keys()):
             # The replaced state never had this credential, so it cannot tell which secret is the last.
             accounts[name] = [header for owner, header in issued(world, site) if owner == name]

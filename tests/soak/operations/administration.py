@@ -64,7 +64,7 @@ def log_in_with_code(world, site, node, get_code):
 @operation("administration")
 def log_in_with_a_browser(world, rng):
     """The browser's requests go to all nodes in turn, and the CLI's to any one."""
-    if not world.has_remote_admin or not world.supports("login", "--web"):
+    if not world.has_remote_admin:
         return SKIPPED
     site = rng.choice(world.sites)
     node, signs_out = rng.choice(site.running()), rng.random() < 0.3

@@ -44,7 +44,7 @@ def return_to(world, site, point):
 def preview_restore(world, rng):
     """These commands run beside the registry and must not change it."""
     site, point = any_point(world, rng)
-    if not point or not world.supports("cluster restore", "--dry-run"):
+    if not point:
         return SKIPPED
     config = site.nodes[0].config
     site.run("cluster", "restore", "--list", "--config", config)
@@ -77,11 +77,9 @@ def rehearse(world, rng):
     world.bucket.copy(f"{site.root}/", f"{copy.name}/")
     (node,) = copy.nodes
     node.configure(copy.settings(node))
-    options = ["--rehearsal"] if world.supports("cluster restore", "--rehearsal") else []
-    copy.run("cluster", "restore", point.file, *options, "--take-over", "--config", node.config)
+    copy.run("cluster", "restore", point.file, "--rehearsal", "--take-over", "--config", node.config)
     copy.start()
-    if options:
-        copy.admin("verify", allow=(PROBLEMS_FOUND,))
+    copy.admin("verify", allow=(PROBLEMS_FOUND,))
     for repository in world.repositories(site):
         state = point.book.repositories[repository]
         for tag in state.named():

@@ -4,7 +4,6 @@ import contextlib
 import os
 import random
 
-import doctor
 import writes
 from failure import require
 from images import sha256
@@ -18,8 +17,6 @@ from world import World
 def warm(world: World, rng: random.Random) -> str | None:
     """Every node serves a warmed image while the store is down."""
     site, image = world.cluster, world.ledger.images.image(rng, size=200_000)
-    if not world.supports("", "cache"):
-        return SKIPPED
     writes.push(world, site, REPOSITORY, image, any_tag(world, rng))
     # A quota or a retention rule may have refused or removed the image.
     if site.admin("cache", "warm", f"{REPOSITORY}@{image.digest}", allow=(5,)).returncode:
@@ -52,7 +49,7 @@ def damage_cache(world: World, rng: random.Random) -> None:
 def pull_corrupt_layer(world: World, rng: random.Random) -> str | None:
     """The pull must mark the blob damaged, even in a seed whose scrub would take weeks to reach it."""
     site, image, tag = world.cluster, world.ledger.images.image(rng, size=200_000), new_version(world)
-    if not doctor.has_conditions(world) or not writes.push(world, site, REPOSITORY, image, tag):
+    if not writes.push(world, site, REPOSITORY, image, tag):
         return SKIPPED
     layer = image.blobs[-1]
     key = damage(world, rng, site, layer, loss_share=0)

@@ -62,10 +62,6 @@ class Operator:
 
 def prepare(world, rng, large=False):
     """Pushes new images to one site. Returns the operators of that site and of the other, or None."""
-    # Logins need the same feature level as the trash.
-    can_log_in = not world.authorization or all(world.ledger.books[it.name].has_trash for it in world.sites)
-    if not world.supports("", "bundle") or not can_log_in:
-        return None
     sender, receiver = rng.sample(world.sites, 2)
     image = new_image(world, rng)
     if writes.push(world, sender, REPOSITORY, image, any_tag(world, rng)):
@@ -189,7 +185,7 @@ def transfer_bundle(world, rng):
         world.ledger.changed.add(REPOSITORY)
         world.settle()
     # No rule of the gate covers the repository, so every image is pullable.
-    options = ["--require-pullable", f"--only={REPOSITORY}"] if world.is_at_least(0, 5) and rng.random() < 0.3 else []
+    options = ["--require-pullable", f"--only={REPOSITORY}"] if rng.random() < 0.3 else []
     rows = load(world, receiver, bundle, options=options)
     if any(row["status"] == "failed" for row in rows.values()):
         if bundle.is_guess and world.ledger.state(sender.site.name, REPOSITORY).named():

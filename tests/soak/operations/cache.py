@@ -88,8 +88,6 @@ def upstream_outage(world, rng):
 @operation("cache", weight=0.5)
 def upstream_reported(world, rng):
     """`doctor` names an upstream while requests to it fail."""
-    if not world.is_at_least(0, 5):
-        return SKIPPED
     site = rng.choice(world.sites)
 
     def is_reported(faults):
@@ -113,19 +111,18 @@ def pull_offline(site, tag):
 @operation("cache", weight=0.5)
 def test_upstream(world, rng):
     site = rng.choice(world.sites)
-    if not at_upstream(world) or not world.supports("", "upstream"):
+    if not at_upstream(world):
         return SKIPPED
     image = f"{ORIGIN}:{rng.choice(sorted(at_upstream(world)))}"
     node = rng.choice(site.nodes)
     sources = [] if CACHE_PREFIX in world.applied else [node.config]
-    if world.is_at_least(0, 5):
-        sources.append(f"--address={text(node.admin)}")
+    sources.append(f"--address={text(node.admin)}")
     for source in sources:
         command = ("upstream", "test", CACHE_PREFIX, source, "--image", image)
         site.run(*command)
         with world.upstream.front.down():
             require(site.run(*command, allow=(1,)).returncode, "`upstream test` passes while the upstream is down")
-    return None if sources else SKIPPED
+    return None
 
 
 @operation("cache")

@@ -115,7 +115,7 @@ def delete_repository(world, rng, target=None):
         return SKIPPED
     is_protected = ledger.books[site.name].rules("immutability", repository)
     tagged = {digest for tag in state.named() if len(state.digests(tag)) == 1 for digest in state.digests(tag)}
-    options = ["--purge"] if ledger.books[site.name].has_trash and rng.random() < 0.2 else []
+    options = ["--purge"] if rng.random() < 0.2 else []
     allow = (NOT_FOUND, REFUSED) if is_protected else (NOT_FOUND,)
     result = site.admin("repository", "delete", repository, "--yes", *options, allow=allow)
     world.log(f"  {site.name} repository delete {' '.join([repository, *options])}: exit {result.returncode}")

@@ -104,8 +104,6 @@ def take_over(world, rng):
 @operation("disasters", weight=0.7)
 def lose_marker(world, rng):
     site = rng.choice(world.sites)
-    if not world.supports("cluster", "repair-marker"):
-        return SKIPPED
     world.log(f"  {site.name} is killed and loses its marker")
     site.stop(signal.SIGKILL)
     world.bucket.request("DELETE", f"{site.root}/roadstead/v1/cluster")
@@ -123,7 +121,7 @@ def corrupt_archive(world, rng):
         return SKIPPED
     key = max(world.bucket.keys(f"{site.root}/roadstead/v1/archive/log/"))
     world.log(f"  {site.name}: corrupt {key.rpartition('/')[2]}, then restart")
-    if rng.random() < 0.5 and world.is_at_least(0, 6):
+    if rng.random() < 0.5:
         world.bucket.rot(key)
     else:
         world.bucket.request("PUT", key, body=bytes(byte ^ 1 for byte in world.bucket.request("GET", key)))

@@ -9,13 +9,10 @@ from scanners import Database, vulnerability, working
 from verdicts import wait_for_queue
 from world import World
 
-from operations import SKIPPED, operation
+from operations import operation
 from operations.forms import sign_in
 from operations.gate import maybe_kill, push
-from operations.scanning import COPY, LIVE, REPOSITORY, any_site, deny, denying, expect, new_image, report_pod
-
-# The feature level from which an exception can name repositories.
-SCOPE_LEVEL = 6
+from operations.scanning import COPY, LIVE, REPOSITORY, deny, denying, expect, new_image, report_pod
 
 
 def in_days(days: int) -> str:
@@ -23,11 +20,9 @@ def in_days(days: int) -> str:
 
 
 @operation("scanning", weight=2)
-def excuse_running_image(world: World, rng: random.Random) -> str | None:
+def excuse_running_image(world: World, rng: random.Random) -> None:
     """A running image is refused, is excused in its repository alone, and is refused again when that ends."""
-    site = any_site(world, rng)
-    if not site or site.status()["feature_level"] < SCOPE_LEVEL:
-        return SKIPPED
+    site = rng.choice(world.sites)
     layer = rng.choice(BASE_LAYERS)
     entry = {"id": vulnerability(layer), "repositories": [REPOSITORY], "reason": "not reachable"}
     with denying(world, site):
@@ -57,4 +52,3 @@ def excuse_running_image(world: World, rng: random.Random) -> str | None:
         site.admin("in-use", "delete", LIVE)
     doctor.require_ended(world, site, "in_use_refused")
     doctor.require_ended(world, site, "exception_expiring")
-    return None

@@ -14,8 +14,8 @@ from world import DEVELOPER, World
 
 
 def sign_in(world: World, site: Site) -> Optional[Browser]:
-    """Returns None unless the site has users and the forms."""
-    if not world.authorization or not world.is_at_least(0, 5) or site.status()["feature_level"] < 3:
+    """Returns None unless the site has users."""
+    if not world.authorization:
         return None
     browser = Browser(site.client)
     browser.submit("/ui/login", username=credentials.USER, password=credentials.PASSWORD)
@@ -103,7 +103,7 @@ def free_space_through_form(world: World, rng: random.Random) -> Optional[str]:
 def add_and_remove_administrator(world: World, rng: random.Random) -> Optional[str]:
     """Only a name that has an account enters the group, and every node follows the group immediately."""
     site = rng.choice(world.sites)
-    if not world.is_at_least(0, 6) or not (browser := sign_in(world, site)):
+    if not (browser := sign_in(world, site)):
         return SKIPPED
     name, form = f"deputy-{rng.getrandbits(32):x}", "/ui/admin/groups?edit=roadstead-admins"
     world.log(f"  {site.name}: {name} becomes an administrator, and is removed")

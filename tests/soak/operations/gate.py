@@ -8,7 +8,6 @@ from failure import require, until
 from images import sha256, short
 from operations import SKIPPED, operation
 from operations.faults import victim
-from operations.in_use import sites
 from operations.policies import apply
 from servers import Site
 from world import CACHE_PREFIX, World
@@ -51,7 +50,7 @@ def expect_pull(world: World, site: Site, tag: str, result: str, repository: str
     # `audit_everything` leaves rules that no new image satisfies.
     if result == "allowed" and any(it.get("mode") == "audit" for it in book.rules("minimumage", repository)):
         result = "audited"
-    for _ in site.nodes if verdicts.has_overview(world) else []:
+    for _ in site.nodes:
         (pull,) = (it["pull"] for it in verdicts.read(site, "tags", repository=repository)["items"] if it["tag"] == tag)
         require(pull["result"] == result, f"{name} must be listed as {result}: {pull}")
     for _ in site.nodes:
@@ -62,9 +61,7 @@ def expect_pull(world: World, site: Site, tag: str, result: str, repository: str
 @operation("gate", weight=2)
 def block(world, rng):
     """Blocks an index, one of its platforms or a layer, and lifts the entry again."""
-    if not sites(world):
-        return SKIPPED
-    site, index = rng.choice(sites(world)), world.ledger.images.index(rng)
+    site, index = rng.choice(world.sites), world.ledger.images.index(rng)
     push(site, index, "blocked")
     site.client.pull(REPOSITORY, "blocked")
     platform = index.children[0]
@@ -81,15 +78,14 @@ def block(world, rng):
 
 @operation("gate")
 def refuse_unscanned(world, rng):
-    if not sites(world) or "scanning" in world.features:
+    if "scanning" in world.features:
         return SKIPPED
-    site = rng.choice(sites(world))
+    site = rng.choice(world.sites)
     set_rules(world, site, vulnerabilities=[{"repositories": ["gated/**"], "deny": "low"}])
     push(site, world.ledger.images.image(rng), "unscanned")
     maybe_kill(world, rng, site)
     expect_pull(world, site, "unscanned", "waiting")
-    if verdicts.has_overview(world):
-        doctor.require_named(world, site, "scanner_missing", "no scanner is running")
+    doctor.require_named(world, site, "scanner_missing", "no scanner is running")
     set_rules(world, site, vulnerabilities=[])
     doctor.require_ended(world, site, "scanner_missing")
 
@@ -97,9 +93,9 @@ def refuse_unscanned(world, rng):
 @operation("gate", weight=2)
 def hold_back(world, rng):
     """A cached tag always pulls whole, and never as an image that is too new."""
-    if not sites(world) or "cache" not in world.features:
+    if "cache" not in world.features:
         return SKIPPED
-    site, tag = rng.choice(sites(world)), f"held-{rng.getrandbits(32)}"
+    site, tag = rng.choice(world.sites), f"held-{rng.getrandbits(32)}"
     old, new = world.ledger.images.image(rng), world.ledger.images.index(rng)
     push(world.upstream, old, tag)
     site.client.pull(CACHED, tag)
@@ -117,9 +113,7 @@ def hold_back(world, rng):
 @operation("gate")
 def audit_everything(world, rng):
     """Rules in audit mode stay for the following operations, and must change none of their results."""
-    if not sites(world):
-        return SKIPPED
-    site, rule = rng.choice(sites(world)), {"repositories": ["**"], "mode": "audit"}
+    site, rule = rng.choice(world.sites), {"repositories": ["**"], "mode": "audit"}
     set_rules(
         world,
         site,

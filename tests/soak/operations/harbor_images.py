@@ -11,10 +11,9 @@ import writes
 from failure import require
 from images import signature_tag
 from ledger import Push
-from operations import SKIPPED, operation, traffic
+from operations import operation, traffic
 from operations.settings import kill_leader
 from servers import PROBLEMS_FOUND, text
-from team import has_teams
 
 sys.path += [str(Path(__file__).resolve().parents[2] / it) for it in ("harbor", "clients")]
 from artifacts import Manifest
@@ -63,8 +62,6 @@ class Migration:
 @operation("harbor", weight=2)
 def copy_from_harbor(world, rng):
     site, images = rng.choice(world.sites), world.ledger.images
-    if not world.supports("import", "harbor") or not has_teams(world, site):
-        return SKIPPED
     with Harbor() as harbor:
         migration = Migration(world, site, harbor)
         # Without sign-in, everyone can pull, and the copy would refuse a private project.
@@ -102,4 +99,3 @@ def copy_from_harbor(world, rng):
     world.notes.setdefault("signed", set()).add((migration.repository, first.digest))
     world.targets.append((site, migration.repository))
     world.settle()
-    return None

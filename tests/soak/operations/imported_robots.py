@@ -6,7 +6,7 @@ from failure import require
 from operations import SKIPPED, operation
 from operations.backups import back_up, return_to
 from operations.settings import kill_leader
-from team import ALLOWED, UNKNOWN, basic, has_teams
+from team import ALLOWED, UNKNOWN, basic
 
 SECRET = "Harbor-secret-1"
 
@@ -27,7 +27,7 @@ def document(name):
 @operation("harbor")
 def import_robots_and_withdraw_their_secrets(world, rng):
     site = rng.choice(world.sites)
-    if not world.authorization or not world.supports("import", "harbor") or not has_teams(world, site):
+    if not world.authorization:
         return SKIPPED
     names = kept, rotated, revoked = [f"harbor{len(world.history)}-{it}" for it in ("kept", "rotated", "revoked")]
     world.log(f"  {site.name} imports {', '.join(names)}")

@@ -15,10 +15,6 @@ from servers import NOT_FOUND
 SOURCE = "prod"
 
 
-def sites(world):
-    return [site for site in world.sites if world.ledger.books[site.name].has_trash]
-
-
 def reports(world, site):
     """The repositories and digests of every accepted report, by the Unix milliseconds at which it was sent."""
     return world.notes.setdefault(("reports", site.name), {})
@@ -54,9 +50,7 @@ def pods(references):
 @operation("in-use", weight=3)
 def report(world, rng, site=None):
     """Names images by digest, by a platform's digest, or by a tag under a mirror's name."""
-    if not sites(world):
-        return SKIPPED
-    site, ledger = site or rng.choice(sites(world)), world.ledger
+    site, ledger = site or rng.choice(world.sites), world.ledger
     world.settle()
     ledger.spread()
     repositories = [name for name in world.repositories(site) if rng.random() < 0.85]
@@ -90,7 +84,7 @@ def report(world, rng, site=None):
 @operation("in-use", weight=2)
 def remove_around_report(world, rng):
     """Reports, and then tries one of the ways in which the registry removes images."""
-    if not sites(world) or report(world, rng, site := rng.choice(sites(world))) == SKIPPED:
+    if report(world, rng, site := rng.choice(world.sites)) == SKIPPED:
         return SKIPPED
     choice = rng.random()
     if choice < 0.5:
@@ -107,9 +101,7 @@ def remove_around_report(world, rng):
 
 @operation("in-use", weight=0.5)
 def forget_source(world, rng, site=None):
-    if not sites(world):
-        return SKIPPED
-    site = site or rng.choice(sites(world))
+    site = site or rng.choice(world.sites)
     world.settle()
     world.log(f"  {site.name} in-use delete {SOURCE}")
     site.admin("in-use", "delete", SOURCE, allow=(NOT_FOUND,))
@@ -121,7 +113,7 @@ def forget_source(world, rng, site=None):
 def carry_source(world, site, replaced):
     """The source keeps the newest report of the restored and the later states."""
     book = world.ledger.books[site.name]
-    if not book.has_trash or not reports(world, site):
+    if not reports(world, site):
         return
     times = {it["name"]: it["reported_at_unix_ms"] for it in site.json("in-use", "list")["sources"]}
     kept = max((sent for sent in reports(world, site) if sent <= times.get(SOURCE, 0)), default=0)

@@ -4,7 +4,6 @@ import json
 import random
 
 import credentials
-import restores
 import writes
 from doctor import require_ended, require_named
 from failure import require, until
@@ -27,7 +26,7 @@ def damage(world: World, rng: random.Random, site: Site, layer: bytes, loss_shar
     if rng.random() < loss_share:
         world.log(f"  the store of {site.name} loses {short(sha256(layer))}")
         world.bucket.request("DELETE", f"{site.next_root or site.root}/{key}")
-    elif rng.random() < 0.5 and world.is_at_least(0, 6):
+    elif rng.random() < 0.5:
         world.log(f"  the store of {site.name} cannot read {short(sha256(layer))}")
         world.bucket.rot(f"{site.next_root or site.root}/{key}")
     else:
@@ -57,7 +56,7 @@ def repair_by_push(world: World, site: Site, image: Image, tag: str, key: str) -
 @operation("integrity", weight=2)
 def push_over_damage(world: World, rng: random.Random) -> str | None:
     site, image, tag = rng.choice(world.sites), world.ledger.images.image(rng), new_version(world)
-    if not world.supports("", "doctor") or not writes.push(world, site, REPOSITORY, image, tag):
+    if not writes.push(world, site, REPOSITORY, image, tag):
         return SKIPPED
     repair_by_push(world, site, image, tag, damage(world, rng, site, image.blobs[-1]))
     return None
@@ -67,7 +66,7 @@ def push_over_damage(world: World, rng: random.Random) -> str | None:
 def lose_part_of_store_for_a_while(world: World, rng: random.Random) -> str | None:
     """The damage must end by itself when the store recovers."""
     site, image, tag = rng.choice(world.sites), world.ledger.images.image(rng), new_version(world)
-    if not world.is_at_least(0, 6) or not writes.push(world, site, REPOSITORY, image, tag):
+    if not writes.push(world, site, REPOSITORY, image, tag):
         return SKIPPED
     layer = image.blobs[-1]
     key = site.json("gc", "explain", sha256(layer))["blob"]["object_key"]
@@ -85,7 +84,7 @@ def lose_part_of_store_for_a_while(world: World, rng: random.Random) -> str | No
 def restore_to_before_repair(world: World, rng: random.Random) -> str | None:
     """The restored state names the damaged object, but the image must pull."""
     site, image, tag = rng.choice(world.sites), world.ledger.images.image(rng), new_version(world)
-    if not restores.carry_forward(world) or not writes.push(world, site, REPOSITORY, image, tag):
+    if not writes.push(world, site, REPOSITORY, image, tag):
         return SKIPPED
     point = back_up(world, rng, site)
     repair_by_push(world, site, image, tag, damage(world, rng, site, image.blobs[-1]))
@@ -97,7 +96,7 @@ def restore_to_before_repair(world: World, rng: random.Random) -> str | None:
 @operation("integrity", weight=2)
 def repair_from_replica(world: World, rng: random.Random) -> str | None:
     """One end of a rule loses a layer that the other has."""
-    if not active(world) or not world.supports("", "doctor"):
+    if not active(world):
         return SKIPPED
     flow = rng.choice(active(world))
     site, repository, image = world.registries[flow.owner], f"{flow.prefix}/app", world.ledger.images.image(rng)
@@ -116,9 +115,7 @@ def repair_from_replica(world: World, rng: random.Random) -> str | None:
 
 
 @operation("integrity")
-def doctor(world: World, rng: random.Random) -> str | None:
-    if not world.supports("", "doctor"):
-        return SKIPPED
+def doctor(world: World, rng: random.Random) -> None:
     site, path = rng.choice(world.sites), world.directory / "bundle.json"
     site.admin("doctor", "--bundle", path, allow=(PROBLEMS_FOUND,))
     text = path.read_text()
@@ -126,4 +123,3 @@ def doctor(world: World, rng: random.Random) -> str | None:
         require(secret not in text, f"the bundle of {site.name} has a secret")
     (blobs,) = (check for check in json.loads(text)["doctor"]["checks"] if check["name"] == "blobs")
     require(blobs["result"] != "error", f"{site.name} reports damage: {blobs['findings']}")
-    return None

@@ -10,16 +10,12 @@ from failure import require, until
 from servers import Node, Site, text
 from world import World
 
-from operations import SKIPPED, operation, traffic
+from operations import operation, traffic
 from operations.faults import victim
 
 RELOADED, REJECTED = "configuration reloaded", "keeping the previous configuration"
 # A node needs two seconds to detect a changed file. The rest is for a busy machine.
 DETECTION_SECONDS = 30
-
-
-def is_supported(world: World) -> bool:
-    return bool(world.supports("cluster", "ok-to-stop"))
 
 
 def reload(node: Node, config: dict[str, object], expected: str = RELOADED) -> None:
@@ -34,24 +30,19 @@ def ok_to_stop(site: Site, node: Node, *options: str) -> bool:
 
 
 @operation("maintenance")
-def reload_configuration(world: World, rng: random.Random) -> str | None:
+def reload_configuration(world: World, rng: random.Random) -> None:
     """A node keeps serving after SIGHUP, whether or not its file is valid."""
-    if not is_supported(world):
-        return SKIPPED
     site = rng.choice(world.sites)
     node = rng.choice(site.nodes)
     world.log(f"  {node.name} reloads an invalid file, then a valid one")
     reload(node, {**site.settings(node), "catalog": {"maxentries": "many"}}, REJECTED)
     traffic(world, rng, 1)
     reload(node, site.settings(node))
-    return None
 
 
 @operation("maintenance")
-def edit_without_signal(world: World, rng: random.Random) -> str | None:
+def edit_without_signal(world: World, rng: random.Random) -> None:
     """Conditions name the changed keys of a running node's file until the file is restored."""
-    if not world.is_at_least(0, 5):
-        return SKIPPED
     site = rng.choice(world.sites)
     node = rng.choice(site.nodes)
     original = site.settings(node)
@@ -67,14 +58,11 @@ def edit_without_signal(world: World, rng: random.Random) -> str | None:
     node.configure(original)
     for condition in keys:
         doctor.require_ended(world, site, condition)
-    return None
 
 
 @operation("maintenance")
-def guarded_restart(world: World, rng: random.Random) -> str | None:
+def guarded_restart(world: World, rng: random.Random) -> None:
     """`ok-to-stop` lets one node stop, but not a second."""
-    if not is_supported(world):
-        return SKIPPED
     site = world.cluster
     first, second = rng.sample(site.nodes, 2)
     require(ok_to_stop(site, first, "--wait=30s"), f"{first.name} may not stop in a healthy cluster")
@@ -85,14 +73,11 @@ def guarded_restart(world: World, rng: random.Random) -> str | None:
         traffic(world, rng, 1)
     site.start()
     world.ledger.changed.update(world.repositories(site))
-    return None
 
 
 @operation("maintenance")
-def remove_running_node(world: World, rng: random.Random) -> str | None:
+def remove_running_node(world: World, rng: random.Random) -> None:
     """A node is removed while clients write. It exits, and joins again with an empty data directory."""
-    if not world.is_at_least(0, 5):
-        return SKIPPED
     site = world.cluster
     node = victim(rng, site)
     # The removal is refused while the other nodes recover from an earlier fault.
@@ -108,13 +93,10 @@ def remove_running_node(world: World, rng: random.Random) -> str | None:
     node.erase()
     site.form()
     world.ledger.changed.update(world.repositories(site))
-    return None
 
 
 @operation("maintenance")
-def replace_automatically(world: World, rng: random.Random) -> str | None:
-    if not is_supported(world):
-        return SKIPPED
+def replace_automatically(world: World, rng: random.Random) -> None:
     site = world.cluster
     lost = rng.choice(site.nodes)
     others = [node for node in site.nodes if node is not lost]
@@ -132,4 +114,3 @@ def replace_automatically(world: World, rng: random.Random) -> str | None:
     for node in others:
         reload(node, site.settings(node))
     world.ledger.changed.update(world.repositories(site))
-    return None

@@ -9,7 +9,6 @@ from operations import SKIPPED, operation
 from servers import PROBLEMS_FOUND, REFUSED, Distribution
 
 IMPORTED = "legacy/app"
-FORGOTTEN_TAGS_LEVEL = 5
 
 
 def agreed(world):
@@ -34,12 +33,9 @@ def pairs(world):
 def record_import(world):
     """Applies the table in docs/guides/import.md: what changed only in Distribution is applied."""
     book = world.ledger.books[world.successor.name]
-    forgets = world.successor.status()["feature_level"] >= FORGOTTEN_TAGS_LEVEL
     for repository, tag, ours, theirs in pairs(world):
         before = agreed(world).get((repository, tag), {None})
         if theirs.tags[tag] != before and not book.is_frozen(repository, tag):
-            if not forgets and None in theirs.tags[tag] & ours.permitted(tag):
-                contested(world).add((repository, tag))
             if ours.permitted(tag) == before and (repository, tag) not in contested(world):
                 ours.tags[tag] = set(theirs.tags[tag])
             elif ours.permitted(tag) & (before | {None}) or ours.digests(tag) & {it and it.digest for it in before}:
@@ -81,9 +77,6 @@ def export_back(world, rng):
         else:
             theirs.tags[tag] |= {it for it in values if it and any(map(it.may_follow, theirs.tags[tag]))}
     world.settle()
-    # Below feature level 3, an export before the first import counts as pushed to Distribution.
-    if not world.ledger.books[site.name].has_trash and not agreed(world):
-        return None
     for repository, tag, ours, theirs in pairs(world):
         if theirs.digests(tag) <= ours.digests(tag) - {None}:
             agreed(world)[repository, tag] = set(theirs.tags[tag])

@@ -11,8 +11,6 @@ from operations.migration import import_tree
 from servers import PROBLEMS_FOUND, REFUSED, Site
 from world import World
 
-MOVE_LEVEL = 3
-
 
 def phase(site: Site) -> str:
     return str(site.json("store", "move", "status")["phase"])
@@ -32,9 +30,6 @@ def start(world: World, rng: random.Random, site: Site) -> None:
     world.log(f"  {site.name} store move start, to {site.next_root}")
     site.restart()
     site.form()
-    if "upgrade" in world.features:
-        # Points from before feature level 3 cannot be restored during a move.
-        restores.points(world, site).clear()
     site.admin("store", "move", "start", "--bandwidth", rng.choice(["0", "1KiB"]))
     traffic(world, rng)
     maybe_kill_leader(world, rng, site)
@@ -80,15 +75,12 @@ def end(world: World, rng: random.Random, site: Site, is_aborted: bool) -> None:
 
 
 @operation("move", weight=3)
-def advance_move(world: World, rng: random.Random) -> str | None:
+def advance_move(world: World, rng: random.Random) -> None:
     site = rng.choice(world.sites)
     if site.next_root:
         end(world, rng, site, is_aborted=rng.random() < 0.35)
-    elif world.supports("", "store") and site.status()["feature_level"] >= MOVE_LEVEL:
-        start(world, rng, site)
     else:
-        return SKIPPED
-    return None
+        start(world, rng, site)
 
 
 @operation("move")
@@ -108,7 +100,7 @@ def lose_old_store(world: World, rng: random.Random) -> str | None:
     """The old store is lost with all nodes. The new one alone has what was pushed after the copy."""
     site = rng.choice(world.sites)
     has_tree = "migration" in world.features and site is world.successor
-    if not site.next_root or has_tree or restores.is_damaged(world, site) or not restores.carry_forward(world):
+    if not site.next_root or has_tree or restores.is_damaged(world, site):
         return SKIPPED
     site.admin("store", "move", "start", "--bandwidth", "0")
     until(f"{site.name} has copied everything", lambda: phase(site) == "copied")

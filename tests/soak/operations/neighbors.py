@@ -158,7 +158,7 @@ def page_through_trash(world: World, rng: random.Random) -> Optional[str]:
 @operation("projects", weight=2)
 def browse_as_member(world: World, rng: random.Random) -> Optional[str]:
     """A member's lists have each repository of their projects that has a tag in the ledger, and none of other projects."""
-    sites = [it for it in projects.sites(world) if any(projects.roles(world, it).values())]
+    sites = [it for it in world.sites if any(projects.roles(world, it).values())]
     if not (sites := [it for it in sites if not projects.member(world, it).get("is_disabled")]):
         return SKIPPED
     site = rng.choice(sites)

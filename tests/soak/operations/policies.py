@@ -12,7 +12,7 @@ from world import World
 
 
 def selective_rules(rng, prefix):
-    """Rules with the keys of feature level 3. They may overlap each other and a plain rule."""
+    """Rules with selectors. They may overlap each other and a plain rule."""
     rules = []
     for _ in range(rng.randint(1, 2)):
         keep = {"last": rng.randint(1, 2), "count": rng.choice(["tags", "images"])}
@@ -21,11 +21,11 @@ def selective_rules(rng, prefix):
     return rules + ([{"repositories": [f"{prefix}/**"], "untagged": "1h"}] if rng.random() < 0.3 else [])
 
 
-def random_policy(rng, prefixes, has_selectors):
+def random_policy(rng, prefixes):
     policy = {"retention": [], "immutability": [], "quotas": []}
     for prefix in prefixes:
         repositories = [f"{prefix}/**"]
-        if is_selective := has_selectors and rng.random() < 0.4:
+        if is_selective := rng.random() < 0.4:
             policy["retention"] += selective_rules(rng, prefix)
         if rng.random() < (0.2 if is_selective else 0.75):
             more = rng.choice([{}, {}, {}, {}, {"tags": ["latest"]}, {"pushedwithin": "1h"}, {"pulledwithin": "2h"}])
@@ -42,8 +42,7 @@ def random_policy(rng, prefixes, has_selectors):
 def apply(world, site, policy):
     world.settle()
     path = world.directory / "policy.yml"
-    is_resource = len(world.history) % 2 and world.ledger.books[site.name].has_trash
-    is_resource = is_resource and world.supports("apply", "--prune-teams")
+    is_resource = len(world.history) % 2
     path.write_text(json.dumps({"kind": "Policy", **policy} if is_resource else policy))
     world.log(f"  {site.name} policy {json.dumps({name: rules for name, rules in policy.items() if rules})}")
     site.admin(*(("apply", "-f") if is_resource else ("policy", "apply")), path)
@@ -75,10 +74,8 @@ def preview(world: World, site: Site, policy: dict[str, Any]) -> dict[str, Any]:
 def change_policy(world, rng, site=None):
     site = site or rng.choice(world.sites)
     prefixes = [name.split("/")[0] for name in world.repositories(site)]
-    has_trash = world.ledger.books[site.name].has_trash
-    policy = random_policy(rng, prefixes, has_trash)
-    if has_trash and world.is_at_least(0, 5):
-        preview(world, site, policy)
+    policy = random_policy(rng, prefixes)
+    preview(world, site, policy)
     apply(world, site, policy)
 
 

@@ -14,10 +14,6 @@ BASIC = credentials.basic(MEMBER)
 ROBOT = "local+ci"
 
 
-def sites(world):
-    return [site for site in world.sites if world.ledger.books[site.name].has_trash and world.supports("", "apply")]
-
-
 def roles(world, site):
     """The member's role by project. A restore brings back earlier ones."""
     return world.ledger.books[site.name].notes["roles"]
@@ -41,9 +37,7 @@ def apply(world, site, *documents):
 
 @operation("projects", weight=4)
 def apply_project(world, rng):
-    if not sites(world):
-        return SKIPPED
-    site = rng.choice(sites(world))
+    site = rng.choice(world.sites)
     name, role = rng.choice(["local", *prefixes(world, site)]), rng.choice([None, "guest", "developer", "owner"])
     policy = random_policy(rng, [name], has_selectors=True)
     for rule in policy["retention"]:
@@ -74,7 +68,7 @@ def apply_project(world, rng):
 @operation("projects")
 def delete_project(world, rng):
     """The ledger still expects every image."""
-    choices = [(site, name) for site in sites(world) for name in sorted(world.ledger.books[site.name].projects)]
+    choices = [(site, name) for site in world.sites for name in sorted(world.ledger.books[site.name].projects)]
     if not choices:
         return SKIPPED
     site, name = rng.choice(choices)
@@ -92,7 +86,7 @@ def delete_project(world, rng):
 @operation("projects")
 def delete_member(world, rng):
     """A later `apply_project` creates the user again, without the other memberships."""
-    if not (choices := [site for site in sites(world) if roles(world, site)]):
+    if not (choices := [site for site in world.sites if roles(world, site)]):
         return SKIPPED
     site = rng.choice(choices)
     world.log(f"  {site.name} user delete {MEMBER}")
@@ -110,7 +104,7 @@ def carry_deletion(world, site, replaced):
 
 @invariant
 def members_have_their_roles(world):
-    for site in sites(world) if "projects" in world.features else []:
+    for site in world.sites if "projects" in world.features else []:
         # Without quorum every request waits for its timeout.
         if len(site.running()) * 2 <= len(site.nodes):
             continue

@@ -8,10 +8,9 @@ import writes
 from failure import require
 from images import Image, short, signature_tag
 from ledger import Push
-from operations import SKIPPED, operation
+from operations import operation
 from operations.content import MOVING_TAGS, any_tag, new_version, target_at
 from operations.gate import push
-from operations.in_use import sites
 from world import World
 
 FEATURE = "promotion"
@@ -62,8 +61,6 @@ def copy(world, site, source, target, expected):
 @operation(FEATURE)
 def copy_image(world, rng):
     """The copy must then pull whole, survive what a push survives, and reach the targets of rules."""
-    if not world.supports("image", "copy"):
-        return SKIPPED
     site = rng.choice(world.sites)
     if (site, RELEASES) not in world.targets:
         world.targets.append((site, RELEASES))
@@ -90,14 +87,12 @@ def copy_image(world, rng):
 
 
 @operation(FEATURE, weight=0.5)
-def copy_rewritten_signature(world: World, rng: random.Random) -> str | None:
+def copy_rewritten_signature(world: World, rng: random.Random) -> None:
     """A copy does not duplicate a signature whose descriptor has gained a field, and reports its revocation.
 
     The ledger has neither repository.
     """
-    if not world.is_at_least(0, 5) or not sites(world):
-        return SKIPPED
-    site = rng.choice(sites(world))
+    site = rng.choice(world.sites)
     image = world.ledger.images.image(rng)
     tag = signature_tag(image.digest)
     shared = world.ledger.images.signature(rng, image)
@@ -126,4 +121,3 @@ def copy_rewritten_signature(world: World, rng: random.Random) -> str | None:
     for repository in descriptors:
         site.admin("repository", "delete", repository, "--purge", "--yes")
     site.wait_for_archive()
-    return None

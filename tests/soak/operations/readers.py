@@ -21,11 +21,6 @@ BOTTLES = "homebrew/tool"
 ORDINARY_HOLD_MS = 48 * 3600 * 1000
 
 
-def current_site(world: World, rng: random.Random) -> Optional[Site]:
-    site = rng.choice(world.sites)
-    return site if site.status()["feature_level"] >= 4 else None
-
-
 def fetch(site: Site, repository: str, blob: bytes) -> None:
     response = site.client.request("GET", f"/v2/{repository}/blobs/{sha256(blob)}")
     require(response.ok and response.body == blob, f"{site.name} {repository}: a blob alone returned {response}")
@@ -34,8 +29,7 @@ def fetch(site: Site, repository: str, blob: bytes) -> None:
 @operation("cache")
 def pull_blob_alone(world: World, rng: random.Random) -> Optional[str]:
     """The blob is held for the cache's `ttl`, and is served while the upstream is down."""
-    if not (site := current_site(world, rng)):
-        return SKIPPED
+    site = rng.choice(world.sites)
     blob, cached = rng.randbytes(rng.choice([100, 100_000])), f"{CACHE_PREFIX}/{BOTTLES}"
     require(world.upstream.client.upload(BOTTLES, blob).ok, "the upstream refuses a blob")
 
@@ -73,23 +67,20 @@ def sizeless_upstream(world: World, blob: bytes) -> Iterator[str]:
 
 
 @operation("settings", weight=0.5)
-def fetch_without_length(world: World, rng: random.Random) -> Optional[str]:
-    if not (site := current_site(world, rng)):
-        return SKIPPED
+def fetch_without_length(world: World, rng: random.Random) -> None:
+    site = rng.choice(world.sites)
     blob = rng.randbytes(200_000)
     with sizeless_upstream(world, blob) as url:
         world.apply_settings(site, [{"kind": "Upstream", "name": "sizeless", "remoteurl": url, "namespaces": []}])
         fetch(site, "sizeless/app", blob)
         site.admin("upstream", "delete", "sizeless")
     site.admin("repository", "delete", "sizeless/app", "--yes")
-    return None
 
 
 @operation("access")
 def watch(world: World, rng: random.Random) -> Optional[str]:
     """A node records pulls in order, so the watcher's read would be recorded no later than the pull after it."""
-    if not (site := current_site(world, rng)):
-        return SKIPPED
+    site = rng.choice(world.sites)
     watched, pulled = world.ledger.images.image(rng), world.ledger.images.image(rng)
     node, repository = site.leader(), "local/app"
     for image, user in ((watched, DEVELOPER), (pulled, credentials.USER)):

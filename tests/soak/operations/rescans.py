@@ -6,25 +6,18 @@ import verdicts
 from failure import require, until
 from images import BASE_LAYERS, short
 from scanners import Database, source, vulnerability, working
-from servers import Site
 from verdicts import wait_for_queue
 from world import World
 
 from operations import SKIPPED, operation
 from operations.gate import CACHED, maybe_kill, push, set_rules
-from operations.scanning import COPY, LIVE, REPOSITORY, any_site, denying, expect, new_image, report_pod
-
-
-def site_with_inventories(world: World, rng: random.Random) -> Site | None:
-    site = any_site(world, rng)
-    return site if site and site.status()["feature_level"] >= verdicts.INVENTORY_LEVEL else None
+from operations.scanning import COPY, LIVE, REPOSITORY, denying, expect, new_image, report_pod
 
 
 @operation("scanning", weight=2)
-def rescan_from_inventory(world: World, rng: random.Random) -> str | None:
+def rescan_from_inventory(world: World, rng: random.Random) -> None:
     """A new database and a new copy read no layer. Once the image is deleted, it is in doubt while it runs."""
-    if not (site := site_with_inventories(world, rng)):
-        return SKIPPED
+    site = rng.choice(world.sites)
     layer = rng.choice(BASE_LAYERS)
     with denying(world, site):
         image = new_image(world, rng, site, "affected", layer)
@@ -49,14 +42,14 @@ def rescan_from_inventory(world: World, rng: random.Random) -> str | None:
         found = verdicts.search(site, vulnerability(layer), repository=REPOSITORY)
         require(found["coverage"]["not_stored"] >= 1, f"{site.name} gives an all-clear: {found}")
         site.admin("in-use", "delete", LIVE)
-    return None
 
 
 @operation("scanning", weight=1.5)
 def hold_running_tag(world: World, rng: random.Random) -> str | None:
     """A cached tag serves the image that runs, until the upstream has one that passes."""
-    if "cache" not in world.features or not (site := site_with_inventories(world, rng)):
+    if "cache" not in world.features:
         return SKIPPED
+    site = rng.choice(world.sites)
     affected, clean = rng.sample(BASE_LAYERS, 2)
     running, rebuilt, fixed = (world.ledger.images.image(rng, base=it) for it in (affected, affected, clean))
     tag, former = f"running-{rng.getrandbits(32)}", world.ledger.books[site.name].policy.get("vulnerabilities", [])

@@ -61,9 +61,9 @@ def signature_blobs(world, site):
 
 
 def choose_link(world, rng):
-    books = {site.name: book for site in world.sites if (book := world.ledger.books[site.name]).has_trash}
+    books = {site.name: world.ledger.books[site.name] for site in world.sites}
     flows = [flow for flow in active(world) if flow.deletes and {flow.source, flow.target} <= books.keys()]
-    if not flows or not world.is_at_least(0, 5):
+    if not flows:
         return None
     link = Link(world, rng.choice(flows))
     sections = ("immutability", "retention")
@@ -118,8 +118,7 @@ def revoke_one_signer(world, rng):
     sign(link.source, "revoked")
     link.replicate_until("the signatures arrive", signers)
     world.log(f"  {link.target.name} revokes one signer of {link.repository}:{link.tag}")
-    if world.is_at_least(0, 6):
-        link.delete(link.target, tag)
+    link.delete(link.target, tag)
     sign(link.target, "kept")
     sign(link.source, "revoked", "added")
     link.replicate_until("the new signature arrives", lambda: "added" in signers())
@@ -139,7 +138,7 @@ def signed_image(link):
 @operation("replication", weight=3)
 def clean_up_while_running(world, rng):
     """The source deletes an image that the target runs, in any order. It stays signed until it is blocked."""
-    if not (link := choose_link(world, rng)) or not world.is_at_least(0, 6):
+    if not (link := choose_link(world, rng)):
         return SKIPPED
     target, (digest, signatures) = link.target, signed_image(link)
     name, report = f"{link.repository}@{digest}", world.directory / "report"
@@ -168,7 +167,7 @@ def clean_up_while_running(world, rng):
 @operation("replication", weight=3)
 def clean_up_at_the_target(world, rng):
     """An image that the target has deleted returns with its signatures, whichever went first."""
-    if not (link := choose_link(world, rng)) or not world.is_at_least(0, 6) or not link.is_one_way:
+    if not (link := choose_link(world, rng)) or not link.is_one_way:
         return SKIPPED
     digest, signatures = signed_image(link)
     world.log(f"  {link.target.name} cleans up {link.repository}:{link.tag}")

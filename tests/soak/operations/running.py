@@ -10,17 +10,15 @@ from images import signature_tag
 from operations import SKIPPED, operation
 from operations.collection import force, is_paused
 from operations.gate import push, set_rules
-from operations.in_use import sites
 from operations.policies import run_retention
 
 REPOSITORY, TAG, SOURCE = "running/app", "v1", "edge"
 NAME = f"{REPOSITORY}:{TAG}"
-UNREAD_LEVEL = 4
 
 
 def any_site(world, rng):
-    found = [it for it in sites(world) if not is_paused(world, it) and not restores.is_damaged(world, it)]
-    return rng.choice(found) if found and doctor.has_conditions(world) else None
+    found = [it for it in world.sites if not is_paused(world, it) and not restores.is_damaged(world, it)]
+    return rng.choice(found) if found else None
 
 
 def report(world, site, text):
@@ -81,7 +79,7 @@ def collect_deleted_image_in_use(world, rng):
 @operation("in-use", weight=0.5)
 def report_custom_workloads(world, rng):
     """The image of any kind of workload counts, and an object without one is reported."""
-    if not (site := any_site(world, rng)) or site.status()["feature_level"] < UNREAD_LEVEL:
+    if not (site := any_site(world, rng)):
         return SKIPPED
     with signed_index(world, rng, site) as reference:
         spec = {"template": {"spec": {"containers": [{"image": reference}]}}}

@@ -19,9 +19,8 @@ from team import robot_header
 from verdicts import check, coverage, expect_coverage, scan_of, wait_for_queue
 from world import World
 
-from operations import SKIPPED, operation, traffic
+from operations import operation, traffic
 from operations.gate import STATUS_OF_RESULT, expect_pull, maybe_kill, push, set_rules
-from operations.in_use import sites
 from operations.policies import preview
 
 REPOSITORY, COPY = "scanned/app", "scanned/copy"
@@ -47,11 +46,6 @@ def stored_files(world, site, repositories):
 
 def some_layers(rng: random.Random, share: float = 0.5) -> set[bytes]:
     return {it for it in BASE_LAYERS if rng.random() < share}
-
-
-def any_site(world: World, rng: random.Random) -> Site | None:
-    found = [it for it in sites(world) if verdicts.is_shared(world, it)]
-    return rng.choice(found) if found else None
 
 
 def new_image(world: World, rng: random.Random, site: Site, tag: str, layer: bytes) -> Image:
@@ -103,17 +97,14 @@ def expect_no_all_clear(site: Site, database: Database) -> None:
 
 
 @operation("scanning", weight=3)
-def scan_with_new_database(world: World, rng: random.Random) -> str | None:
+def scan_with_new_database(world: World, rng: random.Random) -> None:
     """Scans while clients write, and possibly kills the worker or the leader."""
-    if not sites(world) or not world.supports("", "scanner"):
-        return SKIPPED
-    site, victim = rng.choice(sites(world)), rng.choice(["", "worker", "leader"])
+    site, victim = rng.choice(world.sites), rng.choice(["", "worker", "leader"])
     database = Database(world, some_layers(rng), unsupported=some_layers(rng, 0.2))
     with contextlib.ExitStack() as stack:
         with database.held():
             worker = stack.enter_context(working(world, site, database))
-            if verdicts.has_overview(world):
-                expect_no_all_clear(site, database)
+            expect_no_all_clear(site, database)
         traffic(world, rng, count=4)
         if victim == "worker":
             world.log(f"  kill {worker.name}")
@@ -124,16 +115,13 @@ def scan_with_new_database(world: World, rng: random.Random) -> str | None:
             site.leader().end()
             site.start()
         check(world, site, worker)
-        if verdicts.has_overview(world):
-            expect_conditions(site)
-    return None
+        expect_conditions(site)
 
 
 @operation("scanning", weight=1.5)
-def add_and_retire_scanner(world: World, rng: random.Random) -> str | None:
+def add_and_retire_scanner(world: World, rng: random.Random) -> None:
     """Each scanner misses what the other finds. The findings of both count, until Grype is retired."""
-    if not (site := any_site(world, rng)):
-        return SKIPPED
+    site = rng.choice(world.sites)
     first, second, neither = rng.sample(BASE_LAYERS, 3)
     is_old = rng.random() < 0.5
     database = Database(world, [second], some_layers(rng, 0.2), GRYPE, age_days=20 if is_old else 2)
@@ -162,14 +150,12 @@ def add_and_retire_scanner(world: World, rng: random.Random) -> str | None:
             expect(world, site, trivy="refused", grype="allowed", clean="allowed")
             check(world, site, trivy)
             expect_conditions(site)
-    return None
 
 
 @operation("scanning")
-def scan_with_older_database(world: World, rng: random.Random) -> str | None:
+def scan_with_older_database(world: World, rng: random.Random) -> None:
     """A worker whose database lacks a finding erases nothing, even after it has taken over."""
-    if not (site := any_site(world, rng)):
-        return SKIPPED
+    site = rng.choice(world.sites)
     layer = rng.choice(BASE_LAYERS)
     older, newer = Database(world, []), Database(world, [layer])
     with denying(world, site):
@@ -191,7 +177,6 @@ def scan_with_older_database(world: World, rng: random.Random) -> str | None:
         with working(world, site, Database(world, [layer])) as worker:
             check(world, site, worker)
             expect_conditions(site)
-    return None
 
 
 def take_over(world: World, rng: random.Random, site: Site, image: Image, older: Database) -> None:
@@ -209,10 +194,9 @@ def take_over(world: World, rng: random.Random, site: Site, image: Image, older:
 
 
 @operation("scanning", weight=1.5)
-def copy_and_restore_denied_image(world: World, rng: random.Random) -> str | None:
+def copy_and_restore_denied_image(world: World, rng: random.Random) -> None:
     """No worker runs, and the rule serves unscanned images, so only the digest's verdict can refuse it."""
-    if not (site := any_site(world, rng)):
-        return SKIPPED
+    site = rng.choice(world.sites)
     images = world.ledger.images
     image = images.index(rng) if rng.random() < 0.4 else images.image(rng)
     layer = base((image.children or [image])[0])
@@ -239,7 +223,6 @@ def copy_and_restore_denied_image(world: World, rng: random.Random) -> str | Non
             expect(world, site, repository, affected="refused")
         deny(world, site, allow=[{"id": rng.choice([vulnerability, advisory])(layer), "until": "2099-01-01"}])
         expect(world, site, affected="allowed", unscanned="waiting")
-    return None
 
 
 @contextlib.contextmanager
@@ -290,10 +273,9 @@ def expect_platform(world: World, site: Site, index: Image, stopped: Image, resu
 
 
 @operation("scanning", weight=1.5)
-def deny_one_platform(world: World, rng: random.Random) -> str | None:
+def deny_one_platform(world: World, rng: random.Random) -> None:
     """One platform of a tag waits for its scan and is then refused for a finding or a failed scan."""
-    if not world.is_at_least(0, 5) or not (site := any_site(world, rng)):
-        return SKIPPED
+    site = rng.choice(world.sites)
     clean_layer, affected_layer = rng.sample(BASE_LAYERS, 2)
     database = Database(world, [affected_layer])
     with denying(world, site):
@@ -311,14 +293,12 @@ def deny_one_platform(world: World, rng: random.Random) -> str | None:
             wait_for_queue(site, worker)
         maybe_kill(world, rng, site)
         expect_platform(world, site, index, affected, "refused", has_finding)
-    return None
 
 
 @operation("scanning")
-def postpone_scan(world: World, rng: random.Random) -> str | None:
+def postpone_scan(world: World, rng: random.Random) -> None:
     """An image keeps waiting after a fault of the worker, and is refused only after a fault of its own."""
-    if not (site := any_site(world, rng)):
-        return SKIPPED
+    site = rng.choice(world.sites)
     database = Database(world, [])
     with denying(world, site), contextlib.ExitStack() as stack:
         postponed, failed, _ = (new_image(world, rng, site, it, BASE_LAYERS[0]) for it in ("java", "corrupt", "clean"))
@@ -338,14 +318,12 @@ def postpone_scan(world: World, rng: random.Random) -> str | None:
                 site.admin(*request)
         expect(world, site, java="allowed", corrupt="allowed")
         expect_coverage(site, REPOSITORY, coverage(3))
-    return None
 
 
 @operation("scanning", weight=0.7)
-def break_scanner(world: World, rng: random.Random) -> str | None:
+def break_scanner(world: World, rng: random.Random) -> None:
     """A worker whose scanner fails on everything gives no verdict, and resumes after the repair."""
-    if not (site := any_site(world, rng)):
-        return SKIPPED
+    site = rng.choice(world.sites)
     database, message = Database(world, []), "database is corrupt"
     with denying(world, site), contextlib.ExitStack() as stack:
         new_image(world, rng, site, "clean", rng.choice(BASE_LAYERS))
@@ -358,7 +336,6 @@ def break_scanner(world: World, rng: random.Random) -> str | None:
         check(world, site, worker)
         expect(world, site, clean="allowed")
         expect_conditions(site)
-    return None
 
 
 def report_pod(world: World, site: Site, source: str, image: Image, has_started: bool) -> None:
@@ -377,10 +354,9 @@ def report_pod(world: World, site: Site, source: str, image: Image, has_started:
 
 
 @operation("scanning", weight=1.5)
-def exempt_started_image(world: World, rng: random.Random) -> str | None:
+def exempt_started_image(world: World, rng: random.Random) -> None:
     """`inuse: allow` covers an image that has started at one of the rule's sources, while that source names it."""
-    if not (site := any_site(world, rng)):
-        return SKIPPED
+    site = rng.choice(world.sites)
     layer = rng.choice(BASE_LAYERS)
     with denying(world, site, inuse="allow", sources=[LIVE]):
         old, new = (new_image(world, rng, site, tag, layer) for tag in ("old", "new"))
@@ -408,4 +384,3 @@ def exempt_started_image(world: World, rng: random.Random) -> str | None:
         for source in SOURCES:
             site.admin("in-use", "delete", source)
         expect(world, site, old="refused")
-    return None

@@ -15,7 +15,6 @@ from operations.replication import active, remote
 from servers import PROBLEMS_FOUND, REFUSED, Site
 from world import DEVELOPER
 
-ACCOUNTS_LEVEL = 6
 FAILED, INVALID = 1, 3
 # Each copy becomes a repository to which clients write, and many would thin out the other operations.
 MAX_COPIES = 3
@@ -75,8 +74,6 @@ def require_refused(site, file, code):
 def transfer_accounts(world, rng):
     """An export replaces the accounts of any earlier one, and the next carries a rotation or a revocation."""
     source = rng.choice(world.sites)
-    if not world.supports("", "accounts") or source.status()["feature_level"] < ACCOUNTS_LEVEL:
-        return SKIPPED
     target, name = standby(world), f"ci{len(world.history)}"
     world.log(f"  {source.name} robot create {name}, and accounts export")
     sign_in(world, source, name, source.json("robot", "create", name, "--grant", "local/**:pull,push"))
@@ -100,7 +97,6 @@ def transfer_accounts(world, rng):
     newer.write_text(newer.read_text()[: rng.randrange(newer.stat().st_size // 2)])
     require_refused(target, newer, INVALID)
     require_accounts(world, source, target)
-    return None
 
 
 def compare(world, flow):
@@ -131,7 +127,7 @@ def check(world, flow):
 @operation("replication", weight=2)
 def check_replication(world, rng):
     """A check names every tag that the target lacks, and none that it has. It fails if the link is down."""
-    if not active(world) or not world.supports("replication run", "--check"):
+    if not active(world):
         return SKIPPED
     flow = rng.choice(active(world))
     source, target = world.registries[flow.source], world.registries[flow.target]
@@ -192,7 +188,7 @@ def copy_repository(world, rng):
     """The copy has every image of the ledger with its attachments and push time, and spares a client's tag."""
     site, number = rng.choice(world.sites), world.counts["copy_repository"]
     repository, book = f"local/app-copy{number}", world.ledger.books[site.name]
-    if number >= MAX_COPIES or not world.supports("repository", "copy"):
+    if number >= MAX_COPIES:
         return SKIPPED
     world.settle()
     origins = [name for name in world.repositories(site) if book.repositories[name].named()]

@@ -21,12 +21,6 @@ from world import World
 SECRET = "soak-signing-key"
 
 
-def any_site(world, rng):
-    """A site that has resources, or None."""
-    site = rng.choice(world.sites)
-    return site if site.status()["feature_level"] >= 3 else None
-
-
 def kill_leader(world, site):
     world.log(f"  {site.name} loses its leader")
     site.leader().end(signal.SIGKILL)
@@ -61,8 +55,7 @@ def receiver(world, secret=SECRET):
 @operation("settings", weight=2)
 def webhook(world, rng):
     """A webhook receives every acknowledged push, across a change of its settings and of the leader."""
-    if not (site := any_site(world, rng)):
-        return SKIPPED
+    site = rng.choice(world.sites)
     acknowledged = set()
 
     def push():
@@ -101,8 +94,7 @@ def edit_remotes(world, rng):
 @operation("settings")
 def short_lived_upstream(world, rng):
     """An upstream serves at once, and cannot be created above pushed images."""
-    if not (site := any_site(world, rng)):
-        return SKIPPED
+    site = rng.choice(world.sites)
     upstream = {"kind": "Upstream", "name": "visitor", "remoteurl": world.upstream.front.url, "namespaces": []}
     image, tag = world.ledger.images.image(rng), f"visit-{rng.getrandbits(32):x}"
     publish(world, tag, image)
@@ -119,11 +111,9 @@ def short_lived_upstream(world, rng):
 
 
 @operation("settings")
-def withdrawn_image(world: World, rng: random.Random) -> str | None:
+def withdrawn_image(world: World, rng: random.Random) -> None:
     """With `keepdeleted`, a tag outlives its deletion at the upstream. Without it, the tag is removed."""
     site = rng.choice(world.sites)
-    if site.status()["feature_level"] < 6:
-        return SKIPPED
     upstream = {"kind": "Upstream", "name": "keeper", "remoteurl": world.upstream.front.url, "namespaces": []}
     repository = f"keeper/{ORIGIN}"
     image = world.ledger.images.image(rng)
@@ -139,4 +129,3 @@ def withdrawn_image(world: World, rng: random.Random) -> str | None:
     until(f"{site.name} removes {tag}", lambda: site.client.manifest(repository, tag).status == 404)
     site.admin("upstream", "delete", "keeper")
     site.admin("repository", "delete", repository, "--yes")
-    return None

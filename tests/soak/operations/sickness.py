@@ -4,7 +4,6 @@ import contextlib
 import signal
 
 import conditions
-import doctor
 from failure import require, until
 from operations import SKIPPED, operation, traffic
 from operations.faults import victim
@@ -17,7 +16,7 @@ FAULTS_PER_SEED = 3
 
 def take_turn(world):
     world.notes["sickness"] = turn = world.notes.get("sickness", 0) + 1
-    return turn <= FAULTS_PER_SEED and doctor.has_conditions(world)
+    return turn <= FAULTS_PER_SEED
 
 
 def node_ids(site):
@@ -108,7 +107,7 @@ def freeze(world, rng):
 @operation("sickness")
 def delay_peers(world, rng):
     """The round trip is longer than a heartbeat, but well within the election timeout."""
-    if not world.is_at_least(0, 5) or not take_turn(world):
+    if not take_turn(world):
         return SKIPPED
     site = world.cluster
     node = victim(rng, site)
@@ -120,8 +119,6 @@ def delay_peers(world, rng):
 
 @operation("sickness")
 def delay_peers_beyond_timers(world, rng):
-    if not world.is_at_least(0, 5):
-        return SKIPPED
     return sicken(world, rng, "peer_link_slow|node_isolated", lambda site, node: slow_link(site, node, 1.5))
 
 
@@ -135,7 +132,7 @@ def hung_fsyncs(site, node):
 @operation("sickness")
 def ask_to_stop_with_sick_voter(world, rng):
     """A voter that cannot persist entries is no part of a majority, so only it may stop."""
-    if not world.is_at_least(0, 5) or not take_turn(world):
+    if not take_turn(world):
         return SKIPPED
     site = world.cluster
     leader = site.leader()

@@ -8,14 +8,13 @@ import credentials
 import verdicts
 from browser import Browser
 from failure import require
-from operations import SKIPPED, operation
+from operations import operation
 from operations.settings import kill_leader
 from servers import NOT_FOUND, REFUSED
-from team import ALLOWED, FORBIDDEN, UNKNOWN, Team, basic, has_teams
+from team import ALLOWED, FORBIDDEN, UNKNOWN, Team, basic
 from world import CREATOR, DEVELOPER
 
 DAY = 86400
-PARTS_LEVEL = 5
 
 
 def team_operation(case):
@@ -24,8 +23,7 @@ def team_operation(case):
     @operation("teams")
     @functools.wraps(case)
     def run(world, rng):
-        if not has_teams(world, site := rng.choice(world.sites)):
-            return SKIPPED
+        site = rng.choice(world.sites)
         world.settle()
         team = Team(world, rng, site)
         world.log(f"  {site.name} {team.name}")
@@ -67,8 +65,6 @@ def raise_delegated_quota(team):
 @team_operation
 def provision_by_script(team):
     """Recreates a group through the JSON API, and names it in a new delegated project."""
-    if not team.world.is_at_least(0, 6):
-        return
     site, group = team.site, f"{team.name}-guests"
     team.apply_as_administrator({"kind": "Group", "name": group})
     site.admin("group", "delete", group, allow=(NOT_FOUND,))
@@ -84,10 +80,7 @@ def provision_by_script(team):
 @team_operation
 def keep_two_documents(team):
     """Each party changes its own file and applies an export. Neither undoes the other."""
-    if not team.world.is_at_least(0, 5):
-        return
     site, name = team.site, team.name
-    has_parts = site.status()["feature_level"] >= PARTS_LEVEL
     grants = [{"repository": f"{name}/**", "actions": ["pull"]}]
     own, platforms = ({"kind": "Robot", "name": f"{name}+{it}", "grants": grants} for it in ("ci", "k8s"))
     team.apply_as_administrator(team.project(delegated=True, quota="1Gi"), platforms)
@@ -100,7 +93,7 @@ def keep_two_documents(team):
     team.expect("a disabled robot", robot, path, UNKNOWN)
     require(site.json("get", "project", name)["quota"] == "1GiB", "the team's document changed the quota")
     robots = [it["name"] for it in site.json("get", "robots", "--project", name)]
-    require(not has_parts or platforms["name"] in robots, f"the team pruned the platform's robot: {robots}")
+    require(platforms["name"] in robots, f"the team pruned the platform's robot: {robots}")
     team.apply({**own, "disabled": False})
     team.expect("an enabled robot", robot, path, ALLOWED)
 
@@ -159,10 +152,9 @@ def change_own_password(team):
     team.apply_as_administrator(team.user)
     team.expect("the user's own password", basic(CREATOR, password), "/v2/", ALLOWED)
     team.expect("the former password", basic(CREATOR, credentials.PASSWORD), "/v2/", UNKNOWN)
-    if team.site.status()["feature_level"] >= PARTS_LEVEL:
-        team.apply_as_administrator({"kind": "User", "name": CREATOR, "password": f"not {password}"})
-        team.apply_as_administrator(team.user)
-        team.expect("a password that was reset", basic(CREATOR, f"not {password}"), "/v2/", ALLOWED)
+    team.apply_as_administrator({"kind": "User", "name": CREATOR, "password": f"not {password}"})
+    team.apply_as_administrator(team.user)
+    team.expect("a password that was reset", basic(CREATOR, f"not {password}"), "/v2/", ALLOWED)
 
 
 def check_usage(team: Team, used: int, pending: int) -> None:
@@ -191,9 +183,8 @@ def push_after_quota_refusal(team):
     yield
     team.push("/app", small := images.image(team.rng, quota // 2))
     require(team.site.client.pull(f"{team.name}/app", "v1") == small.digest, "the image that fits is not served")
-    if team.world.is_at_least(0, 5):
-        pending = set(refused.blobs) - set(small.blobs)
-        check_usage(team, used=sum(map(len, small.blobs)), pending=sum(map(len, pending)))
+    pending = set(refused.blobs) - set(small.blobs)
+    check_usage(team, used=sum(map(len, small.blobs)), pending=sum(map(len, pending)))
 
 
 @team_operation

@@ -22,7 +22,7 @@ from world import CACHE_PREFIX
 
 def places(world):
     """The repositories that have a trash. After a restore that lacked blobs, nothing is promised."""
-    sites = [it for it in world.sites if world.ledger.books[it.name].has_trash and not restores.is_damaged(world, it)]
+    sites = [it for it in world.sites if not restores.is_damaged(world, it)]
     return [(site, repository) for site in sites for repository in world.repositories(site)]
 
 
@@ -161,7 +161,7 @@ def restore(world, site, arguments, selected, *more_repositories):
 def check_audited(world, site, repository):
     """The audit log must name a restore as one. Replication or a cache can also bring back a tag."""
     is_copied = any(flow.covers(repository) for flow in world.ledger.flows)
-    if world.is_at_least(0, 6) and repository.startswith("local/") and not is_copied:
+    if repository.startswith("local/") and not is_copied:
         table = site.admin("audit", "list", "--action", "restore", "--repository", repository).stdout
         require("from the trash" in table, f"{site.name} has no row for the restore in {repository}: {table}")
 

@@ -3,17 +3,15 @@
 import json
 
 import credentials
-import restores
 from failure import require
 from images import Image
 from kit.images import INDEX, descriptor, index_of
-from operations import SKIPPED, operation
+from operations import operation
 from operations.access import sign_in, valid
 from operations.backups import back_up, return_to
 from operations.gate import set_rules
-from operations.in_use import sites
 from servers import NOT_FOUND
-from team import basic, has_teams, robot_header
+from team import basic, robot_header
 
 # Outside the ledger, because later restores can carry the block and the source forward again.
 REPOSITORY = "withdrawn/app"
@@ -117,15 +115,9 @@ def source(world, rng, site, prefix):
 @operation("access")
 def restore_to_before_withdrawal(world, rng):
     """Each case is a generator that pauses for the backup, and then for the restore."""
-    if not restores.carry_forward(world):
-        return SKIPPED
     site, prefix = rng.choice(world.sites), f"trust{len(world.history)}"
-    kinds = [robots]
-    if site in sites(world):
-        # `block` purges the repository, so it follows `signature`.
-        kinds += [signature] if world.is_at_least(0, 5) else []
-        kinds += [users, block, source]
-    kinds += [overlap] if has_teams(world, site) else []
+    # `block` purges the repository, so it follows `signature`.
+    kinds = [robots, signature, users, block, source, overlap]
     cases = [kind(world, rng, site, prefix) for kind in kinds]
 
     def advance():

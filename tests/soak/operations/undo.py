@@ -22,10 +22,6 @@ from world import World
 FEATURE = "trash"
 
 
-def open_browser(world: World, site: Site) -> Optional[Browser]:
-    return sign_in(world, site) if world.is_at_least(0, 6) else None
-
-
 def press(world: World, site: Site, browser: Browser, page: str, label: str, selected: list[dict[str, Any]]) -> None:
     """Presses a button that restores, and checks that the selected items of the trash are back."""
     form = re.search(rf'<form method="post" action="([^"]*)">((?:<input[^>]*>)*<button[^>]*>){label}<', page)
@@ -43,7 +39,7 @@ def press(world: World, site: Site, browser: Browser, page: str, label: str, sel
 
 @operation(FEATURE, weight=2)
 def delete_and_undo(world: World, rng: random.Random) -> Optional[str]:
-    if not (found := choose_image(world, rng)) or not (browser := open_browser(world, found[0])):
+    if not (found := choose_image(world, rng)) or not (browser := sign_in(world, found[0])):
         return SKIPPED
     site, repository, image = found
     state = world.ledger.state(site.name, repository)
@@ -78,7 +74,7 @@ def restore_run_in_ui(world: World, rng: random.Random) -> Optional[str]:
     if not places(world):
         return SKIPPED
     site, _ = rng.choice(places(world))
-    if not (browser := open_browser(world, site)):
+    if not (browser := sign_in(world, site)):
         return SKIPPED
     run_retention(world, rng, site)
     items = [it for name in world.repositories(site) for it in listing(site, name) if it["run"]]
@@ -93,7 +89,7 @@ def restore_run_in_ui(world: World, rng: random.Random) -> Optional[str]:
 def roll_back_tag(world: World, rng: random.Random) -> Optional[str]:
     """A rollback is a push, so the ledger then expects the earlier image here and at the targets of rules."""
     site = rng.choice(world.sites)
-    if not (browser := open_browser(world, site)):
+    if not (browser := sign_in(world, site)):
         return SKIPPED
     repository, tag = target_at(world, rng, site), new_version(world)
     good, bad = world.ledger.images.image(rng), world.ledger.images.image(rng)

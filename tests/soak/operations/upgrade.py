@@ -1,4 +1,4 @@
-"""Raising the feature level. Seeds with this feature start at level 2."""
+"""Raising the feature level. Seeds with this feature start at level 6."""
 
 from operations import SKIPPED, operation
 
@@ -15,8 +15,7 @@ def raise_feature_level(world, rng):
     if status["feature_level"] == status["feature_level_max"]:
         return SKIPPED
     world.settle()
-    level = rng.randint(status["feature_level"] + 1, status["feature_level_max"])
+    level = status["feature_level_max"]
     world.log(f"  {site.name} cluster raise-feature-level {level}")
     site.admin("cluster", "raise-feature-level", level)
-    world.note_level(site)
     world.ledger.changed.update(world.repositories(site))

@@ -14,8 +14,6 @@ from world import CREATOR, DEVELOPER
 @team_operation
 def edit_members(team: Team) -> Iterator[None]:
     """An owner and an administrator edit at the same time, and neither undoes the other."""
-    if not team.world.supports("project", "add-member"):
-        return
     site, name, guest = team.site, team.name, basic(DEVELOPER, credentials.PASSWORD)
     team.apply_as_administrator(team.project(delegated=team.rng.random() < 0.5, quota="1Gi"))
     platform = site.json("get", "project", name, "--part", "platform")
@@ -39,8 +37,6 @@ def edit_members(team: Team) -> Iterator[None]:
 @team_operation
 def create_and_delete(team: Team) -> Iterator[None]:
     """A group and a robot give access from their creation until their deletion."""
-    if not team.world.supports("project", "add-member"):
-        return
     site, name, guest = team.site, team.name, basic(DEVELOPER, credentials.PASSWORD)
     group = f"{name}-guests"
     team.apply_as_administrator(team.project())

@@ -9,7 +9,7 @@ from typing import Optional
 
 import writes
 from failure import require, until
-from operations import SKIPPED, operation
+from operations import operation
 from operations.settings import kill_leader
 from servers import text
 from world import World
@@ -57,8 +57,6 @@ def receiver(world: World, rejected: str) -> Iterator[tuple[str, list[str]]]:
 def skip_rejected_event(world: World, rng: random.Random) -> Optional[str]:
     """The answer to a rejected event is shown without secrets, and a skip releases the next event."""
     site = rng.choice(world.sites)
-    if site.status()["feature_level"] < 4:
-        return SKIPPED
     bad, good = (f"{kind}-{rng.getrandbits(32):x}" for kind in ("rejected", "accepted"))
     chosen = rng.choice(["harbor", "cloudevents", "slack", "teams"])
 
