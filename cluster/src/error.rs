@@ -7,6 +7,15 @@ use crate::metadata::Fault;
 
 type Source = Box<dyn StdError + Send + Sync>;
 
+/// What has run out of space.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Full {
+    /// The object store, or the disk that has its blobs.
+    Store,
+    /// A disk without blobs, on which deleting images frees nothing.
+    MetadataDisk,
+}
+
 /// The reason why a read or proposal failed. A refusal by the state machine is a response, not an
 /// error.
 #[derive(Debug, thiserror::Error)]
@@ -42,8 +51,8 @@ pub enum Error {
     Unarchived {
         /// Why the archive is behind.
         reason: String,
-        /// Whether the cause is a lack of space.
-        is_full: bool,
+        /// Set if the cause is a lack of space.
+        full: Option<Full>,
     },
     /// A later incarnation of the cluster owns the object store.
     #[error("the cluster was restored elsewhere, so this node's metadata is out of date")]

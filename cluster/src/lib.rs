@@ -35,7 +35,7 @@ mod store;
 
 pub use clock::{milliseconds, unix_ms};
 pub use context::RequestContext;
-pub use error::{Error, OpenError};
+pub use error::{Error, Full, OpenError};
 pub use handle::{ArchiveProgress, BACKUP_FORMAT, Replay, Restore, StoreCheck, restore, salvage};
 pub use handle::{Cluster, MemberStatus, Members, Metadata, Options, Passed, Seen, Status, Timing};
 pub use identity::Identity;

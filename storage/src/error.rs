@@ -121,6 +121,15 @@ pub enum Error {
         /// A description of the damage.
         reason: String,
     },
+    /// The store marker has a format that this release does not know. It must not be repaired.
+    #[error(
+        "{key}: unsupported marker version {version}; a newer release wrote it, or it is damaged",
+        key = crate::path::MARKER_KEY
+    )]
+    NewerMarker {
+        /// The version of the format.
+        version: u64,
+    },
     /// The writer failed earlier and rejects all further calls.
     #[error("{subject}: the writer stopped after an earlier error")]
     Stopped {
@@ -162,7 +171,7 @@ impl Error {
             Self::Corrupt { .. } => "corrupt",
             Self::Stopped { .. } => "stopped",
             Self::Sealed { .. } => "sealed",
-            Self::Unsuitable { .. } => "unsuitable",
+            Self::Unsuitable { .. } | Self::NewerMarker { .. } => "unsuitable",
         }
     }
 

@@ -48,8 +48,8 @@ impl Marker {
     ///
     /// # Errors
     ///
-    /// [`Error::Unsuitable`] for the output of [`Marker::encode_moved`], and [`Error::Corrupt`] for
-    /// any other input, including a marker of a newer version.
+    /// [`Error::Unsuitable`] for the output of [`Marker::encode_moved`], [`Error::NewerMarker`] for
+    /// an unknown version, and [`Error::Corrupt`] for any other invalid input.
     pub fn decode(encoded: &[u8]) -> Result<Self> {
         let damaged = |reason: &str| {
             let repair = "run `roadstead cluster repair-marker --config FILE`";
@@ -75,8 +75,7 @@ impl Marker {
             .parse()
             .map_err(|_| damaged("the version is not a number"))?;
         if version != VERSION {
-            let reason = format!("unsupported marker version {version}");
-            return Err(Error::corrupt(MARKER_KEY, reason));
+            return Err(Error::NewerMarker { version });
         }
         let cluster_id = Uuid::try_parse(field("cluster")?)
             .map_err(|_| damaged("the cluster id is not a UUID"))?;
@@ -141,11 +140,10 @@ mod tests {
         let trailing = format!("{GOLDEN}more 1\n");
         let swapped = "roadstead-marker 1\nincarnation 1\n\
                        cluster 6f1c2b1e-8a8e-4c3e-9f43-0d8b8c1f7a55\n";
-        let table: [(&[u8], &str); 11] = [
+        let table: [(&[u8], &str); 10] = [
             (b"", "missing"),
             (b"\xff\xfe", "not valid UTF-8"),
             (b"hello\n", "missing"),
-            (newer.as_bytes(), "version 2"),
             (padded.as_bytes(), "formatting"),
             (upper_case.as_bytes(), "formatting"),
             (windows.as_bytes(), "formatting"),
@@ -159,5 +157,10 @@ mod tests {
             assert_eq!(error.kind(), "corrupt", "{reason}");
             assert!(error.to_string().contains(reason), "{reason}: {error}");
         }
+        let error = Marker::decode(newer.as_bytes()).unwrap_err();
+        assert!(
+            matches!(error, Error::NewerMarker { version: 2 }),
+            "{error}"
+        );
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use super::Metadata;
 use crate::clock::milliseconds;
-use crate::error::Error;
+use crate::error::{Error, Full};
 use crate::metadata::Fault;
 
 /// Connects the archiver to the operations that wait for it.
@@ -36,7 +36,7 @@ struct State {
     current_at: Option<Instant>,
     failures: u64,
     error: String,
-    is_full: bool,
+    full: Option<Full>,
     /// Whether `error` is a fault of the archive, and not a change of leader.
     is_failing: bool,
 }
@@ -67,10 +67,10 @@ impl ArchiveProgress {
     }
 
     /// Fails the operations that are waiting.
-    pub fn fail(&self, error: String, is_full: bool) {
+    pub fn fail(&self, error: String, full: Option<Full>) {
         self.state.send_modify(|state| {
             state.failures += 1;
-            (state.error, state.is_full, state.is_failing) = (error, is_full, true);
+            (state.error, state.full, state.is_failing) = (error, full, true);
         });
     }
 
@@ -78,7 +78,7 @@ impl ArchiveProgress {
     pub fn interrupt(&self, reason: String) {
         self.state.send_modify(|state| {
             state.failures += 1;
-            (state.error, state.is_full, state.is_failing) = (reason, false, false);
+            (state.error, state.full, state.is_failing) = (reason, None, false);
         });
     }
 
@@ -182,12 +182,12 @@ impl Metadata {
         archive.requests.notify_one();
         let limit = self.shared.proposal_timeout;
         let settled = updates.wait_for(|state| state.index >= index || state.failures > failures);
-        let (reason, is_full) = match timeout(limit, settled).await {
+        let (reason, full) = match timeout(limit, settled).await {
             Ok(Ok(state)) if state.index >= index => return Ok(()),
-            Ok(Ok(state)) => (state.error.clone(), state.is_full),
-            _ => (format!("timed out after {limit:?}"), false),
+            Ok(Ok(state)) => (state.error.clone(), state.full),
+            _ => (format!("timed out after {limit:?}"), None),
         };
-        Err(Error::Unarchived { reason, is_full })
+        Err(Error::Unarchived { reason, full })
     }
 
     /// The state of the archive. `None` unless this node is the leader and archives.

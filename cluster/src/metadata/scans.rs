@@ -43,7 +43,7 @@ use super::{in_use, read};
 #[derive(Debug, Clone, PartialEq)]
 #[expect(
     clippy::large_enum_variant,
-    reason = "boxing would change a released type"
+    reason = "most images are scanned, so a box would only add an allocation"
 )]
 pub enum State {
     /// The manifest is absent, an index, or an artifact that no container runtime can start.

@@ -448,13 +448,13 @@ impl Accounts {
                 })?;
         outcome(response)
             .map(drop)
-            .map_err(|refused| match refused.reason {
+            .map_err(|refusal| match refusal.reason() {
                 Reason::IdentityMismatch => AccountError::NameTaken,
                 Reason::Invalid if is_sign_in => AccountError::TooManyGroups,
                 Reason::LimitExceeded if is_sign_in => AccountError::TooManyUsers,
                 Reason::LimitExceeded => AccountError::TooManyTokens,
                 Reason::CredentialUnknown | Reason::Invalid => AccountError::Unknown,
-                _ => refused.other().into(),
+                _ => RegistryError::from(refusal).into(),
             })
     }
 }

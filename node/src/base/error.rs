@@ -15,6 +15,7 @@ pub(crate) mod policy;
 use std::error::Error;
 
 use roadstead_cluster::CommandError;
+use roadstead_cluster::Full;
 use roadstead_proto::digest::DigestError;
 use roadstead_proto::limits::DESCRIPTORS_MAX;
 use roadstead_proto::manifest::ManifestError;
@@ -27,10 +28,8 @@ use roadstead_proto::upload::ContentRangeError;
 use roadstead_proto::{Digest, RepositoryName};
 
 pub(crate) use self::collection::CollectionError;
-pub(crate) use self::denial::Denial;
-pub(crate) use self::denial::QUOTA_EXCEEDED;
+pub(crate) use self::denial::{Denial, QUOTA_EXCEEDED};
 pub(crate) use self::free_space::FreeSpace;
-use self::free_space::METADATA_DISK;
 use self::limits::{MANIFEST_BYTES_MAX, TAGS_PER_PUT_MAX};
 pub(crate) use self::operation::OperationError;
 
@@ -188,15 +187,16 @@ impl RegistryError {
             roadstead_cluster::Error::TooLarge { .. } => Self::ManifestTooComplex,
             roadstead_cluster::Error::Fault(_) => Self::Internal(error.into()),
             roadstead_cluster::Error::Unarchived {
-                is_full: true,
-                ref reason,
-            } if reason.contains(METADATA_DISK) => Self::Unavailable {
+                full: Some(Full::MetadataDisk),
+                ..
+            } => Self::Unavailable {
                 what: "space on the metadata disk",
                 source: error.into(),
             },
-            roadstead_cluster::Error::Unarchived { is_full: true, .. } => {
-                Self::NoSpace(error.into())
-            }
+            roadstead_cluster::Error::Unarchived {
+                full: Some(Full::Store),
+                ..
+            } => Self::NoSpace(error.into()),
             error => Self::Unavailable {
                 what: "the metadata",
                 source: error.into(),
@@ -258,44 +258,11 @@ pub(crate) fn with_causes(error: &dyn Error) -> String {
 }
 
 /// Returns the outcome of a command, or a refusal for the caller to convert to an error.
-pub(crate) fn outcome(response: Response) -> Result<Outcome, Refused> {
+pub(crate) fn outcome(response: Response) -> Result<Outcome, Refusal> {
     match response.outcome {
-        Some(Outcome::Refusal(refusal)) => Err(Refused::from(refusal)),
+        Some(Outcome::Refusal(refusal)) => Err(refusal),
         Some(outcome) => Ok(outcome),
-        None => Err(Refused {
-            reason: Reason::Unspecified,
-            digests: Vec::new(),
-        }),
-    }
-}
-
-/// A refusal by the state machine.
-#[derive(Debug)]
-pub(crate) struct Refused {
-    /// The reason for the refusal.
-    pub(crate) reason: Reason,
-    /// The digests, or other details, that caused the refusal.
-    pub(crate) digests: Vec<String>,
-}
-
-impl From<Refusal> for Refused {
-    fn from(refusal: Refusal) -> Self {
-        Self {
-            reason: refusal.reason(),
-            digests: refusal.quota.map_or(refusal.digests, policy::format_quota),
-        }
-    }
-}
-
-impl Refused {
-    /// Converts the refusals that any command can receive. The caller must first handle those that
-    /// are specific to its command.
-    pub(crate) fn other(self) -> RegistryError {
-        RegistryError::from(Refusal {
-            reason: self.reason.into(),
-            digests: self.digests,
-            quota: None,
-        })
+        None => Err(Refusal::default()),
     }
 }
 
@@ -319,15 +286,10 @@ impl From<Refusal> for RegistryError {
             Reason::Immutable => policy::immutable(&refusal.digests),
             Reason::ImmutableSignature => policy::immutable_signature(&refusal.digests),
             Reason::Protected => Self::denied("the image is in use, or was restored recently"),
-            Reason::QuotaExceeded => {
-                match refusal
-                    .quota
-                    .or_else(|| policy::parse_quota(&refusal.digests))
-                {
-                    Some(excess) => policy::quota_exceeded(&excess),
-                    None => Self::internal("a quota refusal has no details"),
-                }
-            }
+            Reason::QuotaExceeded => match refusal.quota {
+                Some(excess) => policy::quota_exceeded(&excess),
+                None => Self::internal("a quota refusal has no details"),
+            },
             Reason::EpochStale | Reason::OffsetBehind => Self::UploadMoving,
             Reason::BootStale | Reason::SerialForgotten => Self::Unavailable {
                 what: "the metadata",

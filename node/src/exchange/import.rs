@@ -268,7 +268,7 @@ impl Importer {
             Ok(_) => Ok(()),
             Err(refused) => Err(Error::Refused(format!(
                 "the import was interrupted ({}); check `roadstead import status` and run it again",
-                refused.reason.as_str_name()
+                refused.reason().as_str_name()
             ))),
         }
     }

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::limits::{GRACE, STORE_OPEN_TIMEOUT};
-use crate::base::error::{Refused, outcome, with_causes};
+use crate::base::error::{outcome, with_causes};
 use crate::base::integrity::marker::marker_of;
 use crate::base::runtime::quorum::QuorumError;
 use crate::maintenance::archive;
@@ -253,12 +253,12 @@ pub(super) async fn ensure_marker(
 
 async fn propose(metadata: &Metadata, action: Action) -> Result<Outcome, BootstrapError> {
     outcome(metadata.propose(action).await?)
-        .map_err(|refused| BootstrapError::Refused(refusal_advice(&refused)))
+        .map_err(|refused| BootstrapError::Refused(refusal_advice(refused.reason())))
 }
 
 /// Returns advice for the operator on a rejected command.
-fn refusal_advice(refused: &Refused) -> &'static str {
-    match refused.reason {
+fn refusal_advice(reason: Reason) -> &'static str {
+    match reason {
         Reason::IdentityMismatch => {
             "it was removed, or `cluster.datadir` is not its original data directory; to rejoin, \
              run `roadstead cluster remove`, empty the directory and set `cluster.join`"

@@ -27,7 +27,7 @@ use roadstead_cluster::conditions::Board;
 use roadstead_cluster::{Metadata, OpenError, Options, Restore, create_directory};
 use roadstead_proto::rpc::admin::{BackupHead, BackupPiece};
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_proto::rpc::metadata::{ChangeSettings, ConfirmMarker, RestoreCluster};
+use roadstead_proto::rpc::metadata::{ChangeSettings, ConfirmMarker, Refusal, RestoreCluster};
 use roadstead_storage::{BlobStore, Marker};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
@@ -36,7 +36,7 @@ use uuid::Uuid;
 use super::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
 use super::scratch::Scratch;
 use super::{bootstrap, stateless};
-use crate::base::error::{Refused, outcome, with_causes};
+use crate::base::error::{outcome, with_causes};
 use crate::base::integrity::marker::StoreGuard;
 use crate::base::integrity::{divergence, ownership};
 use crate::config::limits::PROPOSAL_TIMEOUT;
@@ -121,7 +121,7 @@ pub(crate) enum RestoreError {
     Metadata(#[from] roadstead_cluster::Error),
     /// The restored metadata rejected a command that it should always accept.
     #[error("cannot start a new incarnation from the restored metadata ({0:?})")]
-    Refused(Refused),
+    Refused(Refusal),
     /// The blobs that the backup references could not be checked.
     #[error("{0}")]
     Verify(#[from] VerifyError),
@@ -177,7 +177,7 @@ impl Destination {
             .await
             .map_err(|error| roadstead_cluster::Error::Unarchived {
                 reason: format!("{error}; run the restore again"),
-                is_full: false,
+                full: None,
             });
         metadata.close().await?;
         Ok(archived?)

@@ -1,4 +1,4 @@
-//! Keys of the trash. `Table` is a released enum, so these rows share the table of counters.
+//! Keys of the trash. These rows share the table of counters.
 
 use roadstead_proto::rpc::state::{
     Counter, ManifestBody, Presence, TrashEntry, TrashExpiry, TrashedManifest, TrashedTag,

@@ -7,7 +7,7 @@ pub(crate) const QUOTA_EXCEEDED: &str = "quota exceeded for `";
 
 /// A message for the client that a policy has refused.
 #[derive(Clone, Debug)]
-pub struct Denial {
+pub(crate) struct Denial {
     message: String,
     quota: Option<Box<Quota>>,
 }

@@ -5,9 +5,6 @@ use std::path::PathBuf;
 
 use super::FREE_SPACE_HINT;
 
-/// Names a disk on which deleting images frees nothing.
-pub(super) const METADATA_DISK: &str = "the metadata disk (`cluster.datadir`)";
-
 /// The free space on a file system, and the amount that must stay free.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FreeSpace {
@@ -35,7 +32,7 @@ impl fmt::Display for FreeSpace {
         let disk = if self.has_blobs {
             "the blob disk (`rootdirectory`)"
         } else {
-            METADATA_DISK
+            "the metadata disk (`cluster.datadir`)"
         };
         write!(
             formatter,

@@ -63,25 +63,3 @@ pub(crate) fn conceal_quota(error: &mut RegistryError, may_see: impl FnOnce(&str
         denial.conceal_quota(may_see);
     }
 }
-
-/// Parses the text form of a quota's details, which is used below feature level 3.
-pub(super) fn parse_quota(details: &[String]) -> Option<QuotaExcess> {
-    let [prefix, used, limit, added] = details else {
-        return None;
-    };
-    Some(QuotaExcess {
-        prefix: prefix.clone(),
-        used_bytes: used.parse().ok()?,
-        limit_bytes: limit.parse().ok()?,
-        added_bytes: added.parse().ok()?,
-        ..QuotaExcess::default()
-    })
-}
-
-/// Returns the text form of a quota's details.
-pub(super) fn format_quota(excess: QuotaExcess) -> Vec<String> {
-    let numbers = [excess.used_bytes, excess.limit_bytes, excess.added_bytes];
-    let mut details = vec![excess.prefix];
-    details.extend(numbers.map(|bytes| bytes.to_string()));
-    details
-}

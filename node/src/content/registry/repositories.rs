@@ -31,7 +31,7 @@ pub(crate) async fn list(
 /// exception, because the operator needs these listings to choose what to delete.
 pub(crate) async fn confirm_overview(metadata: &Metadata) -> Result<(), RegistryError> {
     match metadata.confirm_registry().await {
-        Err(roadstead_cluster::Error::Unarchived { is_full: true, .. }) => Ok(()),
+        Err(roadstead_cluster::Error::Unarchived { full: Some(_), .. }) => Ok(()),
         confirmed => confirmed.map_err(RegistryError::metadata),
     }
 }

@@ -99,7 +99,7 @@ impl Worker {
                 Err(error) if error.lacks_leadership() => {
                     metadata.archive().interrupt(with_causes(error));
                 }
-                Err(error) => metadata.archive().fail(with_causes(error), error.is_full()),
+                Err(error) => metadata.archive().fail(with_causes(error), error.full()),
                 Ok(()) => {}
             }
             match &result {

@@ -1,6 +1,7 @@
 //! Errors of writing and reading the archive.
 
 use chrono::{DateTime, SecondsFormat};
+use roadstead_cluster::Full;
 
 use super::comparison::Position;
 use crate::base::error::{RegistryError, with_causes};
@@ -73,12 +74,17 @@ impl Error {
         )
     }
 
-    /// Whether freeing space would help.
-    pub(super) fn is_full(&self) -> bool {
-        matches!(
-            self,
-            Self::DiskFull(_) | Self::Store(roadstead_storage::Error::NoSpace { .. })
-        )
+    /// Returns where freeing space would help.
+    pub(super) fn full(&self) -> Option<Full> {
+        match self {
+            Self::DiskFull(RegistryError::Short(disk)) if !disk.has_blobs => {
+                Some(Full::MetadataDisk)
+            }
+            Self::DiskFull(_) | Self::Store(roadstead_storage::Error::NoSpace { .. }) => {
+                Some(Full::Store)
+            }
+            _ => None,
+        }
     }
 
     /// Distinguishes a damaged object from a store that cannot be reached.

@@ -59,7 +59,7 @@ impl Remover {
         // The archived state must not refer to deleted objects. On a full store, however, deleting
         // is the only way to make space for the archive.
         match tools.metadata.archived().await {
-            Ok(()) | Err(roadstead_cluster::Error::Unarchived { is_full: true, .. }) => {}
+            Ok(()) | Err(roadstead_cluster::Error::Unarchived { full: Some(_), .. }) => {}
             Err(error) => return Err(error.into()),
         }
         divergence::allow_delete(&tools.guard).await?;

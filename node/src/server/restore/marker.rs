@@ -121,10 +121,8 @@ async fn require_empty(store: &dyn BlobStore) -> Result<(), Error> {
 
 async fn intact(store: &dyn BlobStore) -> Result<Option<Marker>, StoreError> {
     match store.read_marker().await {
-        // A newer release's marker is not damage.
-        Err(StoreError::Corrupt { reason, .. }) if !reason.starts_with("unsupported") => Ok(None),
-        // Its owner is then derived from the other objects, as for a corrupt marker.
-        Err(StoreError::Unreadable { .. }) => Ok(None),
+        // The owner is then derived from the other objects.
+        Err(StoreError::Corrupt { .. } | StoreError::Unreadable { .. }) => Ok(None),
         result => result,
     }
 }
