@@ -276,7 +276,7 @@ upgrade-build: ## Only build the release that `make upgrade` starts from (FROM=c
 	@deploy/setup build
 	tests/upgrade/build-release $(FROM)
 
-upgrade: ## Upgrade from the previous release and roll back under load (FROM=commit of a release)
+upgrade: ## Upgrade from the previous release and roll back under load (FROM=older release, with ONLY=an_older_cluster)
 	@deploy/setup test
 	$(build_test)
 	previous=$$(tests/upgrade/build-release $(FROM)) && \
@@ -350,10 +350,11 @@ nightly-collect: ## Run the garbage collection and pressure suites
 
 nightly-upgrade: ## Upgrade from each earlier release, move between stores, and run the previous release's tests
 	$(MAKE) upgrade
-	$(MAKE) upgrade FROM=5652213
-	$(MAKE) upgrade FROM=f9f67f7
-	$(MAKE) upgrade FROM=2e04c76
-	$(MAKE) upgrade FROM=ffbcb9b
+	$(MAKE) upgrade FROM=0e92c7af ONLY=an_older_cluster
+	$(MAKE) upgrade FROM=5652213 ONLY=an_older_cluster
+	$(MAKE) upgrade FROM=f9f67f7 ONLY=an_older_cluster
+	$(MAKE) upgrade FROM=2e04c76 ONLY=an_older_cluster
+	$(MAKE) upgrade FROM=ffbcb9b ONLY=an_older_cluster
 	$(MAKE) moves
 	$(MAKE) previous-tests
 

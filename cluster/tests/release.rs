@@ -9,7 +9,9 @@ use roadstead_cluster::metadata::invariant;
 use roadstead_cluster::{FEATURE_LEVEL, Metadata, Options};
 
 /// The commits of all releases.
-const RELEASES: [&str; 5] = ["ffbcb9b", "2e04c76", "f9f67f7", "5652213", "0e92c7af"];
+const RELEASES: [&str; 6] = [
+    "ffbcb9b", "2e04c76", "f9f67f7", "5652213", "0e92c7af", "9ee76a43",
+];
 
 async fn check_without(removed: &[&str]) {
     for release in RELEASES {

@@ -220,26 +220,7 @@ impl Administration {
     ///
     /// # Errors
     /// Fails if the listener cannot be used.
-    pub(crate) fn start(bound: Option<Bound>, tools: Tools, runtime: &Handle) -> io::Result<Self> {
-        let policies = Policies::new(tools.metadata.clone(), None);
-        let features = Features {
-            notifier: Notifier::idle(tools.metadata.clone()),
-            resources: Resources::new(tools.metadata.clone(), None, policies.clone()),
-            policies,
-            replicator: Replicator::idle(tools.metadata.clone()),
-            cache: None,
-            importer: None,
-            browser: None,
-            promoter: None,
-            warmer: None,
-            mover: None,
-            scrub: Scrub::new(tools.metadata.clone(), Default::default()),
-        };
-        Self::start_with(bound, Exposure::default(), tools, features, runtime)
-    }
-
-    /// Like [`Self::start`], but with the features of a complete node.
-    pub(crate) fn start_with(
+    pub(crate) fn start(
         bound: Option<Bound>,
         exposure: Exposure,
         tools: Tools,

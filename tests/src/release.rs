@@ -4,6 +4,7 @@ pub mod bundle;
 mod level_3;
 mod level_4;
 mod level_5;
+mod level_6;
 mod steps;
 
 use std::fs;
@@ -18,6 +19,7 @@ use crate::{Registry, Setup, process};
 pub use level_3::PASSWORD;
 pub use level_4::{IMPORTED_SECRET, ROTATED_SECRETS};
 pub use level_5::{LDAP_TOKEN, RESET_PASSWORD, apply_former_accounts, apply_pull_rule};
+pub use level_6::{SETUP, apply_accounts, empty_site, init};
 
 /// The bytes of the interrupted upload that were sent before the fixture was saved.
 const UPLOADED: usize = 600;
@@ -42,7 +44,7 @@ pub struct Release {
 }
 
 /// Every release, oldest first.
-pub const RELEASES: [Release; 5] = [
+pub const RELEASES: [Release; 6] = [
     Release {
         commit: "ffbcb9b",
         level: 1,
@@ -63,7 +65,14 @@ pub const RELEASES: [Release; 5] = [
         commit: "0e92c7af",
         level: 5,
     },
+    Release {
+        commit: "9ee76a43",
+        level: 6,
+    },
 ];
+
+/// The feature level to which this build raises older data.
+pub const FLOOR: u64 = 6;
 
 /// The highest feature level that this build supports.
 pub const CURRENT_LEVEL: u64 = 7;
@@ -119,6 +128,9 @@ impl Release {
         if self.level >= 5 {
             files.push(LDAP_TOKEN);
         }
+        if self.level >= 6 {
+            files.extend([level_6::ACCOUNTS, SETUP]);
+        }
         if self.has_bundles() {
             files.extend([bundle::BUNDLE, bundle::KEY, bundle::INVENTORY]);
         }
@@ -129,6 +141,9 @@ impl Release {
     pub fn populate(self, registry: &mut Registry) {
         if self.level >= 3 {
             level_3::start_after_a_move(registry);
+            if self.level >= 6 {
+                level_6::follow_another_site(registry);
+            }
             level_3::populate(registry);
         } else {
             registry.run();
@@ -142,6 +157,9 @@ impl Release {
         populate_images(registry);
         if self.level >= 2 {
             populate_level_2(registry);
+        }
+        if self.level >= 6 {
+            level_6::populate(registry);
         }
         if self.has_bundles() {
             bundle::write(registry);
@@ -164,6 +182,9 @@ impl Release {
         if self.level >= 5 {
             repositories.insert(2, "mill/app");
             level_5::check(registry);
+        }
+        if self.level >= 6 {
+            level_6::check(registry);
         }
         let catalog = catalog.send().expect(200).json();
         assert_eq!(catalog["repositories"], json!(repositories));

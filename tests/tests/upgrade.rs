@@ -14,7 +14,7 @@ use std::{env, fs, thread};
 use roadstead_tests::balancer::Balancer;
 use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
 use roadstead_tests::client::Image;
-use roadstead_tests::release::{CURRENT_LEVEL, RELEASES, Release, bundle};
+use roadstead_tests::release::{CURRENT_LEVEL, FLOOR, RELEASES, Release, bundle};
 use roadstead_tests::visitor::{Visitor, exchange};
 use roadstead_tests::wait::{LONG, SetOnDrop, until};
 use roadstead_tests::{Client, Group, Registry, Setup, archive, fixture, release};
@@ -24,6 +24,12 @@ use self::domain_controller::{BASE, DomainController, dn};
 
 /// Selects this build in [`Registry::use_release`].
 const CURRENT: Option<PathBuf> = None;
+
+/// How the previous release refuses data of a higher feature level.
+const TOO_OLD: &str = "but this node supports only level";
+
+/// Makes a node of the previous release act like one of an older release.
+const LEVEL_LIMIT: &str = "REGISTRY_CLUSTER_FEATURELEVEL";
 
 /// The release that the tests upgrade from.
 fn origin() -> Release {
@@ -35,28 +41,6 @@ fn origin() -> Release {
 fn raise(registry: &Registry) -> CliOutput {
     let level = CURRENT_LEVEL.to_string();
     run_cli(registry, &["cluster", "raise-feature-level", &level])
-}
-
-/// Whether this build has a feature level that the previous release refuses.
-fn has_new_level() -> bool {
-    origin().level < CURRENT_LEVEL
-}
-
-/// Chooses between the log messages of the first release and of later ones.
-fn message(first: &'static str, later: &'static str) -> &'static str {
-    if origin() == RELEASES[0] {
-        first
-    } else {
-        later
-    }
-}
-
-/// How the previous release refuses data of a higher feature level.
-fn too_old() -> &'static str {
-    message(
-        "older than the cluster's feature level",
-        "but this node supports only level",
-    )
 }
 
 /// Selects the binary of [`origin`] in [`Registry::use_release`].
@@ -76,6 +60,22 @@ struct Load {
 }
 
 impl Load {
+    fn on(group: &Group) -> Self {
+        let addresses: Vec<_> = group.nodes.iter().map(Registry::address).collect();
+        Self {
+            balancer: Balancer::start(&addresses),
+            next_seed: AtomicU64::new(1),
+            images: Vec::new(),
+        }
+    }
+
+    /// Pulls every image that the clients have kept.
+    fn check(&self, group: &Group) {
+        for (index, (seed, image)) in self.images.iter().enumerate() {
+            pull(&group.client(index % 3), *seed, image);
+        }
+    }
+
     /// Runs `step` under load, then compares the state of all nodes.
     fn during(&mut self, group: &mut Group, step: impl FnOnce(&mut Group)) {
         self.balancer.wait_until_all_up();
@@ -162,42 +162,118 @@ fn send_snapshot_to_old_node(group: &mut Group) {
         (purged.len() == 2 && purged.into_iter().min() > last).then_some(())
     });
     group.nodes[2].run();
-    group.nodes[2].wait_for_log(&[message("a snapshot arrived", "snapshot received")]);
+    group.nodes[2].wait_for_log(&["snapshot received"]);
 }
 
-#[test]
-fn rolling_upgrade_and_rollback_fail_no_request() {
-    let level = origin().level;
+/// Starts three nodes of [`origin`] that support no feature level above `level`.
+fn old_cluster(level: u64) -> Group {
     let mut group = Group::prepare_with(3, |_| "drain:\n  notice: 2s".to_owned());
     for node in &mut group.nodes {
         // Only test builds read these, so they take effect after the upgrade.
         node.variable("ROADSTEAD_SNAPSHOT_AFTER", "300");
         node.variable("ROADSTEAD_LOG_KEPT", "10");
+        if level < origin().level {
+            node.variable(LEVEL_LIMIT, &level.to_string());
+        }
         node.use_release(previous());
         node.spawn();
     }
     group.wait_until_ready();
-    let addresses: Vec<_> = group.nodes.iter().map(Registry::address).collect();
-    let mut load = Load {
-        balancer: Balancer::start(&addresses),
-        next_seed: AtomicU64::new(1),
-        images: Vec::new(),
-    };
+    group
+}
+
+/// Starts this build on a node, and does not wait until it serves.
+fn start_upgraded(node: &mut Registry) {
+    node.stop();
+    node.variable(LEVEL_LIMIT, "");
+    node.use_release(CURRENT);
+    node.spawn();
+}
+
+#[test]
+fn an_older_cluster_serves_once_every_member_is_upgraded() {
+    let mut group = old_cluster(3);
+    let image = group.client(0).repository("load").push_image("1", 1);
+    let last = group.name(2);
+    start_upgraded(&mut group.nodes[0]);
+    group.nodes[0].wait_for_log(&["cannot be raised", &last]);
+    assert!(!group.client(0).is_ready());
+    pull(&group.client(1), 1, &image);
+    for node in &mut group.nodes[1..] {
+        start_upgraded(node);
+    }
+    group.wait_until_ready();
+    assert_eq!(release::levels(&group.nodes[0]), [FLOOR, CURRENT_LEVEL]);
+    pull(&group.client(2), 1, &image);
+    group.check_convergence(LONG).unwrap();
+}
+
+#[test]
+fn an_older_cluster_names_its_dead_member_and_the_way_out() {
+    let mut group = old_cluster(3);
+    let image = group.client(0).repository("load").push_image("1", 1);
+    let (dead, name) = (group.id(2), group.name(2));
+    group.nodes[2].kill();
+    for node in &mut group.nodes[..2] {
+        start_upgraded(node);
+    }
+    let advice = [&format!("because of {name}.") as &str, "cluster remove"];
+    group.nodes[0].wait_for_log(&["cannot be raised"]);
+    until("the CLI names only the dead member", LONG, || {
+        let refused = run_cli(&group.nodes[0], &["cluster", "status"]);
+        advice
+            .iter()
+            .all(|it| refused.stderr.contains(it))
+            .then_some(())
+    });
+
+    group.nodes[0].use_release(previous());
+    group.nodes[0].restart();
+    run_cli(&group.nodes[0], &["cluster", "remove", &dead]).expect_exit(0);
+    start_upgraded(&mut group.nodes[0]);
+    group.nodes.pop();
+    group.wait_until_ready();
+    assert_eq!(release::levels(&group.nodes[1]), [FLOOR, CURRENT_LEVEL]);
+    pull(&group.client(1), 1, &image);
+}
+
+#[test]
+fn rolling_upgrade_and_rollback_from_level_3_fail_no_request() {
+    let mut group = old_cluster(3);
+    for node in &mut group.nodes {
+        node.variable(LEVEL_LIMIT, "");
+        node.restart();
+    }
+    assert_eq!(release::levels(&group.nodes[0]), [3, FLOOR]);
+    let mut load = Load::on(&group);
+    load.during(&mut group, |_| {});
+    for (binary, supported) in [(CURRENT, CURRENT_LEVEL), (previous(), FLOOR)] {
+        for node in 0..3 {
+            load.replace(&mut group, node, binary.clone());
+            assert_eq!(release::levels(&group.nodes[node])[0], FLOOR);
+        }
+        assert_eq!(release::levels(&group.nodes[0]), [FLOOR, supported]);
+    }
+    load.check(&group);
+}
+
+#[test]
+fn rolling_upgrade_and_rollback_fail_no_request() {
+    let mut group = old_cluster(FLOOR);
+    let mut load = Load::on(&group);
 
     load.replace(&mut group, 0, CURRENT);
     load.replace(&mut group, 1, CURRENT);
-    if has_new_level() {
-        raise(&group.nodes[0]).expect_failure(7, &[&format!("node {}", group.id(2))]);
-    }
+    raise(&group.nodes[0]).expect_failure(7, &[&format!("node {}", group.id(2))]);
     load.during(&mut group, send_snapshot_to_old_node);
     load.replace(&mut group, 2, CURRENT);
-    assert_eq!(release::levels(&group.nodes[0]), [level, CURRENT_LEVEL]);
+    assert_eq!(release::levels(&group.nodes[0]), [FLOOR, CURRENT_LEVEL]);
 
-    for (binary, supported) in [(previous(), level), (CURRENT, CURRENT_LEVEL)] {
+    for (binary, supported) in [(previous(), FLOOR), (CURRENT, CURRENT_LEVEL)] {
         for node in 0..3 {
             load.replace(&mut group, node, binary.clone());
         }
-        assert_eq!(release::levels(&group.nodes[0]), [level, supported]);
+        assert_eq!(release::levels(&group.nodes[0]), [FLOOR, supported]);
     }
 
     load.during(&mut group, |group| {
@@ -208,18 +284,11 @@ fn rolling_upgrade_and_rollback_fail_no_request() {
         let node = &mut group.nodes[1];
         node.stop();
         node.use_release(previous());
-        if has_new_level() {
-            node.run_until_exit().expect_failure(&[too_old()]);
-        } else {
-            node.run();
-            node.stop();
-        }
+        node.run_until_exit().expect_failure(&[TOO_OLD]);
         node.use_release(CURRENT);
         node.run();
     });
-    for (index, (seed, image)) in load.images.iter().enumerate() {
-        pull(&group.client(index % 3), *seed, image);
-    }
+    load.check(&group);
 }
 
 #[test]
@@ -254,12 +323,8 @@ fn the_previous_release_restores_backups_up_to_its_level() {
     release::back_up(&registry);
     registry.stop();
     registry.use_release(previous());
-    if has_new_level() {
-        let refused = release::restore(&registry).expect_exit(1);
-        assert!(refused.stderr.contains(too_old()), "{refused:?}");
-    } else {
-        release::restore(&registry).expect_exit(0);
-    }
+    let refused = release::restore(&registry).expect_exit(1);
+    assert!(refused.stderr.contains(TOO_OLD), "{refused:?}");
     registry.use_release(CURRENT);
     release::restore(&registry).expect_exit(0);
     registry.run();
@@ -268,21 +333,17 @@ fn the_previous_release_restores_backups_up_to_its_level() {
 
 /// Sites upgrade at different times, so a receiver may still run an older release.
 #[test]
-fn the_previous_release_imports_bundles_if_it_has_the_command() {
+fn the_previous_release_imports_bundles() {
     let mut sender = origin().unpack();
     sender.run();
     bundle::write(&sender);
     let mut receiver = Registry::prepare(Setup::default());
     receiver.use_release(previous());
     receiver.run();
-    if origin().has_bundles() {
-        bundle::import(&sender, &receiver);
-        sender.use_release(previous());
-        sender.restart();
-        bundle::check_increments(&sender);
-    } else {
-        run_cli(&receiver, &["bundle", "inventory"]).expect_failure(2, &["bundle"]);
-    }
+    bundle::import(&sender, &receiver);
+    sender.use_release(previous());
+    sender.restart();
+    bundle::check_increments(&sender);
 }
 
 /// Sites upgrade at different times. Either one may run the rule.
@@ -291,8 +352,7 @@ fn deleted_signatures_stay_deleted_beside_a_site_of_the_previous_release() {
     for (direction, old) in [("push", 0), ("push", 1), ("pull", 0), ("pull", 1)] {
         let owner = usize::from(direction == "pull");
         let mut sites = [(); 2].map(|()| Registry::prepare(Setup::default()));
-        // Releases before 0.5 did not remember deleted signatures.
-        sites[old].use_release(previous().filter(|_| origin().level >= 5));
+        sites[old].use_release(previous());
         sites[1 - owner].run();
         let rules = json!([{
             "name": "rule", "direction": direction, "url": format!("http://{}", sites[1 - owner].address()),
@@ -419,9 +479,6 @@ fn archive_catches_up_after_a_rollback() {
     registry.variable("REGISTRY_CLUSTER_DATADIR", "{folder}/lost");
     let mut images = Vec::new();
     for (seed, release) in (0..).zip([previous(), CURRENT, previous(), CURRENT]) {
-        if seed == 3 && !origin().has_archive() {
-            archive::restore(&registry, &[]).expect_failure(1, &["without archiving"]);
-        }
         registry.use_release(release);
         registry.run();
         images.push(

@@ -142,19 +142,6 @@ pub(crate) struct Notifier {
 }
 
 impl Notifier {
-    /// A notifier without endpoints.
-    pub(crate) fn idle(metadata: Metadata) -> Self {
-        Self {
-            encoder: Encoder {
-                metadata: metadata.clone(),
-                includes_references: false,
-                site: Site::default(),
-            },
-            metadata,
-            endpoints: Live::empty(),
-        }
-    }
-
     /// Starts delivery on `runtime`, to the endpoints of the file and the resources of `source`.
     pub(crate) fn start(
         metadata: Metadata,

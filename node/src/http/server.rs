@@ -36,23 +36,8 @@ impl Server {
     /// Starts the API server. Must be called inside an actix system.
     ///
     /// # Errors
-    /// Fails if the certificates cannot be loaded or threads cannot be started.
-    pub(crate) fn start(bound: Bound, http: &Http, shared: &Arc<Shared>) -> io::Result<Self> {
-        let open = |tls| Acceptor::open(shared.registry.metadata().board(), tls);
-        let tls = http.tls.as_ref().map(open).transpose();
-        let listener = Listener {
-            socket: ListenSocket::Tcp(bound),
-            tls: tls.map_err(io::Error::other)?,
-        };
-        Self::start_on(listener, http, shared)
-    }
-
-    /// Like [`Self::start`], but accepts any kind of listener.
-    pub(crate) fn start_on(
-        listener: Listener,
-        http: &Http,
-        shared: &Arc<Shared>,
-    ) -> io::Result<Self> {
+    /// Fails if  threads cannot be started.
+    pub(crate) fn start(listener: Listener, http: &Http, shared: &Arc<Shared>) -> io::Result<Self> {
         let data = Data::from(Arc::clone(shared));
         let routes: Routes = Arc::new(move |app| {
             app.app_data(data.clone())

@@ -10,51 +10,31 @@ use std::sync::Arc;
 use actix_web::http::ConnectionType;
 use actix_web::http::header::HeaderValue;
 use actix_web::{HttpRequest, HttpResponse, ResponseError, web};
-use tokio::net::TcpListener;
-use tokio::task::JoinHandle;
-use tokio::time::sleep;
 
-use super::limits::{ACCEPT_PAUSE, DEBUG_DRAIN_SECONDS};
+use super::limits::DEBUG_DRAIN_SECONDS;
 use super::request::request_id;
 use super::response::{API_VERSION, REQUEST_ID};
 use super::server::Server;
 use super::transport::accept::{self, Routes};
 use super::v2::base;
 use crate::base::error::RegistryError;
+use crate::base::net::Listener;
 use crate::base::net::traffic::Traffic;
-use crate::base::net::{Bound, Listener};
 use crate::base::runtime::limits::Capacity;
-use crate::base::task::spawn_local;
 
 /// The listener that serves requests until the node has found its cluster.
 #[derive(Debug)]
 pub(crate) struct StartupListener {
     server: Server,
-    rejector: Option<JoinHandle<()>>,
 }
 
 impl StartupListener {
-    /// Serves HTTP on the `http` sockets, and closes every connection to `administration`. Must be
-    /// called inside an actix system.
+    /// Serves HTTP on the `http` sockets. Must be called inside an actix system.
     ///
     /// # Errors
     /// Fails if threads or file descriptors cannot be allocated.
-    pub(crate) fn start<'b>(
-        http: impl IntoIterator<Item = &'b Bound>,
-        administration: Option<&Bound>,
-        capacity: Capacity,
-    ) -> io::Result<Self> {
-        Self::start_on(
-            http.into_iter().map(Listener::plain),
-            administration,
-            capacity,
-        )
-    }
-
-    /// Like [`Self::start`], but accepts any kind of listener.
-    pub(crate) fn start_on(
+    pub(crate) fn start(
         http: impl Iterator<Item = io::Result<Listener>>,
-        administration: Option<&Bound>,
         capacity: Capacity,
     ) -> io::Result<Self> {
         let routes: Routes = Arc::new(|app| {
@@ -75,33 +55,14 @@ impl StartupListener {
                 Traffic::default(),
             )?;
         }
-        let admin_listener = administration.map(|bound| {
-            let listener = bound.clone_listener()?;
-            listener.set_nonblocking(true)?;
-            TcpListener::from_std(listener)
-        });
-        let admin_listener = admin_listener.transpose()?;
         Ok(Self {
             server: Server::run(server.run()),
-            rejector: admin_listener.map(|listener| spawn_local(reject_connections(listener))),
         })
     }
 
     /// Stops serving, and leaves the sockets open for the servers that follow.
     pub(crate) async fn stop(self) {
-        if let Some(rejector) = self.rejector {
-            rejector.abort();
-        }
         self.server.stop(true).await;
-    }
-}
-
-async fn reject_connections(listener: TcpListener) {
-    loop {
-        if listener.accept().await.is_err() {
-            // The process has too many open files. Wait for some to be closed.
-            sleep(ACCEPT_PAUSE).await;
-        }
     }
 }
 

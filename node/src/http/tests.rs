@@ -22,7 +22,7 @@ use super::{Server, Shared};
 use crate::base::health::Health;
 use crate::base::integrity::disk_space::Space;
 use crate::base::integrity::marker::StoreGuard;
-use crate::base::net::Bound;
+use crate::base::net::{Bound, Listener};
 use crate::base::runtime::Arbiters;
 use crate::base::runtime::limits::Capacity;
 use crate::base::telemetry::{AccessLog, Metrics};
@@ -148,7 +148,8 @@ impl TestServer {
         );
         let bound = Bound::bind(&Address::loopback(0)).expect("a free port");
         let address = bound.address.to_string();
-        let server = Server::start(bound, &config.http, &Arc::new(shared));
+        let listener = Listener::plain(&bound).expect("the socket can be copied");
+        let server = Server::start(listener, &config.http, &Arc::new(shared));
         Self {
             address,
             tools,

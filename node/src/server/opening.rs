@@ -48,7 +48,7 @@ pub(super) async fn find_cluster(
             .chain(&listeners.metrics)
             .map(Listener::plain);
         let http = [listeners.http.try_clone()].into_iter().chain(debug);
-        let http = StartupListener::start_on(http, None, *capacity);
+        let http = StartupListener::start(http, *capacity);
         let admin = crate::admin::Waiting::start(
             &environment.board,
             listeners.administration.as_ref(),

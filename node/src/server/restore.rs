@@ -36,7 +36,7 @@ use uuid::Uuid;
 use super::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
 use super::scratch::Scratch;
 use super::{bootstrap, stateless};
-use crate::base::error::{outcome, with_causes};
+use crate::base::error::outcome;
 use crate::base::integrity::marker::StoreGuard;
 use crate::base::integrity::{divergence, ownership};
 use crate::config::limits::PROPOSAL_TIMEOUT;
@@ -396,11 +396,6 @@ async fn propose(metadata: &Metadata, action: Action) -> Result<(), RestoreError
 pub(crate) fn is_too_old(head: &BackupHead, now_unix_ms: u64) -> Option<Duration> {
     let age_ms = now_unix_ms.saturating_sub(head.taken_at_unix_ms);
     (age_ms > head.reading_delay_ms).then(|| Duration::from_millis(head.reading_delay_ms))
-}
-
-/// Formats the error and its causes for the operator.
-pub(crate) fn sentence(error: &RestoreError) -> String {
-    with_causes(error)
 }
 
 #[cfg(test)]

@@ -257,7 +257,7 @@ impl Serving {
             registry_url: super::listeners::registry_url(&config.http, &listeners.http),
             has_ui: config.ui.is_enabled,
         };
-        let administration = Administration::start_with(
+        let administration = Administration::start(
             listeners.administration,
             exposure,
             tools,
@@ -299,7 +299,7 @@ impl Serving {
         let admin = administration.services.for_role(Role::Viewer);
         let is_scanning = config.scanning.secret_file.is_some();
         runtime.spawn_boxed(watch_backlogs(metadata.clone(), scrub, admin, is_scanning));
-        let server = Server::start_on(listeners.http, &config.http, &shared);
+        let server = Server::start(listeners.http, &config.http, &shared);
         let server = server.map_err(system_error("serve clients"))?;
         let mut operator_servers = Vec::new();
         if let Some((bound, debug)) = listeners.debug.zip(config.http.debug.as_ref()) {

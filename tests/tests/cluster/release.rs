@@ -1,10 +1,11 @@
 //! This build opens the data directory, store, backup, archive and bundle that each release wrote.
 
 use std::fs;
+use std::os::unix::process::ExitStatusExt;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use roadstead_tests::cli::{run_cli, run_cli_events};
-use roadstead_tests::release::{self, CURRENT_LEVEL, RELEASES, bundle};
+use roadstead_tests::release::{self, CURRENT_LEVEL, FLOOR, RELEASES, bundle};
 use roadstead_tests::{Registry, Setup, archive};
 
 use crate::auth::fixture::{basic, client};
@@ -15,10 +16,9 @@ fn the_data_directory_opens_and_its_raised_level_survives_a_restore() {
         let mut registry = release.unpack();
         registry.run();
         release.check(&registry);
-        assert_eq!(release::levels(&registry), [release.level, CURRENT_LEVEL]);
+        assert_eq!(release::levels(&registry), [FLOOR, CURRENT_LEVEL]);
         let status = run_cli(&registry, &["cluster", "status"]).expect_exit(0);
-        let is_advised = status.stdout.contains("raise-feature-level");
-        assert_eq!(is_advised, release.level < CURRENT_LEVEL, "{status:?}");
+        assert!(status.stdout.contains("raise-feature-level"), "{status:?}");
 
         let level = CURRENT_LEVEL.to_string();
         run_cli(&registry, &["cluster", "raise-feature-level", &level]).expect_exit(0);
@@ -33,25 +33,47 @@ fn the_data_directory_opens_and_its_raised_level_survives_a_restore() {
 }
 
 #[test]
-fn the_backup_restores_at_its_level() {
+fn a_kill_during_the_raise_loses_nothing() {
+    for point in ["log-appended", "proposed"] {
+        let mut kills = 0;
+        loop {
+            let mut registry = release::unpack();
+            registry.variable("ROADSTEAD_CRASH", &format!("{point}:{}", kills + 1));
+            if registry.try_run().is_ok() {
+                break;
+            }
+            assert_eq!(registry.wait_for_exit().signal(), Some(9));
+            kills += 1;
+            registry.variable("ROADSTEAD_CRASH", "");
+            registry.run();
+            assert_eq!(release::levels(&registry), [FLOOR, CURRENT_LEVEL]);
+            RELEASES[0].check(&registry);
+        }
+        // A node records its start, and then raises the level.
+        assert!(kills >= 2, "{point}: {kills}");
+    }
+}
+
+#[test]
+fn the_backup_restores() {
     for release in RELEASES {
         let mut registry = release.unpack();
         release::restore(&registry).expect_exit(0);
         registry.run();
-        assert_eq!(release::levels(&registry), [release.level, CURRENT_LEVEL]);
+        assert_eq!(release::levels(&registry), [FLOOR, CURRENT_LEVEL]);
         release.check(&registry);
         release::finish_upload(&registry);
     }
 }
 
 #[test]
-fn the_archive_restores_at_its_level() {
+fn the_archive_restores() {
     for release in RELEASES.into_iter().filter(|it| it.has_archive()) {
         let mut registry = release.unpack();
         fs::remove_dir_all(registry.metadata()).unwrap();
         archive::restore(&registry, &["--take-over"]).expect_exit(0);
         registry.run();
-        assert_eq!(release::levels(&registry), [release.level, CURRENT_LEVEL]);
+        assert_eq!(release::levels(&registry), [FLOOR, CURRENT_LEVEL]);
         release.check(&registry);
         release::finish_upload(&registry);
     }
@@ -190,5 +212,37 @@ fn an_increment_omits_the_blobs_of_the_inventory_or_the_bundle() {
         let mut registry = release.unpack();
         registry.run();
         bundle::check_increments(&registry);
+    }
+}
+
+#[test]
+fn the_accounts_export_applies() {
+    for release in RELEASES.into_iter().filter(|it| it.level >= 6) {
+        let fixture = release.unpack();
+        let site = release::empty_site(fixture.binary());
+        release::apply_accounts(&fixture, &site);
+        for (password, status) in [(release::RESET_PASSWORD, 200), (release::PASSWORD, 401)] {
+            client(&site, &basic("carol", password))
+                .get("/v2/")
+                .expect(status);
+        }
+    }
+}
+
+#[test]
+fn the_setup_directory_updates_and_keeps_its_keys() {
+    for release in RELEASES.into_iter().filter(|it| it.level >= 6) {
+        let fixture = release.unpack();
+        let key = fixture
+            .directory()
+            .join(release::SETUP)
+            .join("nodes/a.test/secrets.key");
+        let before = fs::read(&key).unwrap();
+        release::init(&fixture, "--update");
+        assert_eq!(
+            release::init(&fixture, "--update"),
+            "The setup is up to date.\n"
+        );
+        assert_eq!(fs::read(&key).unwrap(), before);
     }
 }

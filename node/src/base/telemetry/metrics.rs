@@ -26,11 +26,9 @@ use roadstead_storage::{Action, Observer, Outcome};
 
 use super::Dropped;
 use crate::base::mutex::lock;
-use latency::Latency;
 use process::Process;
 
 mod labels;
-mod latency;
 mod process;
 #[cfg(test)]
 mod tests;
@@ -60,7 +58,6 @@ pub(crate) struct Metrics {
     upload_bytes: Counter,
     damaged_reads: Counter,
     mailbox_full: Family<ActorLabels, Counter>,
-    latency: Latency,
     sources: Arc<Sources>,
 }
 
@@ -201,7 +198,6 @@ impl Metrics {
                 Family::default(),
             ),
             registry,
-            latency: Latency::new(),
             sources,
         }
     }
@@ -245,28 +241,6 @@ impl Metrics {
         self.mailbox_full
             .get_or_create(&ActorLabels { actor })
             .inc();
-    }
-
-    /// Records the latency of a request that transfers little data.
-    pub(crate) fn note_latency(&self, took: Duration) {
-        self.latency.note(took);
-    }
-
-    /// Returns the recent average latency of requests that transfer little data, or `None` if there
-    /// were none recently.
-    pub(crate) fn recent_latency(&self) -> Option<Duration> {
-        self.latency.recent()
-    }
-
-    /// Records that a client request was served.
-    pub(crate) fn note_served(&self) {
-        self.latency.note_served();
-    }
-
-    /// Returns whether this node has served clients recently. Probes of the API root, such as those
-    /// of load balancers, do not count.
-    pub(crate) fn is_serving(&self) -> bool {
-        self.latency.is_serving()
     }
 
     /// Exports the number of dropped lines of the log named `log`.
@@ -398,23 +372,6 @@ impl RequestInFlight {
         http.seconds
             .get_or_create(&MethodLabels { handler, method })
             .observe(took.as_secs_f64());
-        // Sample only requests without a body, because a client's upload speed is not the node's
-        // latency.
-        let is_latency_sample = match completed.method {
-            Method::Get | Method::Head => handler == Handler::Manifest.as_str(),
-            // Unlike pulls, these requests wait for the disk of the Raft log.
-            Method::Post => handler == Handler::BlobUpload.as_str() && completed.request_bytes == 0,
-            _ => false,
-        };
-        if is_latency_sample {
-            self.metrics.note_latency(took);
-        }
-        let is_probe = [Handler::Base, Handler::Other]
-            .map(Handler::as_str)
-            .contains(&handler);
-        if !is_probe {
-            self.metrics.note_served();
-        }
         http.request_bytes
             .get_or_create(&HandlerLabels { handler })
             .observe(completed.request_bytes as f64);

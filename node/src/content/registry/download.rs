@@ -78,17 +78,6 @@ impl Registry {
     /// the range.
     pub(crate) async fn open_blob(
         &self,
-        repository: &RepositoryName,
-        digest: &Digest,
-        range: impl Fn(u64) -> Result<Option<Range<u64>>, RegistryError>,
-    ) -> Result<OpenBlob, RegistryError> {
-        self.open_blob_for(Client::default(), repository, digest, range)
-            .await
-    }
-
-    /// Like [`Self::open_blob`], for a known client.
-    pub(crate) async fn open_blob_for(
-        &self,
         client: Client,
         repository: &RepositoryName,
         digest: &Digest,

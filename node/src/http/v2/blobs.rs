@@ -101,7 +101,7 @@ pub(crate) async fn get(
         is_leased: is_leased(request),
         refuses_redirect: false,
     };
-    let open = |client| shared.registry.open_blob_for(client, name, digest, pick);
+    let open = |client| shared.registry.open_blob(client, name, digest, pick);
     let opened = match open(client).await? {
         OpenBlob::Elsewhere(url) if ollama::would_follow(shared, request, &url) => {
             let client = Client {

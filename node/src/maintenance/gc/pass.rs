@@ -1,18 +1,19 @@
 //! [`Pass`]: garbage collection without the actor.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use super::deleter::Deleter;
 use super::scanner::Scanner;
 use super::sweeper::Sweeper;
 use super::worker::Worker;
-use super::{CollectionError, Progress, Run, SweepReport, Throttle, Tools};
+use super::{CollectionError, Progress, Run, SweepReport};
+#[cfg(any(test, feature = "bench"))]
+use super::{Throttle, Tools};
 
 /// A scanner, a deleter and a sweeper that the caller drives one at a time. They share a throttle.
 #[derive(Debug)]
 pub(crate) struct Pass {
+    #[cfg(test)]
     pub(super) worker: Arc<Worker>,
     scanner: Scanner,
     deleter: Deleter,
@@ -21,6 +22,7 @@ pub(crate) struct Pass {
 
 impl Pass {
     /// Creates a pass that starts at the beginning of every queue.
+    #[cfg(any(test, feature = "bench"))]
     pub(crate) fn new(tools: Tools, throttle: Throttle) -> Self {
         Self::with_worker(Worker::new(tools, throttle))
     }
@@ -30,18 +32,15 @@ impl Pass {
             scanner: Scanner::new(Arc::clone(&worker)),
             deleter: Deleter::new(Arc::clone(&worker)),
             sweeper: Sweeper::new(Arc::clone(&worker)),
+            #[cfg(test)]
             worker,
         }
     }
 
     /// Returns a new pass that shares this one's rate limit and stop flag.
+    #[cfg(test)]
     pub(crate) fn sibling(&self) -> Self {
         Self::with_worker(self.worker.sibling())
-    }
-
-    /// Returns the stop flag. Once it is set, no further step starts.
-    pub(crate) fn stopping(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.worker.is_stopping)
     }
 
     /// Scans until it has reached the end of every queue. A dry run needs a pass of its own.
@@ -60,20 +59,13 @@ impl Pass {
     ///
     /// # Errors
     /// [`CollectionError`]. The next scan resumes the unfinished work.
+    #[cfg(test)]
     pub(crate) async fn scan(
         &mut self,
         run: Run,
         progress: &Progress,
     ) -> Result<(), CollectionError> {
         self.scanner.scan(run, progress).await
-    }
-
-    /// Logs the uploads that would be expired, for `uploadpurging.dryrun`.
-    ///
-    /// # Errors
-    /// [`CollectionError`] if this node is not the leader or cannot read the metadata.
-    pub(crate) async fn list_abandoned(&self, age: Duration) -> Result<(), CollectionError> {
-        self.scanner.list_abandoned(age).await
     }
 
     /// Deletes every object that is due, in as many turns as needed. Ends early if the store does
@@ -93,6 +85,7 @@ impl Pass {
     ///
     /// # Errors
     /// [`CollectionError`]. The next turn resumes the unfinished work.
+    #[cfg(test)]
     pub(crate) async fn delete(
         &mut self,
         run: Run,

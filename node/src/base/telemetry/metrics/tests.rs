@@ -222,22 +222,3 @@ fn raft_state_is_read_at_each_scrape() {
         ["roadstead_raft_is_leader 0"]
     );
 }
-
-#[test]
-fn only_small_requests_are_sampled_for_latency() {
-    for (handler, method, request_bytes, counts) in [
-        (Handler::Manifest, Method::Get, 0, true),
-        (Handler::BlobUpload, Method::Post, 0, true),
-        (Handler::BlobUpload, Method::Post, 1 << 30, false),
-        (Handler::Blob, Method::Get, 0, false),
-    ] {
-        let metrics = Arc::new(Metrics::new());
-        metrics.request_started(handler).complete(Completed {
-            method,
-            request_bytes,
-            ..COMPLETED
-        });
-        let is_counted = metrics.recent_latency().is_some();
-        assert_eq!(is_counted, counts, "{method:?} {handler:?} {request_bytes}");
-    }
-}
