@@ -1,6 +1,6 @@
 //! The gRPC service for robot accounts.
 //!
-//! An administrator's robots outside projects use the commands of feature level 2.
+//! An administrator's robots outside projects have their own commands.
 
 use std::time::Duration;
 

@@ -69,7 +69,7 @@ impl Issuer {
             metadata,
             local_after,
         };
-        // A standalone node has no peers to tell, so it works at any feature level.
+        // A standalone node has no peers to tell.
         if !issuer.metadata.address().is_empty() {
             issuer.publish().await.map_err(|error| {
                 format!("access: cannot publish the token signing key: {error}")

@@ -118,10 +118,6 @@ pub(crate) const DRAINED_TIME: Duration = Duration::from_secs(5);
 /// Timeout for receiving a request head.
 pub(crate) const REQUEST_HEAD_TIME: Duration = Duration::from_secs(15);
 
-/// Delay before the startup listener retries a failed `accept`, for example when the process has
-/// too many open files.
-pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-
 /// Keep-alive timeout of an idle connection, in milliseconds. It exceeds that of load balancers
 /// (600 s for Google's), which could otherwise send a request just as the connection closes.
 pub(crate) const KEEP_ALIVE_MS: u64 = 650_000;

@@ -133,7 +133,7 @@ async fn write_all(metadata: Metadata, mut records: mpsc::Receiver<Record>) {
     }
 }
 
-/// Waits for a quorum, and for the feature level that has an audit log.
+/// Waits for a quorum.
 async fn write(metadata: &Metadata, record: &Record) {
     let header = format!(
         "node={} occasion={} since_unix_ms={}",

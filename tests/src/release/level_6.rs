@@ -9,12 +9,12 @@ use crate::cli::{CliOutput, run_cli};
 use crate::{Registry, Setup, process};
 
 /// An export of the fixture's accounts.
-pub const ACCOUNTS: &str = "accounts";
+pub(super) const ACCOUNTS: &str = "accounts";
 /// A directory from `roadstead init`.
 pub const SETUP: &str = "setup";
 
 const RESOURCES: &str = "\
-{kind: Upstream, name: kept, remoteurl: 'http://127.0.0.1:1', keepdeleted: true}
+{kind: Upstream, name: kept, remoteurl: 'http://127.0.0.1:2', keepdeleted: true}
 ---
 kind: Webhook
 name: gate
@@ -28,7 +28,7 @@ policy:
   vulnerabilities:
     - repositories: [yard/**]
       deny: critical
-      allow: [{id: CVE-2099-0005, repositories: [yard/web], reason: not reachable}]
+      allow: [{id: CVE-2099-0005, repositories: [yard/web], until: 2999-01-01}]
 ";
 
 /// Returns a running registry without accounts, which can apply an export.

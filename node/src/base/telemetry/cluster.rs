@@ -179,7 +179,7 @@ impl LatencyObserver for Latencies {
     }
 }
 
-/// Totals over all distinct blobs. They come from a scan because feature level 1 has no counters.
+/// Totals over all distinct blobs.  They come from a scan.
 #[derive(Debug, Clone, Copy, Default)]
 struct Usage {
     blobs: u64,

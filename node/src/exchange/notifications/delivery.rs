@@ -66,7 +66,7 @@ pub(super) async fn run(metadata: Metadata, endpoint: Arc<Endpoint>, encoder: En
     }
 }
 
-/// Records deliveries, if the feature level allows it, and advances the cursor.
+/// Records deliveries, and advances the cursor.
 pub(super) async fn record(
     metadata: &Metadata,
     endpoint: &Endpoint,

@@ -225,7 +225,6 @@ impl Repairer {
             repository: name.to_string(),
             digest: digest.to_string(),
         };
-        // The trash has the same feature level as the first of these commands.
         let delete = if was_deleted {
             Action::DeleteLastBlob(blob)
         } else {

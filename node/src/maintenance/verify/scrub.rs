@@ -31,7 +31,7 @@ use crate::config;
 pub(crate) struct Scrub {
     metadata: Metadata,
     settings: config::Scrub,
-    /// This node's latest progress as the leader. Below feature level 3, there is no other copy.
+    /// This node's latest progress as the leader. It is recorded only at intervals.
     progress: Arc<Mutex<Option<Progress>>>,
     pub(super) counters: Arc<Counters>,
 }

@@ -94,7 +94,7 @@ impl Search {
                 if is_affected {
                     selection.offer(0, &[image.repository, image.digest].join(" "));
                 }
-                // Verdicts from below feature level 4 know neither aliases nor packages.
+                // Verdicts that release 0.3 stored know neither aliases nor packages.
                 if verdict.kind.is_empty() && !self.query.is_cve() {
                     own.outdated = 1;
                 } else {

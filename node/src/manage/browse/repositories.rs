@@ -21,7 +21,7 @@ pub(crate) struct Repository {
     pub(crate) name: String,
     pub(crate) tags: u64,
     pub(crate) manifests: u64,
-    /// Bytes of distinct blobs. Null until usage has been counted at feature level 2.
+    /// Bytes of distinct blobs. Null until usage has been counted.
     pub(crate) size: Option<u64>,
     pub(crate) pushed_at_unix_ms: Option<u64>,
 }

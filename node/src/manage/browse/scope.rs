@@ -238,7 +238,7 @@ impl Scope {
             }
             Ok(())
         })?;
-        // Images have no row until a sweep reaches them. Below level 4, unscannable ones get none.
+        // Images have no row until a sweep reaches them.
         if !is_complete {
             walk_within(
                 view,

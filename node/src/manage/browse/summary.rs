@@ -50,7 +50,7 @@ pub(super) fn pushed_at(tag: &Tag) -> u64 {
     retention::push_time(tag).unwrap_or(tag.updated_at_unix_ms)
 }
 
-/// Below feature level 3 the arrival is not recorded, but it cannot precede that of the manifest.
+/// An old row may not record the arrival, but that cannot precede that of the manifest.
 fn arrived_at(tag: &Tag, manifest_unix_ms: u64) -> Option<u64> {
     let arrived = tag.arrived_unix_ms.max(manifest_unix_ms);
     (tag.is_replica && arrived > pushed_at(tag)).then_some(arrived)

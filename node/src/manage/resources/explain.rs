@@ -82,7 +82,6 @@ impl Resources {
     ) -> Result<Explanation, ResourceError> {
         let repository = request.repository.as_str();
         let action = parse(&request.action, repository)?;
-        // Access rules are older than the feature level of resources.
         let (principal, snapshot) = self.current(principal).await?;
         require_examiner(&principal, &snapshot, repository)?;
         let mut answer = Explanation {

@@ -191,7 +191,6 @@ impl Resources {
         })
     }
 
-    /// Works at every feature level.
     pub(super) async fn robot_rows(
         &self,
         principal: &Principal,
@@ -199,8 +198,7 @@ impl Resources {
         last: &str,
         limit: usize,
     ) -> Result<Vec<(String, state::Robot)>, ResourceError> {
-        Box::pin(self.metadata.read(|_| Ok(()))).await?;
-        let principal = principal.with_resources(&self.metadata.resources()?);
+        let (principal, _) = self.current(principal).await?;
         if project.is_some() {
             require_visible(&principal, Operation::ManageRobots, project)?;
         }

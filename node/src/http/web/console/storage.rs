@@ -57,7 +57,7 @@ pub(crate) struct Collector {
 pub(crate) struct Quota {
     /// Empty for the whole registry, which is listed even without a limit.
     pub(crate) prefix: String,
-    /// Bytes in use. Null until usage has been counted at feature level 2.
+    /// Bytes in use. Null until usage has been counted.
     pub(crate) size: Option<u64>,
     /// The part of `size` that counts toward the quota.
     pub(crate) used: Option<u64>,
