@@ -17,7 +17,7 @@ use roadstead_tests::client::Image;
 use roadstead_tests::release::{CURRENT_LEVEL, FLOOR, RELEASES, Release, bundle};
 use roadstead_tests::visitor::{Visitor, exchange};
 use roadstead_tests::wait::{LONG, SetOnDrop, until};
-use roadstead_tests::{Client, Group, Registry, Setup, archive, fixture, release};
+use roadstead_tests::{Client, Group, Registry, Setup, archive, fixture, process, release};
 use serde_json::json;
 
 use self::domain_controller::{BASE, DomainController, dn};
@@ -214,13 +214,17 @@ fn an_older_cluster_names_its_dead_member_and_the_way_out() {
     let image = group.client(0).repository("load").push_image("1", 1);
     let (dead, name) = (group.id(2), group.name(2));
     group.nodes[2].kill();
+    let admin = format!("127.0.0.1:{}", process::free_port());
+    group.nodes[0].variable("REGISTRY_CLUSTER_ADMIN_ADDR", &admin);
     for node in &mut group.nodes[..2] {
         start_upgraded(node);
     }
     let advice = [&format!("because of {name}.") as &str, "cluster remove"];
     group.nodes[0].wait_for_log(&["cannot be raised"]);
     until("the CLI names only the dead member", LONG, || {
-        let refused = run_cli(&group.nodes[0], &["cluster", "status"]);
+        let mut status = process::command();
+        status.args(["cluster", "status", "--address", &admin]);
+        let refused = CliOutput::from(status.output().unwrap());
         advice
             .iter()
             .all(|it| refused.stderr.contains(it))
