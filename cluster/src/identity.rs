@@ -61,7 +61,7 @@ impl Identity {
             move |source| OpenError::Folder { path, hint, source }
         };
         let hint = WRITE_HINT;
-        directory::create(datadir).map_err(failed(datadir, hint))?;
+        directory::create_private(datadir).map_err(failed(datadir, hint))?;
         let lock = lock(datadir)?;
         let path = datadir.join(FILE);
         let (instance, node, has_voted) = match fs::read_to_string(&path) {

@@ -29,7 +29,7 @@ use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
 use crate::limits::{BATCHES_MAX, DELETE_STALL_TIMEOUT, DIRECT_AFTER_BYTES, MARKER_BYTES_MAX};
 use crate::marker::Marker;
-use crate::path::ObjectKey;
+use crate::path::{ARCHIVE_PREFIX, ObjectKey};
 use crate::store::{BlobReader, BlobStore, BlobWriter, ObjectInfo};
 
 mod blocking;
@@ -39,6 +39,7 @@ mod directories;
 mod layout;
 mod mount;
 mod opening;
+mod privacy;
 mod probe;
 mod reader;
 mod target;
@@ -52,6 +53,7 @@ use crate::key_locks::{KeyLock, KeyLocks};
 use deletion::Remove;
 use directories::Directories;
 use layout::{Layout, Paths};
+pub use privacy::{make_private, make_private_or_warn};
 use target::Target;
 use watchdog::Watchdog;
 use writer::{Permits, Writer};
@@ -87,6 +89,7 @@ impl Filesystem {
         let root = root.into();
         let (direct, root) = blocking::run("open the store", move || {
             let root = probe::prepare(root)?;
+            make_private_or_warn(&root.join(ARCHIVE_PREFIX));
             Ok((direct::permits(&root), root))
         })
         .await?;

@@ -44,6 +44,9 @@ pub(crate) const PROBE_PREFIX: &str = "roadstead/v1/probe-";
 /// The prefix of CNCF Distribution's data, under the same root.
 pub const DISTRIBUTION_PREFIX: &str = "docker/registry/v2/";
 
+/// The prefix of the metadata archive, which has password hashes.
+pub(crate) const ARCHIVE_PREFIX: &str = "roadstead/v1/archive/";
+
 /// The prefix of the metadata archive's snapshots and heads.
 pub const ARCHIVE_INDEX_PREFIX: &str = "roadstead/v1/archive/index/";
 

@@ -7,6 +7,7 @@ mod first_start;
 mod health;
 mod logs;
 mod metrics;
+mod private_files;
 mod restart;
 mod sealing;
 mod shutdown;

@@ -1,7 +1,8 @@
 //! Crash-safe operations on directories and files.
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use roadstead_crash::{Point, point};
@@ -12,6 +13,15 @@ use roadstead_crash::{Point, point};
 /// # Errors
 /// As [`fs::create_dir`], or if the parent of a new directory cannot be synced.
 pub fn create(directory: &Path) -> io::Result<()> {
+    create_with_mode(directory, 0o777)
+}
+
+/// Like [`create`], but only the owner can enter the new directory. Its ancestors may be shared.
+pub(crate) fn create_private(directory: &Path) -> io::Result<()> {
+    create_with_mode(directory, 0o700)
+}
+
+fn create_with_mode(directory: &Path, mode: u32) -> io::Result<()> {
     if directory.is_dir() {
         // The process that created it may have crashed before the sync. If the parent cannot be
         // read or synced, the directory was created earlier by another user or program.
@@ -35,7 +45,7 @@ pub fn create(directory: &Path) -> io::Result<()> {
     {
         create(parent)?;
     }
-    match fs::create_dir(directory) {
+    match DirBuilder::new().mode(mode).create(directory) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
         _ => sync_parent(directory),
     }

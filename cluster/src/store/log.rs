@@ -156,6 +156,7 @@ impl Flush {
 impl LogStore {
     /// Opens the log in `directory`, creating it if necessary.
     pub(crate) fn open(directory: &Path) -> io::Result<Self> {
+        directory::create_private(directory)?;
         torn::repair(directory)?;
         let cache = options::log_cache();
         let tables = [ENTRIES, META, options::UNUSED]

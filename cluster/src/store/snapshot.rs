@@ -61,7 +61,7 @@ impl Snapshots {
     /// Opens the snapshots in `root`, and removes any that a crash left partly created or partly
     /// removed.
     pub(crate) fn open(root: &Path) -> io::Result<Self> {
-        directory::create(root)?;
+        directory::create_private(root)?;
         let mut newest = None::<SnapshotOf>;
         for entry in fs::read_dir(root)? {
             let path = entry?.path();

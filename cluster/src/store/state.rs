@@ -94,7 +94,7 @@ impl Drop for Files {
 impl StateStore {
     /// Opens the current generation in `root`, or creates the first one.
     pub(crate) fn open(root: &Path) -> io::Result<Self> {
-        directory::create(root)?;
+        directory::create_private(root)?;
         let mut number = match fs::read_to_string(root.join(CURRENT)) {
             Ok(text) => text.trim().parse().map_err(|_| {
                 io::Error::new(

@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use roadstead_cluster::Metadata;
+use roadstead_storage::filesystem::{make_private, make_private_or_warn};
 
 use super::scratch::Scratch;
 use super::{Stopped, unmounted};
@@ -39,6 +40,7 @@ impl Directories {
                 (scratch.path().join("metadata"), Some(scratch))
             }
         };
+        keep_private(&metadata);
         Ok(Self {
             metadata,
             _temporary: temporary,
@@ -62,6 +64,17 @@ impl Directories {
             needed: Box::new(|| 0),
         }));
         disks
+    }
+}
+
+/// Closes an existing data directory to other users. If it belongs to another user or is open to
+/// all, as a mount point can be, closes the directories in it instead.
+fn keep_private(datadir: &Path) {
+    if make_private(datadir).is_ok() {
+        return;
+    }
+    for name in ["log", "snapshots", "state"] {
+        make_private_or_warn(&datadir.join(name));
     }
 }
 

@@ -10,9 +10,11 @@ use roadstead_crash::{Point, point};
 use uuid::Uuid;
 
 use super::mount::Mount;
+use super::privacy::make_private_or_warn;
 use crate::error::{Error, Result};
 use crate::limits::KNOWN_DIRECTORIES_MAX;
 use crate::mutex::lock;
+use crate::path::ARCHIVE_PREFIX;
 
 /// The directories under the root that are known to be durable.
 #[derive(Debug)]
@@ -41,6 +43,7 @@ impl Directories {
         };
         self.ensure(parent)?;
         match fs::create_dir(directory) {
+            Ok(()) if directory.ends_with(ARCHIVE_PREFIX) => make_private_or_warn(directory),
             Ok(()) => {}
             // The creator may not have reached its fsync yet, so fsync here too, once per directory
             // and process.

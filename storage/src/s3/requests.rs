@@ -34,6 +34,7 @@ use crate::limits::{
     STORE_READ_TIME,
 };
 use crate::parts::{Part, PartRules, PartStore};
+use crate::path::ARCHIVE_PREFIX;
 use crate::remote::http_range;
 
 /// The prefix of every checkpoint payload of this driver. Never change it; a new format needs a new
@@ -82,11 +83,11 @@ impl Bucket {
             .map(StorageClass::from)
     }
 
-    fn acl(&self) -> Option<ObjectCannedAcl> {
-        self.options
-            .object_acl
-            .as_deref()
-            .map(ObjectCannedAcl::from)
+    fn acl(&self, name: &str) -> Option<ObjectCannedAcl> {
+        let acl = self.options.object_acl.as_deref()?;
+        // The archive has password hashes, so it is shared only with the bucket's owner.
+        let is_allowed = !name.starts_with(ARCHIVE_PREFIX) || acl.starts_with("bucket-owner-");
+        is_allowed.then(|| ObjectCannedAcl::from(acl))
     }
 
     /// Returns the timeouts for a request that sends `bytes` bytes.
@@ -115,7 +116,7 @@ impl Bucket {
                 .set_server_side_encryption(self.encryption())
                 .set_ssekms_key_id(self.key_id())
                 .set_storage_class(self.storage_class())
-                .set_acl(self.acl())
+                .set_acl(self.acl(name))
                 .set_content_md5(md5)
                 .content_length(length(&bytes))
                 .body(ByteStream::from(bytes.clone()))
@@ -332,7 +333,7 @@ impl PartStore for Bucket {
             .set_server_side_encryption(self.encryption())
             .set_ssekms_key_id(self.key_id())
             .set_storage_class(self.storage_class())
-            .set_acl(self.acl());
+            .set_acl(self.acl(name));
         let response = begin.send().await;
         let response =
             response.map_err(|error| self.failed("start multipart upload of", name, error))?;

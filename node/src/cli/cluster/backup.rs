@@ -3,6 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use futures::{Stream, StreamExt};
@@ -26,6 +27,9 @@ use crate::server::bootstrap;
 /// The settings that decide how long a backup's blobs are kept.
 pub(super) const RETENTION_SOURCE: &str =
     "the longer of `gc.readingdelay` and `gc.backupretention`";
+
+/// The permission bits of users who are neither the owner nor in the group.
+const OTHERS: u32 = 0o007;
 
 /// Streams a backup from a running node into a file.
 pub(super) async fn back_up(mut node: Node, output: Output, path: &Path) -> Result<(), CliError> {
@@ -137,9 +141,12 @@ async fn write(
     permissions: Option<fs::Permissions>,
 ) -> Result<(BackupHead, u64), CliError> {
     let written = |error: io::Error| file_error(path, &error);
-    let mut file = File::create(path).map_err(written)?;
-    // A backup has password hashes, so it must be as private as the file that it replaces.
+    // A backup has password hashes. The file that it replaces may have been shared with a group.
+    let mut options = File::options();
+    options.write(true).create_new(true).mode(0o600);
+    let mut file = options.open(path).map_err(written)?;
     if let Some(permissions) = permissions
+        && permissions.mode() & OTHERS == 0
         && permissions != file.metadata().map_err(written)?.permissions()
     {
         file.set_permissions(permissions).map_err(written)?;

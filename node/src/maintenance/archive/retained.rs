@@ -5,6 +5,7 @@
 //! and that has not been deleted, so one replay for each timeline finds them all.
 
 use std::collections::HashSet;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::{fs, io};
 
@@ -206,5 +207,8 @@ fn scratch(parent: &Path, bases: &[Base]) -> io::Result<tempfile::TempDir> {
         let reason = format!("{needed} bytes must be free in {}", parent.display());
         return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
     }
-    tempfile::tempdir_in(parent)
+    let private = fs::Permissions::from_mode(0o700);
+    tempfile::Builder::new()
+        .permissions(private)
+        .tempdir_in(parent)
 }
