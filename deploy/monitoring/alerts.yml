@@ -241,11 +241,11 @@ groups:
           runbook_url: docs/runbook.md#roadsteadinusesourcesilent
 
       - alert: RoadsteadRunningImageRefused
-        expr: max by (job, project, image, cause) (roadstead_in_use_refused) > 0
+        expr: max by (job, project) (roadstead_in_use_refused) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.cause }}.'
+          summary: The pull gate refuses an image that is in use; roadstead doctor names it.
           runbook_url: docs/runbook.md#roadsteadrunningimagerefused
 
       # Each failed scan has a retry in the queue, which is not a backlog. A rescan that progresses does not alert.

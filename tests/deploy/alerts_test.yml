@@ -449,16 +449,16 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'roadstead_in_use_refused{job="roadstead-ok",instance="a",image="app@d",cause="app is refused"}', values: '_x57 1x2'}
-      - {series: 'roadstead_in_use_refused{job="roadstead-bad",instance="a",image="app@d",cause="app is refused"}', values: '1x90'}
-      - {series: 'roadstead_in_use_refused{job="roadstead-bad",instance="b",image="app@d",cause="app is refused"}', values: '1x90'}
+      - {series: 'roadstead_in_use_refused{job="roadstead-ok",instance="a"}', values: '_x57 1x2'}
+      - {series: 'roadstead_in_use_refused{job="roadstead-bad",instance="a"}', values: '1x90'}
+      - {series: 'roadstead_in_use_refused{job="roadstead-bad",instance="b"}', values: '1x90'}
     alert_rule_test:
       - alertname: RoadsteadRunningImageRefused
         eval_time: 1h
         exp_alerts:
-          - exp_labels: {job: roadstead-bad, image: app@d, cause: app is refused, severity: warning}
+          - exp_labels: {job: roadstead-bad, severity: warning}
             exp_annotations:
-              summary: app is refused.
+              summary: The pull gate refuses an image that is in use; roadstead doctor names it.
               runbook_url: docs/runbook.md#roadsteadrunningimagerefused
 
   # A rescan that progresses or has just begun, retries, and the stale values of a node that is cut off do not alert.

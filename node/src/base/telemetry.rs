@@ -9,6 +9,7 @@ pub(crate) mod conditions;
 pub(crate) mod limits;
 pub(crate) mod logs;
 pub(crate) mod metrics;
+pub(crate) mod private;
 mod spool;
 pub(crate) mod traces;
 

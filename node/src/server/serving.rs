@@ -86,7 +86,7 @@ impl Serving {
         } = environment;
         show_raft(metrics, metadata.clone());
         telemetry::cluster::register(metrics, metadata.clone(), runtime.handle());
-        telemetry::conditions::register(metrics, metadata.board().clone());
+        telemetry::conditions::register(metrics, metadata.clone());
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
         let arbiters = Arbiters::new(
             (0..workers)

@@ -53,7 +53,10 @@ fn a_quota_has_one_figure_and_a_full_allowance_is_a_condition() {
     }
     assert_eq!(
         reported["used_bytes"],
-        metric(&registry, "roadstead_quota_used_bytes{prefix=\"shop\"}")
+        metric(
+            &registry,
+            "roadstead_quota_used_bytes{prefix=\"(private)\"}"
+        )
     );
     let pages = ["projects", "p/shop", "admin/storage"];
     let pages = pages.map(|path| text(&get(&format!("/ui/{path}"))).to_owned());

@@ -390,9 +390,10 @@ fn a_running_image_that_the_gate_refuses_is_named_with_its_workloads_and_the_rul
     );
     assert!(doctor.stdout.contains(CVE), "{doctor:?}");
     let metrics = registry.debug_client().get("/metrics");
-    assert!(
-        text(&metrics).contains(&format!("cause=\"{cause}\"")) && !text(&metrics).contains(CVE)
-    );
+    assert!(text(&metrics).contains("roadstead_in_use_refused{project=\"\"} 1"));
+    for name in ["shop", "front", CVE] {
+        assert!(!text(&metrics).contains(name), "{name}");
+    }
     let event = receiver.wait_for(1).remove(0);
     assert_eq!(event["target"]["digest"], manifest.digest().to_string());
     for (key, part) in [("used_by", "front"), ("rule", "`shop/**`"), ("reason", CVE)] {

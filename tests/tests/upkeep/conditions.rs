@@ -181,6 +181,29 @@ fn a_failing_webhook_of_a_project_fails_no_check() {
             .stdout
             .contains("project  shop: webhook")
     );
+
+    let quotas =
+        "kind: Project\nname: shop\nquota: 1MiB\n---\nkind: Project\nname: lab\nquota: 2MiB\n";
+    apply(&registry, quotas);
+    let metrics = registry.settled_metrics();
+    assert!(!metrics.contains("shop") && !metrics.contains("\"lab\""));
+    for series in [
+        "project=\"(private)\"} 1",
+        "registry_notifications_pending_total{endpoint=\"(private)+\"}",
+        "roadstead_quota_limit_bytes{prefix=\"(private)\"} 1048576",
+    ] {
+        assert!(metrics.contains(series), "{series}");
+    }
+    let public = "kind: Project\nname: shop\nquota: 1MiB\nvisibility: public\n";
+    apply(&registry, public);
+    let metrics = registry.settled_metrics();
+    for label in [
+        "project=\"shop\"",
+        "endpoint=\"shop+ci\"",
+        "prefix=\"shop\"",
+    ] {
+        assert!(metrics.contains(label), "{label}");
+    }
 }
 
 #[test]

@@ -8,9 +8,12 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use reqwest::StatusCode;
+use roadstead_cluster::resources::{PROJECT_SEPARATOR, project_of};
+use roadstead_proto::rpc::resources::Kind;
 
 use super::{Backlog, Notifier, PULL_QUEUE};
 use crate::base::telemetry::metrics::{Metrics, Scrape};
+use crate::base::telemetry::private::{PRIVATE, is_public};
 
 type Labeled<M> = Family<Vec<(&'static str, String)>, M>;
 
@@ -34,6 +37,7 @@ impl Notifier {
 
     fn sample(&self) -> Vec<(Backlog, Counts)> {
         let is_leader = self.metadata.status().is_leader;
+        let snapshot = self.metadata.resources().unwrap_or_default();
         let sample = |mut backlog: Backlog| {
             // Only the leader reports the shared backlog, so that a sum over nodes is correct.
             if !is_leader {
@@ -43,6 +47,11 @@ impl Notifier {
             let queued = endpoint.as_ref().map(|it| PULL_QUEUE - it.pulls.capacity());
             backlog.length += queued.unwrap_or(0) as u64;
             let counts = endpoint.map(|it| it.counts().clone());
+            let project = project_of(Kind::Webhook, &backlog.endpoint);
+            if project.is_some_and(|project| !is_public(&snapshot, project)) {
+                // The separator tells alerts that these are the webhooks of projects.
+                backlog.endpoint = format!("{PRIVATE}{PROJECT_SEPARATOR}");
+            }
             (backlog, counts.unwrap_or_default())
         };
         let endpoints = self.endpoints.get();
@@ -83,9 +92,9 @@ fn encode(scrape: &mut Scrape<'_>, endpoints: &[(Backlog, Counts)]) -> fmt::Resu
         add(&dropped, "queue", "log", backlog.cursor.dropped);
         add(&dropped, "queue", "pull", counts.dropped_pulls);
         let labels = vec![endpoint];
-        pending.get_or_create(&labels).set(backlog.length);
-        age.get_or_create(&labels)
-            .set(backlog.oldest_age_ms / 1_000);
+        pending.get_or_create(&labels).inc_by(backlog.length);
+        let oldest = age.get_or_create(&labels);
+        oldest.set(oldest.get().max(backlog.oldest_age_ms / 1_000));
     }
     let help = "Webhook events, and requests that succeeded, were rejected or got no response";
     scrape.metric("registry_notifications_events", help, &events)?;

@@ -5,12 +5,14 @@ use std::fmt;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
+use roadstead_cluster::resources::Snapshot;
 use roadstead_cluster::usage;
 use roadstead_cluster::usage::Usage;
 use roadstead_proto::rpc::state::PrefixUsage;
 
 use super::Policies;
 use crate::base::telemetry::metrics::{Metrics, Scrape};
+use crate::base::telemetry::private::{PRIVATE, is_in_private_project};
 
 type ByPrefix = Family<Vec<(&'static str, String)>, Gauge>;
 
@@ -29,9 +31,27 @@ impl Policies {
                 counts.file_invalid.set(0);
             }
             let quotas = metadata.read_local(|view| usage::quotas(view));
-            encode(scrape, &counts, quotas.unwrap_or_default())
+            let shown = match (quotas, metadata.resources()) {
+                (Ok(quotas), Ok(snapshot)) => without_private_names(&snapshot, quotas),
+                _ => Vec::new(),
+            };
+            encode(scrape, &counts, shown)
         });
     }
+}
+
+/// Of the quotas in projects that are not public, keeps only the fullest, which an alert needs.
+fn without_private_names(
+    snapshot: &Snapshot,
+    mut quotas: Vec<(String, PrefixUsage)>,
+) -> Vec<(String, PrefixUsage)> {
+    let private = quotas.extract_if(.., |(prefix, _)| is_in_private_project(snapshot, prefix));
+    let fullest = private.map(|(_, row)| row).max_by_key(|row| {
+        let used = u128::from(Usage::from(*row).used);
+        (used << u64::BITS) / u128::from(row.limit().max(1))
+    });
+    quotas.extend(fullest.map(|row| (PRIVATE.to_owned(), row)));
+    quotas
 }
 
 fn encode(

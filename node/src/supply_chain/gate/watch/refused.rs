@@ -116,7 +116,6 @@ impl InUse {
         };
         let (users, own_users) = (describe(&self.users, false), describe(&self.users, true));
 
-        // A metric exports the cause, so the findings are in the remedy.
         let cause = format!(
             "{name} is in use by {users}, but cannot be pulled; {}",
             breach.rule
