@@ -1,6 +1,7 @@
 //! The platform and the teams neither undo nor see what belongs to the other.
 
 use roadstead_tests::Setup;
+use roadstead_tests::visitor::text;
 use serde_json::json;
 
 use super::fixture::{
@@ -39,15 +40,26 @@ fn the_nearest_project_decides_the_visibility() {
         pruned.code != Some(0) && pruned.stderr.contains("become public"),
         "{pruned:?}"
     );
+    admin(&registry, "project delete shop/embargo").expect_failure(7, &["become public"]);
+    let root = auth::user(&registry, "root");
+    let refused = root.request("DELETE", "/api/v1/projects/shop%2Fembargo");
+    assert!(text(&refused.send().expect(409)).contains("become public"));
+    // The outer project can become public in the same request.
+    let inner = project("shop/embargo", "");
+    apply(&registry, &(shop("") + &inner), "").expect_exit(0);
+    apply(&registry, &shop("visibility: public"), "--prune").expect_failure(7, &["become public"]);
     registry
         .repository("shop/embargo/web")
         .get_manifest("v1")
         .expect(401);
-    assert!(
-        admin(&registry, "project delete shop/embargo --dry-run")
-            .stderr
-            .contains("become public")
-    );
+
+    // A project that hides no image can be deleted.
+    let deeper = shop("visibility: public") + &project("shop/embargo/web", "");
+    apply(&registry, &deeper, "").expect_exit(0);
+    admin(&registry, "project delete shop/embargo").expect_exit(0);
+    let published = project("shop/embargo/web", "visibility: public");
+    apply(&registry, &published, "").expect_exit(0);
+    admin(&registry, "project delete shop/embargo/web").expect_exit(0);
 }
 
 #[test]

@@ -203,3 +203,31 @@ fn an_image_counts_as_pulled_until_the_last_export() {
         expired() == 0
     });
 }
+
+#[test]
+fn a_deleted_project_stays_while_it_hides_images_of_the_second_site() {
+    let (east, west) = (start(), empty());
+    let inner = project("lab/embargo", "members: [{user: dev, role: guest}]");
+    apply(&east, &(project("lab", "visibility: public") + &inner), "").expect_exit(0);
+    transfer(&east, &west, "--new-origin").expect_exit(0);
+    let name = "lab/embargo/web";
+    auth::user(&west, "root")
+        .repository(name)
+        .push_image("1", 1);
+    let member = auth::client(&west, &basic("dev", PASSWORD)).repository(name);
+    member.get_manifest("1").expect(200);
+
+    admin(&east, "project delete lab/embargo").expect_exit(0);
+    for _ in 0..2 {
+        let applied = transfer(&east, &west, "").expect_exit(0);
+        assert!(
+            applied.stderr.contains("stays without members"),
+            "{applied:?}"
+        );
+        west.repository(name).get_manifest("1").expect(401);
+        member.get_manifest("1").expect(403);
+    }
+    admin(&west, &format!("repository delete {name} --yes")).expect_exit(0);
+    transfer(&east, &west, "").expect_exit(0);
+    admin(&west, "project show lab/embargo").expect_failure(5, &["lab/embargo"]);
+}

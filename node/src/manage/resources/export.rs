@@ -4,6 +4,7 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use roadstead_cluster::resources::{Snapshot, export, kind_of};
@@ -17,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use self::plan::{Plan, Site};
 use super::limits::{ATTEMPTS_MAX, FIRST_CHANGE_TIMEOUT, RETRY_DELAY};
-use super::{Operation, ResourceError, Resources, require};
+use super::{Operation, ResourceError, Resources, removal, require};
 use crate::auth::Principal;
 use crate::base::task::spawn_blocking;
 
@@ -79,7 +80,14 @@ impl Resources {
         let in_files = in_files.map(|(resource, key)| ((kind_of(&resource), resource.name), key));
         let in_files = in_files.collect();
         Ok(self.metadata.read_local(|view| {
+            let mut occupied = BTreeSet::new();
+            for name in snapshot.all(Kind::Project).map(|entry| entry.name()) {
+                if name.contains('/') && removal::decides_visibility(view, snapshot, name)? {
+                    occupied.insert(name.to_owned());
+                }
+            }
             Ok(Site {
+                occupied,
                 revision: snapshot.revision(),
                 policy_revision: policy::revision(view)?,
                 accounts: export::read(view)?,

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use roadstead_cluster::metadata::limits::ROBOTS_MAX;
-use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::policy::{self, Immutability};
 use roadstead_cluster::read;
 use roadstead_cluster::resources::{
     KINDS, Snapshot, has_content, has_repositories, is_within, kind_name, project_of,
 };
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{DeleteResourceRequest, Kind, Part, Resource};
+use roadstead_proto::rpc::resources::{DeleteResourceRequest, Kind, Part, Project, Resource};
 
 use super::limits::COUNTED_ROWS;
 use super::operation::{Operation, require_visible};
@@ -247,6 +248,7 @@ fn check_repositories(
             "project {project} still has repositories; delete them first, or ask an administrator"
         )));
     }
+    check_visibility(context, project, deleted)?;
     let (tags, immutable) =
         metadata.read_local(|view| count_tags(view, context.snapshot, project))?;
     context.warn(format!(
@@ -255,25 +257,71 @@ fn check_repositories(
         count(tags, "tag"),
         count(immutable, "immutable tag")
     ));
-    let mut projects = context.snapshot.projects_of(project);
-    if let Some((_, own)) = projects.next()
-        && let Some((outer, around)) =
-            projects.find(|it| !deleted.contains(&(Kind::Project, it.0.name())))
-        && around.visibility > own.visibility
-    {
-        let effect = format!(
-            "the images of project {project} become {}, like those of project {}",
-            visibility_name(around.visibility()),
-            outer.name()
-        );
-        if context.request.prunes {
-            return Err(ResourceError::Conflict(format!(
-                "if it is pruned, {effect}; to allow that, run `roadstead project delete {project}`"
-            )));
-        }
-        context.warn(effect);
-    }
     Ok(())
+}
+
+/// Refuses to leave images to a project that shows them to more clients.
+fn check_visibility(
+    context: &Context<'_>,
+    project: &str,
+    deleted: &Names<'_>,
+) -> Result<(), ResourceError> {
+    let snapshot = context.snapshot;
+    let visibility_afterwards = |name: &str| {
+        let document = context.documents.get(&(Kind::Project, name));
+        let stated = match document.and_then(|it| it.resource.as_ref()?.spec.as_ref()) {
+            Some(Spec::Project(stated)) => Some(stated.visibility()),
+            _ => None,
+        };
+        let stored = snapshot.project(name).map(Project::visibility);
+        // A document may be carried out only in part, so the wider of the two counts.
+        stated.max(stored.filter(|_| !deleted.contains(&(Kind::Project, name))))
+    };
+    let outer = outer_names(project).find_map(|name| Some((name, visibility_afterwards(name)?)));
+    let (Some((outer, wider)), Some(own)) = (outer, snapshot.project(project)) else {
+        return Ok(());
+    };
+    let metadata = &context.resources.metadata;
+    if wider <= own.visibility()
+        || !metadata.read_local(|view| decides_visibility(view, snapshot, project))?
+    {
+        return Ok(());
+    }
+    let wider = visibility_name(wider);
+    Err(ResourceError::Conflict(format!(
+        "without project {project}, its images would become {wider}, like those of project {outer}; \
+         delete its repositories first, or set its visibility to {wider}"
+    )))
+}
+
+/// Returns the names that a project around this one can have, the nearest first.
+pub(super) fn outer_names(project: &str) -> impl Iterator<Item = &str> {
+    project.rmatch_indices('/').map(|(end, _)| &project[..end])
+}
+
+/// Returns whether a project has a repository that is not in a project nested in it.
+pub(super) fn decides_visibility(
+    view: &dyn View,
+    snapshot: &Snapshot,
+    project: &str,
+) -> Result<bool, Fault> {
+    if view.has(&keys::repository(project))? {
+        return Ok(true);
+    }
+    let is_own = |name: &String| {
+        let nearest = snapshot.projects_of(name).next();
+        nearest.is_some_and(|(entry, _)| entry.name() == project)
+    };
+    let mut last = Some(format!("{project}/"));
+    while let Some(after) = last {
+        let mut names = read::repositories(view, Some(&after), COUNTED_ROWS)?.items;
+        names.retain(|name| is_within(name, project));
+        if names.iter().any(is_own) {
+            return Ok(true);
+        }
+        last = names.pop();
+    }
+    Ok(false)
 }
 
 /// Counts the tags of a project, and those that only its own policy makes immutable.

@@ -6,10 +6,11 @@ use prost::Message;
 use roadstead_cluster::metadata::limits::RESOURCE_CHANGES_MAX;
 use roadstead_cluster::milliseconds;
 use roadstead_cluster::resources::{kind_of, project_of, robot_entry};
+use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::resource_result::Effect;
 use roadstead_proto::rpc::resources::{
     AccountsExport, AppliedExport, ApplyAccountsRequest, Change, ChangeResources, CopyAccounts,
-    Creation, Entry, Kind, Resource, ResourceResult, ResourceResults, RobotSecret,
+    Creation, Entry, Kind, Project, Resource, ResourceResult, ResourceResults, RobotSecret,
 };
 use roadstead_proto::rpc::state::Robot;
 
@@ -20,7 +21,7 @@ use crate::maintenance::repository_policy::{blocks, changes};
 use crate::manage::resources::accounts::Users;
 use crate::manage::resources::context::label;
 use crate::manage::resources::limits::{EXPORT_CLOCK_SKEW, REQUEST_BYTES_MAX};
-use crate::manage::resources::{ResourceError, difference};
+use crate::manage::resources::{ResourceError, difference, removal};
 
 /// A timer must not change a site because its source was rebuilt or restored, or its two addresses
 /// were swapped.
@@ -36,6 +37,8 @@ pub(super) struct Site {
     pub(super) revision: u64,
     pub(super) policy_revision: u64,
     pub(super) webhooks: Vec<String>,
+    /// The nested projects that have repositories of their own.
+    pub(super) occupied: BTreeSet<String>,
     /// The keys of what the configuration defines.
     pub(super) in_files: BTreeMap<(Kind, String), String>,
     pub(super) has_access_rules: bool,
@@ -58,8 +61,9 @@ pub(super) fn make(site: &Site, request: &ApplyAccountsRequest) -> Result<Plan, 
         return Err(ResourceError::Conflict(reason));
     }
     let own = &site.accounts;
-    let wanted = with_kept(own, export.clone(), &request.keep)?;
+    let mut wanted = with_kept(own, export.clone(), &request.keep)?;
     let mut plan = Plan::default();
+    plan.results.warnings = keep_hiding_projects(site, &mut wanted);
     plan.command.resources = Some(ChangeResources {
         revision: site.revision,
         changes: Vec::new(),
@@ -154,6 +158,42 @@ fn with_kept(
         }
     }
     Ok(export)
+}
+
+/// Keeps each project whose deletion would show this site's images to more clients, with nothing but
+/// its visibility. Refusing the export would also refuse what it withdraws. Returns the warnings.
+fn keep_hiding_projects(site: &Site, export: &mut AccountsExport) -> Vec<String> {
+    let visibility = |entry: &Entry| match entry.spec() {
+        Some(Spec::Project(project)) => Some((entry.name().to_owned(), project.visibility)),
+        _ => None,
+    };
+    let mut wanted = BTreeMap::from_iter(export.entries.iter().filter_map(visibility));
+    let mut warnings = Vec::new();
+    // In this order, a project comes before those that are nested in it.
+    for entry in index(&site.accounts).into_values() {
+        let Some((name, own)) = visibility(entry) else {
+            continue;
+        };
+        let outer = removal::outer_names(&name).find_map(|outer| wanted.get(outer));
+        let is_shown = outer.is_some_and(|outer| *outer > own) && !wanted.contains_key(&name);
+        if !is_shown || !site.occupied.contains(&name) {
+            continue;
+        }
+        warnings.push(format!(
+            "project {name} stays without members, because its images would take the visibility of \
+             the project around it; delete its repositories at this site"
+        ));
+        let spec = Some(Spec::Project(Project {
+            visibility: own,
+            ..Project::default()
+        }));
+        wanted.insert(name.clone(), own);
+        export.entries.push(Entry {
+            resource: Some(Resource { name, spec }),
+            ..entry.clone()
+        });
+    }
+    warnings
 }
 
 /// Returns each key with its value before and after.
