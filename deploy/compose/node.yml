@@ -19,13 +19,11 @@ auth:
     realm: Roadstead
     path: /secrets/htpasswd
 access:
+  # Everyone else gets access through projects.
   rules:
     - repositories: ["**"]
-      users: ["*"]
-      actions: [pull, push, delete]
-    # These users can also open /ui/admin.
-    - repositories: ["**"]
       users: [admin]
+      groups: [roadstead-admins]
       actions: [admin]
 http:
   addr: :5000

@@ -124,6 +124,26 @@ class Installation(Case):
         self.assertEqual(client.pull(), layer)
         self.assertIn("5GiB", release.roadstead(0, "policy", "show"))
 
+    def test_generated_administrator_keeps_the_password_across_upgrades(self) -> None:
+        release = Release(self, "generated")
+        self.assertIn("Choose one", release.upgrade("--set=service.type=NodePort", fails=True))
+        notes = release.upgrade("--set=service.type=NodePort,auth.generateAdmin=true")
+        self.assertIn("get secret roadstead-admin-generated", notes)
+        release.wait_for_rollout()
+        secret = release.secret("roadstead-admin-generated")
+        login = f"admin:{secret['password']}"
+        Client(release.address(0)).request("GET", "/v2/", 401)
+        layer = Client(release.address(0), user=login).push()
+        self.assertEqual(len(release.members(0)), 1)
+
+        release.upgrade("--set=config.log.level=debug")
+        release.wait_for_rollout()
+        self.assertEqual(release.secret("roadstead-admin-generated"), secret)
+        client = Client(release.address(0), user=login)
+        self.assertEqual(client.pull(), layer)
+        client.request("GET", "/ui/admin")
+        self.assertNotIn(secret["password"], "".join(release.cluster.logs(release.namespace)))
+
     def test_admin_api_accepts_the_administrator(self):
         release = Release(self, "admin")
         files = certificates("admin,127.0.0.1")
@@ -216,6 +236,9 @@ class Installation(Case):
         Client(release.address(0)).request("GET", "/v2/", 401)
         client(0, "admin").request("GET", "/ui/admin")
         client(0).request("GET", "/ui/admin", 403)
+        client(0).request("GET", "/v2/app/tags/list", 403)
+        project = {"kind": "Project", "name": "app", "members": [{"user": "alice", "role": "developer"}]}
+        release.roadstead(0, "apply", "-f", "-", stdin=json.dumps(project))
         layer = client(0).push()
 
         before = identity()
@@ -253,7 +276,7 @@ class Checks(Case):
             TYPO: "levle",
             "--set=policy.quota[0].size=1GiB": "correct the value `policy`",
             "--set=env[0].name=REGISTRY_CLUSTER_HEARTBEAT,env[0].value=never": "REGISTRY_CLUSTER_HEARTBEAT",
-            "--set=autoReplace=5 minutes": "REGISTRY_CLUSTER_AUTOREPLACE",
+            "--set=autoReplace=5 minutes": "cluster.autoreplace",
         }.items():
             self.assertIn(reason, release.refused_upgrade(setting))
         self.assertIsNone(release.secret("roadstead-config-check"))

@@ -24,10 +24,6 @@ def objects(rendered, kind):
     return [document for document in re.split(r"^---$", rendered, flags=re.M) if re.search(rf"^kind: {kind}$", document, re.M)]
 
 
-def variables(rendered):
-    return dict(re.findall(r'- name: (\w+)\s+value: "(.*)"', rendered))
-
-
 class Chart(unittest.TestCase):
     def test_default_and_example_values_pass_lint(self):
         helm("lint", "--strict", CHART)
@@ -38,9 +34,14 @@ class Chart(unittest.TestCase):
         for settings, reason in {
             "replicas=3": "requires shared storage",
             "auth.ldapSecret=s": "requires config.auth.ldap",
+            "config.auth=none,auth.htpasswdSecret=s": "would disable the login",
+            "config.auth=none,auth.generateAdmin=true": "would disable the login",
+            "config.auth=none,auth.oidcSecret=s": "requires config.auth.oidc",
+            "config.auth=htpasswd": "none",
+            "auth.generateAdmin=true,auth.htpasswdSecret=s": "provides the htpasswd file",
             "replicaCount=3": "replicaCount",
             "persistence.size=20GB": "size",
-            "ingress.enabled=true": "ingress.host is required",
+            "ingress.enabled=true,config.auth=none": "ingress.host is required",
             "config.storage.filesystem.rootdirectory=/tmp": "config.storage.filesystem is managed",
             "config.cluster.datadir=/tmp": "config.cluster.datadir is managed",
             "config.storage.s3.bucket=b,sharedVolume.existingClaim=c": "not both",
@@ -53,6 +54,35 @@ class Chart(unittest.TestCase):
         }.items():
             with self.subTest(settings):
                 self.assertIn(reason, render(settings, fails=True))
+
+    def test_an_exposed_registry_needs_a_choice_of_login(self) -> None:
+        ingress = "ingress.enabled=true,ingress.host=h"
+        for exposure in (ingress, "service.type=LoadBalancer", "service.type=NodePort"):
+            self.assertIn("Choose one", render(exposure, fails=True))
+        self.assertIn("Choose one", helm("template", CHART, "--is-upgrade", f"--set={ingress}", fails=True))
+        for empty in ("config.auth=null", "config.auth.sessionlifetime=1h", "config.auth.htpasswd=null", "config.access=null"):
+            self.assertIn("Choose one", render(ingress, empty, fails=True))
+        for choice, text in {
+            "config.auth=none": "auth: none",
+            "auth.generateAdmin=true": "htpasswd:",
+            "auth.htpasswdSecret=s,config.auth=null": "htpasswd:",
+            "config.auth.token.realm=r": "token:",
+            "config.access.tokenlifetime=5m": "access:",
+            "env[0].name=REGISTRY_AUTH_HTPASSWD_PATH,env[0].value=/p": "version:",
+        }.items():
+            self.assertIn(text, config(ingress, choice))
+
+    def test_a_job_generates_the_administrator_who_keeps_the_other_rules(self) -> None:
+        settings = ("auth.generateAdmin=true", "config.access.rules[0].users[0]=alice")
+        rendered = render(*settings)
+        self.assertEqual(rendered, render(*settings))
+        self.assertIn("--admin-password", "".join(objects(rendered, "Job")))
+        self.assertIn('secretName: "registry-roadstead-admin-generated"', objects(rendered, "StatefulSet")[0])
+        self.assertEqual(re.findall(r"users:\s+- (\w+)", config(*settings)), ["alice", "admin"])
+
+    def test_shipped_rules_grant_nothing_to_all_users(self) -> None:
+        for file in (HA_VALUES, DEPLOY / "compose/node.yml"):
+            self.assertEqual(re.findall(r"(?:users|anonymous): (.*)", file.read_text()), ["[admin]"])
 
     def test_a_daily_backup_stays_complete_unless_configured_otherwise(self):
         for settings in ((), (CLUSTER,), ("config.gc.trash=1h",), ("config.gc=null",)):
@@ -104,20 +134,18 @@ class Chart(unittest.TestCase):
         self.assertRegex(policies[0], r"5001}\]\s+from:\s+- podSelector:\s+matchLabels:\s+\S+ roadstead-job")
         self.assertIn("name: roadstead\n", policies[0].partition("5001")[2].partition("- ports")[0])
 
-    def test_new_settings_are_variables_that_yield_to_the_users_own(self):
-        self.assertEqual(variables(render(CLUSTER))["REGISTRY_CLUSTER_AUTOREPLACE"], "5m")
-        self.assertNotIn("AUTOREPLACE", render(CLUSTER, "config.cluster.autoreplace=1h"))
-        own = render(CLUSTER, "env[0].name=REGISTRY_CLUSTER_AUTOREPLACE,env[0].value=1h")
-        self.assertEqual(objects(own, "StatefulSet")[0].count("AUTOREPLACE"), 1)
-        self.assertNotRegex(render(), "AUTOREPLACE|BLOBCACHE|CLUSTER_ADMIN")
-        self.assertEqual(variables(render("blobCache.enabled=false"))["REGISTRY_STORAGE_BLOBCACHE_ENABLED"], "false")
-
-    def test_sick_members_forward_unless_configured_otherwise(self):
-        rendered = render(CLUSTER)
-        self.assertEqual(variables(rendered)["REGISTRY_CLUSTER_FORWARD"], "true")
-        # Release 0.3.0 ignores an unknown variable, but rejects an unknown key.
-        self.assertNotIn(b"forward", base64.b64decode(re.search(r"config.yml: (\S+)", rendered)[1]))
-        self.assertNotIn("FORWARD", render() + render(CLUSTER, "config.cluster.forward=false"))
+    def test_values_become_settings_that_yield_to_the_users_own(self) -> None:
+        for setting, text in {
+            "autoReplace=null": "autoreplace: 5m",
+            "config.cluster.autoreplace=1h": "autoreplace: 1h",
+            "config.cluster.name=n": "forward: true",
+            "config.cluster.forward=false": "forward: false",
+            "blobCache.enabled=false": "blobcache:\n    enabled: false",
+            "adminAPI.requireAuth=true,auth.generateAdmin=true,config.cluster.admin=null": "requireauth: true",
+        }.items():
+            self.assertIn(text, config(CLUSTER, setting))
+        self.assertNotRegex(config(), "autoreplace|forward|blobcache|admin")
+        self.assertEqual(re.findall(r"REGISTRY_\w+", objects(render("scanner.enabled=true"), "StatefulSet")[0]), ["REGISTRY_CONFIGURATION_PATH"])
 
     def test_probes_remove_and_then_kill_a_frozen_pod(self):
         rendered = render(CLUSTER)
@@ -155,14 +183,15 @@ class Chart(unittest.TestCase):
         (workers,), (nodes,) = objects(rendered, "Deployment"), objects(rendered, "StatefulSet")
         for pods in (workers, nodes):
             self.assertIn('secretName: "registry-roadstead-scanner-generated"', pods)
-            self.assertIn("/etc/roadstead/scanner/secret", pods)
+        self.assertIn("/etc/roadstead/scanner/secret", workers)
+        self.assertIn("secretfile: /etc/roadstead/scanner/secret", config("scanner.enabled=true"))
         self.assertIn("--registry=http://registry-roadstead:5000", workers)
         self.assertNotRegex(workers, "serviceAccountName|roadstead-config")
         self.assertRegex(rendered, r"5000}\]\s+from:\s+- podSelector:\s+matchLabels:\s+\S+ roadstead-scanner")
         self.assertIn("set scanner.url", render("scanner.enabled=true,tls.existingSecret=s", fails=True))
-        own = render("scanner.enabled=true,scanner.existingSecret=s,scanner.databases={mirror/db:2}")
+        own = render("scanner.enabled=true,scanner.existingSecret=s")
         self.assertEqual([secret for secret in objects(own, "Secret") if "-scanner" in secret], [])
-        self.assertIn("mirror/db:2", variables(own)["REGISTRY_SCANNING_DATABASES"])
+        self.assertRegex(config("scanner.enabled=true,scanner.databases={mirror/db:2}"), r"databases:\s+- mirror/db:2")
 
     def test_openshift_assigns_the_default_user_but_not_a_chosen_one(self):
         def detected(*settings):
@@ -186,7 +215,7 @@ class Chart(unittest.TestCase):
         self.assertEqual(render("scanner.enabled=true"), render("scanner.enabled=true"))
 
     def test_common_labels_reach_every_object_and_pod_but_no_immutable_field(self):
-        settings = (CLUSTER, "serviceMonitor.enabled=true,ingress.enabled=true,ingress.host=h")
+        settings = (CLUSTER, "serviceMonitor.enabled=true,ingress.enabled=true,ingress.host=h,auth.generateAdmin=true")
         plain, labelled = render(*settings), render(*settings, "commonLabels.team=platform")
         for document in objects(labelled, r"\w+"):
             has_pods = bool(re.search(r"^kind: (Job|StatefulSet)", document, re.M))
@@ -253,7 +282,7 @@ class Chart(unittest.TestCase):
         self.assertIn(b"/etc/roadstead/tls/tls.crt", base64.b64decode(re.search(r"config.yml: (\S+)", rendered)[1]))
 
     def test_ingress_accepts_large_layers_and_uses_the_protocol_of_the_pods(self):
-        ingress = "ingress.enabled=true,ingress.host=registry.example.com"
+        ingress = "ingress.enabled=true,ingress.host=registry.example.com,config.auth=none"
         self.assertIn('proxy-body-size: "0"', render(ingress))
         self.assertNotIn("backend-protocol", render(ingress))
         self.assertIn("backend-protocol: HTTPS", render(ingress, "tls.existingSecret=s"))
@@ -266,7 +295,7 @@ class Chart(unittest.TestCase):
         self.assertIn("readinessProbe", maintenance)
 
     def test_notes_warn_only_without_authentication(self):
-        for values, warns in {"{}": True, "config: {access: {rules: []}}": False}.items():
+        for values, warns in {"{}": True, "config: {auth: none}": True, "config: {access: {rules: []}}": False}.items():
             notes = helm("install", "registry", CHART, "--dry-run=client", "--values=-", stdin=values)
             self.assertEqual("authentication is disabled" in notes, warns)
 
@@ -284,10 +313,10 @@ class Chart(unittest.TestCase):
             self.assertIn(f"mountPath: /etc/roadstead/{source},", rendered)
             self.assertIn('secretName: "mine"', rendered)
 
-    def test_key_file_is_mounted_where_the_variable_names_it(self):
-        self.assertNotIn("KEYFILE", render())
+    def test_key_file_is_mounted_where_the_configuration_names_it(self):
+        self.assertNotIn("keyfile", config())
         rendered = render("secrets.existingSecret=mine")
-        self.assertEqual(variables(rendered)["REGISTRY_SECRETS_KEYFILE"], "/etc/roadstead/secrets/keys")
+        self.assertIn("keyfile: /etc/roadstead/secrets/keys", config("secrets.existingSecret=mine"))
         self.assertIn("{name: secrets, mountPath: /etc/roadstead/secrets, readOnly: true}", rendered)
         self.assertRegex(rendered, r'- name: secrets\s+secret: {secretName: "mine"')
 

@@ -67,7 +67,10 @@ blobCache:
   # A volume source to mount at the directory, such as {emptyDir: {sizeLimit: 60Gi}}.
   volume: {}
 
+# An Ingress, a load balancer or a node port requires a login. To serve everyone instead, set config.auth to none.
 auth:
+  # Creates the administrator admin, and keeps the password in the Secret NAME-admin-generated.
+  generateAdmin: false
   # A Secret whose key "htpasswd" holds bcrypt entries.
   htpasswdSecret: ""
   # A Secret with the key "bindpassword", for config.auth.ldap. See docs/guides/sign-in.md.
@@ -113,12 +116,12 @@ service:
 # Set it only while the cluster has no quorum, so that a survivor serves pulls by digest.
 pinnedPod: ""
 
-# The admin API for `roadstead login`, on its own Service. Requires config.access.
+# The admin API for `roadstead login`, on its own Service. Requires config.access or auth.generateAdmin.
 adminAPI:
   enabled: false
   # A kubernetes.io/tls Secret for the name that clients use. Defaults to the certificate of tls.existingSecret.
   tlsSecret: ""
-  # Also requires a login on the loopback port, which sidecars and `kubectl exec` use.
+  # Requires a login also for commands that run through `kubectl exec`.
   requireAuth: false
   service:
     type: ClusterIP
@@ -224,7 +227,7 @@ extraVolumes: []
 extraVolumeMounts: []
 podAnnotations: {}
 podLabels: {}
-# Containers to add to each pod. They can reach the admin port on loopback.
+# Containers to add to each pod.
 initContainers: []
 sidecars: []
 # Labels for every object and pod. They are not added to selectors or volume claims.

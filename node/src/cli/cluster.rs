@@ -53,7 +53,7 @@ enum Command {
     RepairMarker(marker::Arguments),
     /// Generate a CA and certificates for nodes and operators (offline).
     Certs(certs::Arguments),
-    /// Store a peer certificate or scanner secret in a Kubernetes Secret unless it exists (runs in a pod).
+    /// Store a peer certificate, scanner secret or password in a Kubernetes Secret unless it exists (runs in a pod).
     CreateSecret(secret::Arguments),
 }
 

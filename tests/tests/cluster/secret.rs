@@ -26,9 +26,8 @@ fn secret_is_sent_only_to_the_trusted_server_and_may_exist() {
         StreamOwned::new(ServerConnection::new(Arc::clone(&config)).unwrap(), stream)
     });
     let port = reqwest::Url::parse(&server.url()).unwrap().port().unwrap();
-    let create = || {
-        let line = "cluster create-secret peers --ca ca --certificate certificate --key key \
-                    --service-account .";
+    let create_from = |files: &str| {
+        let line = format!("cluster create-secret peers {files} --service-account .");
         let output = process::command()
             .args(line.split(' '))
             .current_dir(&directory)
@@ -37,6 +36,7 @@ fn secret_is_sent_only_to_the_trusted_server_and_may_exist() {
             .output();
         CliOutput::from(output.unwrap())
     };
+    let create = || create_from("--ca ca --certificate certificate --key key");
 
     assert_eq!(create().expect_exit(0).stdout, "created Secret peers\n");
     let request = server.deliveries().remove(0);
@@ -47,11 +47,16 @@ fn secret_is_sent_only_to_the_trusted_server_and_may_exist() {
         secret["stringData"],
         json!({ "ca.crt": "ca\n", "tls.crt": "certificate\n", "tls.key": "key\n" })
     );
+    create_from("--admin-password key").expect_exit(0);
+    let secret: Value = serde_json::from_slice(&server.deliveries()[1].body).unwrap();
+    assert_eq!(secret["stringData"]["password"], "key");
+    let entry = secret["stringData"]["htpasswd"].as_str().unwrap();
+    assert!(bcrypt::verify("key", entry.trim().strip_prefix("admin:").unwrap()).unwrap());
     server.respond_with(409);
     assert!(create().expect_exit(0).stdout.contains("already exists"));
     server.respond_with(403);
     create().expect_failure(1, &["403"]);
     write("ca.crt", &issue().cert.pem());
     create().expect_failure(1, &["cannot create Secret peers"]);
-    assert_eq!(server.deliveries().len(), 3);
+    assert_eq!(server.deliveries().len(), 4);
 }

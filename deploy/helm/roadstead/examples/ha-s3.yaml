@@ -19,13 +19,11 @@ config:
     # be any client, so narrow this to the Ingress controller or set networkPolicy.clientsFrom.
     trustedproxies: [10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16, "fc00::/7"]
   access:
+    # Everyone else gets access through projects.
     rules:
       - repositories: ["**"]
-        users: ["*"]
-        actions: [pull, push, delete]
-      # These users can also open /ui/admin.
-      - repositories: ["**"]
         users: [admin]
+        groups: [roadstead-admins]
         actions: [admin]
   gc:
     backupretention: 48h

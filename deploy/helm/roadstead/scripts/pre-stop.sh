@@ -60,8 +60,7 @@ while [ "$(date +%s)" -lt $deadline ] && ! is_uninstalled; do
         status=unavailable
     fi
     case $status in
-    # Status 2 means that the image predates the command.
-    0 | 2) break ;;
+    0) break ;;
     1)
         failures=0 last_needed=$(date +%s)
         # Kubernetes discards the output of hooks, so write to the container's log.

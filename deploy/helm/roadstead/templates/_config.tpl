@@ -18,7 +18,48 @@
 {{ if kindIs "map" .Values.policy }}{{ toYaml .Values.policy }}{{ else }}{{ .Values.policy | default "" }}{{ end }}
 {{- end }}
 
+{{/* Non-empty if the values configure a login. The chart cannot see into envFrom. */}}
+{{- define "roadstead.hasLogin" -}}
+{{- $sources := pick .Values.auth "htpasswdSecret" "generateAdmin" | values -}}
+{{- $sources = append $sources .Values.config.access -}}
+{{- if kindIs "map" .Values.config.auth -}}
+  {{- $sources = concat $sources (pick .Values.config.auth "htpasswd" "token" "ldap" "oidc" "workloads" | values) -}}
+{{- end -}}
+{{- range .Values.env -}}
+  {{- if regexMatch "^REGISTRY_(ACCESS|AUTH_(HTPASSWD|TOKEN|LDAP|OIDC|WORKLOADS))(_|$)" .name -}}
+    {{- $sources = concat $sources (list .value .valueFrom) -}}
+  {{- end -}}
+{{- end -}}
+{{- if compact $sources }}true{{ end -}}
+{{- end }}
+
+{{/* Non-empty if the operator has chosen to serve without a login. */}}
+{{- define "roadstead.isOpen" -}}
+{{- $auth := .Values.config.auth -}}
+{{- if kindIs "map" $auth }}{{ if hasKey $auth "none" }}true{{ end }}{{ else if $auth }}true{{ end -}}
+{{- end }}
+
+{{- define "roadstead.validateAuth" -}}
+{{- $isExposed := or .Values.ingress.enabled (has .Values.service.type (list "LoadBalancer" "NodePort")) -}}
+{{- if and $isExposed (not (include "roadstead.hasLogin" .)) (not (include "roadstead.isOpen" .)) -}}
+  {{- fail "an Ingress, a load balancer or a node port would let anyone push and delete images. Choose one: auth.generateAdmin=true generates an administrator; auth.htpasswdSecret, config.auth or config.access configures your own login; config.auth=none serves everyone" -}}
+{{- end -}}
+{{- $auth := kindIs "map" .Values.config.auth | ternary .Values.config.auth dict -}}
+{{- if and (include "roadstead.isOpen" .) (or .Values.auth.htpasswdSecret .Values.auth.generateAdmin) -}}
+  {{- fail "config.auth=none would disable the login of auth.htpasswdSecret or auth.generateAdmin; remove one of them, such as with config.auth=null" -}}
+{{- end -}}
+{{- if and .Values.auth.generateAdmin (or .Values.auth.htpasswdSecret $auth.htpasswd $auth.token) -}}
+  {{- fail "auth.generateAdmin provides the htpasswd file, so it cannot be used with auth.htpasswdSecret, config.auth.htpasswd or config.auth.token" -}}
+{{- end -}}
+{{- range list "ldap" "oidc" -}}
+  {{- if and (get $.Values.auth (print . "Secret")) (not (get $auth .)) -}}
+    {{- fail (printf "auth.%sSecret requires config.auth.%s; see docs/guides/sign-in.md" . .) -}}
+  {{- end -}}
+{{- end -}}
+{{- end }}
+
 {{- define "roadstead.validate" -}}
+{{- include "roadstead.validateAuth" . -}}
 {{- if and (gt (int .Values.replicas) 1) (not (include "roadstead.clustered" .)) -}}
   {{- fail "more than one replica requires shared storage, because pods replicate metadata but not blobs: configure an object store in config.storage (see examples/ha-s3.yaml) or set sharedVolume.existingClaim" -}}
 {{- end -}}
@@ -50,8 +91,8 @@
   {{- end -}}
 {{- end -}}
 {{- with .Values.adminAPI -}}
-  {{- if and (or .enabled .requireAuth) (not $.Values.config.access) -}}
-    {{- fail "adminAPI requires config.access, which decides who is an administrator; see examples/ha-s3.yaml" -}}
+  {{- if and (or .enabled .requireAuth) (not (or $.Values.config.access $.Values.auth.generateAdmin)) -}}
+    {{- fail "adminAPI requires config.access or auth.generateAdmin, which decides who is an administrator; see examples/ha-s3.yaml" -}}
   {{- end -}}
   {{- if and .enabled (not (or .tlsSecret $.Values.tls.existingSecret ($.Values.config.http).tls)) -}}
     {{- fail "adminAPI.enabled requires a certificate: set adminAPI.tlsSecret or tls.existingSecret" -}}
@@ -66,11 +107,6 @@
     {{- if not $isWritable -}}
       {{- fail "blobCache.directory is not on a volume of the pod: set blobCache.volume, or use a path in /var/lib/registry or extraVolumeMounts" -}}
     {{- end -}}
-  {{- end -}}
-{{- end -}}
-{{- range list "ldap" "oidc" -}}
-  {{- if and (get $.Values.auth (print . "Secret")) (not (get ($.Values.config.auth | default dict) .)) -}}
-    {{- fail (printf "auth.%sSecret requires config.auth.%s; see docs/guides/sign-in.md" . .) -}}
   {{- end -}}
 {{- end -}}
 {{- $managed := dict
@@ -93,9 +129,10 @@ storage:
   filesystem:
     rootdirectory: {{ empty .Values.sharedVolume.existingClaim | ternary "/var/lib/registry" (print "/mnt/shared/" (dig "directory" "registry" .Values.sharedVolume) | clean | quote) }}
 {{- end }}
-{{- if or .Values.auth.htpasswdSecret .Values.auth.ldapSecret .Values.auth.oidcSecret }}
+{{- $hasPasswords := or .Values.auth.htpasswdSecret .Values.auth.generateAdmin }}
+{{- if or $hasPasswords .Values.auth.ldapSecret .Values.auth.oidcSecret }}
 auth:
-  {{- if .Values.auth.htpasswdSecret }}
+  {{- if $hasPasswords }}
   htpasswd:
     realm: Roadstead
     path: /etc/roadstead/auth/htpasswd
@@ -142,13 +179,68 @@ cluster:
   {{- end }}
 {{- end }}
 
+{{/* The settings that values imply, by key. Each applies unless config sets the same key. */}}
+{{- define "roadstead.defaults" -}}
+{{- with .Values.blobCache }}
+storage.blobcache.enabled: {{ toJson .enabled }}
+storage.blobcache.size: {{ toJson .size }}
+storage.blobcache.directory: {{ include "roadstead.cacheDirectory" $ | toJson }}
+{{- end }}
+{{- if include "roadstead.clustered" . }}
+cluster.autoreplace: {{ .Values.autoReplace | default "5m" | toJson }}
+# A rollout waits for unready pods, so a sick pod must stay ready.
+cluster.forward: true
+{{- end }}
+{{- if (.Values.scanner).enabled }}
+scanning.secretfile: /etc/roadstead/scanner/secret
+  {{- with .Values.scanner.databases }}
+scanning.databases: {{ toJson . }}
+  {{- end }}
+{{- end }}
+{{- if (.Values.secrets).existingSecret }}
+secrets.keyfile: /etc/roadstead/secrets/keys
+{{- end }}
+{{- with .Values.adminAPI }}
+  {{- if .enabled }}
+cluster.admin.listen: ":5056"
+  {{- end }}
+  {{- if and .enabled .tlsSecret }}
+cluster.admin.tls.certificate: /etc/roadstead/admin/tls.crt
+cluster.admin.tls.key: /etc/roadstead/admin/tls.key
+  {{- end }}
+  {{- /* A written false would open the loopback port to every container of the pod. */}}
+  {{- if .requireAuth }}
+cluster.admin.requireauth: true
+  {{- end }}
+{{- end }}
+{{- end }}
+
 {{- define "roadstead.config" -}}
 {{- include "roadstead.validate" . -}}
 {{- $base := include "roadstead.baseConfig" . | fromYaml -}}
 {{- /* These settings come last, so that an empty section in config cannot disable HTTPS, the policy or backups. */ -}}
 {{- $last := pick $base "http" "policy" -}}
 {{- if not .Values.config.gc }}{{ $_ := set $last "gc" $base.gc }}{{ end -}}
-{{ mergeOverwrite (deepCopy $base) (deepCopy .Values.config) $last | toYaml }}
+{{- $own := deepCopy .Values.config -}}
+{{- if not $own.auth }}{{ $_ := unset $own "auth" }}{{ end -}}
+{{- $config := mergeOverwrite (deepCopy $base) $own $last -}}
+{{- range $key, $value := include "roadstead.defaults" . | fromYaml -}}
+  {{- if or $value (kindIs "bool" $value) -}}
+    {{- $section := $config -}}
+    {{- $path := splitList "." $key -}}
+    {{- range initial $path -}}
+      {{- if not (get $section .) }}{{ $_ := set $section . dict }}{{ end -}}
+      {{- $section = get $section . -}}
+    {{- end -}}
+    {{- if kindIs "invalid" (index $section (last $path)) }}{{ $_ := set $section (last $path) $value }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{- if .Values.auth.generateAdmin -}}
+  {{- $rule := dict "repositories" (list "**") "users" (list "admin") "groups" (list "roadstead-admins") "actions" (list "admin") -}}
+  {{- $access := $config.access | default dict -}}
+  {{- $_ := set $config "access" (set $access "rules" (append ($access.rules | default list) $rule)) -}}
+{{- end -}}
+{{ toYaml $config }}
 {{- end }}
 
 {{/* The data of the configuration Secret. scripts/keep-config.sh reads the checksum. */}}

@@ -56,6 +56,10 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 {{- end }}
 
+{{- define "roadstead.adminSecret" -}}
+{{ include "roadstead.name" . }}-admin-generated
+{{- end }}
+
 {{/* The namespace and labels of an object. Takes the root context and the object's own labels. */}}
 {{- define "roadstead.metadataWith" -}}
 {{- $root := first . -}}

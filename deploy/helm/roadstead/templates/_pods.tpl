@@ -58,6 +58,7 @@ priorityClassName: {{ quote . }}
 {{- $secrets := dict "config" (print (include "roadstead.name" .) "-config") }}
 {{- if include "roadstead.clustered" . }}{{ $_ := set $secrets "peer" (include "roadstead.peerSecret" .) }}{{ end }}
 {{- with .Values.auth.htpasswdSecret }}{{ $_ := set $secrets "auth" . }}{{ end }}
+{{- if .Values.auth.generateAdmin }}{{ $_ := set $secrets "auth" (include "roadstead.adminSecret" .) }}{{ end }}
 {{- with .Values.auth.ldapSecret }}{{ $_ := set $secrets "ldap" . }}{{ end }}
 {{- with .Values.auth.oidcSecret }}{{ $_ := set $secrets "oidc" . }}{{ end }}
 {{- if (.Values.scanner).enabled }}{{ $_ := set $secrets "scanner" (include "roadstead.scannerSecret" .) }}{{ end }}
@@ -70,43 +71,4 @@ priorityClassName: {{ quote . }}
 {{/* The blob cache's directory, or nothing for the default. */}}
 {{- define "roadstead.cacheDirectory" -}}
 {{- with .Values.blobCache }}{{ .directory | default (empty .volume | ternary "" "/var/cache/roadstead") }}{{ end -}}
-{{- end }}
-
-{{/*
-Settings that release 0.2.0 does not know. The pods of charts before 0.5.0 keep no copy of the configuration
-file, and would reject them there during an upgrade. A setting in `config` or `env` takes precedence.
-*/}}
-{{- define "roadstead.settings" -}}
-{{- $cache := .Values.blobCache | default dict -}}
-{{- $settings := dict "storage.blobcache.size" $cache.size "storage.blobcache.directory" (include "roadstead.cacheDirectory" .) -}}
-{{- if kindIs "bool" $cache.enabled }}{{ $_ := set $settings "storage.blobcache.enabled" (toString $cache.enabled) }}{{ end -}}
-{{- if include "roadstead.clustered" . }}{{ $_ := set $settings "cluster.autoreplace" (.Values.autoReplace | default "5m") }}{{ end -}}
-{{- /* A rollout waits for unready pods, so a sick pod must stay ready. */ -}}
-{{- if include "roadstead.clustered" . }}{{ $_ := set $settings "cluster.forward" "true" }}{{ end -}}
-{{- if (.Values.scanner).enabled -}}
-  {{- $_ := set $settings "scanning.secretfile" "/etc/roadstead/scanner/secret" -}}
-  {{- with .Values.scanner.databases }}{{ $_ := set $settings "scanning.databases" (toJson .) }}{{ end -}}
-{{- end -}}
-{{- if (.Values.secrets).existingSecret }}{{ $_ := set $settings "secrets.keyfile" "/etc/roadstead/secrets/keys" }}{{ end -}}
-{{- with .Values.adminAPI -}}
-  {{- if .enabled }}{{ $_ := set $settings "cluster.admin.listen" ":5056" }}{{ end -}}
-  {{- if and .enabled .tlsSecret -}}
-    {{- $_ := set $settings "cluster.admin.tls.certificate" "/etc/roadstead/admin/tls.crt" -}}
-    {{- $_ := set $settings "cluster.admin.tls.key" "/etc/roadstead/admin/tls.key" -}}
-  {{- end -}}
-  {{- $_ := set $settings "cluster.admin.requireauth" .requireAuth -}}
-{{- end -}}
-{{- range $key, $value := $settings -}}
-  {{- $name := print "REGISTRY_" ($key | replace "." "_" | upper) -}}
-  {{- $configured := $.Values.config -}}
-  {{- range splitList "." $key -}}
-    {{- if kindIs "map" $configured }}{{ $configured = index $configured . }}{{ else }}{{ $configured = index (dict) "" }}{{ end -}}
-  {{- end -}}
-  {{- $isSet := not (kindIs "invalid" $configured) -}}
-  {{- range $.Values.env }}{{ if eq .name $name }}{{ $isSet = true }}{{ end }}{{ end -}}
-  {{- if and $value (not $isSet) }}
-- name: {{ $name }}
-  value: {{ quote $value }}
-  {{- end -}}
-{{- end -}}
 {{- end }}

@@ -27,7 +27,7 @@ data:
     (dict "name" "REGISTRY_CLUSTER_ADVERTISE" "value" (print $name "-0." (include "roadstead.peerDomain" .) ":7400"))
     (dict "name" "REGISTRY_CLUSTER_MEMBERS" "value" (include "roadstead.members" .))) }}
 {{- end }}
-{{- $variables = concat $variables (include "roadstead.settings" . | fromYamlArray) (.Values.env | default list | deepCopy) }}
+{{- $variables = concat $variables (.Values.env | default list | deepCopy) }}
 {{- $envFrom := .Values.envFrom | default list | deepCopy }}
 {{- range concat $variables $envFrom }}
   {{- range pick (.valueFrom | default .) "secretKeyRef" "configMapKeyRef" "secretRef" "configMapRef" }}

@@ -1,6 +1,6 @@
 {{- $forPeers := and (include "roadstead.generatesPeerSecret" .) (include "roadstead.jobOwnsSecret" (list . "peer")) }}
 {{- $forScanners := and (.Values.scanner).enabled (not (.Values.scanner).existingSecret) (include "roadstead.jobOwnsSecret" (list . "scanner")) }}
-{{- if or $forPeers $forScanners }}
+{{- if or $forPeers $forScanners .Values.auth.generateAdmin }}
 {{- $name := print (include "roadstead.name" .) "-certs" }}
 {{- $events := "pre-install,pre-upgrade" }}
 apiVersion: v1
@@ -48,6 +48,13 @@ subjects:
 {{ include "roadstead.job" (dict
   "root" . "name" "secret" "script" "create-scanner-secret.sh" "events" $events
   "env" (dict "SECRET" (include "roadstead.scannerSecret" .)) "volumes" $volumes "mounts" $mounts
+  "account" $name "usesAPI" true "retries" 3) }}
+{{- end }}
+{{- if .Values.auth.generateAdmin }}
+---
+{{ include "roadstead.job" (dict
+  "root" . "name" "admin" "script" "create-admin-secret.sh" "events" $events
+  "env" (dict "SECRET" (include "roadstead.adminSecret" .))
   "account" $name "usesAPI" true "retries" 3) }}
 {{- end }}
 {{- end }}

@@ -75,9 +75,6 @@ spec:
               valueFrom:
                 configMapKeyRef: {name: {{ $name }}-members, key: members}
             {{- end }}
-            {{- with include "roadstead.settings" . }}
-            {{- trim . | nindent 12 }}
-            {{- end }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

@@ -1,5 +1,5 @@
-//! `roadstead cluster create-secret`: stores a peer certificate or the scanners' secret in a
-//! Kubernetes Secret.
+//! `roadstead cluster create-secret`: stores a peer certificate, the scanners' secret or the
+//! administrator's password in a Kubernetes Secret.
 //!
 //! The Helm chart runs it in a Job, so that rendering the chart does not generate a new secret.
 
@@ -13,6 +13,7 @@ use roadstead_tls::{ServerVerifier, read_certificates};
 use serde_json::{Value, json};
 
 use crate::base::error::with_causes;
+use crate::cli::htpasswd;
 use crate::cli::limits::{KUBERNETES_ERROR_BYTES_MAX, KUBERNETES_TIMEOUT};
 use crate::cli::remote::{CliError, Output, print_either};
 
@@ -21,17 +22,20 @@ pub(super) struct Arguments {
     /// Name of the Secret, in the pod's namespace.
     name: String,
     /// CA certificate to store as `ca.crt`.
-    #[arg(long, value_name = "FILE", required_unless_present = "scanner_secret")]
+    #[arg(long, value_name = "FILE", required_unless_present = "instead")]
     ca: Option<PathBuf>,
     /// Certificate to store as `tls.crt`.
-    #[arg(long, value_name = "FILE", required_unless_present = "scanner_secret")]
+    #[arg(long, value_name = "FILE", required_unless_present = "instead")]
     certificate: Option<PathBuf>,
     /// Private key to store as `tls.key`.
-    #[arg(long, value_name = "FILE", required_unless_present = "scanner_secret")]
+    #[arg(long, value_name = "FILE", required_unless_present = "instead")]
     key: Option<PathBuf>,
     /// Scanner secret to store as `secret`, instead of a certificate.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["ca", "certificate", "key"])]
+    #[arg(long, value_name = "FILE", group = "instead", conflicts_with_all = ["ca", "certificate", "key"])]
     scanner_secret: Option<PathBuf>,
+    /// Password of the user `admin` to store as `password` and `htpasswd`, instead of a certificate.
+    #[arg(long, value_name = "FILE", group = "instead", conflicts_with_all = ["ca", "certificate", "key"])]
+    admin_password: Option<PathBuf>,
     /// Directory with the service account's `token`, `ca.crt` and `namespace`.
     #[arg(
         long,
@@ -88,6 +92,11 @@ fn document(arguments: &Arguments) -> Result<Value, CliError> {
         if let Some(file) = file {
             data[key] = json!(read(file)?);
         }
+    }
+    if let Some(file) = &arguments.admin_password {
+        let input = read(file)?;
+        data["password"] = json!(htpasswd::password(&input)?);
+        data["htpasswd"] = json!(htpasswd::entry("admin", &input)? + "\n");
     }
     Ok(json!({
         "apiVersion": "v1",
