@@ -5,6 +5,7 @@ mod documents;
 mod formats;
 mod idle;
 mod notices;
+mod paths;
 mod projects;
 mod receivers;
 mod replication;

@@ -77,3 +77,5 @@ pub(super) const CHOSEN_STEPS: u64 = 6;
 
 /// An account stores what its OpenID Connect provider last said, and an encrypted refresh token.
 pub const PROVIDER_CHECKS: u64 = 7;
+/// The path of every webhook's URL can be encrypted, not only that of a chat.
+pub const SECRET_PATHS: u64 = 7;

@@ -10,7 +10,7 @@ use roadstead_proto::rpc::resources::{Kind, Settings};
 use serde_json::{Value, json};
 
 pub(crate) use self::keys::{Keyring, Keys};
-use crate::config::resources::settings::secrets::{self, IN_URL, STORED, Secrets};
+use crate::config::resources::settings::secrets::{self, IN_URL, Paths, STORED, Secrets};
 
 /// Identifies the resource that secrets belong to.
 #[derive(Debug, Clone, Copy)]
@@ -47,6 +47,53 @@ pub(crate) fn open(keys: &Keys, owner: Owner<'_>, stored: &Settings) -> Result<S
     Ok(opened.to_string())
 }
 
+/// Returns a stored webhook with the path of its URL among the secrets.
+pub(crate) fn with_secret_path(
+    keys: &Keys,
+    owner: Owner<'_>,
+    stored: &Settings,
+) -> Result<Settings, String> {
+    let mut visible = keys_of(stored)?;
+    let url = visible["url"].clone();
+    secrets::take(&mut visible, Paths::All);
+    let mut converted = stored.clone();
+    if visible["url"] != url {
+        converted.json = open(keys, owner, stored)?;
+        seal(keys, owner, None, &mut converted, Paths::All)?;
+    }
+    Ok(converted)
+}
+
+/// Like [`seal`], for a webhook whose path becomes a secret too. `current` and the placeholders in
+/// `wanted` may be from a time when it was not one.
+pub(crate) fn seal_with_path(
+    keys: &Keys,
+    owner: Owner<'_>,
+    current: Option<&Settings>,
+    wanted: &mut Settings,
+) -> Result<(), String> {
+    let converted = current.and_then(|stored| with_secret_path(keys, owner, stored).ok());
+    let opened = converted.as_ref().and_then(|it| open(keys, owner, it).ok());
+    let opened: Value = serde_json::from_str(&opened.unwrap_or_default()).unwrap_or_default();
+    let mut given = keys_of(wanted)?;
+    let url = given["url"].as_str().unwrap_or_default();
+    let before_query = url.strip_suffix(STORED).filter(|it| it.ends_with('?'));
+    if let Some(start) = before_query {
+        if !(opened["url"].as_str()).is_some_and(|stored| stored.starts_with(start)) {
+            return seal(keys, owner, current, wanted, Paths::OfChats);
+        }
+        given["url"] = opened["url"].clone();
+        wanted.json = given.to_string();
+    }
+    // Secrets that cannot be decrypted stay bound to the URL as it is stored.
+    let paths = if converted.is_none() && wanted.json.contains(STORED) {
+        Paths::OfChats
+    } else {
+        Paths::All
+    };
+    seal(keys, owner, converted.as_ref().or(current), wanted, paths)
+}
+
 /// Moves the secrets of `wanted` into its ciphertext. Those given as [`STORED`] come from `current`.
 /// If no secret changes, neither does the ciphertext.
 pub(crate) fn seal(
@@ -54,9 +101,10 @@ pub(crate) fn seal(
     owner: Owner<'_>,
     current: Option<&Settings>,
     wanted: &mut Settings,
+    paths: Paths,
 ) -> Result<(), String> {
     let mut visible = keys_of(wanted)?;
-    let mut given = secrets::take(&mut visible);
+    let mut given = secrets::take(&mut visible, paths);
     (wanted.json, wanted.sealed) = (visible.to_string(), Default::default());
     if given.is_empty() {
         return Ok(());
@@ -65,7 +113,8 @@ pub(crate) fn seal(
     let nothing = Settings::default();
     let current = current.unwrap_or(&nothing);
     let mut before = keys_of(current).unwrap_or_default();
-    let (held, stored) = (secrets::take(&mut before), decrypt(keys, owner, current));
+    let held = secrets::take(&mut before, Paths::OfChats);
+    let stored = decrypt(keys, owner, current);
     // A new path or query is a new destination too.
     let keeps_url = IN_URL.iter().all(|name| {
         let former = stored.as_ref().ok().and_then(|it| it.0.get(*name));
@@ -133,7 +182,7 @@ mod tests {
             json: json.to_owned(),
             ..Settings::default()
         };
-        seal(&keys, OWNER, None, &mut stored).unwrap();
+        seal(&keys, OWNER, None, &mut stored, Paths::OfChats).unwrap();
         assert!(!stored.json.contains("hunter2"));
         assert!(open(&keys, OWNER, &stored).unwrap().contains("hunter2"));
 

@@ -20,6 +20,7 @@ pub(crate) mod limits;
 mod operation;
 mod ownership;
 mod parts;
+pub(crate) mod plain_paths;
 mod plan;
 mod prefixes;
 pub(crate) mod preview;

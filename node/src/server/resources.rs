@@ -6,7 +6,7 @@ use super::Environment;
 use crate::base::task::SpawnBoxed;
 use crate::http::Guard;
 use crate::maintenance::repository_policy::Policies;
-use crate::manage::resources::{Resources, SettingsHandler};
+use crate::manage::resources::{Resources, SettingsHandler, plain_paths};
 
 pub(super) fn start(
     environment: &Environment<'_>,
@@ -26,6 +26,8 @@ pub(super) fn start(
     environment
         .runtime
         .spawn_boxed(crate::manage::resources::expiry::watch(metadata.clone()));
+    let encrypting = plain_paths::watch(metadata.clone(), environment.keyring.clone());
+    environment.runtime.spawn_boxed(encrypting);
     let oidc = environment.config.sign_in.oidc.as_ref();
     let resources = resources.with_username_claim(oidc.map(|it| &*it.provider.username_claim));
     let databases = environment.config.scanning.databases.iter();

@@ -82,10 +82,11 @@ fn a_stored_secret_cannot_be_sent_elsewhere() {
     let registry = start(Setup::default());
     apply(&registry, json!([signed(&receiver), upstream(&origin)]));
     let (hook, hub) = (get(&registry, "webhooks"), get(&registry, "upstreams"));
+    let hidden = |receiver: &Receiver| receiver.url().replace("events", "(stored)");
     for changed in [
-        hook.replace(&receiver.url(), &other.url()),
-        hook.replace("/events", "/relay"),
-        hook.replace("?(stored)", "?token=another"),
+        hook.replace(&hidden(&receiver), &hidden(&other)),
+        hook.replace("/(stored)", "/relay?token=query-secret"),
+        hook.replace("/(stored)", "/events?token=another"),
         hub.replace(&url(&origin), &other.url()),
         format!("{}\ntrustedrealms: ['{}']\n", hub.trim_end(), other.url()),
     ] {

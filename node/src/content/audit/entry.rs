@@ -13,6 +13,10 @@ pub(crate) fn entry(event: Event) -> AuditEntry {
         let text = |key: &str| notice.texts.get(key).map_or("", String::as_str);
         call.arguments = format!("id={} repositories={}", text("id"), text("repositories"));
     }
+    // Stored entries of earlier releases have the paths.
+    if call.method.ends_with("Webhook") {
+        call.arguments = super::hide_paths(&call.arguments);
+    }
     AuditEntry {
         sequence: event.sequence,
         at_unix_ms: event.at_unix_ms,

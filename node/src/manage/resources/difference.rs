@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_proto::rpc::resources::Resource;
+use roadstead_cluster::resources::kind_of;
+use roadstead_proto::rpc::resources::{Kind, Resource};
 use serde_json::Value;
 
 use super::Handler;
@@ -39,7 +40,11 @@ pub(super) fn describe(
         };
         parts.push(format!("secret: {change}"));
     }
-    audit::details(parts.join("; "))
+    let mut description = parts.join("; ");
+    if before.or(after).map(kind_of) == Some(Kind::Webhook) {
+        description = audit::hide_paths(&description);
+    }
+    audit::details(description)
 }
 
 pub(super) fn compare(path: &str, old: &Value, new: &Value, parts: &mut Vec<String>) {

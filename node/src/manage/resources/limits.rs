@@ -94,3 +94,9 @@ pub(super) const EXPORT_CLOCK_SKEW: Duration = Duration::from_mins(5);
 
 /// Repositories that are read to find out whether a pattern of a policy matches any.
 pub(super) const PATTERN_SAMPLE: usize = 256;
+
+/// How often the leader looks for webhooks whose path it can now encrypt.
+pub(super) const PLAIN_PATHS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Webhooks whose path one command encrypts.
+pub(super) const PLAIN_PATHS_BATCH: usize = 32;

@@ -150,7 +150,7 @@ impl Reversal {
                     if parts.is_empty() {
                         parts.push("earlier version".to_owned());
                     }
-                    audit::details(format!("{label}: {}", parts.join("; ")))
+                    audit::details(format!("{label}: {}", audit::hide_paths(&parts.join("; "))))
                 }
                 (None, _) => format!("{label} comes back"),
                 (_, None) => format!("{label} is removed"),

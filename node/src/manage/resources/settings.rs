@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::metadata::{Fault, View, keys, level};
 use roadstead_cluster::read;
 use roadstead_cluster::resources::{is_within, kind_name, project_of, pushed_in_trash};
 use roadstead_proto::rpc::resources::{Kind, Resource, Settings};
+use serde_json::Value;
 use url::Url;
 
 use super::context::label;
@@ -15,7 +16,7 @@ use super::prefixes::is_specific;
 use super::{Context, Handler, ResourceError};
 use crate::base::net::egress::Guard;
 use crate::base::secrets::{self, Keyring, Owner};
-use crate::config::resources::settings::secrets::{STORED, has_stray_placeholder};
+use crate::config::resources::settings::secrets::{Paths, STORED, has_stray_placeholder};
 use crate::config::resources::settings::{self, Declared};
 use crate::config::{
     Direction, NodeConfig, Proxy, RULES_MAX, ReplicationRule, UPSTREAMS_MAX, WebhookFormat,
@@ -94,7 +95,8 @@ impl SettingsHandler {
         current: Option<&Settings>,
     ) -> Result<(), ResourceError> {
         let is_new = current.is_none();
-        if has_stray_placeholder(serde_json::from_str(&wanted.json).unwrap_or_default()) {
+        let parse = |keys: &Settings| serde_json::from_str::<Value>(&keys.json).unwrap_or_default();
+        if has_stray_placeholder(parse(wanted), &current.map(parse).unwrap_or_default()) {
             return Err(ResourceError::Conflict(format!(
                 "url contains {STORED}, but no secret of this format is stored there; give its \
                  value again"
@@ -251,7 +253,14 @@ impl Handler for SettingsHandler {
         }
         let (owner, current) = (Owner { kind, name }, current.and_then(keys_of));
         let keyring = self.keyring.read_now();
-        secrets::seal(&keyring, owner, current, &mut keys).map_err(ResourceError::Conflict)?;
+        let has_key = !keyring.fingerprints().is_empty();
+        let has_level = context.resources.metadata.feature_level()? >= level::SECRET_PATHS;
+        let sealed = if kind == Kind::Webhook && has_key && has_level {
+            secrets::seal_with_path(&keyring, owner, current, &mut keys)
+        } else {
+            secrets::seal(&keyring, owner, current, &mut keys, Paths::OfChats)
+        };
+        sealed.map_err(ResourceError::Conflict)?;
         if let Err(reason) = secrets::open(&keyring, owner, &keys) {
             context.skip(kind, name, format!("{}: {reason}", label(kind, name)));
         }

@@ -84,7 +84,7 @@ impl Declared {
 /// Returns the keys that the API may show. The file promises to keep a webhook's whole URL secret.
 fn visible(node: &Node, setting: &Setting) -> Settings {
     let mut keys = json::of(node, setting.keys, setting.name_key);
-    secrets::take(&mut keys);
+    secrets::take(&mut keys, secrets::Paths::OfChats);
     let is_webhook = keys.get("direction").is_none();
     if let Some(url) = keys.get_mut("url").filter(|_| is_webhook) {
         let origin = Url::parse(url.as_str().unwrap_or_default()).map(|it| it.origin());
