@@ -10,14 +10,15 @@ use std::time::{Duration, Instant};
 
 use roadstead_cluster::conditions::Board;
 use roadstead_cluster::{CommandError, Error, Metadata, OpenError, Options, read};
+use roadstead_proto::rpc::metadata::change_account::{Change, SignIn};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{
-    BeginUpload, CommitUpload, CreateRobot, DeleteTag, Done, FoundCluster, PutManifest,
+    BeginUpload, ChangeAccount, CommitUpload, DeleteTag, Done, FoundCluster, PutManifest,
     RaiseFeatureLevel, StartNode, Started,
 };
-use roadstead_proto::rpc::state::Owner;
+use roadstead_proto::rpc::state::{Credential, Owner, Standing};
 
 const DIGEST: &str = "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
@@ -443,37 +444,37 @@ async fn a_data_directory_cannot_be_opened_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_level_2_command_stays_out_of_the_log_until_the_level_is_raised() {
+async fn a_command_stays_out_of_the_log_until_its_level_is_raised() {
     let directory = tempfile::tempdir().unwrap();
     let options = Options {
-        feature_level_max: 2,
+        feature_level_max: 7,
         ..options(directory.path())
     };
     let metadata = start_with(&options).await;
-    let create = Action::CreateRobot(CreateRobot {
-        name: "ci".to_owned(),
-        secret_hash: "hash".into(),
-        credential_id: "c1".to_owned(),
-        ..CreateRobot::default()
+    let raise = |level| Action::RaiseFeatureLevel(RaiseFeatureLevel { level });
+    propose(&metadata, raise(6)).await;
+    let sign_in = Action::ChangeAccount(ChangeAccount {
+        user: "a".to_owned(),
+        change: Some(Change::SignIn(SignIn {
+            session: Some(Credential::default()),
+            standing: Some(Standing::default()),
+            ..SignIn::default()
+        })),
     });
+
     let before = metadata.hash_state().unwrap();
-    let error = metadata.propose(create.clone()).await.unwrap_err();
+    let error = metadata.propose(sign_in.clone()).await.unwrap_err();
     assert!(
-        error.to_string().contains("raise-feature-level 2"),
+        error.to_string().contains("raise-feature-level 7"),
         "{error}"
     );
     assert_eq!(metadata.hash_state().unwrap(), before);
 
-    propose(
-        &metadata,
-        Action::RaiseFeatureLevel(RaiseFeatureLevel { level: 2 }),
-    )
-    .await;
-    assert!(matches!(propose(&metadata, create).await, Outcome::Done(_)));
-    metadata.close().await.unwrap();
-    let metadata = start_with(&options).await;
-    let robot = metadata.read(|view| read::robot(view, "ci")).await;
-    assert_eq!(robot.unwrap().unwrap().credential_id, "c1");
+    propose(&metadata, raise(7)).await;
+    assert!(matches!(
+        propose(&metadata, sign_in).await,
+        Outcome::Done(_)
+    ));
     metadata.close().await.unwrap();
 }
 

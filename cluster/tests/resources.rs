@@ -81,12 +81,6 @@ fn project(name: &str, quota: Option<u64>) -> Change {
 }
 
 #[test]
-fn resources_need_feature_level_3() {
-    let refusal = Machine::at_level(2).change(project("a", Some(1)));
-    assert_eq!(refusal, Some(Reason::FeatureLevel));
-}
-
-#[test]
 fn a_push_that_comes_first_defeats_a_claim() {
     let mut machine = Machine::at_level(3);
     machine.push("shop/app");

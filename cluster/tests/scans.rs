@@ -151,21 +151,19 @@ fn scanning(digests: &[&str]) -> Cluster {
 }
 
 #[test]
-fn nothing_is_written_before_a_worker_connects_or_below_level_3() {
-    for level in [2, 3] {
-        let mut cluster = Cluster::at_level(level);
-        cluster.push("m");
-        assert_eq!(
-            (cluster.rows("scan"), cluster.state("m")),
-            (0, State::Waiting)
-        );
-        let refusal = cluster
-            .execute::<()>(lease(1))
-            .err()
-            .and_then(|it| it.reason());
-        assert_eq!(refusal, (level == 2).then_some(Reason::FeatureLevel));
-        assert_eq!(cluster.rows("scan") == 0, level == 2);
-    }
+fn nothing_is_written_before_a_worker_connects() {
+    let mut cluster = Cluster::at_level(3);
+    cluster.push("m");
+    assert_eq!(
+        (cluster.rows("scan"), cluster.state("m")),
+        (0, State::Waiting)
+    );
+    let refusal = cluster
+        .execute::<()>(lease(1))
+        .err()
+        .and_then(|it| it.reason());
+    assert_eq!(refusal, None);
+    assert_ne!(cluster.rows("scan"), 0);
 }
 
 #[test]

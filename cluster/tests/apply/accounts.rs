@@ -51,12 +51,7 @@ fn create(session: &str, token: &str) -> Change {
 
 #[test]
 fn tokens_need_a_live_session_and_a_name_keeps_its_subject() {
-    let mut machine = Machine::after("");
-    assert_eq!(
-        change(&mut machine, "a", sign_in("one", "s1")),
-        "refused FEATURE_LEVEL"
-    );
-    machine.given(LEVEL_2);
+    let mut machine = Machine::after(LEVEL_2);
     for (step, expected) in [
         (create("s1", "t1"), "refused CREDENTIAL_UNKNOWN"),
         (sign_in("one", "s1"), "done"),
@@ -154,5 +149,24 @@ fn a_check_needs_level_7_and_loses_against_later_changes() {
         let account = accounts::get(&machine.state, "a").unwrap().unwrap();
         assert_eq!(outcome, expected, "{step:?}");
         assert_eq!(account.groups.concat(), groups, "{step:?}");
+    }
+}
+
+#[test]
+fn an_account_of_level_2_is_adopted_once() {
+    let mut machine = Machine::after(LEVEL_2);
+    assert_eq!(change(&mut machine, "a", sign_in("one", "s1")), "done");
+    machine.given("start 1 instance1 6\nstart 2 instance2 6\nlevel 6");
+    let admission = |claim: &str| Admission {
+        groups_claim: claim.to_owned(),
+        ..Admission::default()
+    };
+    for claim in ["first", "second"] {
+        assert_eq!(
+            change(&mut machine, "a", Change::Adopt(admission(claim))),
+            "done"
+        );
+        let account = accounts::get(&machine.state, "a").unwrap().unwrap();
+        assert_eq!(account.admission, Some(admission("first")));
     }
 }

@@ -1,4 +1,4 @@
-//! Robot accounts and signing keys, and the feature level that gates them.
+//! Robot accounts and signing keys.
 
 use expect_test::expect;
 use roadstead_cluster::metadata::{Transaction, apply, keys, limits, read};
@@ -14,22 +14,6 @@ const LEVEL_2: &str = "
     start 2 instance2 2
     level 2
 ";
-
-#[test]
-fn level_1_refuses_level_2_commands_without_changing_a_row() {
-    let mut machine = Machine::after("");
-    let before = machine.state.clone();
-    for command in [
-        "robot ci c1",
-        "rotate ci c2",
-        "revoke ci",
-        "publish k1 by 1",
-    ] {
-        let response = machine.apply(&format!("@50 1.1#1 {command}"));
-        assert_eq!(render::response(&response), "refused FEATURE_LEVEL");
-        assert_eq!(machine.state, before);
-    }
-}
 
 #[test]
 fn writing_a_level_2_table_at_level_1_is_a_fault() {

@@ -129,10 +129,6 @@ fn only_the_size_limit_trims_past_a_cursor() {
 fn eviction_leaves_gaps_that_trimming_and_cursors_pass() {
     let mut machine = at_level_2("open-cursor c");
     machine.given_many((1..=7).map(|n| format!("@{n}0 put m{n} in r tags t")));
-    assert_eq!(
-        render::response(&machine.apply("evict 1")),
-        "refused FEATURE_LEVEL"
-    );
     machine.given("start 1 instance1 3\nstart 2 instance2 3\nlevel 3");
     for (commands, left, expected) in [
         ("evict 2 2 4 7 9", &[1, 3, 5, 6, 7][..], (0, 2)),

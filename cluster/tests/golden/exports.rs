@@ -103,20 +103,16 @@ fn a_refused_copy_changes_nothing() {
         it.export.as_mut().unwrap().exported_at_unix_ms += 1;
         it.resources = Some(ChangeResources::default());
     });
-    for (level, actions) in [
-        (5, vec![copy(|_| ())]),
-        (6, vec![newer, copy(|_| ())]),
-        (6, vec![copy(|it| it.policy_revision = 1)]),
-        (6, vec![copy(|it| it.withdrawn.push("\0".into()))]),
-        (
-            6,
-            vec![copy(|it| {
-                it.resources.as_mut().unwrap().changes[3].secret = None
-            })],
-        ),
+    for actions in [
+        vec![newer, copy(|_| ())],
+        vec![copy(|it| it.policy_revision = 1)],
+        vec![copy(|it| it.withdrawn.push("\0".into()))],
+        vec![copy(|it| {
+            it.resources.as_mut().unwrap().changes[3].secret = None
+        })],
     ] {
         let [before, after] = [actions.len() - 1, actions.len()]
-            .map(|count| export::read(&state(level, &actions[..count])).unwrap());
+            .map(|count| export::read(&state(6, &actions[..count])).unwrap());
         assert_eq!(before, after);
     }
 }

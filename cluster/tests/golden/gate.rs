@@ -5,7 +5,6 @@ use prost::Message;
 use roadstead_cluster::metadata::view::Memory;
 use roadstead_cluster::metadata::{Table, Transaction, View, apply, keys, sightings};
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, Command};
 use roadstead_proto::rpc::policy::{
@@ -109,19 +108,7 @@ fn the_sections_keep_their_encoding() {
 }
 
 #[test]
-fn the_sections_and_sightings_are_refused_below_level_3() {
-    let policies = documents().map(Action::SetPolicy);
-    for action in policies.into_iter().chain([sighting("a", 0)]) {
-        let reason = |level| match run(level, vec![action.clone()]).1 {
-            Some(Outcome::Refusal(refusal)) => Some(refusal.reason()),
-            _ => None,
-        };
-        assert_eq!([reason(2), reason(3)], [Some(Reason::FeatureLevel), None]);
-    }
-}
-
-#[test]
-fn an_exception_for_some_repositories_keeps_its_encoding_and_needs_level_6() {
+fn an_exception_for_some_repositories_keeps_its_encoding() {
     let rule = VulnerabilityRule {
         scoped_allow: vec![ScopedAllowance {
             repositories: vec!["a".into()],
@@ -133,15 +120,6 @@ fn an_exception_for_some_repositories_keeps_its_encoding_and_needs_level_6() {
         ..VulnerabilityRule::default()
     };
     expect!["4a080a016112030a0169"].assert_eq(&encoded(&rule));
-    let action = Action::SetPolicy(Policy {
-        vulnerabilities: vec![rule],
-        ..Policy::default()
-    });
-    let reason = |level| match run(level, vec![action.clone()]).1 {
-        Some(Outcome::Refusal(refusal)) => Some(refusal.reason()),
-        _ => None,
-    };
-    assert_eq!([reason(5), reason(6)], [Some(Reason::FeatureLevel), None]);
 }
 
 #[test]

@@ -217,7 +217,7 @@ fn imported_credentials_keep_their_encoding() {
 }
 
 #[test]
-fn the_fields_of_level_5_keep_their_encoding_and_need_that_level() {
+fn the_fields_of_level_5_keep_their_encoding() {
     let part = Part::Platform.into();
     let robot = Robot {
         part,
@@ -247,33 +247,6 @@ fn the_fields_of_level_5_keep_their_encoding_and_need_that_level() {
         encoded(&project),
     ];
     expect!["b02c01 b02c01 b22c0168 b02c01 ba2c0173"].assert_eq(&lines.join(" "));
-
-    for spec in [
-        Spec::Robot(robot),
-        Spec::Webhook(webhook),
-        Spec::User(user),
-        Spec::Project(project),
-    ] {
-        let found = Action::FoundCluster(rpc::FoundCluster {
-            cluster_id: "c".into(),
-            grace_ms: 1,
-            feature_level: 4,
-        });
-        let change = Action::ChangeResources(ChangeResources {
-            revision: 0,
-            changes: vec![put("n", spec)],
-        });
-        let refusal = rpc::Refusal {
-            reason: rpc::refusal::Reason::FeatureLevel.into(),
-            ..Default::default()
-        };
-        let outcome = Some(rpc::response::Outcome::Refusal(refusal));
-        let (_, responses) = replay([found, change]);
-        assert_eq!(
-            responses.lines().last(),
-            Some(encoded(&rpc::Response { outcome }).as_str())
-        );
-    }
 }
 
 #[test]

@@ -187,9 +187,7 @@ fn the_commands_and_rows_of_a_move_keep_their_encoding() {
 }
 
 #[test]
-fn a_move_needs_level_3_and_every_member_in_the_boot_that_was_checked() {
-    let refusal = Machine::at_level(2).refusal(start());
-    assert_eq!(refusal, Some(Reason::FeatureLevel));
+fn a_move_needs_every_member_in_the_boot_that_was_checked() {
     let mut machine = Machine::at_level(3);
     assert_eq!(machine.refusal(start_with(0)), Some(Reason::BootStale));
     machine.accept(start());

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::{TestCaseError, prop_assert, prop_assert_eq};
-use roadstead_cluster::metadata::events;
 use roadstead_proto::rpc::state::Event;
 use roadstead_proto::rpc::state::event::Kind;
 

@@ -304,3 +304,43 @@ fn repairing_a_truncated_blob_corrects_every_size() {
     }
     assert_eq!(invariant::check(&history.state).unwrap(), [""; 0]);
 }
+
+#[test]
+fn the_backfill_counts_more_rows_than_one_step_visits() {
+    let mut history = History::default();
+    history.apply(Action::FoundCluster(rpc::FoundCluster {
+        cluster_id: "c".into(),
+        grace_ms: GRACE_MS,
+        feature_level: 1,
+    }));
+    for number in 0..300 {
+        let upload = number.to_string();
+        history.apply(Action::BeginUpload(rpc::BeginUpload {
+            upload: upload.clone(),
+            object_key: upload.clone(),
+            repository: "many".into(),
+            ..Default::default()
+        }));
+        history.apply(Action::CommitUpload(rpc::CommitUpload {
+            digest: upload.clone(),
+            upload: upload.clone(),
+            epoch: 1,
+            size: 1_000,
+            repository: "many".into(),
+        }));
+        history.apply(Action::PutManifest(rpc::PutManifest {
+            repository: "many".into(),
+            digest: format!("m{number}"),
+            contents: vec![rpc::Content {
+                digest: upload,
+                ..Default::default()
+            }],
+            ..Default::default()
+        }));
+    }
+    history.raise();
+    assert_eq!(
+        usage::prefix(&history.state, "many").expect("a read").size,
+        300_000
+    );
+}

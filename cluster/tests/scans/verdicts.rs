@@ -133,23 +133,21 @@ fn a_verdict_follows_its_digest_to_a_copy_and_past_a_deletion() {
 }
 
 #[test]
-fn a_postponed_scan_keeps_waiting_and_needs_level_4() {
-    for level in [3, 4] {
-        let mut cluster = Cluster::at_level(level);
-        cluster.push("m");
-        let finish = Action::FinishScan(Box::new(rpc::FinishScan {
-            lease: cluster.lease(1),
-            verdict: Some(Verdict::Error("the upstream is down".into())),
-            is_postponed: true,
-            ..Default::default()
-        }));
-        let refusal = cluster
-            .execute::<()>(finish)
-            .err()
-            .and_then(|it| it.reason());
-        assert_eq!(refusal, (level == 3).then_some(Reason::FeatureLevel));
-        assert_eq!(cluster.state("m"), State::Waiting);
-    }
+fn a_postponed_scan_keeps_waiting() {
+    let mut cluster = Cluster::at_level(4);
+    cluster.push("m");
+    let finish = Action::FinishScan(Box::new(rpc::FinishScan {
+        lease: cluster.lease(1),
+        verdict: Some(Verdict::Error("the upstream is down".into())),
+        is_postponed: true,
+        ..Default::default()
+    }));
+    let refusal = cluster
+        .execute::<()>(finish)
+        .err()
+        .and_then(|it| it.reason());
+    assert_eq!(refusal, None);
+    assert_eq!(cluster.state("m"), State::Waiting);
 }
 
 #[test]
@@ -207,5 +205,20 @@ fn only_what_every_runtime_refuses_is_inert() {
             matches!(class("a/b", layer), Class::Unscannable(_)),
             "{layer}"
         );
+    }
+}
+
+#[test]
+fn raising_a_level_without_inventories_scans_each_image_once_more() {
+    for (level, rescans) in [(4, 1), (5, 0)] {
+        let mut cluster = Cluster::at_level(level);
+        cluster.push("m");
+        assert_eq!(cluster.find("trivy", 5, &["A"]), 1);
+        cluster.run(Action::RaiseFeatureLevel(rpc::RaiseFeatureLevel {
+            level: 6,
+        }));
+        assert_eq!(cluster.found("a").0, "A");
+        assert_eq!(cluster.find("trivy", 5, &["A"]), rescans);
+        assert_eq!(cluster.find("trivy", 5, &["A"]), 0);
     }
 }

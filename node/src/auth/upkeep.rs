@@ -5,7 +5,7 @@ use std::sync::Arc;
 use roadstead_cluster::RequestContext;
 use roadstead_cluster::metadata::accounts;
 use roadstead_proto::rpc::metadata::change_account::Change;
-use roadstead_proto::rpc::state::{Account, Caller};
+use roadstead_proto::rpc::state::{Account, Admission, Caller};
 
 use super::accounts::{AccountError, Accounts, is_expired, is_oidc};
 use super::limits::{ACCOUNTS_PER_PAGE, UPKEEP_INTERVAL};
@@ -85,16 +85,49 @@ async fn scan(accounts: &Accounts) -> Result<(), AccountError> {
 }
 
 fn changes(accounts: &Accounts, name: &str, account: Account) -> Vec<Change> {
-    let lacks_admission = is_oidc(&account) && account.admission.is_none();
+    let adoption = adoption(&account, accounts.users.admission.as_ref());
     // Other nodes cannot always tell that a password has changed, so these sessions are deleted.
     let sessions = account.sessions.into_iter();
     let mut changes: Vec<_> = sessions
         .filter(|it| !is_expired(it) && accounts.is_outdated(name, &it.description))
         .map(|session| Change::SignOut(session.id))
         .collect();
-    // An account without an admission is presumed to satisfy the current settings.
-    if lacks_admission {
-        changes.extend(accounts.users.admission.clone().map(Change::Adopt));
-    }
+    changes.extend(adoption);
     changes
+}
+
+/// An account from before admissions were recorded is presumed to satisfy the current settings.
+fn adoption(account: &Account, current: Option<&Admission>) -> Option<Change> {
+    let lacks_admission = is_oidc(account) && account.admission.is_none();
+    current
+        .filter(|_| lacks_admission)
+        .cloned()
+        .map(Change::Adopt)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_provider_account_without_an_admission_is_adopted() {
+        let current = Admission {
+            groups_claim: "groups".to_owned(),
+            ..Admission::default()
+        };
+        for (subject, admission, expected) in [
+            ("subject", None, Some(Change::Adopt(current.clone()))),
+            ("subject", Some(Admission::default()), None),
+            ("", None, None),
+            (accounts::DIRECTORY_SUBJECT, None, None),
+        ] {
+            let account = Account {
+                subject: subject.to_owned(),
+                admission,
+                ..Account::default()
+            };
+            assert_eq!(adoption(&account, Some(&current)), expected);
+            assert_eq!(adoption(&account, None), None);
+        }
+    }
 }

@@ -51,7 +51,7 @@ fn shutdown_flushes_and_the_store_alone_restores() {
 }
 
 #[test]
-fn data_of_the_last_release_is_archived_at_its_feature_level() {
+fn data_of_the_first_release_is_archived_after_its_raise() {
     let mut registry = release::unpack();
     registry.run();
     wait_until_archived(&registry);
@@ -59,7 +59,7 @@ fn data_of_the_last_release_is_archived_at_its_feature_level() {
     restore(&registry, &["--take-over"]).expect_exit(0);
     registry.run();
     release::RELEASES[0].check(&registry);
-    assert_eq!(release::levels(&registry)[0], 1);
+    assert_eq!(release::levels(&registry)[0], 6);
 }
 
 #[test]

@@ -168,13 +168,3 @@ fn a_flood_evicts_only_its_own_entries_and_undelivered_events() {
             .all(|it| it["actor"]["name"] == "writer")
     );
 }
-
-#[test]
-fn token_creation_is_rate_limited_at_feature_level_2() {
-    let registry = start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "2"));
-    let mut outsider = signed_in(&registry, "outsider");
-    let fields = [("description", "a"), ("lifetime", "60")];
-    let mut responses = (0..50).map(|_| outsider.submit("/ui/tokens", &fields));
-    assert!(responses.any(|it| text(&it).contains("too many tokens recently")));
-    signed_in(&registry, "reader").create_token("60");
-}

@@ -59,8 +59,7 @@ fn edit_config(registry: &Registry, from: &str, to: &str) {
 
 #[test]
 fn access_is_recorded_at_each_start_and_each_change() {
-    let setup = Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "5");
-    let mut registry = start(setup.with("access", RULES));
+    let mut registry = start(Setup::default().with("access", RULES));
     let first = &records(&registry, 1)[0].1;
     assert_eq!(
         first["access"]["rules"][5],

@@ -146,37 +146,6 @@ fn required_claims_apply_to_existing_sessions_and_tokens() {
 }
 
 #[test]
-fn accounts_from_feature_level_2_keep_working_until_the_rules_are_tightened() {
-    let provider = Provider::start();
-    let setup = Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "2");
-    let mut registry = with_provider(&provider, setup);
-    let mut visitor = Visitor::of(&registry);
-    provider.sign_in(&mut visitor, "stranger@b").expect(303);
-    let token = visitor.create_token("3600");
-    visitor
-        .submit("/ui/admin/robots", &robot_form("a"))
-        .expect(200);
-    let recorded = run_cli(&registry, &words("audit list"))
-        .expect_exit(0)
-        .stdout;
-    assert!(
-        !recorded.contains("SignIn") && !recorded.contains("credential="),
-        "{recorded}"
-    );
-    assert!(run_cli_json(&registry, &words("robot list"))["robots"][0]["created_by"].is_null());
-
-    registry.variable("ROADSTEAD_FEATURE_LEVEL", "3");
-    provider.configure(&mut registry, &json!({ "hd": ["a", "b"] }));
-    registry.restart();
-    run_cli(&registry, &words("cluster raise-feature-level 3")).expect_exit(0);
-    registry.wait_for_log(&["accounts adopted"]);
-    exchange(&registry, "token", &token).expect(200);
-    provider.configure(&mut registry, &json!({ "hd": ["a"] }));
-    registry.restart();
-    exchange(&registry, "token", &token).expect(401);
-}
-
-#[test]
 fn many_users_are_revoked_with_one_command() {
     let registry = with_rules();
     let mut users = ["reader", "root", "writer"].map(|name| {

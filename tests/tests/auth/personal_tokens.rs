@@ -3,12 +3,10 @@
 use roadstead_tests::cli::run_cli_json;
 use roadstead_tests::visitor::{Visitor, attribute, text};
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Client, Registry, Response, Setup};
+use roadstead_tests::{Client, Registry, Response};
 use serde_json::{Value, json};
 
-use super::fixture::{
-    RULES, basic, bearer, client, robot, signed_in, start, user, with_rules, words,
-};
+use super::fixture::{basic, bearer, client, robot, signed_in, user, with_rules, words};
 
 fn request(visitor: &mut Visitor, repositories: &str, actions: &str) -> Response {
     let fields = [
@@ -75,14 +73,6 @@ fn invalid_limits_create_no_token() {
         run_cli_json(&registry, &words("user show writer"))["tokens"],
         json!([])
     );
-}
-
-#[test]
-fn level_2_refuses_limits_instead_of_dropping_them() {
-    let setup = Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "2");
-    let registry = start(setup.with("access", RULES));
-    let refused = request(&mut signed_in(&registry, "writer"), "team/app", "pull").expect(403);
-    assert!(text(&refused).contains("feature level 3"));
 }
 
 #[test]

@@ -140,10 +140,3 @@ fn credentials_and_revocations_apply_on_every_node() {
     let repository = client(&group.nodes[0], &second[1]).repository("a");
     repository.delete_manifest(&digest).expect(503);
 }
-
-#[test]
-fn clustered_access_rules_require_feature_level_2() {
-    cluster(1, "featurelevel: 1").nodes[0]
-        .run_until_exit()
-        .expect_failure(&["access", "feature level 2"]);
-}

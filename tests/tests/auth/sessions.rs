@@ -6,10 +6,7 @@ use roadstead_tests::visitor::{Visitor, attribute, exchange, push_status, text};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Response, Setup, release};
 
-use super::fixture::{
-    HTPASSWD, PASSWORD, basic, client, entry, signed_in, start, with_rules, words, write,
-    write_users,
-};
+use super::fixture::{PASSWORD, basic, client, entry, signed_in, start, with_rules, words, write};
 use super::robots::cluster;
 
 #[test]
@@ -210,14 +207,4 @@ fn sign_in_sets_a_protected_cookie_and_stays_below_the_prefix() {
         }
     }
     assert!(visitor.is_signed_in());
-}
-
-#[test]
-fn sign_in_at_feature_level_1_explains_the_upgrade() {
-    let mut registry = release::unpack();
-    write_users(&registry);
-    registry.variable("REGISTRY_AUTH", &registry.expand_placeholders(HTPASSWD));
-    registry.run();
-    let response = Visitor::of(&registry).sign_in("root", PASSWORD).expect(403);
-    assert!(text(&response).contains("raise-feature-level 2"));
 }

@@ -110,7 +110,7 @@ fn a_raced_push_fails_and_succeeds_on_retry() {
 }
 
 #[test]
-fn pauses_read_only_mode_and_feature_level_1_are_not_overridden() {
+fn pauses_and_read_only_mode_are_not_overridden() {
     let force = ["gc", "run", "--older-than", "0s", "--yes"];
     let mut registry = Registry::start(Setup::default());
     run_cli(&registry, &["gc", "pause"]).expect_exit(0);
@@ -118,13 +118,4 @@ fn pauses_read_only_mode_and_feature_level_1_are_not_overridden() {
     registry.variable("REGISTRY_STORAGE_MAINTENANCE_READONLY_ENABLED", "true");
     registry.restart();
     run_cli(&registry, &force).expect_failure(7, &["read-only"]);
-
-    let mut old = Registry::start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "1"));
-    old.repository("a").push_blob(b"held at level 1");
-    run_cli(&old, &force).expect_failure(7, &["raise-feature-level 2"]);
-    old.variable("ROADSTEAD_FEATURE_LEVEL", "2");
-    old.restart();
-    run_cli(&old, &["cluster", "raise-feature-level", "2"]).expect_exit(0);
-    run_cli(&old, &force).expect_exit(0);
-    old.wait_for_objects(0);
 }

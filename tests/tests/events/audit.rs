@@ -167,30 +167,25 @@ fn a_tag_can_be_restored_while_the_manifest_exists() {
 
 #[test]
 fn a_tag_is_not_restored_to_a_damaged_image() {
-    // Level 2 keeps the result that release 0.2.0 computes.
-    for (level, is_refused) in [("2", false), ("3", true)] {
-        let registry = Registry::start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", level));
-        let repository = registry.repository("app");
-        let old = repository.push_image("live", 1);
-        let new = repository.push_image("live", 2);
-        let layer = fixture::digest(&old.layers[0]);
-        let (path, _) = registry
-            .digests()
-            .into_iter()
-            .find(|it| it.1 == layer)
-            .unwrap();
-        std::fs::remove_file(path).unwrap();
-        run_cli(&registry, &["verify"]).expect_exit(8);
-        let restore = || run_cli(&registry, &["tag", "restore", "app:live"]);
-        let served = || repository.get_manifest("live").expect(200).body;
-        if is_refused {
-            restore().expect_failure(5, &["damaged", layer.as_str()]);
-            assert_eq!(served(), new.manifest.bytes());
-            repository.push_blob(&old.layers[0]);
-        }
-        restore().expect_exit(0);
-        assert_eq!(served(), old.manifest.bytes());
-    }
+    let registry = Registry::start(Setup::default());
+    let repository = registry.repository("app");
+    let old = repository.push_image("live", 1);
+    let new = repository.push_image("live", 2);
+    let layer = fixture::digest(&old.layers[0]);
+    let (path, _) = registry
+        .digests()
+        .into_iter()
+        .find(|it| it.1 == layer)
+        .unwrap();
+    std::fs::remove_file(path).unwrap();
+    run_cli(&registry, &["verify"]).expect_exit(8);
+    let restore = || run_cli(&registry, &["tag", "restore", "app:live"]);
+    let served = || repository.get_manifest("live").expect(200).body;
+    restore().expect_failure(5, &["damaged", layer.as_str()]);
+    assert_eq!(served(), new.manifest.bytes());
+    repository.push_blob(&old.layers[0]);
+    restore().expect_exit(0);
+    assert_eq!(served(), old.manifest.bytes());
 }
 
 #[test]

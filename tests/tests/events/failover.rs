@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use roadstead_tests::cli::{run_cli, run_cli_json};
+use roadstead_tests::cli::run_cli_json;
 use roadstead_tests::receiver::Receiver;
-use roadstead_tests::wait::{LONG, SetOnDrop, until};
+use roadstead_tests::wait::{LONG, SetOnDrop};
 use roadstead_tests::{Client, Group};
 use serde_json::json;
 
-use super::scenario::{ENDPOINTS, column, manifest, push, status};
+use super::scenario::{ENDPOINTS, column, manifest, status};
 
 /// Pushes new tags through each node in turn, and returns those that were acknowledged.
 fn push_until(is_over: &AtomicBool, clients: &[Client]) -> Vec<String> {
@@ -73,30 +73,4 @@ fn events_match_the_changes_when_leaders_are_killed() {
         json!(distinct)
     );
     group.check_convergence(LONG).unwrap();
-}
-
-#[test]
-fn events_require_feature_level_2() {
-    let receiver = Receiver::start(200);
-    let endpoints = json!([{ "name": "ci", "url": receiver.url() }]).to_string();
-    let mut group = Group::prepare(1);
-    let node = &mut group.nodes[0];
-    node.variable("REGISTRY_CLUSTER_FEATURELEVEL", "1");
-    node.variable(ENDPOINTS, &endpoints);
-    node.run_until_exit()
-        .expect_failure(&["notifications.endpoints", "raise-feature-level 2"]);
-
-    node.variable("REGISTRY_CLUSTER_FEATURELEVEL", "2");
-    node.variable(ENDPOINTS, "[]");
-    node.run();
-    push(node, "app", &["before"]);
-    run_cli(node, &["audit", "list"]).expect_failure(7, &["raise-feature-level 2"]);
-    run_cli(node, &["cluster", "raise-feature-level", "2"]).expect_exit(0);
-    node.variable(ENDPOINTS, &endpoints);
-    node.restart();
-    push(node, "app", &["after"]);
-    let first = until("an event arrives", LONG, || {
-        receiver.events().first().cloned()
-    });
-    assert_eq!(first["target"]["tag"], "after");
 }

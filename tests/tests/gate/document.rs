@@ -2,7 +2,6 @@
 
 use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::fixture::unknown;
-use roadstead_tests::{Registry, Setup};
 use serde_json::json;
 
 use super::fixture::*;
@@ -114,17 +113,6 @@ fn mistakes_are_reported_with_their_line() {
     ] {
         try_apply(&registry, format!("{section}:\n  - {{ {rule} }}\n"))
             .expect_failure(3, &["input.yml:2", words]);
-    }
-    assert_eq!(run_cli_json(&registry, &["policy", "show"])["revision"], 0);
-}
-
-#[test]
-fn the_sections_require_feature_level_3() {
-    let registry = Registry::start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "2"));
-    let scanning = json!({"vulnerabilities": [{"repositories": ["**"], "deny": "low"}]});
-    for policy in [aging(), blocking(unknown(1)), scanning] {
-        let output = try_apply(&registry, policy.to_string());
-        assert!(output.stderr.contains("feature level 3"), "{output:?}");
     }
     assert_eq!(run_cli_json(&registry, &["policy", "show"])["revision"], 0);
 }

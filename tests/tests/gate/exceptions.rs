@@ -173,23 +173,6 @@ fn the_audit_log_and_apply_name_the_exceptions_that_change() {
 }
 
 #[test]
-fn a_scope_and_the_new_notices_require_feature_level_6() {
-    let setup = Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "5");
-    let registry = auth::start(setup.with("access", ACCESS));
-    let document = policy("shop/**", &only_in("shop/web", LATER));
-    let project = json!({"kind": "Project", "name": "shop", "policy": document});
-    let webhook = "kind: Webhook\nname: all\nurl: http://localhost:1\nactions: [image.refused]";
-    for output in [
-        try_apply(&registry, document.to_string()),
-        projects::apply(&registry, &project.to_string(), ""),
-        projects::apply(&registry, webhook, ""),
-    ] {
-        assert!(output.stderr.contains("feature level 6"), "{output:?}");
-    }
-    assert_eq!(admin_json(&registry, "policy show")["revision"], 0);
-}
-
-#[test]
 fn a_team_reads_the_rule_that_refuses_its_image_but_cannot_loosen_it() {
     let lab = Lab::new();
     let (registry, _) = with_teams(&lab);

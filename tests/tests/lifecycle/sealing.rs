@@ -2,25 +2,19 @@
 
 use roadstead_tests::{Registry, Setup, fixture};
 
-fn start(level: &str) -> Registry {
-    Registry::start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", level))
-}
-
 #[test]
-fn only_a_streamed_upload_at_level_3_is_sealed() {
-    for (level, sealed) in [("2", 0), ("3", 1)] {
-        let registry = start(level);
-        let repository = registry.repository("app");
-        repository.start_upload().patch(b"streamed").expect(202);
-        repository.start_upload().chunk(0, b"chunked").expect(202);
-        let objects = registry.objects();
-        assert_eq!((objects.finished, objects.partial), (sealed, 2 - sealed));
-    }
+fn only_a_streamed_upload_is_sealed() {
+    let registry = Registry::start(Setup::default());
+    let repository = registry.repository("app");
+    repository.start_upload().patch(b"streamed").expect(202);
+    repository.start_upload().chunk(0, b"chunked").expect(202);
+    let objects = registry.objects();
+    assert_eq!((objects.finished, objects.partial), (1, 1));
 }
 
 #[test]
 fn sealed_upload_continues_after_a_stop_or_a_kill() {
-    let mut registry = start("3");
+    let mut registry = Registry::start(Setup::default());
     let repository = registry.repository("app");
     for (seed, is_killed) in [(1, false), (2, true)] {
         let uploads = [1_000, 1_500].map(|size| {
@@ -46,7 +40,7 @@ fn sealed_upload_continues_after_a_stop_or_a_kill() {
 
 #[test]
 fn large_layer_is_intact_after_a_kill() {
-    let mut registry = start("3");
+    let mut registry = Registry::start(Setup::default());
     let repository = registry.repository("app");
     let content = fixture::random(1, 25_000_003);
     let digest = fixture::digest(&content);

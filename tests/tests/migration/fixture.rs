@@ -18,12 +18,6 @@ pub(super) fn start(setup: Setup) -> (Registry, Tree) {
     (registry, tree)
 }
 
-/// A registry at each feature level that can import.
-pub(super) fn at_each_level() -> impl Iterator<Item = (Registry, Tree)> {
-    let setup = |level| Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", level);
-    ["2", "3"].into_iter().map(setup).map(start)
-}
-
 pub(super) fn hours_ago(hours: u64) -> SystemTime {
     SystemTime::now() - Duration::from_hours(hours)
 }

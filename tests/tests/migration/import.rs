@@ -83,27 +83,25 @@ fn everything_is_served_without_copies_or_webhooks() {
 }
 
 #[test]
-fn a_tag_that_both_registries_deleted_is_imported_again_from_level_5() {
-    for (level, conflicts, status) in [("4", 1, 404), ("5", 0, 200)] {
-        let (registry, tree) = start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", level));
-        let app = registry.repository("app");
-        let pushes = [("same", 1), ("other", 2)];
-        for (tag, _) in pushes {
-            tree.image("app", tag, 1);
-        }
-        import(&registry, &[("tags", 2)]);
-        for (tag, _) in pushes {
-            app.delete_manifest(tag).expect(202);
-            tree.untag("app", tag);
-        }
-        import(&registry, &[("tags_removed", 0), ("skipped", 0)]);
+fn a_tag_that_both_registries_deleted_is_imported_again() {
+    let (registry, tree) = start(Setup::default());
+    let app = registry.repository("app");
+    let pushes = [("same", 1), ("other", 2)];
+    for (tag, _) in pushes {
+        tree.image("app", tag, 1);
+    }
+    import(&registry, &[("tags", 2)]);
+    for (tag, _) in pushes {
+        app.delete_manifest(tag).expect(202);
+        tree.untag("app", tag);
+    }
+    import(&registry, &[("tags_removed", 0), ("skipped", 0)]);
 
-        let images = pushes.map(|(tag, seed)| (tag, tree.image("app", tag, seed)));
-        import(&registry, &[("conflicts", conflicts)]);
-        for (tag, image) in images {
-            let body = app.get_manifest(tag).expect(status).body;
-            assert_eq!(body == image.manifest.bytes(), status == 200);
-        }
+    let images = pushes.map(|(tag, seed)| (tag, tree.image("app", tag, seed)));
+    import(&registry, &[("conflicts", 0)]);
+    for (tag, image) in images {
+        let body = app.get_manifest(tag).expect(200).body;
+        assert_eq!(body, image.manifest.bytes());
     }
 }
 
@@ -185,19 +183,4 @@ fn a_repository_may_span_many_batches() {
         .repository("app")
         .get_blob(&layer(&image(299)))
         .expect(200);
-}
-
-#[test]
-fn level_1_allows_only_a_dry_run() {
-    let (mut registry, tree) = start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "1"));
-    tree.image("app", "v1", 1);
-    run(&registry, &["import", "--dry-run"], 0, &[("tags", 1)]);
-    run_cli(&registry, &["import"]).expect_failure(7, &["raise-feature-level 2"]);
-    registry.variable("ROADSTEAD_DEFAULT_IMPORT_MODE", "in-place");
-    registry.restart();
-    registry.stop();
-    registry.variable("REGISTRY_IMPORT_MODE", "in-place");
-    registry
-        .run_until_exit()
-        .expect_failure(&["import.mode", "raise-feature-level 2"]);
 }

@@ -9,7 +9,7 @@ use roadstead_tests::tree::{Tree, write};
 use roadstead_tests::{Registry, Setup};
 use serde_json::{Value, json};
 
-use super::fixture::{at_each_level, hours_ago, import, run, set_modified, start};
+use super::fixture::{hours_ago, import, run, set_modified, start};
 
 /// In the order of their pushes, which is not the order of their names.
 const RELEASES: [&str; 6] = ["v7", "v8", "v9", "v10", "v11", "v12"];
@@ -61,27 +61,24 @@ fn export(source: &Registry) -> Tree {
 
 #[test]
 fn the_newest_stay_after_an_export_is_copied_and_imported() {
-    for (source, _) in at_each_level() {
-        for (seed, tag) in (0..).zip(RELEASES) {
-            source.repository("app").push_image(tag, seed);
-        }
-        let exported = export(&source);
-        for (target, tree) in at_each_level() {
-            copy(exported.files(), &tree, Duration::from_millis(10));
-            import(&target, &[("tags", 6)]);
-            assert_eq!(keep_last_three(&target), json!(["v10", "v11", "v12"]));
-        }
+    let (source, _) = start(Setup::default());
+    for (seed, tag) in (0..).zip(RELEASES) {
+        source.repository("app").push_image(tag, seed);
     }
+    let exported = export(&source);
+    let (target, tree) = start(Setup::default());
+    copy(exported.files(), &tree, Duration::from_millis(10));
+    import(&target, &[("tags", 6)]);
+    assert_eq!(keep_last_three(&target), json!(["v10", "v11", "v12"]));
 }
 
 #[test]
 fn link_times_order_pushes_to_distribution() {
     for interval in [Duration::from_millis(20), Duration::from_hours(24)] {
-        for (registry, _) in at_each_level() {
-            distribution_tree(&registry.data(), interval);
-            import(&registry, &[("tags", 6)]);
-            assert_eq!(keep_last_three(&registry), json!(["v10", "v11", "v12"]));
-        }
+        let (registry, _) = start(Setup::default());
+        distribution_tree(&registry.data(), interval);
+        import(&registry, &[("tags", 6)]);
+        assert_eq!(keep_last_three(&registry), json!(["v10", "v11", "v12"]));
     }
 }
 
@@ -92,11 +89,10 @@ fn all_tags_of_a_copied_tree_stay() {
     let blobs_first = Vec::from_iter(files);
     let links_first = Vec::from_iter(blobs_first.iter().rev().cloned());
     for (files, step_ms) in [(&blobs_first, 10), (&links_first, 700), (&blobs_first, 0)] {
-        for (registry, tree) in at_each_level() {
-            copy(files.clone(), &tree, Duration::from_millis(step_ms));
-            import(&registry, &[("tags", 6)]);
-            assert_eq!(keep_last_three(&registry), all_releases());
-        }
+        let (registry, tree) = start(Setup::default());
+        copy(files.clone(), &tree, Duration::from_millis(step_ms));
+        import(&registry, &[("tags", 6)]);
+        assert_eq!(keep_last_three(&registry), all_releases());
     }
 }
 
@@ -116,15 +112,14 @@ fn copied_tags_displace_none_whose_time_is_known() {
     assert_eq!(keep_last_three(&registry), expected);
 
     // An unknown time stays unknown in an export.
-    for (target, tree) in at_each_level() {
-        for (path, content) in exported.files() {
-            write(tree.0.join(path), content);
-        }
-        import(&target, &[("tags", 10)]);
-        let kept = keep_last_three(&target);
-        for tag in expected.as_array().unwrap() {
-            assert!(kept.as_array().unwrap().contains(tag), "{tag}: {kept}");
-        }
+    let (target, tree) = start(Setup::default());
+    for (path, content) in exported.files() {
+        write(tree.0.join(path), content);
+    }
+    import(&target, &[("tags", 10)]);
+    let kept = keep_last_three(&target);
+    for tag in expected.as_array().unwrap() {
+        assert!(kept.as_array().unwrap().contains(tag), "{tag}: {kept}");
     }
 }
 
@@ -142,20 +137,4 @@ fn a_record_is_ignored_if_it_is_damaged_or_the_tag_was_pushed_since() {
     write(record, "{\"digest\":");
     import(&target, &[("tags", 6)]);
     assert_eq!(keep_last_three(&target), json!(["v7", "v8", "v9"]));
-}
-
-#[test]
-fn a_repeated_import_corrects_times_after_the_level_is_raised() {
-    let (mut registry, tree) = start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "2"));
-    let original = distribution_tree(&registry.directory().join("old"), Duration::from_hours(24));
-    copy(original.files(), &tree, Duration::from_millis(10));
-    import(&registry, &[("tags_updated", 6)]);
-    registry.variable("ROADSTEAD_FEATURE_LEVEL", "3");
-    registry.restart();
-    run_cli(&registry, &["cluster", "raise-feature-level", "3"]).expect_exit(0);
-    import(&registry, &[("tags", 6), ("tags_updated", 0)]);
-    for (seed, tag) in (100..).zip(["w1", "w2", "w3"]) {
-        registry.repository("app").push_image(tag, seed);
-    }
-    assert_eq!(keep_last_three(&registry).as_array().unwrap().len(), 9);
 }

@@ -7,7 +7,7 @@ use roadstead_tests::tree::{Tree, assert_serves, image};
 use roadstead_tests::{Registry, Setup};
 use serde_json::{Value, json};
 
-use super::fixture::{at_each_level, hours_ago, import, layer, run, set_modified, start};
+use super::fixture::{hours_ago, import, layer, run, set_modified, start};
 
 #[track_caller]
 fn export_back(registry: &Registry, code: i32, conflicts: u64) -> Vec<Value> {
@@ -24,52 +24,51 @@ fn assert_link(tree: &Tree, tag: &str, seed: u64) {
 
 #[test]
 fn newer_changes_in_distribution_stay_and_are_reported() {
-    for (registry, tree) in at_each_level() {
-        for tag in ["latest", "deleted", "ours", "both", "same"] {
-            tree.image("app", tag, 1);
-        }
-        import(&registry, &[]);
-        let app = registry.repository("app");
-        for tag in ["ours", "both", "new"] {
-            app.push_image(tag, 2);
-        }
-        for tag in ["latest", "both", "new"] {
-            tree.image("app", tag, 3);
-            // File times come from a coarser clock than the registry's.
-            set_modified(&tree.tag_link("app", tag), hours_ago(0));
-        }
-        tree.untag("app", "deleted");
-
-        // Repeating the export changes nothing.
-        for _ in 0..2 {
-            let findings = export_back(&registry, 8, 4);
-            assert!(findings.iter().all(|it| it["finding"] == "conflict"));
-            let mut entries = Vec::from_iter(findings.iter().filter_map(|it| it["entry"].as_str()));
-            entries.sort_unstable();
-            assert_eq!(
-                entries,
-                ["tag both", "tag deleted", "tag latest", "tag new"]
-            );
-            for (tag, seed) in [
-                ("latest", 3),
-                ("both", 3),
-                ("new", 3),
-                ("ours", 2),
-                ("same", 1),
-            ] {
-                assert_link(&tree, tag, seed);
-            }
-            assert!(!tree.tag_link("app", "deleted").exists());
-        }
-
-        import(&registry, &[("tags_updated", 1), ("tags_removed", 1)]);
-        assert_serves(&app, "latest", &image(3));
-        export_back(&registry, 8, 2);
-        let root = registry.data();
-        let overwrite = ["export", root.to_str().unwrap(), "--overwrite"];
-        run(&registry, &overwrite, 0, &[("conflicts", 0)]);
-        assert_link(&tree, "both", 2);
+    let (registry, tree) = start(Setup::default());
+    for tag in ["latest", "deleted", "ours", "both", "same"] {
+        tree.image("app", tag, 1);
     }
+    import(&registry, &[]);
+    let app = registry.repository("app");
+    for tag in ["ours", "both", "new"] {
+        app.push_image(tag, 2);
+    }
+    for tag in ["latest", "both", "new"] {
+        tree.image("app", tag, 3);
+        // File times come from a coarser clock than the registry's.
+        set_modified(&tree.tag_link("app", tag), hours_ago(0));
+    }
+    tree.untag("app", "deleted");
+
+    // Repeating the export changes nothing.
+    for _ in 0..2 {
+        let findings = export_back(&registry, 8, 4);
+        assert!(findings.iter().all(|it| it["finding"] == "conflict"));
+        let mut entries = Vec::from_iter(findings.iter().filter_map(|it| it["entry"].as_str()));
+        entries.sort_unstable();
+        assert_eq!(
+            entries,
+            ["tag both", "tag deleted", "tag latest", "tag new"]
+        );
+        for (tag, seed) in [
+            ("latest", 3),
+            ("both", 3),
+            ("new", 3),
+            ("ours", 2),
+            ("same", 1),
+        ] {
+            assert_link(&tree, tag, seed);
+        }
+        assert!(!tree.tag_link("app", "deleted").exists());
+    }
+
+    import(&registry, &[("tags_updated", 1), ("tags_removed", 1)]);
+    assert_serves(&app, "latest", &image(3));
+    export_back(&registry, 8, 2);
+    let root = registry.data();
+    let overwrite = ["export", root.to_str().unwrap(), "--overwrite"];
+    run(&registry, &overwrite, 0, &[("conflicts", 0)]);
+    assert_link(&tree, "both", 2);
 }
 
 #[test]
@@ -122,42 +121,41 @@ fn an_export_before_the_first_import_revives_nothing() {
 
 #[test]
 fn finalizing_after_an_export_revives_nothing() {
-    for (registry, tree) in at_each_level() {
-        let kept = tree.image("app", "kept", 1);
-        tree.image("app", "moved", 1);
-        import(&registry, &[]);
-        let app = registry.repository("app");
-        let deleted = [app.push_image("new", 2), app.push_image("moved", 3)];
-        let untagged = app.push_image("untagged", 4);
-        let signature = kept
-            .manifest
-            .clone()
-            .with("subject", kept.manifest.descriptor());
-        app.put_manifest(signature.digest(), &signature).expect(201);
-        registry.repository("gone").push_image("v1", 5);
-        export_back(&registry, 0, 0);
+    let (registry, tree) = start(Setup::default());
+    let kept = tree.image("app", "kept", 1);
+    tree.image("app", "moved", 1);
+    import(&registry, &[]);
+    let app = registry.repository("app");
+    let deleted = [app.push_image("new", 2), app.push_image("moved", 3)];
+    let untagged = app.push_image("untagged", 4);
+    let signature = kept
+        .manifest
+        .clone()
+        .with("subject", kept.manifest.descriptor());
+    app.put_manifest(signature.digest(), &signature).expect(201);
+    registry.repository("gone").push_image("v1", 5);
+    export_back(&registry, 0, 0);
 
-        for image in &deleted {
-            app.delete_manifest(image.manifest.digest()).expect(202);
-        }
-        app.delete_blob(&layer(&deleted[0])).expect(202);
-        app.delete_manifest("untagged").expect(202);
-        app.delete_manifest(signature.digest()).expect(202);
-        run_cli(&registry, &["repository", "delete", "gone", "--yes"]).expect_exit(0);
-        assert_eq!(
-            run(&registry, &["import", "finalize"], 0, &[]),
-            [Value::Null; 0]
-        );
-
-        assert_eq!(app.tags("").json()["tags"], json!(["kept"]));
-        for manifest in [&deleted[0].manifest, &deleted[1].manifest, &signature] {
-            app.get_manifest(manifest.digest()).expect(404);
-        }
-        app.get_blob(&layer(&deleted[0])).expect(404);
-        registry.repository("gone").tags("").expect(404);
-        assert_serves(&app, "kept", &kept);
-        assert_serves(&app, untagged.manifest.digest().as_str(), &untagged);
+    for image in &deleted {
+        app.delete_manifest(image.manifest.digest()).expect(202);
     }
+    app.delete_blob(&layer(&deleted[0])).expect(202);
+    app.delete_manifest("untagged").expect(202);
+    app.delete_manifest(signature.digest()).expect(202);
+    run_cli(&registry, &["repository", "delete", "gone", "--yes"]).expect_exit(0);
+    assert_eq!(
+        run(&registry, &["import", "finalize"], 0, &[]),
+        [Value::Null; 0]
+    );
+
+    assert_eq!(app.tags("").json()["tags"], json!(["kept"]));
+    for manifest in [&deleted[0].manifest, &deleted[1].manifest, &signature] {
+        app.get_manifest(manifest.digest()).expect(404);
+    }
+    app.get_blob(&layer(&deleted[0])).expect(404);
+    registry.repository("gone").tags("").expect(404);
+    assert_serves(&app, "kept", &kept);
+    assert_serves(&app, untagged.manifest.digest().as_str(), &untagged);
 }
 
 #[test]

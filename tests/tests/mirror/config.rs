@@ -1,11 +1,10 @@
 //! Configurations that are inert or refused.
 
 use roadstead_tests::cli::CliOutput;
-use roadstead_tests::{Group, Registry, Setup, process};
+use roadstead_tests::{Registry, Setup, process};
 use serde_json::json;
 
-use super::scenario::{RULES, has, note, put, rules};
-use super::scripted::{Reply, Scripted};
+use super::scenario::{has, note, put, rules};
 
 const URL: &str = "http://registry.invalid";
 
@@ -97,12 +96,8 @@ fn mistakes_are_named_and_secrets_are_not() {
 }
 
 #[test]
-fn both_features_require_level_2_but_a_target_does_not() {
-    let remote = Scripted::start(Reply::status(404));
-    let mut group = Group::prepare(1);
-    let node = &mut group.nodes[0];
-    node.variable("REGISTRY_CLUSTER_FEATURELEVEL", "1");
-    node.run();
+fn a_target_refuses_a_malformed_tag_time() {
+    let node = Registry::start(Setup::default());
     for (time, status) in [("7", 201), ("yesterday", 400)] {
         let request = node
             .repository("app")
@@ -110,11 +105,4 @@ fn both_features_require_level_2_but_a_target_does_not() {
             .header("roadstead-tag-time", time);
         request.body(note("one").bytes()).send().expect(status);
     }
-    node.stop();
-    node.variable(RULES, &rules("push", &remote.url(), json!({})));
-    node.run_until_exit()
-        .expect_failure(&["replication section", "raise-feature-level 2"]);
-    node.variable("REGISTRY_PROXY_REMOTEURL", &remote.url());
-    node.run_until_exit()
-        .expect_failure(&["proxy section", "raise-feature-level 2"]);
 }

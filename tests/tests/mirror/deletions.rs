@@ -3,13 +3,15 @@
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::client::Image;
 use roadstead_tests::fixture::{self, Document};
-use roadstead_tests::{Registry, Repository, Setup, release};
+use roadstead_tests::{Registry, Repository, release};
 use serde_json::json;
 
+use super::reconciliation::as_other_product;
 use super::scenario::{
     apply_policy, attach, cache_of, caught_up, changes, has, note, pull, push_index, put,
     replicating, signature_tag, site, status, tags, url,
 };
+use super::scripted::Scripted;
 
 /// Pushes an index with a signature tag, whose first platform has a referrer with a referrer.
 fn push_signed(app: &Repository) -> (Document, [Image; 5]) {
@@ -30,10 +32,19 @@ fn expire_v1(source: &Registry) {
     assert_eq!(tags(&source.repository("app")), json!(["v2"]));
 }
 
-/// Release 0.2.0 and other products do not report what they need; neither does feature level 1.
-fn targets() -> [Registry; 2] {
-    let silent = Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "1");
-    [site(), Registry::start(silent)]
+/// Returns two targets, each with a source that pushes deletions to it. The second is behind a proxy
+/// that makes it look like another product, which does not report what it needs.
+fn pairs() -> [(Registry, Registry, Scripted); 2] {
+    [true, false].map(|is_direct| {
+        let target = site();
+        let proxy = as_other_product(&target);
+        let address = if is_direct { url(&target) } else { proxy.url() };
+        (
+            replicating("push", &address, json!({ "delete": true })),
+            target,
+            proxy,
+        )
+    })
 }
 
 #[test]
@@ -67,8 +78,7 @@ fn an_image_that_the_target_keeps_stays_signed() {
 
 #[test]
 fn retention_removes_the_whole_image_at_the_target() {
-    for target in targets() {
-        let source = replicating("push", &url(&target), json!({ "delete": true }));
+    for (source, target, _proxy) in pairs() {
         let (index, parts) = push_signed(&source.repository("app"));
         caught_up(&source);
         expire_v1(&source);
@@ -83,8 +93,7 @@ fn retention_removes_the_whole_image_at_the_target() {
 
 #[test]
 fn a_repository_deletion_removes_copies_and_spares_the_targets_own() {
-    for target in targets() {
-        let source = replicating("push", &url(&target), json!({ "delete": true }));
+    for (source, target, _proxy) in pairs() {
         let (app, copy) = (source.repository("app"), target.repository("app"));
         let (index, [first, second, sbom, nested, signature]) = push_signed(&app);
         let [old, new] = ["old", "new"].map(|text| put(&app, "main", note(text)));

@@ -237,23 +237,6 @@ fn sites_that_prefix_each_others_copies_stop_and_report_it() {
 }
 
 #[test]
-fn a_target_at_level_1_follows_a_tag_that_moved_during_a_copy() {
-    let mut group = Group::prepare(1);
-    let target = &mut group.nodes[0];
-    target.variable("REGISTRY_CLUSTER_FEATURELEVEL", "1");
-    target.run();
-    let source = replicating("push", &url(target), json!({ "manual": true }));
-    put(&source.repository("app"), "v1", note("new"));
-    let late = target.repository("app").request("PUT", "manifests/v1");
-    late.header("roadstead-tag-time", "7")
-        .body(note("old").bytes())
-        .send()
-        .expect(201);
-    run_cli(&source, &["replication", "run"]).expect_exit(0);
-    has(&target.repository("app"), "v1", &note("new"));
-}
-
-#[test]
 fn reconciliation_repairs_the_target_and_force_overwrites_it() {
     let target = site();
     let source = replicating(

@@ -140,7 +140,7 @@ fn a_pull_rule_keeps_the_signatures_that_another_site_pushed() {
 
 #[test]
 fn a_pull_rule_without_history_replaces_only_the_signatures_of_its_source() {
-    for (level, is_roadstead) in [("4", true), ("4", false), ("5", true), ("5", false)] {
+    for is_roadstead in [true, false] {
         let vendor = site();
         let other_product = as_other_product(&vendor);
         let source = match is_roadstead {
@@ -149,9 +149,7 @@ fn a_pull_rule_without_history_replaces_only_the_signatures_of_its_source() {
         };
         // Another product does not say whether it has replaced or deleted its list.
         let rule = json!({ "manual": true, "delete": is_roadstead });
-        let setup = Setup::default()
-            .variable("ROADSTEAD_FEATURE_LEVEL", level)
-            .variable(RULES, &rules("pull", &source, rule));
+        let setup = Setup::default().variable(RULES, &rules("pull", &source, rule));
         let mut target = Registry::start(setup);
         let signing = replicating("push", &url(&target), json!({}));
         let countersigned = put(&signing.repository("app"), "v1", note("one"));
@@ -263,7 +261,7 @@ fn a_pull_rule_deletes_only_referrers_that_its_source_has_had() {
 }
 
 /// Serves a site without the headers by which Roadstead reports push times.
-fn as_other_product(site: &Registry) -> Scripted {
+pub(super) fn as_other_product(site: &Registry) -> Scripted {
     let (address, proxy) = (site.address(), Scripted::start(Reply::status(404)));
     proxy.script(move |request| forward(&address, request));
     proxy

@@ -12,6 +12,7 @@ use roadstead_tests::wait::{LONG, SetOnDrop, sleep_unless, until};
 use roadstead_tests::{Registry, Setup};
 use serde_json::{Value, json};
 
+use super::reconciliation::as_other_product;
 use super::scenario::{
     RULES, apply_policy, caught_up, changes, connect, eventually, note, pull, put, replicating,
     rules, settle, signature_tag, site, tags, url,
@@ -84,20 +85,18 @@ fn pushing_the_same_digest_again_renews_the_copy() {
 }
 
 #[test]
-fn copies_at_level_2_stay_until_the_level_is_raised() {
+fn copies_without_a_push_time_stay_until_the_source_gives_it() {
     let source = site();
     push_releases(&source);
-    let rules = rules("pull", &url(&source), json!({ "manual": true }));
-    let setup = Setup::default().variable(RULES, &rules);
-    let mut target = Registry::start(setup.variable("ROADSTEAD_FEATURE_LEVEL", "2"));
+    let (proxy, manual) = (as_other_product(&source), json!({ "manual": true }));
+    let mut target = replicating("pull", &proxy.url(), manual.clone());
     changes(&target);
     apply_policy(&target, KEEP_3);
     assert_eq!(undated(&target), 6);
     assert_eq!(run_retention(&target), tags(&source.repository("app")));
 
-    target.variable("ROADSTEAD_FEATURE_LEVEL", "3");
+    target.variable(RULES, &rules("pull", &url(&source), manual));
     target.restart();
-    run_cli(&target, &["cluster", "raise-feature-level", "3"]).expect_exit(0);
     assert_eq!(undated(&target), 6);
     assert_eq!(changes(&target).len(), 6);
     assert_eq!(run_retention(&target), json!(NEWEST));

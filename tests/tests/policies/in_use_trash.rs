@@ -50,16 +50,8 @@ fn an_image_that_cannot_return_yet_does_so_without_another_report() {
 
 #[test]
 fn what_a_person_deleted_stays_in_the_trash_while_it_is_reported() {
-    for (level, deletion) in [
-        ("4", "image delete app:v1"),
-        ("4", "repository delete app"),
-        ("3", "image delete app:v1"),
-    ] {
-        let registry = Registry::start(
-            Setup::default()
-                .with_debug()
-                .variable("ROADSTEAD_FEATURE_LEVEL", level),
-        );
+    for deletion in ["image delete app:v1", "repository delete app"] {
+        let registry = Registry::start(Setup::default().with_debug());
         let app = registry.repository("app");
         let parts = push_signed(&app, "v1", 1);
         push(&registry.repository("other"), "v1", 9);
@@ -77,10 +69,7 @@ fn what_a_person_deleted_stays_in_the_trash_while_it_is_reported() {
             );
         }
         expect_signed(&app, &parts, 1, 404);
-        assert_eq!(
-            json(&registry, "trash list other")["total"],
-            u64::from(level == "3")
-        );
+        assert_eq!(json(&registry, "trash list other")["total"], 0);
         cli(
             &registry,
             &format!("trash restore app@{}", parts[0].digest()),

@@ -1,4 +1,4 @@
-//! Content that the previous release or Distribution wrote.
+//! Content that the first release or Distribution wrote.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -9,7 +9,7 @@ use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, fixture, release};
 use serde_json::json;
 
-use super::scenario::{apply, blob, column, manifest, push, start, upload, used};
+use super::scenario::{apply, blob, column, manifest, start, upload, used};
 
 #[test]
 fn sizes_are_backfilled_when_the_level_is_raised() {
@@ -17,32 +17,13 @@ fn sizes_are_backfilled_when_the_level_is_raised() {
     registry.run();
     run_cli(&registry, &["gc", "resume"]).expect_exit(0);
     let quota = "quotas: [{prefix: team, size: 4500B}]";
-    apply(&registry, quota).expect_failure(7, &["raise-feature-level 2"]);
-    run_cli(&registry, &["usage"]).expect_failure(7, &["raise-feature-level 2"]);
-    // More rows than one backfill step visits.
-    let many = registry.client().with_keep_alive().repository("many");
-    for seed in 0..300 {
-        push(&many, &seed.to_string(), seed);
-    }
-
-    run_cli(&registry, &["cluster", "raise-feature-level", "2"]).expect_exit(0);
     let usage = until("the backfill ends", LONG, || {
         Some(run_cli_json(&registry, &["usage", "team"])).filter(|it| it["is_complete"] == true)
     });
     assert_eq!(column(&usage["repositories"], "bytes"), json!([4000]));
     assert!(usage["repositories"][0]["pushed_at_unix_ms"].as_u64() > Some(0));
-    assert_eq!(used(&registry, "many"), 300_000);
     apply(&registry, quota).expect_exit(0);
     upload(&registry.repository("team/app"), 99).expect_error(403, "DENIED");
-
-    apply(
-        &registry,
-        "retention: [{repositories: [many], keep: {last: 5}}]",
-    )
-    .expect_exit(0);
-    assert_eq!(run_cli_json(&registry, &["retention", "run"])["tags"], 295);
-    many.get_manifest("295").expect(200);
-    assert_eq!(used(&registry, "many"), 5000);
 }
 
 /// Writes the image `app:tag` in Distribution's layout, as pushed `days` ago.

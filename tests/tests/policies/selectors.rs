@@ -110,10 +110,4 @@ fn a_rule_that_would_select_more_than_it_says_is_refused() {
         )
         .expect_failure(3, &[word]);
     }
-    let older = Registry::start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "2"));
-    apply(
-        &older,
-        "retention: [{repositories: [app], tags: [a], keep: {last: 1}}]",
-    )
-    .expect_failure(7, &["feature level"]);
 }

@@ -232,16 +232,11 @@ fn a_deletion_of_many_steps_is_restored_as_one() {
 }
 
 #[test]
-fn the_trash_begins_when_the_feature_level_is_raised() {
-    let setup = Setup::default().with("gc", "trash: 100h");
-    let mut registry = Registry::start(setup.variable("ROADSTEAD_FEATURE_LEVEL", "2"));
-    let app = registry.repository("app");
-    app.delete_manifest(push(&app, "v1", 1).digest())
-        .expect(202);
-    cli(&registry, "trash list").expect_failure(7, &["feature level"]);
-    registry.variable("ROADSTEAD_FEATURE_LEVEL", "3");
-    registry.restart();
-    cli(&registry, "cluster raise-feature-level 3").expect_exit(0);
+fn the_trash_begins_when_older_data_is_opened() {
+    // Its log has the deletion of an image, from before there was a trash.
+    let mut registry = roadstead_tests::release::unpack();
+    registry.variable("REGISTRY_GC_TRASH", "100h");
+    registry.run();
     let app = registry.repository("app");
     app.delete_manifest(push(&app, "v2", 2).digest())
         .expect(202);

@@ -10,25 +10,23 @@ use super::scenario::{manifest, push, signature_tag, tags};
 
 #[test]
 fn a_pulled_image_does_not_expire() {
-    for level in ["1", "3"] {
-        let gc = "grace: 1s\nreadingdelay: 0s\nuntagged: {policy: expire, age: 6s}";
-        let setup = Setup::default().with("gc", gc);
-        let registry = Registry::start(setup.variable("ROADSTEAD_FEATURE_LEVEL", level));
-        let app = registry.repository("app");
-        let [used, _] = [1, 2].map(|seed| push(&app, manifest(seed).digest().as_str(), seed));
-        let collect = || {
-            run_cli(&registry, &["gc", "run"]).expect_exit(0);
-            registry.objects().finished
-        };
-        until("the unused image is collected", LONG, || {
-            app.get_manifest(used.digest()).expect(200);
-            (collect() == 1).then_some(())
-        });
+    let gc = "grace: 1s\nreadingdelay: 0s\nuntagged: {policy: expire, age: 6s}";
+    let setup = Setup::default().with("gc", gc);
+    let registry = Registry::start(setup);
+    let app = registry.repository("app");
+    let [used, _] = [1, 2].map(|seed| push(&app, manifest(seed).digest().as_str(), seed));
+    let collect = || {
+        run_cli(&registry, &["gc", "run"]).expect_exit(0);
+        registry.objects().finished
+    };
+    until("the unused image is collected", LONG, || {
         app.get_manifest(used.digest()).expect(200);
-        until("the other follows once it is unused", LONG, || {
-            (collect() == 0).then_some(())
-        });
-    }
+        (collect() == 1).then_some(())
+    });
+    app.get_manifest(used.digest()).expect(200);
+    until("the other follows once it is unused", LONG, || {
+        (collect() == 0).then_some(())
+    });
 }
 
 #[test]

@@ -63,40 +63,38 @@ fn assert_skipped(output: &CliOutput, reason: &str) {
 
 #[test]
 fn each_member_has_the_role_that_the_files_give() {
-    for level in ["4", "5"] {
-        let registry = delegated(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", level));
-        let olga = login(&registry, "olga");
-        let set = |members: &[(&str, &str)]| apply_as(&olga, &team(members), "").expect_exit(0);
-        set(&[("mia", "owner"), ("gus", "developer")]);
-        let export = admin(&registry, "get project lab -o yaml").stdout;
-        assert_unchanged(&apply(&registry, &export, ""));
-        assert_unchanged(&apply_as(&olga, &export, ""));
-        set(&[("mia", "guest"), ("gus", "developer")]);
-        assert_eq!(
-            members(&registry),
-            ["gus developer", "mia guest", "olga owner"]
-        );
-        set(&[("gus", "developer"), ("olga", "guest")]);
-        assert_eq!(members(&registry), ["gus developer", "olga owner"]);
-        assert_skipped(
-            &set(&[("gus", "developer"), ("olga", "guest")]),
-            "olga stays an owner",
-        );
+    let registry = delegated(Setup::default());
+    let olga = login(&registry, "olga");
+    let set = |members: &[(&str, &str)]| apply_as(&olga, &team(members), "").expect_exit(0);
+    set(&[("mia", "owner"), ("gus", "developer")]);
+    let export = admin(&registry, "get project lab -o yaml").stdout;
+    assert_unchanged(&apply(&registry, &export, ""));
+    assert_unchanged(&apply_as(&olga, &export, ""));
+    set(&[("mia", "guest"), ("gus", "developer")]);
+    assert_eq!(
+        members(&registry),
+        ["gus developer", "mia guest", "olga owner"]
+    );
+    set(&[("gus", "developer"), ("olga", "guest")]);
+    assert_eq!(members(&registry), ["gus developer", "olga owner"]);
+    assert_skipped(
+        &set(&[("gus", "developer"), ("olga", "guest")]),
+        "olga stays an owner",
+    );
 
-        let replaced = apply(&registry, &platform("sid"), "").expect_exit(0);
-        assert!(replaced.stderr.contains("olga stays a member"));
-        assert_eq!(
-            members(&registry),
-            ["gus developer", "olga guest", "sid owner"]
-        );
-        let outdated = apply_as(
-            &login(&registry, "sid"),
-            &export.replace("1GiB", "9GiB"),
-            "",
-        );
-        for reason in ["does not name olga", "quota, which stays 1GiB"] {
-            assert!(outdated.stderr.contains(reason), "{outdated:?}");
-        }
+    let replaced = apply(&registry, &platform("sid"), "").expect_exit(0);
+    assert!(replaced.stderr.contains("olga stays a member"));
+    assert_eq!(
+        members(&registry),
+        ["gus developer", "olga guest", "sid owner"]
+    );
+    let outdated = apply_as(
+        &login(&registry, "sid"),
+        &export.replace("1GiB", "9GiB"),
+        "",
+    );
+    for reason in ["does not name olga", "quota, which stays 1GiB"] {
+        assert!(outdated.stderr.contains(reason), "{outdated:?}");
     }
 }
 
@@ -209,14 +207,9 @@ fn a_team_cannot_change_what_the_platform_keeps() {
 }
 
 #[test]
-fn raising_the_level_leaves_robots_to_the_team_until_the_platform_applies_them() {
-    let mut registry = delegated(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "4"));
-    let k8s = robot_document("k8s", "");
-    let early = apply(&registry, &k8s, "").expect_exit(0);
-    assert!(early.stderr.contains("until the feature level is 5"));
-    registry.variable("ROADSTEAD_FEATURE_LEVEL", "5");
-    registry.restart();
-    admin(&registry, "cluster raise-feature-level 5").expect_exit(0);
+fn a_robot_belongs_to_the_team_until_the_platform_applies_it() {
+    let registry = delegated(Setup::default());
+    apply_as(&login(&registry, "olga"), &robot_document("k8s", ""), "").expect_exit(0);
     assert_unchanged(&apply(&registry, &platform("olga"), ""));
     let part = || admin_json(&registry, "get robot lab+k8s")["part"].take();
     assert_eq!(part(), "team");

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use roadstead_tests::{Registry, Setup};
+use roadstead_tests::Setup;
 use serde_json::json;
 
 use super::fixture::{
@@ -249,14 +249,8 @@ fn the_audit_log_says_what_changed_without_secrets() {
 }
 
 #[test]
-fn projects_need_access_rules_and_the_feature_level() {
+fn projects_need_access_rules() {
     let open = auth::start(Setup::default());
     apply(&open, &shop(""), "").expect_failure(7, &["`access` section"]);
     apply(&open, &user("eve", PASSWORD), "").expect_failure(7, &["`access` section"]);
-    let old = Registry::start(
-        Setup::default()
-            .with("access", "rules: []")
-            .variable("ROADSTEAD_FEATURE_LEVEL", "2"),
-    );
-    apply(&old, &shop(""), "").expect_failure(7, &["feature level"]);
 }

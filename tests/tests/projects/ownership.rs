@@ -64,49 +64,43 @@ fn the_nearest_project_decides_the_visibility() {
 
 #[test]
 fn pruning_spares_what_creators_made_unless_told_otherwise() {
-    for level in ["3", "4"] {
-        let registry = auth::start(
-            Setup::default()
-                .with("access", ACCESS)
-                .variable("ROADSTEAD_FEATURE_LEVEL", level),
-        );
-        apply(&registry, &(documents() + &project("old", "")), "").expect_exit(0);
-        let olga = login(&registry, "olga");
-        apply_as(
-            &olga,
-            &project("lab", &IMMUTABLE.replace("shop", "lab")),
-            "",
-        )
-        .expect_exit(0);
-        let ci = client(
-            &registry,
-            &robot_header(&olga.json("robot create lab+ci --grant lab/**:push")),
-        );
-        apply(&registry, &documents(), "--prune --prune-kind robot").expect_exit(0);
-        assert_eq!(
-            names(&admin_json(&registry, "get projects")),
-            ["bank", "lab", "shop"]
-        );
-        for (query, expected) in [
-            ("projects --part platform", "bank shop"),
-            ("projects --part team", "lab"),
-            ("robots --part platform", ""),
-            ("robots --part team", "lab+ci"),
-        ] {
-            let exported = admin_json(&registry, &format!("get {query}"));
-            assert_eq!(names(&exported).join(" "), expected);
-        }
-        assert!(admin_json(&registry, "get project lab --part team")["quota"].is_null());
-        for tag in ["v1", "latest"] {
-            ci.repository("lab/app").push_image(tag, 1);
-        }
-        let output = apply(&registry, &documents(), "--prune-teams").expect_exit(0);
-        assert!(
-            output.stderr.contains("2 tags, including 1 immutable tag"),
-            "{output:?}"
-        );
-        ci.get("/v2/").expect(401);
+    let registry = auth::start(Setup::default().with("access", ACCESS));
+    apply(&registry, &(documents() + &project("old", "")), "").expect_exit(0);
+    let olga = login(&registry, "olga");
+    apply_as(
+        &olga,
+        &project("lab", &IMMUTABLE.replace("shop", "lab")),
+        "",
+    )
+    .expect_exit(0);
+    let ci = client(
+        &registry,
+        &robot_header(&olga.json("robot create lab+ci --grant lab/**:push")),
+    );
+    apply(&registry, &documents(), "--prune --prune-kind robot").expect_exit(0);
+    assert_eq!(
+        names(&admin_json(&registry, "get projects")),
+        ["bank", "lab", "shop"]
+    );
+    for (query, expected) in [
+        ("projects --part platform", "bank shop"),
+        ("projects --part team", "lab"),
+        ("robots --part platform", ""),
+        ("robots --part team", "lab+ci"),
+    ] {
+        let exported = admin_json(&registry, &format!("get {query}"));
+        assert_eq!(names(&exported).join(" "), expected);
     }
+    assert!(admin_json(&registry, "get project lab --part team")["quota"].is_null());
+    for tag in ["v1", "latest"] {
+        ci.repository("lab/app").push_image(tag, 1);
+    }
+    let output = apply(&registry, &documents(), "--prune-teams").expect_exit(0);
+    assert!(
+        output.stderr.contains("2 tags, including 1 immutable tag"),
+        "{output:?}"
+    );
+    ci.get("/v2/").expect(401);
 }
 
 #[test]

@@ -114,13 +114,8 @@ fn an_old_empty_or_own_export_changes_nothing() {
         .run("accounts export")
         .expect_failure(7, &["admin role"]);
 
-    let rebuilt = auth::start(
-        Setup::default()
-            .with("access", ACCESS)
-            .variable("ROADSTEAD_FEATURE_LEVEL", "5"),
-    );
+    let rebuilt = auth::start(Setup::default().with("access", ACCESS));
     transfer(&rebuilt, &west, "").expect_failure(7, &["--new-origin"]);
-    transfer(&west, &rebuilt, "").expect_failure(7, &["raise-feature-level 6"]);
 
     // This site has never had the user, and still an old file cannot bring them back.
     apply(&west, "{kind: User, name: dev, password: password}", "").expect_exit(0);

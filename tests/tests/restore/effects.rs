@@ -74,9 +74,8 @@ fn ahead_of_the_backup(setup: Setup, is_rule_in_backup: bool) -> (Registry, Regi
 
 #[test]
 fn push_rule_waits_for_verify_and_resume() {
-    for (level, is_rule_in_backup) in [("2", true), ("3", false)] {
-        let setup = Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", level);
-        let (mut source, mirror) = ahead_of_the_backup(setup, is_rule_in_backup);
+    for is_rule_in_backup in [true, false] {
+        let (mut source, mirror) = ahead_of_the_backup(Setup::default(), is_rule_in_backup);
         offline(&source, &["restore", "backup"]).expect_exit(0);
         source.run();
         source.repository("app").push_image("after", 3);

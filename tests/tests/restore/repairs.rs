@@ -13,15 +13,14 @@ use crate::upkeep::scenario::{corrupt, lose, wait_for_blob};
 
 #[test]
 fn a_repair_outlasts_a_restore_to_before_it() {
-    for (level, has_archive, is_deleted, uses_file) in [
-        ("4", true, false, true),
-        ("4", true, false, false),
-        ("1", true, false, true),
-        ("4", false, false, true),
-        ("3", true, true, true),
+    for (has_archive, is_deleted, uses_file) in [
+        (true, false, true),
+        (true, false, false),
+        (false, false, true),
+        (true, true, true),
     ] {
         let setup = Setup::default().with("archive", &format!("enabled: {has_archive}"));
-        let mut registry = Registry::start(setup.variable("ROADSTEAD_FEATURE_LEVEL", level));
+        let mut registry = Registry::start(setup);
         let image = registry.repository("app").push_image("v1", 1);
         back_up(&registry);
         let (point, layer) = (format!("--from-store --at {}", now()), &image.layers[0]);

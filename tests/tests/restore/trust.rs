@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use roadstead_tests::{Registry, Setup, process};
+use roadstead_tests::{Registry, Setup, process, release};
 use serde_json::{Value, json};
 
 use super::scenario::{back_up, lose_metadata, now, offline, restore};
@@ -259,28 +259,6 @@ fn a_source_stays_with_its_last_report_and_its_robot() {
 }
 
 #[test]
-fn carrying_forward_keeps_the_feature_level() {
-    let mut registry = auth::start(
-        Setup::default()
-            .with("access", ACCESS)
-            .variable("ROADSTEAD_FEATURE_LEVEL", "2"),
-    );
-    let old = robot(&registry, "create ci --grant a:pull");
-    back_up(&registry);
-    registry.variable("ROADSTEAD_FEATURE_LEVEL", "4");
-    registry.restart();
-    admin(&registry, "cluster raise-feature-level 4").expect_exit(0);
-    let new = robot(&registry, "rotate ci");
-    admin(&registry, "in-use bind prod --repository a").expect_exit(0);
-    registry.variable("ROADSTEAD_FEATURE_LEVEL", "2");
-    assert_eq!(
-        restore(&mut registry, "backup", 0)["reverted"],
-        json!(["in-use source prod is removed"])
-    );
-    assert_eq!(statuses(&registry, &[old, new]), [401, 200]);
-}
-
-#[test]
 fn without_an_archive_the_restore_says_what_it_could_not_check() {
     let mut registry = Registry::start(Setup::default().with("archive", "enabled: false"));
     back_up(&registry);
@@ -528,5 +506,62 @@ fn a_lost_store_is_restored_with_the_metadata_of_a_surviving_node() {
     assert_eq!(
         pulled.header("docker-content-digest"),
         image.manifest.digest().as_str()
+    );
+}
+
+#[test]
+fn carrying_forward_keeps_the_feature_level() {
+    let setup = Setup::default().with("access", ACCESS);
+    let mut registry = auth::start(setup.variable("ROADSTEAD_FEATURE_LEVEL", "6"));
+    let old = robot(&registry, "create ci --grant a:pull");
+    back_up(&registry);
+    registry.variable("ROADSTEAD_FEATURE_LEVEL", "7");
+    registry.restart();
+    admin(&registry, "cluster raise-feature-level 7").expect_exit(0);
+    let new = robot(&registry, "rotate ci");
+    registry.variable("ROADSTEAD_FEATURE_LEVEL", "6");
+    restore(&mut registry, "backup", 0);
+    assert_eq!(statuses(&registry, &[old, new]), [401, 200]);
+}
+
+/// Level 2 has no block list, no disabled robots and no review.
+#[test]
+fn a_backup_of_an_old_release_gets_the_state_that_its_level_lacks() {
+    let mut registry = release::RELEASES[1].unpack();
+    let rules = "[{repositories: ['**'], actions: [pull], anonymous: true}]";
+    fs::write(registry.directory().join("htpasswd"), "").unwrap();
+    registry.variable("REGISTRY_ACCESS_RULES", rules);
+    registry.variable("REGISTRY_AUTH_HTPASSWD_REALM", "test");
+    registry.variable("REGISTRY_AUTH_HTPASSWD_PATH", "{folder}/htpasswd");
+    registry.run();
+    let secret = fs::read_to_string(registry.directory().join("secret")).unwrap();
+    let ci = [basic("robot+ci", &secret)];
+    assert_eq!(statuses(&registry, &ci), [200]);
+    let image = registry
+        .repository("team/app")
+        .get_manifest("latest")
+        .expect(200);
+    let digest = image.header("docker-content-digest");
+    apply_policy(
+        &registry,
+        &format!("blocklist: [{{digest: '{digest}', reason: bad}}]"),
+    );
+    let disabled =
+        "{kind: Robot, name: ci, disabled: true, grants: [{repository: team/*, actions: [pull]}]}";
+    apply(&registry, disabled, "").expect_exit(0);
+
+    let report = restore(&mut registry, "backup", 0);
+    assert_lists(&report["carried"], &["block of", "robot ci"]);
+    assert_eq!(statuses(&registry, &ci), [401]);
+    assert_eq!(admin_json(&registry, "get robot ci")["disabled"], true);
+    let app = registry.repository("team/app");
+    assert_ne!(app.get_manifest("latest").status, 200);
+    app.get_manifest("list").expect(200);
+    assert_eq!(release::levels(&registry)[0], 6);
+
+    restore(&mut registry, "backup --rewind-all", 0);
+    assert_lists(
+        &admin_json(&registry, "cluster review-restore")["items"],
+        &["no longer blocks"],
     );
 }

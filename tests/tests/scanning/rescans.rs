@@ -173,37 +173,3 @@ fn an_upgrade_of_the_scanner_is_no_news() {
     push(&registry.repository("a"), "last");
     assert_eq!(receiver.wait_for(3)[2]["target"]["tag"], "last");
 }
-
-#[test]
-fn raising_the_level_scans_each_image_once_more_and_is_no_news() {
-    let (lab, receiver) = (Lab::new(), Receiver::start(200));
-    let packages = json!([{ "Name": "vulnerable", "SrcName": "origin" }]);
-    lab.write("packages", &packages.to_string());
-    let endpoints = json!([{ "name": "ci", "url": receiver.url(), "actions": ["scan.finished"] }]);
-    let setup = lab.setup().variable("ROADSTEAD_FEATURE_LEVEL", "4");
-    let setup = setup.variable("REGISTRY_NOTIFICATIONS_ENDPOINTS", &endpoints.to_string());
-    let mut registry = Registry::start(setup);
-    push(&registry.repository("app"), "vulnerable");
-    let search = |registry: &Registry| {
-        let found = json(registry, "vulnerabilities search origin");
-        [found["total"].clone(), found["unsearchable"].clone()]
-    };
-    let worker = lab.worker(&registry, &[]);
-    settled(&registry, "app:vulnerable");
-    update(&lab, &registry, (2, "another"), &["app:vulnerable"]);
-    assert_eq!(layers_read(&lab).len(), 2);
-    assert_eq!(search(&registry), [0, 1]);
-    drop(worker);
-
-    registry.variable("ROADSTEAD_FEATURE_LEVEL", "5");
-    registry.restart();
-    cli(&registry, "cluster raise-feature-level 5").expect_exit(0);
-    let _worker = lab.worker(&registry, &[]);
-    wait::until("the source package is known", wait::LONG, || {
-        (search(&registry) == [1, 0]).then_some(())
-    });
-    update(&lab, &registry, (3, "another"), &["app:vulnerable"]);
-    assert_eq!(layers_read(&lab).len(), 1);
-    push(&registry.repository("app"), "last");
-    assert_eq!(receiver.wait_for(2)[1]["target"]["tag"], "last");
-}

@@ -98,32 +98,12 @@ fn file_settings_are_read_only_and_can_become_resources() {
 }
 
 #[test]
-fn resources_require_feature_level_3() {
-    let receiver = Receiver::start(200);
-    let endpoints = json!([{ "name": "file", "url": receiver.url() }]).to_string();
-    let setup = Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "2");
-    let registry = start(setup.variable("REGISTRY_NOTIFICATIONS_ENDPOINTS", &endpoints));
-    refuse(
-        &registry,
-        webhook("ci", &receiver),
-        REFUSED,
-        &["raise-feature-level 3"],
-    );
-    push(&registry.client(), "app", "v1");
-    tags_until(&receiver, "v1");
-    let listed = run_cli(&registry, &["webhook", "deliveries", "file"]);
-    listed.expect_failure(REFUSED, &["raise-feature-level 3"]);
-}
-
-#[test]
-fn a_ca_needs_feature_level_5_and_gets_no_stored_secret() {
+fn a_ca_gets_no_stored_secret() {
     let authority = Authority::new();
     let pem = std::fs::read_to_string(authority.path()).unwrap();
     let receiver = Receiver::start(200);
     let plain = with(&webhook("ci", &receiver), json!({ "secret": "signing" }));
     let trusting = with(&plain, json!({ "ca": pem }));
-    let older = start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "4"));
-    refuse(&older, &trusting, REFUSED, &["level 5"]);
 
     let registry = start(Setup::default());
     apply(&registry, &plain);

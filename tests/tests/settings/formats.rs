@@ -6,7 +6,7 @@ use roadstead_tests::{Registry, Setup, fixture};
 use serde_json::{Value, json};
 
 use super::receivers::{HARBOR, TOKEN, accepted, image_updater_cloudevents};
-use super::scenario::{INVALID, apply, private, push, refuse, start, try_apply, user, with};
+use super::scenario::{INVALID, apply, private, push, refuse, start, user, with};
 
 fn hook(name: &str, format: &str, receiver: &Receiver) -> Value {
     json!({
@@ -112,8 +112,8 @@ fn an_endpoint_of_the_file_gets_the_other_actions_that_it_lists() {
 }
 
 #[test]
-fn a_format_is_validated_and_needs_its_feature_level() {
-    let registry = start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "3"));
+fn a_format_is_validated() {
+    let registry = start(Setup::default());
     let receiver = Receiver::start(200);
     let valid = hook("ci", "harbor", &receiver);
     for (keys, word) in [
@@ -123,7 +123,5 @@ fn a_format_is_validated_and_needs_its_feature_level() {
     ] {
         refuse(&registry, with(&valid, keys), INVALID, &[word]);
     }
-    let refused = try_apply(&registry, &valid.to_string());
-    assert!(refused.stderr.contains("feature level 4"), "{refused:?}");
     apply(&registry, with(&valid, json!({ "format": null })));
 }

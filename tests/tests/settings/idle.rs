@@ -12,9 +12,8 @@ use super::scenario::{
 const CONSUMERS: u64 = 40;
 const PUSHES: u64 = 20;
 
-fn start_at(level: &str) -> Registry {
-    let setup = private().variable("ROADSTEAD_FEATURE_LEVEL", level);
-    start(setup.variable("REGISTRY_NOTIFICATIONS_ALLOW_NETWORKS", "[127.0.0.1]"))
+fn start_private() -> Registry {
+    start(private().variable("REGISTRY_NOTIFICATIONS_ALLOW_NETWORKS", "[127.0.0.1]"))
 }
 
 fn commits(registry: &Registry) -> u64 {
@@ -45,49 +44,44 @@ fn cost_of_unrelated_pushes(registry: &Registry, consumers: (&str, &str)) -> u64
 
 #[test]
 fn silent_webhooks_share_their_commits_and_miss_no_event() {
-    for level in ["3", "4"] {
-        let (registry, receiver) = (start_at(level), Receiver::start(200));
-        let mut documents = Vec::new();
-        for number in 0..CONSUMERS / 2 {
-            let name = format!("p{number}");
-            documents.extend([
-                json!({ "kind": "Project", "name": name }),
-                webhook(&format!("{name}+ci"), &receiver),
-                with(
-                    &webhook(&name, &receiver),
-                    json!({ "repositories": ["none"] }),
-                ),
-            ]);
-        }
-        apply(&registry, json!(documents));
-        let before = commits(&registry) + PUSHES;
-        for tag in 0..PUSHES {
-            push(&user(&registry, "root"), "other", &tag.to_string());
-        }
-        // No event waits for them, although their cursors have not been saved yet.
-        let status = run_cli_json(&registry, &["webhook", "status"]);
-        let endpoints = status["endpoints"].as_array().expect("a list");
-        assert_eq!(endpoints.len() as u64, CONSUMERS);
-        assert!(endpoints.iter().all(|it| it["backlog"] == 0), "{status}");
-        let saves = if level == "4" { 1 } else { CONSUMERS };
-        eventually("the cursors are saved", || {
-            commits(&registry) >= before + saves
-        });
-        let cost = commits(&registry) - before;
-        assert_eq!(cost < CONSUMERS, level == "4", "{cost} at level {level}");
-
-        let tags = Vec::from_iter((0..PUSHES).map(|it| it.to_string()));
-        for tag in &tags {
-            push(&user(&registry, "root"), "p7/app", tag);
-            push(&user(&registry, "root"), "other", "between");
-        }
-        assert_eq!(tags_until(&receiver, &tags[tags.len() - 1]), tags);
+    let (registry, receiver) = (start_private(), Receiver::start(200));
+    let mut documents = Vec::new();
+    for number in 0..CONSUMERS / 2 {
+        let name = format!("p{number}");
+        documents.extend([
+            json!({ "kind": "Project", "name": name }),
+            webhook(&format!("{name}+ci"), &receiver),
+            with(
+                &webhook(&name, &receiver),
+                json!({ "repositories": ["none"] }),
+            ),
+        ]);
     }
+    apply(&registry, json!(documents));
+    let before = commits(&registry) + PUSHES;
+    for tag in 0..PUSHES {
+        push(&user(&registry, "root"), "other", &tag.to_string());
+    }
+    // No event waits for them, although their cursors have not been saved yet.
+    let status = run_cli_json(&registry, &["webhook", "status"]);
+    let endpoints = status["endpoints"].as_array().expect("a list");
+    assert_eq!(endpoints.len() as u64, CONSUMERS);
+    assert!(endpoints.iter().all(|it| it["backlog"] == 0), "{status}");
+    eventually("the cursors are saved", || commits(&registry) > before);
+    let cost = commits(&registry) - before;
+    assert!(cost < CONSUMERS, "{cost}");
+
+    let tags = Vec::from_iter((0..PUSHES).map(|it| it.to_string()));
+    for tag in &tags {
+        push(&user(&registry, "root"), "p7/app", tag);
+        push(&user(&registry, "root"), "other", "between");
+    }
+    assert_eq!(tags_until(&receiver, &tags[tags.len() - 1]), tags);
 }
 
 #[test]
 fn rules_share_the_commits_for_pushes_that_they_do_not_select() {
-    let (registry, remote) = (start_at("4"), Registry::start(Setup::default()));
+    let (registry, remote) = (start_private(), Registry::start(Setup::default()));
     let rules = (0..CONSUMERS).map(|number| {
         json!({
             "kind": "ReplicationRule", "name": format!("r{number}"), "direction": "push",

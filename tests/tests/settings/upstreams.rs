@@ -213,10 +213,3 @@ fn upstreams_do_not_overlap_and_can_be_tested_before_they_are_applied() {
     );
     assert!(has(&registry.client(), "file/app", "v1") && has(&registry.client(), "hub/app", "v1"));
 }
-
-#[test]
-fn keepdeleted_needs_feature_level_6() {
-    let older = start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "5"));
-    let keeping = with(&upstream("hub", &older), json!({ "keepdeleted": true }));
-    refuse(&older, keeping, REFUSED, &["level 6"]);
-}

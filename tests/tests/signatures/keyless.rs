@@ -210,11 +210,3 @@ fn the_trusted_root_is_stored_in_the_policy() {
     apply_text(&registry, &shown).expect_exit(0);
     app.get_manifest(signed.digest()).expect(200);
 }
-
-#[test]
-fn keyless_rules_require_feature_level_3() {
-    let registry = Registry::start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "2"));
-    let rule = trust(&recorded()["trustedroot"], ISSUER, SUBJECT);
-    let stderr = apply_text(&registry, &json!({"signatures": [rule]}).to_string()).stderr;
-    assert!(stderr.contains("feature level 3"), "{stderr}");
-}

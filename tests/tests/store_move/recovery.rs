@@ -4,12 +4,12 @@ use std::fs;
 use std::time::SystemTime;
 
 use roadstead_crash::Point;
-use roadstead_tests::Setup;
 use roadstead_tests::archive::{assert_pulls, wait_until_archived};
 use roadstead_tests::fixture::digest;
 use roadstead_tests::moving::{wait_for, wait_for_phase};
 use roadstead_tests::tree::Tree;
 use roadstead_tests::wait::{LONG, until};
+use roadstead_tests::{Setup, release};
 
 use super::scenario::{START_SLOWLY, Scenario, find, marker};
 
@@ -313,4 +313,40 @@ fn imported_files_are_freed_after_a_restore_to_before_the_end_of_the_move() {
         (!file.exists()).then_some(())
     });
     assert_pulls(&it.node.repository("kept"), "v1", &kept);
+}
+
+/// Level 2 cannot record a move.
+#[test]
+fn a_backup_of_an_old_release_joins_the_move() {
+    let release = release::RELEASES[1];
+    let node = release.unpack();
+    // The data directory is inside the old store, which this test removes.
+    let metadata = node.directory().join("metadata");
+    fs::rename(node.metadata(), &metadata).unwrap();
+    let config = fs::read_to_string(node.config()).unwrap();
+    node.write_config(&format!(
+        "{config}\ncluster:\n  datadir: {}\n",
+        metadata.display()
+    ));
+    let (old, new) = (node.data(), node.directory().join("new"));
+    let mut it = Scenario {
+        node,
+        old,
+        new,
+        images: Vec::new(),
+    };
+    it.use_both();
+    it.node.run();
+    it.must("start --wait");
+    it.lose_metadata();
+    it.restore("backup --yes").expect_exit(0);
+    it.node.run();
+    release.check(&it.node);
+    release::finish_upload(&it.node);
+    wait_for_phase(&it.node, "copied");
+    it.push();
+    it.must("finish --yes");
+    it.assert_complete(&it.new.clone());
+    it.admin("repository delete app --purge --yes");
+    release.check(&it.node);
 }

@@ -46,13 +46,6 @@ fn start_refuses_a_store_that_is_in_use_or_unreachable() {
 }
 
 #[test]
-fn start_requires_feature_level_3() {
-    let it = Scenario::start_with(Setup::empty().variable("ROADSTEAD_FEATURE_LEVEL", "2"));
-    it.run("start").expect_failure(7, &["feature level 3"]);
-    assert!(!it.new.exists());
-}
-
-#[test]
 fn invalid_settings_name_their_key() {
     let mut it = Scenario::start();
     assert!(it.node.stop().success());

@@ -23,35 +23,32 @@ fn content_at(prefix: &str) -> Vec<u8> {
 }
 
 #[test]
-fn damage_is_found_and_its_tags_are_named_at_every_feature_level() {
-    for level in ["2", "3"] {
-        let setup = scrubbing("period: 1s").variable("ROADSTEAD_FEATURE_LEVEL", level);
-        let registry = Registry::start(setup);
-        let [app, other] = ["team/app", "team/other"].map(|name| registry.repository(name));
-        let image = app.push_image("v1", 1);
-        app.push_image("intact", 2);
-        let platform = other.push_content(1).manifest;
-        other.put_manifest(platform.digest(), &platform).expect(201);
-        let index = fixture::index(&[platform.descriptor()]);
-        other.put_manifest("multi", &index).expect(201);
+fn damage_is_found_and_its_tags_are_named() {
+    let registry = Registry::start(scrubbing("period: 1s"));
+    let [app, other] = ["team/app", "team/other"].map(|name| registry.repository(name));
+    let image = app.push_image("v1", 1);
+    app.push_image("intact", 2);
+    let platform = other.push_content(1).manifest;
+    other.put_manifest(platform.digest(), &platform).expect(201);
+    let index = fixture::index(&[platform.descriptor()]);
+    other.put_manifest("multi", &index).expect(201);
 
-        let layer = &image.layers[0];
-        corrupt(&registry, layer);
-        let names = "team/app:v1 team/other:multi";
-        registry.wait_for_log(&["scrub found", digest(layer).as_str(), names]);
-        app.head_blob(&digest(layer)).expect(404);
-        eventually("it is counted", || metric(&registry, DAMAGED) == 1.0);
-        let expected = format!(
-            "error: {} is damaged; it breaks team/app:v1, team/other:multi\n",
-            digest(layer)
-        );
-        assert_eq!(findings(&registry, "blobs"), expected);
+    let layer = &image.layers[0];
+    corrupt(&registry, layer);
+    let names = "team/app:v1 team/other:multi";
+    registry.wait_for_log(&["scrub found", digest(layer).as_str(), names]);
+    app.head_blob(&digest(layer)).expect(404);
+    eventually("it is counted", || metric(&registry, DAMAGED) == 1.0);
+    let expected = format!(
+        "error: {} is damaged; it breaks team/app:v1, team/other:multi\n",
+        digest(layer)
+    );
+    assert_eq!(findings(&registry, "blobs"), expected);
 
-        other.push_blob(layer);
-        eventually("it is repaired", || metric(&registry, DAMAGED) == 0.0);
-        eventually("a pass ends", || metric(&registry, ENDED) > 0.0);
-        assert_eq!(findings(&registry, "blobs"), "");
-    }
+    other.push_blob(layer);
+    eventually("it is repaired", || metric(&registry, DAMAGED) == 0.0);
+    eventually("a pass ends", || metric(&registry, ENDED) > 0.0);
+    assert_eq!(findings(&registry, "blobs"), "");
 }
 
 #[test]

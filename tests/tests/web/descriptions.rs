@@ -193,14 +193,3 @@ fn the_admin_api_reads_and_writes_descriptions() {
     });
     assert_eq!(stored(&admin), "text");
 }
-
-#[test]
-fn descriptions_require_feature_level_3() {
-    let registry = with_rules(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "2"));
-    let admin = user(&registry, "admin");
-    admin.repository("team/app").push_image("1.0", 1);
-    set(&admin, "text").expect_error(409, "UNSUPPORTED");
-    assert_eq!(stored(&admin), "");
-    let html = page(&admin, "/ui/r/team/app");
-    assert!(!html.contains("tab=description") && !html.contains("/ui/projects"));
-}

@@ -1,7 +1,7 @@
 //! Configuration, headers and invalid requests.
 
 use roadstead_tests::cli::run_cli_json;
-use roadstead_tests::{Group, Registry, Setup};
+use roadstead_tests::{Registry, Setup};
 
 use super::fixture::{api, page, text};
 
@@ -91,23 +91,6 @@ fn root_refers_only_browsers_to_an_enabled_ui() {
     assert!(roadstead_tests::visitor::text(&page).contains(r#"<link rel="icon""#));
     let disabled = Registry::start(Setup::default().with("ui", "enabled: false"));
     assert_eq!(refresh(&disabled, "text/html,*/*"), None);
-}
-
-#[test]
-fn browsing_works_at_feature_level_1() {
-    let mut group = Group::prepare(1);
-    let registry = &mut group.nodes[0];
-    registry.variable("REGISTRY_CLUSTER_FEATURELEVEL", "1");
-    registry.run();
-    let client = registry.client();
-    registry.repository("app").push_image("1.0", 1);
-    assert!(api(&client, "repository?repository=app")["size"].is_null());
-    for path in ["/ui/", "/ui/r/app", "/ui/r/app:1.0", "/ui/search?q=1.0"] {
-        assert!(page(&client, path).contains("/ui/r/app"), "{path}");
-    }
-    assert!(
-        text(&client.get("/ui/r/app:1.0?tab=history").expect(409)).contains("raise-feature-level")
-    );
 }
 
 #[test]

@@ -149,7 +149,7 @@ impl Cluster {
 
 #[test]
 fn only_newer_verdicts_are_carried_and_their_images_are_queued() {
-    for level in [3, 4] {
+    for level in [3, 4, level::FLOOR] {
         let [mut restored, mut later] = [level; 2].map(Cluster::scanned);
         assert_eq!(restored.carry(&later), [""; 0]);
         later.find("trivy", 2, &["A"]);
@@ -187,25 +187,16 @@ fn a_restore_does_not_claim_that_the_newest_database_is_lost() {
 }
 
 #[test]
-fn level_3_gets_the_findings_of_all_scanners_and_no_later_field() {
+fn an_older_state_is_raised_and_gets_the_findings_of_all_scanners() {
     let [mut restored, mut later] = [3; 2].map(Cluster::scanned);
     later.run(Action::RaiseFeatureLevel(rpc::RaiseFeatureLevel {
         level: 4,
     }));
     later.find("trivy", 2, &["A"]);
     later.find("grype", 1, &["B"]);
-    let before = scans::status(&restored.state).unwrap().unwrap();
     restored.carry(&later);
     assert_eq!(restored.found(), ["A", "B"]);
-    let (row, after) = (
-        restored.row(),
-        scans::status(&restored.state).unwrap().unwrap(),
-    );
-    assert!(row.further.is_empty() && row.summary.unwrap().kind.is_empty());
-    assert_eq!(row.job.unwrap().scanner, 0);
-    assert_eq!(after.databases, before.databases);
-    assert_eq!(after.lanes.len(), before.lanes.len());
-    assert_eq!(read::feature_level(&restored.state).unwrap(), 3);
+    assert_eq!(read::feature_level(&restored.state).unwrap(), level::FLOOR);
 }
 
 #[test]
