@@ -213,7 +213,7 @@ fn a_verdict_is_carried_if_either_state_has_deleted_the_image() {
 }
 
 #[test]
-fn deleted_names_are_carried_into_a_state_that_can_store_them() {
+fn deleted_names_are_carried_even_into_an_older_state() {
     let user = User {
         password_hash: "h".into(),
         ..User::default()
@@ -230,7 +230,7 @@ fn deleted_names_are_carried_into_a_state_that_can_store_them() {
         let row = |cluster: &Cluster| resources::deleted::get(&cluster.state, kind, "n").unwrap();
         assert!(row(&later).is_some());
         assert_eq!(row(&restored), row(&later));
-        assert_eq!(row(&older), None);
+        assert_eq!(row(&older), row(&later));
     }
 }
 
