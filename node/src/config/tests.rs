@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::process;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::{Config, ConfigError, Loaded};
+use super::{ConfigError, LoadedConfig, NodeConfig};
 
 /// The smallest valid file, three lines long.
 const SMALLEST: &str = "version: 0.1\nstorage:\n  filesystem:\n";
@@ -35,9 +35,9 @@ impl TestDirectory {
         self.0.join("config.yml")
     }
 
-    fn load(&self, environment: &[(&str, &str)]) -> Result<Loaded, ConfigError> {
+    fn load(&self, environment: &[(&str, &str)]) -> Result<LoadedConfig, ConfigError> {
         let path = self.file();
-        Config::load(Some(&path), variables(environment))
+        NodeConfig::load(Some(&path), variables(environment))
     }
 
     /// Removes the directory's path, which differs between runs, from `text`.
@@ -68,11 +68,11 @@ fn with_file(content: impl AsRef<[u8]>, environment: &[(&str, &str)]) -> (TestDi
     (directory, outcome)
 }
 
-type Outcome = Result<Loaded, ConfigError>;
+type Outcome = Result<LoadedConfig, ConfigError>;
 
 /// Loads a configuration from the environment alone.
 fn without_file(environment: &[(&str, &str)]) -> Outcome {
-    Config::load(None, variables(environment))
+    NodeConfig::load(None, variables(environment))
 }
 
 /// Formats the outcome as `ok` or the problems, followed by the warnings.
@@ -100,7 +100,7 @@ fn show_with(content: &str, environment: &[(&str, &str)]) -> String {
 }
 
 /// Loads a file and panics if it is invalid.
-fn config(content: &str) -> Config {
+fn config(content: &str) -> NodeConfig {
     let (_directory, outcome) = with_file(content, &[]);
     outcome.unwrap().config
 }

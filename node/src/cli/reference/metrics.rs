@@ -10,9 +10,8 @@ use regex::Regex;
 use roadstead_storage::{Action, Observer, Outcome};
 
 use crate::base::telemetry::Dropped;
-use crate::base::telemetry::metrics::{
-    CollectionState, Completed, Handler, Method, Metrics, RaftState,
-};
+use crate::base::telemetry::metrics::{Completed, Handler, Method, Metrics, RaftState};
+use crate::maintenance::gc::CollectionState;
 use crate::maintenance::gc::{BacklogSnapshot, SweepReport};
 use crate::maintenance::verify::Report;
 

@@ -1,10 +1,10 @@
 //! Mistakes in security settings must stop the node.
 
-use crate::config::{Auth, Config, Loaded};
+use crate::config::{Auth, LoadedConfig, NodeConfig};
 
 const HTPASSWD: &str = "auth: {htpasswd: {realm: r, path: p}}";
 
-fn load(section: &str, variable: Option<(&str, &str)>) -> Result<Loaded, String> {
+fn load(section: &str, variable: Option<(&str, &str)>) -> Result<LoadedConfig, String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(
         &file,
@@ -12,7 +12,7 @@ fn load(section: &str, variable: Option<(&str, &str)>) -> Result<Loaded, String>
     )
     .unwrap();
     let variable = variable.map(|(name, value)| (format!("REGISTRY_{name}"), value.to_owned()));
-    Config::load(Some(file.path()), variable.into_iter()).map_err(|error| error.to_string())
+    NodeConfig::load(Some(file.path()), variable.into_iter()).map_err(|error| error.to_string())
 }
 
 #[test]

@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use expect_test::expect_file;
 
-use super::super::{Config, DataDirectory, Driver, Level, Platform, Platforms, Untagged};
+use super::super::validation::Platform;
+use super::super::{DataDirectory, Driver, Level, NodeConfig, Platforms, Untagged};
 use super::{SMALLEST, config, show_file, with_file};
 
 /// A sample that sets the supported keys, in the style of Distribution's documentation.
 const EVERYTHING: &str = include_str!("samples/everything.yml");
 
 /// Formats the core settings, one per line. Optional features test their own sections.
-fn summary(config: &Config) -> String {
+fn summary(config: &NodeConfig) -> String {
     macro_rules! lines {
         ($($($field:ident).+),+) => {
             [$(format!("{}: {:?}\n", stringify!($($field).+), config.$($field).+)),+].concat()

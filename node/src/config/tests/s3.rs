@@ -2,7 +2,7 @@
 
 use roadstead_storage::s3::Options;
 
-use super::super::{Config, Driver};
+use super::super::{Driver, NodeConfig};
 use super::{show, show_file, with_file, without_file};
 
 /// Returns a file with a bucket and these keys in `storage.s3`.
@@ -10,7 +10,7 @@ fn file(keys: &str) -> String {
     format!("version: 0.1\nstorage: {{s3: {{bucket: b, {keys}}}}}\ncluster: {{datadir: /m}}\n")
 }
 
-fn options(config: Config) -> Options {
+fn options(config: NodeConfig) -> Options {
     match config.storage.driver {
         Driver::S3(options) => *options,
         other => panic!("another driver: {other:?}"),

@@ -50,10 +50,10 @@ fn with_collector(
             },
             is_read_only: false,
         };
-        let collector = Collector::start(
+        let collector = Collector::spawn(
             node.pass.worker.tools.clone(),
             options,
-            Arc::new(Metrics::new()),
+            100,
             &Arbiters::new(vec![arbiter.handle()]),
             handle.clone(),
         );
