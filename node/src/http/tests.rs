@@ -81,7 +81,7 @@ async fn open(runtime: &Runtime, directory: &tempfile::TempDir, store: Faulty) -
         proposal_timeout: Duration::from_secs(10),
         snapshot_after_entries: 10_000,
         keep_entries: 1_000,
-        feature_level_max: 1,
+        feature_level_max: roadstead_cluster::FEATURE_LEVEL,
         cluster: None,
     };
     let opening = async move {

@@ -39,7 +39,7 @@ async fn fixture(arbiter: &Arbiter) -> Fixture {
         proposal_timeout: Duration::from_secs(30),
         snapshot_after_entries: 10_000,
         keep_entries: 1_000,
-        feature_level_max: 1,
+        feature_level_max: roadstead_cluster::FEATURE_LEVEL,
         cluster: None,
     };
     let runtime = Builder::new_multi_thread().enable_all().build();

@@ -30,7 +30,7 @@ async fn node_on(store: Memory) -> Node {
         proposal_timeout: Duration::from_secs(10),
         snapshot_after_entries: 10_000,
         keep_entries: 1_000,
-        feature_level_max: 1,
+        feature_level_max: roadstead_cluster::FEATURE_LEVEL,
         cluster: None,
     };
     let metadata = Metadata::open(&Board::default(), &options)
