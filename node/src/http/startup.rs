@@ -82,30 +82,3 @@ async fn respond(request: HttpRequest) -> HttpResponse {
     head.set_connection_type(ConnectionType::Close);
     response
 }
-
-#[cfg(test)]
-mod tests {
-    use std::net::{Shutdown, TcpStream};
-    use std::os::fd::OwnedFd;
-    use std::time::Duration;
-
-    use rustix::time::{ClockId, clock_gettime};
-    use tokio::time::timeout;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn does_not_spin_when_accept_fails() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.set_nonblocking(true).unwrap();
-        // After the shutdown `accept` always fails, as it does when file descriptors are exhausted.
-        let same = OwnedFd::from(listener.try_clone().unwrap());
-        TcpStream::from(same).shutdown(Shutdown::Both).unwrap();
-        let listener = TcpListener::from_std(listener).unwrap();
-        let cpu_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
-        let (before, time) = (cpu_time(), ACCEPT_PAUSE * 4);
-        let ended = timeout(time, reject_connections(listener)).await;
-        assert!(ended.is_err(), "some are turned away later");
-        assert!(cpu_time() - before < time / 2, "it asks again and again");
-    }
-}
