@@ -27,6 +27,7 @@ mod images;
 mod in_use;
 pub(crate) mod limits;
 mod listener;
+mod local;
 mod members;
 mod methods;
 mod migration;
@@ -97,6 +98,7 @@ use self::limits::{
     ADMINISTRATION_PAGE, ADMINISTRATION_STOP, PUBLIC_MESSAGE_BYTES_MAX, REPORT_MESSAGE_BYTES_MAX,
 };
 pub(crate) use self::listener::{RemoteListener, STARTING, Waiting};
+pub(crate) use self::local::LocalAdmins;
 use crate::base::net::Bound;
 use crate::base::net::traffic::Traffic;
 use crate::base::task::SpawnBoxed;
@@ -174,8 +176,7 @@ pub(crate) struct Features {
 #[derive(Default)]
 pub(crate) struct Exposure {
     pub(crate) identities: Identities,
-    /// `cluster.admin.requireauth`
-    pub(crate) requires_auth: bool,
+    pub(crate) local_admins: LocalAdmins,
     pub(crate) remote: Option<RemoteListener>,
     /// Receives the client connections that sick members forward to the peer port.
     pub(crate) traffic: Traffic,
@@ -229,7 +230,7 @@ impl Administration {
     ) -> io::Result<Self> {
         let Exposure {
             identities,
-            requires_auth,
+            local_admins,
             remote,
             traffic,
             drain_notice,
@@ -390,12 +391,7 @@ impl Administration {
         };
         if let Some(bound) = bound {
             let address = bound.address;
-            let entrance = if requires_auth {
-                Entrance::Authenticated
-            } else {
-                Entrance::Local
-            };
-            serve(bound, None, entrance)?;
+            serve(bound, None, Entrance::Local(local_admins))?;
             tracing::info!("admin API available at {address}");
         }
         if let Some(RemoteListener { bound, tls }) = remote {

@@ -4,6 +4,7 @@
 //! [`Credentials`] into a [`Principal`], which answers every later question about access.
 
 pub(crate) mod accounts;
+pub(crate) mod admin_token;
 mod admission;
 mod authenticator;
 mod backend;

@@ -49,6 +49,7 @@ mod table;
 mod tags;
 mod tls_files;
 mod trash;
+mod upgrade_steps;
 mod uploads;
 mod upstream;
 mod usage;
@@ -88,7 +89,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a registry node. Defaults to port 5000 with data in ./data.
+    /// Run a registry node. Defaults to 127.0.0.1:5000 with data in ./data.
     Serve {
         /// Configuration file in CNCF Distribution format.
         config: Option<PathBuf>,
@@ -204,6 +205,8 @@ enum Command {
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
     /// Validate a configuration file and the environment without starting a node.
+    ///
+    /// Before an upgrade, run it with the new binary on each node. It names the steps that apply.
     Check {
         /// Configuration file. If omitted, only the environment is checked.
         config: Option<PathBuf>,
@@ -365,6 +368,9 @@ fn check(path: Option<PathBuf>) -> ExitCode {
     if let Err(error) = Endpoints::new(&loaded.config.notifications) {
         print_error(&with_causes(&error));
         return ExitCode::from(3);
+    }
+    for step in upgrade_steps::pending(&loaded) {
+        print_note(&format!("upgrade from 0.6: {step}"));
     }
     let source = loaded
         .source

@@ -242,6 +242,8 @@ pub(crate) struct NodeConfig {
     pub(crate) resources: ResourcesConfig,
     /// Every key that is set.
     pub(crate) keys: FlatKeys,
+    /// Whether the node runs inside a command such as `garbage-collect`, and has no clients.
+    pub(crate) is_maintenance: bool,
 }
 
 /// How the webhooks, upstreams and replication rules of the file combine with those in the metadata.
@@ -278,6 +280,16 @@ pub(crate) struct LoadedConfig {
     pub(crate) warnings: Vec<String>,
     /// Where the configuration came from.
     pub(crate) source: Source,
+}
+
+impl LoadedConfig {
+    /// Returns whether the registry listens on loopback only because it has no file.
+    pub(crate) fn has_default_listener(&self) -> bool {
+        let http = &self.config.http;
+        self.source.file.is_none()
+            && http.unix_socket.is_none()
+            && http.addr == Address::loopback(http::PORT)
+    }
 }
 
 /// Where a configuration came from.
@@ -419,6 +431,7 @@ impl NodeConfig {
                 is_isolated: false,
             },
             keys: FlatKeys::of(tree),
+            is_maintenance: false,
         }
     }
 }

@@ -13,6 +13,7 @@ mod directories;
 mod events;
 pub(crate) mod limits;
 mod listeners;
+mod local_admins;
 mod maintenance;
 mod monitor;
 mod nfs;
@@ -180,6 +181,7 @@ async fn serve(
     } = prepared;
     let reloader = Reloader::listen(&board, &loaded, logs.filter());
     let reloader = reloader.map_err(system_error("listen for signals"))?;
+    let has_default_listener = loaded.has_default_listener() && inherited.is_none();
     let resolved = runtime.spawn_boxed(stores::resolve(Box::new(loaded.config)));
     let (mut config, former) = resolved.await.map_err(|error| start_error(&error))?;
     let drain = config.cluster.group.as_ref().map(|group| group.drain);
@@ -223,6 +225,12 @@ async fn serve(
     )?;
     enforcement::warn_if_open(&environment.board, &environment.config, address);
     log_startup(&url, address, &environment);
+    if has_default_listener {
+        tracing::info!(
+            "only this machine can connect; to serve others, run `roadstead init` for a setup with \
+             a login, or set REGISTRY_HTTP_ADDR=:5000 to let everyone pull, push and delete"
+        );
+    }
 
     let result = tokio::select! {
         result = wait(&mut signals, &metadata) => result,

@@ -47,5 +47,6 @@ class Grpc(Case):
         shutil.copy(PROGRAMS / "grpc_client.go", self.directory)
         self.shell(examples("clients.md", "Generate a gRPC client")[1])
         self.shell("go build roadstead/...")
-        cluster_id = self.shell(f"go run . {self.node.admin}").stdout.strip()
+        token = (self.directory / "metadata/admin.token").read_text().splitlines()[0]
+        cluster_id = self.shell(f"go run . {self.node.admin}", TOKEN=token).stdout.strip()
         self.assertEqual(cluster_id, self.node.json("cluster", "status")["cluster_id"])

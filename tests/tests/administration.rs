@@ -6,6 +6,7 @@ mod commands;
 mod descriptor;
 mod forwarding;
 pub(crate) mod grpc;
+pub(crate) mod local;
 mod login;
 pub(crate) mod remote;
 mod repositories;

@@ -11,3 +11,4 @@ mod private_files;
 mod restart;
 mod sealing;
 mod shutdown;
+mod upgrade_steps;

@@ -184,3 +184,19 @@ fn a_quota_that_refuses_an_object_is_reported_until_the_layer_fits() {
 fn a_quota_that_refuses_a_part_is_reported_until_the_layer_fits() {
     check_quota(MULTIPART_BYTES);
 }
+
+#[test]
+fn a_node_without_a_data_directory_remembers_its_login() {
+    let store = Mock::start();
+    let mut registry = Registry::start(store.stateless().with("access", "rules: []"));
+    crate::auth::required::wait_for_records(&registry, 1);
+    crate::auth::required::forget_access(&registry);
+    for _ in 0..2 {
+        registry.stop();
+        registry.spawn();
+        crate::auth::members::serves_nothing(&registry);
+    }
+    registry.variable("REGISTRY_AUTH", "none");
+    registry.restart();
+    registry.client().get("/v2/").expect(200);
+}

@@ -15,6 +15,7 @@ mod isolation;
 mod listings;
 mod policy_forms;
 mod project_pages;
+mod proxies;
 mod remote_forms;
 mod resource_api;
 mod serving;

@@ -19,6 +19,7 @@ use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::service::{AxumBody, Routes};
 
 use super::connections::Peer;
+use super::local::LocalAdmins;
 use super::members::Member;
 use super::methods::{self, Need, Node};
 use super::{audit, forward, relay, status};
@@ -42,14 +43,14 @@ pub(crate) struct Identities {
 }
 
 /// How calls that arrive one way get their role.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone)]
 pub(super) enum Entrance {
     /// From the caller's credentials.
     Authenticated,
     /// The same, for calls that may have come through a load balancer. A sick node passes them on.
     Remote,
-    /// From the caller's credentials if it sends any. Otherwise the caller is an administrator.
-    Local,
+    /// From the caller's credentials, unless it is one of these administrators.
+    Local(LocalAdmins),
     /// The peer port has verified a node or operator certificate, so the caller is an administrator.
     Cluster,
     /// The HTTP server has authenticated the caller.
@@ -161,13 +162,16 @@ impl Gateway {
         let Some(required) = need.role else {
             return Ok(());
         };
-        let is_open =
-            self.identities.authenticator.is_none() || !head.headers.contains_key(AUTHORIZATION);
-        let role = match self.entrance {
-            Entrance::Console(role) => Some(role),
+        let has_authenticator = self.identities.authenticator.is_some();
+        let role = match &self.entrance {
+            Entrance::Console(role) => Some(*role),
             Entrance::Cluster => Some(Role::Admin),
-            Entrance::Local if is_open => Some(Role::Admin),
-            Entrance::Local | Entrance::Authenticated | Entrance::Remote => {
+            Entrance::Local(admins)
+                if admins.admit(&credentials(&head.headers), has_authenticator)? =>
+            {
+                Some(Role::Admin)
+            }
+            Entrance::Local(_) | Entrance::Authenticated | Entrance::Remote => {
                 let authenticated = Box::pin(self.authenticate(head)).await;
                 let principal = authenticated.map_err(|error| self.refuse(head, caller, error))?;
                 caller.user = field(principal.name().unwrap_or_default());

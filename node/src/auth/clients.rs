@@ -50,6 +50,12 @@ impl Clients {
         }
     }
 
+    /// Returns whether `http.trustedproxies` includes an address.
+    pub(crate) fn is_proxy(&self, address: IpAddr) -> bool {
+        let address = address.to_canonical();
+        self.proxies.iter().any(|proxy| proxy.contains(&address))
+    }
+
     /// Follows `X-Forwarded-For` from the right while each hop is a trusted proxy. The client
     /// controls everything further left.
     pub(crate) fn resolve<'a>(
@@ -61,7 +67,7 @@ impl Clients {
             .flat_map(|header| header.split(|byte| *byte == b','))
             .rev();
         let mut client = peer.to_canonical();
-        while self.proxies.iter().any(|proxy| proxy.contains(&client))
+        while self.is_proxy(client)
             && let Some(hop) = hops.next().and_then(parse_hop)
         {
             client = hop.to_canonical();

@@ -1,4 +1,4 @@
-//! Keeps a member that lacks the authentication settings of its cluster from serving.
+//! Keeps a node without authentication settings from serving a registry that has required a login.
 //!
 //! A node decides once, when it starts. Nodes that are already running therefore keep serving while
 //! authentication is enabled node by node.
@@ -10,15 +10,26 @@ use std::time::Instant;
 
 use roadstead_cluster::Metadata;
 use roadstead_cluster::conditions::Board;
+use roadstead_cluster::events::{self, RECORD_ACCESS};
+use roadstead_cluster::metadata::{Fault, View};
 use roadstead_proto::rpc::peer::Authentication;
+use roadstead_proto::rpc::state::Event;
 
-use super::limits::{MEMBER_SURVEY_RETRY, MEMBER_SURVEY_TIMEOUT};
+use super::issuer::KEY_FILE;
+use super::limits::{LOGIN_SEARCH_EVENTS, MEMBER_SURVEY_RETRY, MEMBER_SURVEY_TIMEOUT};
 use crate::base::error::with_causes;
+use crate::base::task::spawn_blocking;
 use crate::config::{Auth, NodeConfig};
 
-/// Exists in a member's data directory from when it learns that its cluster requires
-/// authentication until it starts with `auth: none`.
+/// Exists in a node's data directory from when it learns that its registry requires a login until
+/// it starts with `auth: none`.
 const MARKER_FILE: &str = "auth-required";
+
+/// The audit log's record of a node that admits everyone.
+pub(crate) const NO_SETTINGS: &str = "{}";
+
+/// Its record of a login that has neither an `access` section nor an htpasswd file to show.
+pub(crate) const LOGIN_REQUIRED: &str = r#"{"login":true}"#;
 
 /// How a configuration authenticates clients.
 pub(crate) fn configured(config: &NodeConfig) -> Authentication {
@@ -31,12 +42,22 @@ pub(crate) fn configured(config: &NodeConfig) -> Authentication {
     }
 }
 
-fn is_enforced(authentication: Authentication) -> bool {
+pub(crate) fn is_enforced(authentication: Authentication) -> bool {
     use Authentication as A;
     matches!(
         authentication,
         A::Htpasswd | A::AccessRules | A::TokenServer
     )
+}
+
+/// Whether a configuration admits only clients with credentials or a certificate.
+pub(crate) fn has_login(config: &NodeConfig) -> bool {
+    is_enforced(configured(config)) || requires_certificates(config)
+}
+
+pub(crate) fn requires_certificates(config: &NodeConfig) -> bool {
+    let client_auth = config.http.tls.as_ref().map(|tls| tls.client_auth);
+    client_auth.is_some_and(|it| it.is_required && it.is_verified)
 }
 
 /// Whether this node may serve clients. If not, it logs why and reports it to other members.
@@ -45,30 +66,101 @@ pub(crate) async fn may_serve(
     datadir: &Path,
     metadata: &Metadata,
 ) -> Result<bool, String> {
-    if metadata.address().is_empty() {
+    if config.is_maintenance {
         return Ok(true);
     }
-    let (authentication, marker) = (configured(config), datadir.join(MARKER_FILE));
-    let failed = |error: io::Error| format!("cannot update {}: {error}", marker.display());
-    let has_marker = marker.try_exists().map_err(failed)?;
-    let is_missing = authentication == Authentication::Unset
-        && (has_marker || is_enforced_by_a_member(metadata).await?);
-    match (has_marker, is_missing || is_enforced(authentication)) {
-        (false, true) => File::create(&marker)
-            .and_then(|_| File::open(datadir)?.sync_all())
-            .map_err(failed)?,
-        (true, false) => fs::remove_file(&marker).map_err(failed)?,
-        _ => {}
-    }
+    let authentication = configured(config);
+    let is_missing =
+        authentication == Authentication::Unset && has_required_login(datadir, metadata).await?;
+    remember(datadir, is_missing || is_enforced(authentication));
     if is_missing {
         metadata.board().facts().authentication = Authentication::Missing;
         tracing::error!(
             "the cluster requires authentication, but this node has none and serves nothing; \
-             give it the `auth` and `access` settings of the other members, or set `auth: none`, \
-             and restart it"
+             restore its `auth` and `access` settings, or set `auth: none` to admit everyone, and \
+             restart it"
         );
     }
     Ok(!is_missing)
+}
+
+/// The marker outlasts the entries of the audit log, which in turn reach a restored node and one
+/// without a data directory.
+async fn has_required_login(datadir: &Path, metadata: &Metadata) -> Result<bool, String> {
+    let exists = |name: &str| {
+        let path = datadir.join(name);
+        (path.try_exists()).map_err(|error| format!("cannot read {}: {error}", path.display()))
+    };
+    if exists(MARKER_FILE)? {
+        return Ok(true);
+    }
+    // A single node of an earlier release wrote no marker, but access rules left a signing key.
+    let has_signing_key = exists(KEY_FILE)?;
+    if search_log(metadata).await?.unwrap_or(has_signing_key) {
+        return Ok(true);
+    }
+    Ok(!metadata.address().is_empty() && is_enforced_by_a_member(metadata).await?)
+}
+
+/// A failure is only logged, because a node must start on a full disk.
+fn remember(datadir: &Path, requires_login: bool) {
+    let marker = datadir.join(MARKER_FILE);
+    let remove = |path: &Path| match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    };
+    let updated = match (requires_login, marker.exists()) {
+        (true, true) => Ok(()),
+        (true, false) => File::create(&marker).and_then(|_| File::open(datadir)?.sync_all()),
+        (false, _) => remove(&datadir.join(KEY_FILE)).and_then(|()| remove(&marker)),
+    };
+    if let Err(error) = updated {
+        tracing::warn!(path = %marker.display(), %error, "cannot update the login marker");
+    }
+}
+
+/// Runs [`logged_requirement`] on this node's state.
+pub(crate) async fn search_log(metadata: &Metadata) -> Result<Option<bool>, String> {
+    let metadata = metadata.clone();
+    let found = spawn_blocking(move || metadata.read_local(logged_requirement)).await;
+    let found = found.map_err(|error| with_causes(&error))?;
+    found.map_err(|error| with_causes(&error))
+}
+
+/// Returns whether a login was required at the newest entry of the audit log that tells.
+pub(crate) fn logged_requirement(view: &dyn View) -> Result<Option<bool>, Fault> {
+    let log = events::bounds(view)?;
+    let mut end = log.last;
+    while end > log.trimmed {
+        let start = end.saturating_sub(LOGIN_SEARCH_EVENTS).max(log.trimmed);
+        let window = events::between(view, start, end)?;
+        if let Some(is_required) = window.iter().rev().find_map(requirement) {
+            return Ok(Some(is_required));
+        }
+        end = start;
+    }
+    Ok(None)
+}
+
+/// A record of the access settings tells, and so does any change by a client that has logged in.
+fn requirement(event: &Event) -> Option<bool> {
+    const LOGINS: [&str; 7] = [
+        "certificate",
+        "external-token",
+        "password",
+        "secret",
+        "session",
+        "token",
+        "workload-token",
+    ];
+    if let Some(call) = &event.admin_call
+        && call.method == RECORD_ACCESS
+    {
+        let (_, settings) = call.arguments.split_once(" settings=")?;
+        return Some(settings != NO_SETTINGS);
+    }
+    let kind = event.caller.as_ref()?.credential.split(':').next()?;
+    LOGINS.contains(&kind).then_some(true)
 }
 
 /// The node has reached a quorum, so a majority responds. A new member also waits for the others,
@@ -98,10 +190,9 @@ pub(crate) fn warn_if_open(
     config: &NodeConfig,
     address: Option<std::net::SocketAddr>,
 ) {
-    let client_auth = config.http.tls.as_ref().map(|tls| tls.client_auth);
     if let Some(address) = address.filter(|it| !it.ip().to_canonical().is_loopback())
         && board.facts().authentication == Authentication::Unset
-        && !client_auth.is_some_and(|it| it.is_required && it.is_verified)
+        && !requires_certificates(config)
     {
         tracing::warn!(
             %address,

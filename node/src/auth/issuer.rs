@@ -26,7 +26,7 @@ use crate::base::runtime::quorum::with_quorum;
 pub(crate) const SERVICE: &str = "roadstead";
 
 /// The private key in the data directory, as PKCS#8 DER.
-const KEY_FILE: &str = "token.key";
+pub(super) const KEY_FILE: &str = "token.key";
 
 pub(crate) struct Issuer {
     lifetime: Duration,

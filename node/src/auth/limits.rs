@@ -130,3 +130,9 @@ pub(super) const LDAP_CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Time after which a lookup also tries the next LDAP server.
 pub(super) const LDAP_HEAD_START: Duration = Duration::from_millis(500);
+
+/// Bytes that a client reads of the file with a node's admin token.
+pub(super) const ADMIN_TOKEN_FILE_BYTES_MAX: u64 = 1 << 10;
+
+/// Events that are read in one step of the search for the last login.
+pub(super) const LOGIN_SEARCH_EVENTS: u64 = 2_000;

@@ -17,20 +17,14 @@ use serde::{Deserialize, Serialize};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::codegen::Service;
-use tonic::codegen::http::Uri;
-use tonic::metadata::AsciiMetadataValue;
-use tonic::service::Interceptor;
-use tonic::service::interceptor::InterceptedService;
+use tonic::codegen::http::{HeaderValue, Uri};
 use tonic::transport::Endpoint;
-use tonic::{Request, Status};
 
+pub(crate) use super::channel::Channel;
 use super::error::CliError;
 use super::limits::{CONNECT_TIMEOUT, KEEPALIVE, RESPONSE_TIMEOUT};
 use crate::base::error::with_causes;
 use crate::config::Address;
-
-/// A channel that sends the credentials with every call.
-pub(crate) type Channel = InterceptedService<tonic::transport::Channel, Authorization>;
 
 /// Where and how to connect. It holds a secret, so it does not implement `Debug`.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -72,13 +66,8 @@ impl Target {
         };
         // The connector adds TLS, so only the origin has the real scheme.
         let origin = Endpoint::from_shared(self.url()).map_err(unreachable)?;
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(unreachable)?
-            .origin(origin.uri().clone())
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(RESPONSE_TIMEOUT)
-            .http2_keep_alive_interval(KEEPALIVE)
-            .keep_alive_timeout(KEEPALIVE);
+        let endpoint = endpoint(address).map_err(unreachable)?;
+        let endpoint = endpoint.origin(origin.uri().clone());
         let connected = if self.tls {
             let connector = Encrypting(Arc::new(self.tls_config()?).into());
             Box::pin(endpoint.connect_with_connector(connector)).await
@@ -94,19 +83,24 @@ impl Target {
         channel: tonic::transport::Channel,
     ) -> Result<Channel, CliError> {
         let Some(text) = &self.authorization else {
-            return Ok(InterceptedService::new(channel, Authorization(None)));
+            return Ok(Channel::new(channel, None));
         };
         self.check_confidential()?;
-        let mut value = AsciiMetadataValue::try_from(text).map_err(|_| {
+        let mut value = HeaderValue::try_from(text).map_err(|_| {
             CliError::general("the saved credentials are damaged; run `roadstead login` again")
         })?;
         value.set_sensitive(true);
-        Ok(InterceptedService::new(channel, Authorization(Some(value))))
+        Ok(Channel::new(channel, Some(value)))
+    }
+
+    /// Returns the address, if it is on this machine.
+    pub(super) fn loopback(&self) -> Option<Address> {
+        Address::parse(&self.address).filter(Address::is_loopback)
     }
 
     /// Fails if credentials would cross a network without TLS.
     pub(crate) fn check_confidential(&self) -> Result<(), CliError> {
-        if self.tls || Address::parse(&self.address).is_some_and(|it| it.is_loopback()) {
+        if self.tls || self.loopback().is_some() {
             return Ok(());
         }
         Err(CliError::usage(format!(
@@ -141,19 +135,12 @@ pub(crate) fn unusable<E: Display>(path: &Path) -> impl Fn(E) -> CliError {
     move |reason| CliError::general(format!("cannot use {}: {reason}", path.display()))
 }
 
-/// Adds the `authorization` header.
-#[derive(Debug, Clone)]
-pub(crate) struct Authorization(Option<AsciiMetadataValue>);
-
-impl Interceptor for Authorization {
-    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(value) = &self.0 {
-            request
-                .metadata_mut()
-                .insert("authorization", value.clone());
-        }
-        Ok(request)
-    }
+pub(super) fn endpoint(address: impl Display) -> Result<Endpoint, tonic::transport::Error> {
+    Ok(Endpoint::from_shared(format!("http://{address}"))?
+        .connect_timeout(CONNECT_TIMEOUT)
+        .timeout(RESPONSE_TIMEOUT)
+        .http2_keep_alive_interval(KEEPALIVE)
+        .keep_alive_timeout(KEEPALIVE))
 }
 
 /// Opens TLS connections.

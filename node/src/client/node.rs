@@ -1,16 +1,22 @@
 //! The admin API of a node, and the meaning of its errors.
 
 use std::error::Error;
+use std::ffi::OsStr;
+use std::net::ToSocketAddrs;
+use std::os::unix::ffi::OsStrExt;
 
+use roadstead_proto::rpc::admin::GetIdentityRequest;
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
+use roadstead_proto::rpc::admin::sessions_client::SessionsClient;
 use roadstead_proto::rpc::resources::resources_client::ResourcesClient;
 use roadstead_proto::rpc::resources::{Entry, Kind, ListResourcesRequest};
 use tonic::{Code, Status, TimeoutExpired};
 
-use super::connection::{Channel, Target};
+use super::connection::{Channel, Target, endpoint};
 use super::error::CliError;
 use crate::admin::STARTING;
-use crate::config::{ADMINISTRATION_PORT, REMOTE_ADMIN_PORT};
+use crate::auth::admin_token::{AdminToken, DIRECTORY_TRAILER};
+use crate::config::{ADMINISTRATION_PORT, Address, REMOTE_ADMIN_PORT};
 use crate::manage::resources::limits::REQUEST_BYTES_MAX;
 
 /// A connection to a node.
@@ -26,8 +32,41 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    /// Connects with the target's credentials, or else with the local node's admin token.
     pub(crate) async fn open(target: &Target) -> Result<Self, CliError> {
-        let channel = target.authorize(target.connect().await?)?;
+        let node = Self::over(target.authorize(target.connect().await?)?, target);
+        let is_anonymous = !target.tls && target.authorization.is_none();
+        let Some(address) = target.loopback().filter(|_| is_anonymous) else {
+            return Ok(node);
+        };
+        let Some(token) = Box::pin(node.find_token(&address)).await? else {
+            return Ok(node);
+        };
+        let endpoint = endpoint(token.address);
+        let endpoint = endpoint.map_err(|error| CliError::general(error.to_string()))?;
+        Ok(Self::over(Channel::with_token(token, endpoint), target))
+    }
+
+    /// Returns the node's token, if the node asks for one and this process can read it.
+    async fn find_token(&self, address: &Address) -> Result<Option<AdminToken>, CliError> {
+        let mut client = SessionsClient::new(self.channel.clone());
+        let Err(status) = client.get_identity(GetIdentityRequest {}).await else {
+            return Ok(None);
+        };
+        // The command's own call would wait as long again.
+        let error = self.failed(&status);
+        if error.is_unreachable() {
+            return Err(error);
+        }
+        let addresses = Vec::from_iter(address.to_socket_addrs().into_iter().flatten());
+        let directories = status.metadata().get_all_bin(DIRECTORY_TRAILER);
+        Ok(directories.iter().find_map(|directory| {
+            let bytes = directory.to_bytes().ok()?;
+            AdminToken::load(OsStr::from_bytes(&bytes).as_ref(), &addresses)
+        }))
+    }
+
+    fn over(channel: Channel, target: &Target) -> Self {
         let hint = match (target.tls, &target.certificate) {
             (true, Some(_)) => {
                 "check that the node is running and that --certificate is valid for the cluster's CA"
@@ -42,13 +81,13 @@ impl Node {
                  started and --address is its `cluster.admin.addr`"
             }
         };
-        Ok(Self {
+        Self {
             client: AdministrationClient::new(channel.clone()),
             channel,
             address: target.address.clone(),
             hint,
             url: target.url(),
-        })
+        }
     }
 
     /// Converts the status of a failed call to an error message and exit code.

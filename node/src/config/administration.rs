@@ -18,9 +18,10 @@ pub(super) const KEYS: &[Key] = &[
     .default("127.0.0.1:5055"),
     Key::boolean(
         "requireauth",
-        "Require credentials and a role on `cluster.admin.addr` too.",
+        "`true` requires credentials and a role on `cluster.admin.addr`, even from root. `false` \
+         makes every local user an administrator.",
     )
-    .default("false"),
+    .default("if the registry has a login, only root and the node's user need none"),
     Key::string(
         "listen",
         "Listen address of the admin API for other hosts, such as `:5056`. Always uses TLS and \
@@ -43,16 +44,16 @@ pub(super) const KEYS: &[Key] = &[
 pub(crate) const REMOTE_ADMIN_PORT: u16 = 5056;
 
 const LOOPBACK: Expected = expected(
-    "a loopback address and port (this listener is unauthenticated by default; for other hosts, \
-     set cluster.admin.listen)",
+    "a loopback address and port (this listener has no TLS, and can be unauthenticated; for other \
+     hosts, set cluster.admin.listen)",
     "127.0.0.1:5055",
 );
 
 /// Who can reach the admin API, apart from peers and local users.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AdminAccess {
-    /// `cluster.admin.requireauth`
-    pub(crate) requires_auth: bool,
+    /// `cluster.admin.requireauth`, if it is written out.
+    pub(crate) requires_auth: Option<bool>,
     /// `cluster.admin.listen`
     pub(crate) listen: Option<Address>,
     /// The TLS settings of `listen`, or `None` if they are those of `http.tls`.
@@ -79,7 +80,9 @@ pub(super) fn read(
     };
     let wanted = expected("a listen address", ":5056");
     let listen = tls::optional(section, "listen", wanted, Address::parse);
-    let requires_auth = section.boolean("requireauth", false);
+    let requires_auth = section
+        .node("requireauth")
+        .map(|_| section.boolean("requireauth", false));
     let peer_tls = around.group.and_then(|group| group.tls.as_ref());
     let files = certificate(&mut section.section("tls")).or_else(|| {
         let files = peer_tls.filter(|_| around.http_tls.is_none())?;
@@ -100,7 +103,7 @@ pub(super) fn read(
             "a certificate in cluster.admin.tls, http.tls or cluster.tls",
         );
     }
-    if requires_auth {
+    if requires_auth == Some(true) {
         require(around.has_access_rules, "requireauth", roles);
         require(
             around.group.is_none() || peer_tls.is_some(),

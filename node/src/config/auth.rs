@@ -13,7 +13,11 @@ pub(super) const KEYS: &[Key] = &[
     Key::section("htpasswd", HTPASSWD),
     Key::section("token", TOKEN),
     Key::section("silly", SILLY),
-    Key::new("none", Shape::Any, "Use no authentication backend."),
+    Key::new(
+        "none",
+        Shape::Any,
+        "Serve everyone without a login, even if the registry has required one.",
+    ),
     Key::section("ldap", ldap::KEYS),
     Key::section("oidc", oidc::KEYS),
     Key::list("workloads", &Shape::Section(oidc::WORKLOAD_KEYS)),

@@ -137,7 +137,7 @@ pub(crate) struct ClusterConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Administration {
     /// `cluster.admin.addr`: the listen address. It must be a loopback address, because it has no
-    /// TLS and by default gives full access to any client. Defaults to `127.0.0.1:5055`.
+    /// TLS. Defaults to `127.0.0.1:5055`.
     pub(crate) addr: Address,
     /// Whether the address was set explicitly. If so, the node fails to start when it cannot bind
     /// it.

@@ -15,7 +15,8 @@ use super::tls::{self, HttpTls, optional};
 
 /// The keys of `http`.
 pub(super) const KEYS: &[Key] = &[
-    Key::string("addr", "Listen address of the registry API.").default(":5000"),
+    Key::string("addr", "Listen address of the registry API.")
+        .default("`:5000`; `127.0.0.1:5000` without a file"),
     Key::string("net", "`tcp`, or `unix` with a socket path in `http.addr`.").default("tcp"),
     Key::string("prefix", "Path prefix of the registry API.").default("/"),
     Key::string("host", "External URL, used in `Location` headers.").default("from the request"),
@@ -53,6 +54,9 @@ const DEBUG: &[Key] = &[
     ),
 ];
 
+/// The default port of the registry API.
+pub(super) const PORT: u16 = 5000;
+
 const ADDRESS: super::reader::Expected = expected(
     "host:port (IPv6 addresses in brackets)",
     "localhost:5000 or :5000",
@@ -61,7 +65,8 @@ const ADDRESS: super::reader::Expected = expected(
 /// Where and how the registry is served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Http {
-    /// `http.addr`: the listen address. Default `:5000`, as in Distribution's examples.
+    /// `http.addr`: the listen address. Default `:5000`, as in Distribution's examples, or
+    /// loopback without a file.
     pub(crate) addr: Address,
     /// `http.prefix`: the path below which everything is served. It begins and ends with `/`.
     /// Default `/`, as in Distribution.
@@ -116,7 +121,6 @@ pub(crate) struct Prometheus {
 impl Http {
     /// Reads `http` from the root section.
     pub(super) fn read(root: &mut Section<'_>, defaults: Defaults) -> Self {
-        const PORT: u16 = 5000;
         const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
         let mut section = root.section("http");
         let unix_socket = unix_socket(&mut section);
@@ -128,7 +132,10 @@ impl Http {
         let h2c_default = defaults == Defaults::WithoutFile && !is_http2_disabled;
         let prefix_wanted = expected("a path of letters, digits and -._~", "/registry/");
         Self {
-            addr: addr.unwrap_or_else(|| Address::wildcard(PORT)),
+            addr: addr.unwrap_or_else(|| match defaults {
+                Defaults::OfDistribution => Address::wildcard(PORT),
+                Defaults::WithoutFile => Address::loopback(PORT),
+            }),
             prefix: section
                 .parsed("prefix", prefix_wanted, prefix)
                 .unwrap_or_else(|| "/".to_owned()),

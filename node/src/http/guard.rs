@@ -7,6 +7,7 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use actix_web::http::Version;
 use actix_web::http::header::{AUTHORIZATION, HeaderValue, X_FORWARDED_FOR};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse};
 
@@ -61,7 +62,7 @@ impl Guard {
         }
     }
 
-    /// Refuses every request, for a member that lacks its cluster's authentication settings.
+    /// Refuses every request, for a node that lacks its registry's authentication settings.
     pub(crate) fn closed() -> Self {
         Self {
             is_closed: true,
@@ -78,7 +79,7 @@ impl Guard {
     pub(crate) fn check_open(&self) -> Result<(), RegistryError> {
         if self.is_closed {
             return Err(RegistryError::Unavailable {
-                what: "this node, which lacks the authentication settings of its cluster,",
+                what: "this node, which lacks the authentication settings of its registry,",
                 source: "configure `auth`, or set `auth: none`".into(),
             });
         }
@@ -97,6 +98,19 @@ impl Guard {
                 .get_all(X_FORWARDED_FOR)
                 .map(HeaderValue::as_bytes),
         )
+    }
+
+    /// Returns whether anything shows that a request came through a proxy.
+    pub(super) fn is_proxied(&self, request: &HttpRequest) -> bool {
+        let has_header = request.headers().keys().any(|name| {
+            matches!(name.as_str(), "forwarded" | "via" | "x-real-ip")
+                || name.as_str().starts_with("x-forwarded-")
+        });
+        // No browser can connect to a Unix socket.
+        let peer = request.peer_addr();
+        let is_from_proxy = peer.is_none_or(|peer| self.clients.is_proxy(peer.ip()));
+        // nginx adds no header by default, but uses this version.
+        has_header || is_from_proxy || request.version() == Version::HTTP_10
     }
 
     /// Authenticates and rate-limits a request, and records its client in the extensions.

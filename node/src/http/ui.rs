@@ -71,7 +71,7 @@ pub(super) fn refer(
     mut root: HttpResponse,
 ) -> HttpResponse {
     let accept = request.headers().get(header::ACCEPT);
-    if shared.web.is_some()
+    if Web::of(shared, request).is_ok()
         && accept.is_some_and(|it| it.as_bytes().starts_with(b"text/html"))
         && let Ok(refresh) = format!("0; url={}", shared.locations.path("ui/")).try_into()
     {

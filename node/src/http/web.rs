@@ -34,19 +34,26 @@ pub(crate) struct Web {
     pub(crate) store: Arc<dyn BlobStore>,
     /// The gRPC admin services, which are called in process.
     pub(crate) admin: Gateway,
+    /// Set without a login and `ui.enabled`. A proxy may then be the only guard, and cover only `/v2`.
+    pub(crate) refuses_proxies: bool,
 }
 
 impl Web {
-    /// Returns the web state. Fails if `ui.enabled` is false.
+    /// Returns the web state. Fails if `ui.enabled` does not permit the request.
     pub(super) fn of<'a>(
         shared: &'a Shared,
         request: &HttpRequest,
     ) -> Result<&'a Self, RegistryError> {
         let path = || request.path().chars().take(QUOTED_PATH_MAX).collect();
-        shared
-            .web
-            .as_ref()
-            .ok_or_else(|| RegistryError::PathUnknown(path()))
+        let web = shared.web.as_ref();
+        let web = web.ok_or_else(|| RegistryError::PathUnknown(path()))?;
+        if web.refuses_proxies && shared.guard.is_proxied(request) {
+            return Err(RegistryError::denied(
+                "this registry has no login, so its web UI and JSON API refuse requests through a \
+                 proxy; configure `auth`, or set `ui.enabled: true`",
+            ));
+        }
+        Ok(web)
     }
 }
 

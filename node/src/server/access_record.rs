@@ -7,7 +7,8 @@ use roadstead_cluster::events::RECORD_ACCESS;
 use roadstead_cluster::reload::poll_interval;
 use roadstead_cluster::{Metadata, RequestContext, unix_ms};
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_proto::rpc::state::{AdminCall, Caller, Event};
+use roadstead_proto::rpc::peer::Authentication;
+use roadstead_proto::rpc::state::{AdminCall, Caller};
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -16,17 +17,15 @@ use uuid::Uuid;
 use super::Environment;
 use super::limits::{ACCESS_RECORD_INTERVAL, ACCESS_RECORD_RETRY, ACCESS_RECORDS_WAITING};
 use crate::auth::Authenticator;
+use crate::auth::enforcement::{self, LOGIN_REQUIRED, NO_SETTINGS};
 use crate::base::agent::instance_of;
 use crate::base::error::with_causes;
 use crate::base::runtime::polling::next_poll;
 use crate::base::task::SpawnBoxed;
+use crate::config::Rules;
 use crate::config::policy_document::prune;
-use crate::config::{Auth, Rules};
-use crate::content::audit::{self, access};
+use crate::content::audit::access;
 use crate::http::Guard;
-
-/// Delay between the pages of a search of the log, which leaves capacity for clients.
-const SEARCH_PAUSE: Duration = Duration::from_millis(20);
 
 /// The settings that were in force from some time on.
 struct Record {
@@ -38,14 +37,18 @@ struct Record {
 /// Records the settings now and whenever they change. Serving does not wait for the entries.
 pub(super) fn start(environment: &Environment<'_>, metadata: &Metadata, guard: &Guard) {
     let (config, runtime) = (&environment.config, environment.runtime);
-    let has_settings = config.access.is_some() || matches!(config.auth, Auth::Htpasswd { .. });
+    let authentication = enforcement::configured(config);
+    let has_settings = enforcement::is_enforced(authentication);
+    let is_explicitly_open = authentication == Authentication::Disabled;
     if let Some(authenticator) = guard.authenticator.clone().filter(|_| has_settings) {
         let uses_certificates = (config.access.as_ref()).is_some_and(|it| it.uses_certificates);
         let (records, waiting) = mpsc::channel(ACCESS_RECORDS_WAITING);
-        runtime.spawn_boxed(watch(authenticator, uses_certificates, records));
+        // The log must never be without a record, which tells that a login is required.
+        let interval =
+            (config.audit.retention / 2).clamp(ACCESS_RECORD_RETRY, ACCESS_RECORD_INTERVAL);
+        runtime.spawn_boxed(watch(authenticator, uses_certificates, interval, records));
         runtime.spawn_boxed(write_all(metadata.clone(), waiting));
-    } else if guard.check_open().is_ok() && !config.storage.is_read_only {
-        // A maintenance command runs a read-only node without the service's settings.
+    } else if is_explicitly_open && !config.storage.is_read_only {
         runtime.spawn_boxed(record_removal(metadata.clone()));
     }
 }
@@ -54,17 +57,21 @@ pub(super) fn start(environment: &Environment<'_>, metadata: &Metadata, guard: &
 async fn watch(
     authenticator: Arc<Authenticator>,
     uses_certificates: bool,
+    interval: Duration,
     records: mpsc::Sender<Record>,
 ) {
     let (mut seen, mut current) = (None, String::new());
     let (mut since_unix_ms, mut recorded_at) = (0, Instant::now());
     loop {
-        let mut occasion = (recorded_at.elapsed() >= ACCESS_RECORD_INTERVAL).then_some("repeat");
+        let mut occasion = (recorded_at.elapsed() >= interval).then_some("repeat");
         let (rules, generation) = (authenticator.rules(), authenticator.htpasswd_generation());
         let state = Some((rules.clone(), generation));
         if state != seen {
             let users = generation.map(|_| authenticator.htpasswd_users());
-            let latest = document(rules.as_deref(), uses_certificates, users).to_string();
+            let latest = match (&rules, users) {
+                (None, None) => LOGIN_REQUIRED.to_owned(),
+                (rules, users) => document(rules.as_deref(), uses_certificates, users).to_string(),
+            };
             if latest != current {
                 occasion = Some(if seen.is_none() { "start" } else { "reload" });
                 (current, since_unix_ms) = (latest, unix_ms());
@@ -166,34 +173,25 @@ async fn write(metadata: &Metadata, record: &Record) {
     }
 }
 
-/// Records that this node has no such settings, if the last record says otherwise.
+/// Records that this node admits everyone, if the log says otherwise.
 async fn record_removal(metadata: Metadata) {
     let record = Record {
         occasion: "start",
         since_unix_ms: unix_ms(),
-        document: access::NO_SETTINGS.to_owned(),
+        document: NO_SETTINGS.to_owned(),
     };
-    let is_record = |event: &Event| {
-        let call = event.admin_call.as_ref();
-        call.is_some_and(|call| call.method == RECORD_ACCESS)
-    };
-    let mut before = None;
-    loop {
-        let Ok(mut page) = audit::search_by(&metadata, None, is_record, before, 1).await else {
-            sleep(ACCESS_RECORD_RETRY).await;
-            continue;
-        };
-        if let Some(call) = page.events.pop().and_then(|event| event.admin_call) {
-            let ending = format!(" part=1/1 settings={}", access::NO_SETTINGS);
-            if !call.arguments.ends_with(&ending) {
-                write(&metadata, &record).await;
-            }
-            return;
-        }
-        before = page.next;
-        if before.is_none() {
-            return;
-        }
-        sleep(SEARCH_PAUSE).await;
+    match enforcement::search_log(&metadata).await {
+        Ok(Some(true)) => write(&metadata, &record).await,
+        Ok(Some(false) | None) => {}
+        Err(error) => tracing::warn!(error, "cannot read the recorded access settings"),
     }
+}
+
+/// Returns the record that the registry required a login after the state that is being restored.
+pub(super) fn restored_login() -> Action {
+    Action::RecordAdminCall(AdminCall {
+        method: RECORD_ACCESS.to_owned(),
+        arguments: access::parts("occasion=restore", LOGIN_REQUIRED).concat(),
+        error: String::new(),
+    })
 }

@@ -53,8 +53,7 @@ pub(super) fn report_exposure(board: &Board, config: &NodeConfig) {
         enforcement::configured(config),
         Authentication::Unset | Authentication::Disabled
     );
-    let client_auth = http.tls.as_ref().map(|tls| tls.client_auth);
-    let requires_certificates = client_auth.is_some_and(|it| it.is_required && it.is_verified);
+    let requires_certificates = enforcement::requires_certificates(config);
     let has_proxy = !http.clients.trusted_proxies.is_empty()
         || http.host.as_ref().is_some_and(|it| it.scheme() == "https");
     let group = config.cluster.group.as_ref();

@@ -1,6 +1,7 @@
 //! Starts the consumers of the event log.
 
 use roadstead_cluster::Metadata;
+use roadstead_proto::rpc::peer::Authentication;
 
 use super::{Environment, Stopped};
 use crate::base::error::with_causes;
@@ -31,8 +32,11 @@ pub(super) fn start(
     socket: &ListenSocket,
 ) -> EventSource {
     let (config, runtime) = (&environment.config, environment.runtime.handle());
-    let trimmer = Trimmer::new(metadata.clone(), config.audit);
-    runtime.spawn_boxed(leader::run(metadata.clone(), trimmer));
+    // The log may be all that keeps a node without its login closed at the next start.
+    if environment.board.facts().authentication != Authentication::Missing {
+        let trimmer = Trimmer::new(metadata.clone(), config.audit);
+        runtime.spawn_boxed(leader::run(metadata.clone(), trimmer));
+    }
     let source = Source::new(config, metadata, &environment.keyring);
     let endpoints = (environment.webhooks.clone(), source);
     let notifier = Notifier::start(metadata.clone(), endpoints, config, runtime);

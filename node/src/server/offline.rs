@@ -52,6 +52,7 @@ pub(crate) async fn prepare(config: &mut NodeConfig, is_dry_run: bool) -> Result
 fn disable_background_work(config: &mut NodeConfig) {
     // This also stops retention and regular garbage collection.
     config.storage.is_read_only = true;
+    config.is_maintenance = true;
     config.isolate();
     config.policies.file = None;
     config.audit.retention = Duration::from_secs(u32::MAX.into());

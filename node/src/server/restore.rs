@@ -198,6 +198,7 @@ pub(crate) enum BlobCheck {
 pub(super) struct Carried<'a> {
     is_rehearsal: bool,
     is_paused: bool,
+    requires_login: bool,
     held_rules: &'a [String],
 }
 
@@ -375,6 +376,9 @@ async fn begin(
             ..ChangeSettings::default()
         };
         propose(metadata, Action::ChangeSettings(pause)).await?;
+    }
+    if plan.carried.requires_login {
+        propose(metadata, super::access_record::restored_login()).await?;
     }
     for rule in plan.carried.held_rules {
         resume::hold(metadata, rule).await?;

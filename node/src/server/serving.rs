@@ -246,7 +246,11 @@ impl Serving {
                 refusals: http_guard.refusals.clone(),
                 is_delete_enabled: config.storage.is_delete_enabled,
             },
-            requires_auth: config.cluster.admin_access.requires_auth,
+            local_admins: super::local_admins::start(
+                environment,
+                listeners.administration.as_ref(),
+                &http_guard,
+            )?,
             remote: listeners.remote_administration,
             traffic: shared.traffic.clone(),
             drain_notice: config
@@ -284,6 +288,7 @@ impl Serving {
             admin: administration.services.clone(),
             resources,
             store,
+            refuses_proxies: http_guard.authenticator.is_none() && !config.ui.is_explicit,
         });
         let shared = Arc::new(
             shared

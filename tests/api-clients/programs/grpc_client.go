@@ -1,4 +1,4 @@
-// Prints the ID of the cluster at the admin address in the first argument.
+// Prints the ID of the cluster at the admin address in the first argument. TOKEN is its admin token.
 package main
 
 import (
@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 
 	adminv1 "roadstead/admin/v1"
 )
@@ -19,7 +20,8 @@ func main() {
 		log.Fatal(err)
 	}
 	client := adminv1.NewAdministrationClient(connection)
-	status, err := client.GetClusterStatus(context.Background(), &adminv1.GetClusterStatusRequest{})
+	call := metadata.AppendToOutgoingContext(context.Background(), "authorization", "Bearer "+os.Getenv("TOKEN"))
+	status, err := client.GetClusterStatus(call, &adminv1.GetClusterStatusRequest{})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -2,6 +2,8 @@
 
 import base64
 import json
+import random
+import signal
 
 import credentials
 from browser import Browser, attribute
@@ -121,6 +123,27 @@ def audit_access(world, rng):
     record = json.loads(entries[0]["detail"].partition(" settings=")[2])
     require(DEVELOPER in record["htpasswd"] and record["access"]["rules"], f"{site.name} recorded {record}")
     require(credentials.HASH not in json.dumps(entries), f"{site.name} recorded a password hash")
+
+
+@operation("access")
+def forget_login(world: World, rng: random.Random) -> None:
+    """A node that starts without its login must serve nothing, after any restore or upgrade."""
+    site = rng.choice(world.sites)
+    node = rng.choice(site.running())
+    world.log(f"  restart {node.name} without auth and access")
+    settings = site.settings(node)
+    del settings["auth"], settings["access"]
+    # The remote admin port requires access rules.
+    settings["cluster"]["admin"].pop("listen", None)
+    node.end(signal.SIGTERM)
+    with site.avoiding(node):
+        node.spawn(world.binary, settings, site.environment)
+        until(f"{node.name} has started", lambda: node.must_run() or "storage opened" in node.output())
+        response = site.client.send(node.address, "GET", "/v2/")
+        require(response.status == 503, f"{node.name} has no login, but answers with {response}")
+        node.end(signal.SIGTERM)
+        site.start()
+    world.ledger.changed.update(world.repositories(site))
 
 
 @carrier

@@ -110,7 +110,7 @@ fn the_removal_of_all_access_settings_is_recorded() {
     let mut registry = Registry::start(Setup::default().with("access", "rules: []"));
     records(&registry, 1);
     registry.stop();
-    edit_config(&registry, "access:\n  rules: []", "");
+    edit_config(&registry, "access:\n  rules: []", "auth: none");
     registry.run();
     assert_eq!(records(&registry, 2)[1].1, json!({}));
     assert!(rows(&registry, "")[0].contains("no access rules and no htpasswd file"));

@@ -13,7 +13,7 @@ fn enable(node: &mut Registry) {
 }
 
 #[track_caller]
-fn serves_nothing(node: &Registry) {
+pub(crate) fn serves_nothing(node: &Registry) {
     node.wait_for_log(&["the cluster requires authentication"]);
     let client = node.client();
     node.wait_for_log(&["listening on"]);

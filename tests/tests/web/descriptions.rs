@@ -178,7 +178,15 @@ fn the_admin_api_reads_and_writes_descriptions() {
     runtime.expect("a runtime").block_on(async {
         let address = format!("http://{}", registry.admin_address());
         let channel = Endpoint::from_shared(address).unwrap().connect().await;
-        let mut client = DescriptionsClient::new(channel.expect("a connection"));
+        let token = crate::administration::local::bearer(&registry);
+        let authorize = |mut request: tonic::Request<()>| {
+            request
+                .metadata_mut()
+                .insert("authorization", token.parse().unwrap());
+            Ok(request)
+        };
+        let mut client =
+            DescriptionsClient::with_interceptor(channel.expect("a connection"), authorize);
         let repository = "team/app".to_owned();
         let new = SetDescriptionRequest {
             repository: repository.clone(),

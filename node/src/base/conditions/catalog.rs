@@ -223,8 +223,8 @@ kinds! {
         "A check could not run, so its result is unknown.",
         "resolve that, and run `roadstead doctor` again";
     AUTH_MISSING: "auth_missing", "access", Error,
-        "A node lacks the cluster's authentication and serves nothing.",
-        "give it the `auth` and `access` sections of the other members";
+        "The registry has required a login, but a node has none configured and serves nothing.",
+        "restore its `auth` and `access` sections, or set `auth: none` to admit everyone";
     RESTORE_UNREVIEWED: "restore_unreviewed", "access", Warning,
         "A restore has widened access again, or could not check whether it did.",
         "run `roadstead cluster review-restore`, withdraw what is unwanted, and run it again \

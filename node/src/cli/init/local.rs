@@ -106,7 +106,7 @@ cluster:
   datadir: {metadata}
   admin:
     addr: 127.0.0.1:{admin_port}
-    # Otherwise every user of this machine would be an administrator.
+    # Commands need a login, so that the audit log names their user.
     requireauth: true
 ",
         admin = json!(admin),

@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::Arguments;
 use crate::cli::limits::{CERTIFICATE_DAYS, RENEWAL_DAYS};
+use crate::config::ADMIN_GROUP;
 use crate::config::setup::{self, DEBUG_PORT, Layout, Ports, Settings};
-use crate::config::{ADMIN_GROUP, ADMINISTRATION_PORT};
 
 pub(super) const BLOBS: &str = "storage.filesystem.rootdirectory";
 
@@ -111,9 +111,6 @@ cluster:
   admin:
     # For `roadstead login`, with the certificate of http.tls.
     listen: {admin_addr}
-    # While this is false, every user and process on this machine is an administrator on
-    # 127.0.0.1:{ADMINISTRATION_PORT}. That port works even when nobody can log in.
-    requireauth: false
 {members}",
         config_dir = layout.config_dir,
         addr = json!(listener(host, layout.ports.registry)),
@@ -373,9 +370,8 @@ In this directory, one playbook does that and steps 1 and 2, now and after every
      roadstead doctor
 5. Scrape /metrics on port {metrics_port} of each node. It has no authentication, so open it only to Prometheus.
 
-Every user and process on a node is an administrator on 127.0.0.1:{ADMINISTRATION_PORT}, without a password, so that
-you can repair the registry when nobody can log in. If others use the machine, set
-cluster.admin.requireauth to true under `config` in setup.yml (docs/guides/administration.md).
+On a node, root needs no login, so that you can repair the registry when nobody can log in. To require
+one from root too, set cluster.admin.requireauth to true under `config` in setup.yml.
 
 Back up this directory, and keep ca/ and admin-password off the nodes.
 The certificates expire in {CERTIFICATE_DAYS} days. An update renews them in their last {RENEWAL_DAYS} days.

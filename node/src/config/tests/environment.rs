@@ -21,7 +21,7 @@ fn development_defaults_apply_without_a_file() {
         config.cluster.data,
         DataDirectory::At("./data/roadstead/metadata".into())
     );
-    assert_eq!(config.http.addr, Address::wildcard(5000));
+    assert_eq!(config.http.addr, Address::loopback(5000));
     assert!(config.storage.is_delete_enabled);
     assert!(config.http.is_h2c_enabled);
     assert!(config.health.storage_driver.is_enabled);

@@ -13,9 +13,6 @@ const PART_BYTES_MAX: usize = DETAILS_BYTES_MAX - 256;
 /// Names in one line of a description.
 const NAMES_PER_LINE: usize = 20;
 
-/// The document of a node that has neither an `access` section nor an htpasswd file.
-pub(crate) const NO_SETTINGS: &str = "{}";
-
 pub(super) fn is_record(entry: &AuditEntry) -> bool {
     entry.action.strip_prefix("admin.") == Some(RECORD_ACCESS)
 }
@@ -75,7 +72,9 @@ fn facts(document: &Value) -> Vec<String> {
     }
     add("htpasswd users".to_owned(), texts(users));
     if access.is_null() {
-        let line = if users.is_null() {
+        let line = if document["login"] == true {
+            "a login is required"
+        } else if users.is_null() {
             "no access rules and no htpasswd file"
         } else {
             "no access rules, so every user has full access"

@@ -240,6 +240,7 @@ impl<'a> Session<'a> {
                 carried: Carried {
                     is_rehearsal: self.request.is_rehearsal,
                     is_paused: preview.is_paused,
+                    requires_login: preview.has_gained_login,
                     held_rules: &held_rules,
                 },
                 events: self.request.events,

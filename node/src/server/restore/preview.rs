@@ -15,6 +15,7 @@ use super::later;
 use super::later::Later;
 use super::limits::{BLOBS_NAMED, REPOSITORIES_NAMED, ROWS_PER_STEP, TAGS_NAMED};
 use super::objects::Search;
+use crate::auth::enforcement::logged_requirement;
 use crate::maintenance::archive::{Position, Rebuilt, Recovery};
 use crate::maintenance::verify::limits::RESTORE_CHECK_CONCURRENCY;
 use crate::maintenance::verify::{Event, Report};
@@ -33,6 +34,8 @@ pub(crate) struct Preview {
     pub(crate) blobs: Blobs,
     /// Whether garbage collection is paused in either state.
     pub(crate) is_paused: bool,
+    /// Whether the newer state requires a login, and the restored one does not.
+    pub(crate) has_gained_login: bool,
     pub(crate) warnings: Vec<String>,
     /// The repairs and the withdrawn trust that the restored state has taken from later ones.
     pub(crate) carried: Vec<String>,
@@ -107,6 +110,7 @@ impl Preview {
             rewound_tags: Tags::default(),
             blobs: Blobs::check(&state.replay, store, events).await?,
             is_paused: state.replay.settings()?.collection_paused,
+            has_gained_login: false,
             warnings: state
                 .warnings
                 .iter()
@@ -121,6 +125,8 @@ impl Preview {
         if let Some(last) = later.states.last() {
             preview.newer = Some(last.position);
             preview.is_paused |= last.replay.settings()?.collection_paused;
+            preview.has_gained_login = last.replay.read(logged_requirement)? == Some(true)
+                && state.replay.read(logged_requirement)? != Some(true);
             state.replay.read(|restored| {
                 later::read(last, |newer| preview.compare_tags(restored, newer))
             })?;
