@@ -14,7 +14,10 @@ async fn acknowledged_data_survives_a_full_local_store() {
     let plan = Plan::none().on(StoreAction::Write, 2, full);
     let plan = plan.on(StoreAction::Finish, 1, full);
     node.tools.store = Arc::new(Faulty::new(Arc::new(store), plan));
-    let mut upload = node.acknowledged().await;
+    // A chunk with a range is not sealed, so the next one continues under the same key.
+    let mut upload = node.begin().await;
+    append_chunk(&mut upload, Some(0), b"abc").await;
+    upload.acknowledge().await.expect("it is durable");
     let (id, key) = (upload.id(), upload.object_key.clone());
     let failure = upload.append(chunk(Some(3), b"def", true).await).await;
     let failure = failure.expect_err("the store is full");
