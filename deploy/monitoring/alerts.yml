@@ -196,7 +196,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A changed file is invalid, so its previous contents stay in effect.
+          summary: A changed file is invalid, so it is not fully in effect.
           runbook_url: docs/runbook.md#roadsteadreloadfailed
 
       - alert: RoadsteadAuthenticationMissing

@@ -31,6 +31,7 @@ mod password_changes;
 mod passwords;
 mod principal;
 pub(crate) mod projects;
+mod provider_checks;
 mod reach;
 mod replicated;
 pub(crate) mod robots;
@@ -38,6 +39,7 @@ pub(crate) mod rules;
 mod scope;
 pub(crate) mod secret;
 pub(crate) mod sources;
+pub(crate) mod standing;
 #[cfg(test)]
 mod tests;
 mod token;

@@ -272,7 +272,9 @@ async fn start_guard(
         Some(backend) => {
             let (access, datadir) = (config.access.as_ref(), &environment.directories.metadata);
             let local_after = policy.reads().local_after;
-            let started = Authenticator::start(backend, access, datadir, metadata, local_after);
+            let keyring = &environment.keyring;
+            let started =
+                Authenticator::start(backend, access, datadir, metadata, keyring, local_after);
             Some(started.await.map_err(Stopped::Start)?)
         }
         None => None,

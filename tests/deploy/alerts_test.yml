@@ -26,7 +26,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: roadstead-bad, instance: a, setting: access, severity: warning}
             exp_annotations:
-              summary: A changed file is invalid, so its previous contents stay in effect.
+              summary: A changed file is invalid, so it is not fully in effect.
               runbook_url: docs/runbook.md#roadsteadreloadfailed
       - alertname: RoadsteadAuthenticationMissing
         eval_time: 1h

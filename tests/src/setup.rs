@@ -198,7 +198,7 @@ impl Setup {
 }
 
 /// Finds libfaketime in `/usr/lib*` and the subdirectories of `/usr/lib`, as `deploy/setup` does.
-fn faketime() -> PathBuf {
+pub fn faketime() -> PathBuf {
     let within = |directory: &str| {
         let entries = fs::read_dir(directory).into_iter().flatten();
         entries.filter_map(Result::ok).map(|entry| entry.path())

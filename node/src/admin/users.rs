@@ -20,6 +20,7 @@ use tonic::{Code, Request, Response, Status};
 use super::{RpcResult, audit, page_length, status};
 use crate::auth::accounts::{is_expired, is_oidc};
 use crate::auth::robots::show_grant;
+use crate::auth::standing::Pause;
 use crate::config::sign_in::Namespace;
 use crate::manage::resources::Resources;
 
@@ -43,9 +44,9 @@ impl Users for Service {
         let page = page.await.map_err(status::of_metadata)?;
         let snapshot = self.0.resources().map_err(status::of_metadata)?;
         let users = page.items.into_iter();
-        let users = users.map(|(name, row)| user(name, row, &snapshot));
+        let users = users.map(|(name, row)| self.user(name, row, &snapshot));
         Ok(Response::new(UserPage {
-            users: users.collect(),
+            users: users.collect::<Result<_, _>>()?,
             has_more: page.has_more,
         }))
     }
@@ -62,7 +63,7 @@ impl Users for Service {
             )),
             (row, held) => Ok(Response::new(User {
                 named_in: held.unwrap_or_default(),
-                ..user(name, row?, &snapshot)
+                ..self.user(name, row?, &snapshot)?
             })),
         }
     }
@@ -120,6 +121,14 @@ impl Users for Service {
 }
 
 impl Service {
+    fn user(&self, name: String, account: Account, resources: &Snapshot) -> Result<User, Status> {
+        let pause = self.1.pause(&account)?;
+        Ok(User {
+            paused_because: pause.map_or("", Pause::reason).to_owned(),
+            ..user(name, account, resources)
+        })
+    }
+
     /// Returns a user's account, which is empty for a local user who has never signed in.
     async fn account(&self, name: &str) -> Result<Account, Status> {
         let row = self.0.read(|view| accounts::get(view, name)).await;

@@ -8,27 +8,30 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use roadstead_cluster::metadata::accounts;
 use roadstead_cluster::metadata::limits::{
     ACCOUNT_TOKENS_MAX, ACCOUNTS_MAX, ROBOT_ACTIONS_MAX, ROBOT_FIELD_BYTES_MAX,
 };
+use roadstead_cluster::metadata::{accounts, level};
 use roadstead_cluster::{Error, Metadata, milliseconds, read, unix_ms};
 use roadstead_proto::rpc::metadata::ChangeAccount;
 use roadstead_proto::rpc::metadata::change_account::{Change, CreateToken, SignIn};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::record_use::Owner;
 use roadstead_proto::rpc::metadata::refusal::Reason;
-use roadstead_proto::rpc::state::{self, Account, Credential};
+use roadstead_proto::rpc::state::{self, Account, Credential, Standing};
 use sha2::{Digest, Sha256};
 
-use super::User;
 use super::last_use::Recorder;
 use super::limits::{TOKEN_DESCRIPTION_CHARS_MAX, TOKEN_LIMITS_MAX};
+use super::oidc::Proven;
 use super::replicated::{self, Intent};
 use super::robots::parse_grant;
 use super::secret::random;
+use super::standing::{self, Pause};
 use super::users::Users;
+use super::{AuthError, User};
 use crate::base::error::{RegistryError, outcome};
+use crate::base::secrets::Keyring;
 use crate::config::Grant;
 
 const SECRET_BYTES: usize = 32;
@@ -167,21 +170,41 @@ pub(crate) enum AccountError {
 pub(crate) enum Login {
     /// With the [stamp](Accounts::password_stamp) from before the password was checked.
     Password(Option<String>),
-    /// With the provider's permanent identifier of the user.
-    Oidc(String),
+    Oidc(Proven),
 }
 
 #[derive(Clone)]
 pub(crate) struct Accounts {
     pub(crate) users: Arc<Users>,
     pub(super) metadata: Metadata,
+    pub(super) keyring: Keyring,
+    /// When this node was upgraded. It counts only at a feature level that cannot store that time.
+    upgraded_at_unix_ms: u64,
     local_after: Duration,
     uses: Recorder,
 }
 
+/// Takes a paused session for none, so that the browser is sent to the sign-in page.
+pub(crate) fn unless_paused(
+    found: Result<Option<Holder>, AuthError>,
+) -> Result<Option<Holder>, RegistryError> {
+    match found {
+        Err(AuthError::Registry(error)) => Err(error),
+        found => Ok(found.unwrap_or_default()),
+    }
+}
+
 impl Accounts {
-    pub(super) fn new(users: Arc<Users>, metadata: Metadata, local_after: Duration) -> Self {
+    pub(super) fn new(
+        users: Arc<Users>,
+        metadata: Metadata,
+        keyring: Keyring,
+        upgraded_at_unix_ms: u64,
+        local_after: Duration,
+    ) -> Self {
         Self {
+            keyring,
+            upgraded_at_unix_ms,
             uses: Recorder::new(metadata.clone()),
             users,
             metadata,
@@ -225,13 +248,19 @@ impl Accounts {
             || is_removed()
     }
 
-    /// `None` if the secret is wrong, expired or revoked, or if its user no longer exists.
+    /// Returns why the credentials of an account are paused.
+    pub(crate) fn pause(&self, account: &Account) -> Result<Option<Pause>, Error> {
+        (self.metadata).read_local(|view| standing::pause(view, account, self.upgraded_at_unix_ms))
+    }
+
+    /// `None` if the secret is wrong, expired or revoked, or if its user no longer exists. A paused
+    /// credential is an error that says why.
     pub(crate) async fn by_secret(
         &self,
         kind: Kind,
         secret: &[u8],
         intent: Intent,
-    ) -> Result<Option<Holder>, RegistryError> {
+    ) -> Result<Option<Holder>, AuthError> {
         let Some(name) = kind.owner(secret) else {
             return Ok(None);
         };
@@ -246,7 +275,7 @@ impl Accounts {
         name: &str,
         id: &str,
         intent: Intent,
-    ) -> Result<Option<Holder>, RegistryError> {
+    ) -> Result<Option<Holder>, AuthError> {
         self.find(kind, name, intent, |it| it.id == id).await
     }
 
@@ -256,7 +285,7 @@ impl Accounts {
         name: &str,
         intent: Intent,
         matches: impl Fn(&Credential) -> bool,
-    ) -> Result<Option<Holder>, RegistryError> {
+    ) -> Result<Option<Holder>, AuthError> {
         let found = replicated::find(&self.metadata, self.local_after, intent, |view| {
             let account = accounts::get(view, name)?.unwrap_or_default();
             let credentials = match kind {
@@ -264,13 +293,20 @@ impl Accounts {
                 Kind::PersonalToken => &account.tokens,
             };
             let credential = credentials.iter().find(|it| matches(it) && !is_expired(it));
-            Ok(credential.cloned().map(|found| (found, account)))
+            let Some(credential) = credential.cloned() else {
+                return Ok(None);
+            };
+            let pause = standing::pause(view, &account, self.upgraded_at_unix_ms)?;
+            Ok(Some((credential, account, pause)))
         });
         let found = Box::pin(found).await.map_err(RegistryError::metadata)?;
-        let Some((credential, account)) = found else {
+        let Some((credential, account, pause)) = found else {
             return Ok(None);
         };
         let mut user = self.users.by_account(name, account).await?;
+        if let Some(pause) = pause.filter(|_| user.is_some()) {
+            return Err(pause.into());
+        }
         if let Kind::Session = kind {
             let stamp = &credential.description;
             user = user.filter(|it| {
@@ -331,20 +367,34 @@ impl Accounts {
         agent: Agent,
     ) -> Result<String, AccountError> {
         let has_admission = matches!(login, Login::Oidc(_));
+        let sealed_token = match &login {
+            Login::Oidc(proven) if self.has_provider_checks().await? => {
+                let token = proven.refresh_token.as_ref();
+                let sealed = token.map(|token| self.seal(&proven.subject, token));
+                Some(sealed.unwrap_or_default())
+            }
+            _ => None,
+        };
         let (subject, stamp) = match login {
             Login::Password(stamp) => (
                 self.directory_subject(user).await?,
                 stamp.or_else(|| user.directory_stamp()).unwrap_or_default(),
             ),
-            Login::Oidc(subject) => (subject, String::new()),
+            Login::Oidc(proven) => (proven.subject, String::new()),
         };
         let (secret, session) = self.new_session(&user.name, &stamp, agent)?;
+        let standing = sealed_token.map(|sealed_token| Standing {
+            confirmed_at_unix_ms: session.created_at_unix_ms,
+            asked_at_unix_ms: session.created_at_unix_ms,
+            sealed_token,
+            is_refused: false,
+        });
         let sign_in = SignIn {
             subject,
             groups: user.groups.clone(),
             session: Some(session),
             admission: self.users.admission.clone().filter(|_| has_admission),
-            standing: None,
+            standing,
         };
         self.change(&user.name, Change::SignIn(sign_in)).await?;
         Ok(secret)
@@ -431,6 +481,13 @@ impl Accounts {
     ) -> Result<(), AccountError> {
         self.change(&session.user.name, Change::RevokeToken(id.to_owned()))
             .await
+    }
+
+    /// Whether the cluster can store a user's standing, even if this node lags.
+    async fn has_provider_checks(&self) -> Result<bool, RegistryError> {
+        let found = (self.metadata).read(|view| read::feature_level(view));
+        let found = Box::pin(found).await.map_err(RegistryError::metadata)?;
+        Ok(found >= level::PROVIDER_CHECKS)
     }
 
     pub(super) async fn change(&self, user: &str, change: Change) -> Result<(), AccountError> {

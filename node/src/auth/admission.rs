@@ -1,6 +1,6 @@
 //! Applies changed OpenID Connect settings to credentials that were issued earlier.
 //!
-//! A provider cannot be queried without the user, so a credential remembers the settings that its
+//! A provider is not asked for each request, so a credential remembers the settings that its
 //! user satisfied, and stops working when those no longer imply the current ones.
 
 use prost::Message;

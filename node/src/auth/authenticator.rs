@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use jsonwebtoken::dangerous::insecure_decode_claims;
 use roadstead_cluster::Metadata;
+use roadstead_cluster::metadata::level;
 use serde_json::Value;
 
 use super::accounts::{Accounts, Agent, Holder, Kind};
@@ -15,9 +16,11 @@ use super::principal::{Identity, Proof};
 use super::robots::{Robot, Robots};
 use super::token::{Claims, UNTRUSTED};
 use super::{
-    AuthError, Backend, ClientAddress, Credentials, Intent, Principal, User, replicated, upkeep,
+    AuthError, Backend, ClientAddress, Credentials, Intent, Principal, User, provider_checks,
+    replicated, standing, upkeep,
 };
 use crate::base::net::tls::PeerIdentity;
+use crate::base::secrets::Keyring;
 use crate::base::task::spawn_local;
 use crate::config::sign_in::Namespace;
 use crate::config::{Access, ROBOT_PREFIX, Rules};
@@ -58,6 +61,7 @@ impl Authenticator {
         access: Option<&Access>,
         datadir: &Path,
         metadata: &Metadata,
+        keyring: &Keyring,
         local_after: Duration,
     ) -> Result<Self, String> {
         let issuer = match access {
@@ -75,11 +79,24 @@ impl Authenticator {
         if let Backend::Rules { users, .. } = &backend {
             (users.replicated).get_or_init(|| Passwords::replicated(metadata.clone()));
         }
-        let accounts = backend
-            .users()
-            .map(|users| Accounts::new(Arc::clone(users), metadata.clone(), local_after));
+        let has_provider = backend.users().is_some_and(|users| users.oidc.is_some());
+        let has_level = metadata.feature_level().unwrap_or_default() >= level::PROVIDER_CHECKS;
+        let upgraded_at = match has_provider && !has_level {
+            true => standing::record_upgrade(datadir, metadata.boot())?,
+            false => 0,
+        };
+        let accounts = backend.users().cloned().map(|users| {
+            Accounts::new(
+                users,
+                metadata.clone(),
+                keyring.clone(),
+                upgraded_at,
+                local_after,
+            )
+        });
         if let Some(accounts) = &accounts {
             spawn_local(upkeep::run(accounts.clone()));
+            spawn_local(provider_checks::run(accounts.clone()));
         }
         Ok(Self {
             accounts,

@@ -81,14 +81,15 @@ impl CurrentRules {
         };
         let variables = access.variables.clone();
         let reported = board.clone();
-        let watched = Reloading::watch(board, "access", vec![path.clone()], move |contents| {
-            let rules = Rules::reload(&path, &contents[0], &variables)?;
-            let settings = FlatKeys::of_file(&contents[0], &variables);
-            for key in ACCESS_KEYS {
-                reported.set_setting(key, settings.reported(key));
-            }
-            Ok(rules)
-        });
+        let watched =
+            Reloading::watch_grants(board, "access", vec![path.clone()], move |contents| {
+                let rules = Rules::reload(&path, &contents[0], &variables)?;
+                let settings = FlatKeys::of_file(&contents[0], &variables);
+                for key in ACCESS_KEYS {
+                    reported.set_setting(key, settings.reported(key));
+                }
+                Ok(rules)
+            });
         watched.map(Self::Watched)
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use roadstead_cluster::conditions::Board;
-use roadstead_cluster::reload::Reloading;
+use roadstead_cluster::reload::{Partial, Reloading};
 
 use super::AuthError;
 use super::token::{Claims, Verifier};
@@ -27,19 +27,24 @@ impl External {
             .collect();
         let server = config.clone();
         let reported = board.clone();
-        let current = Reloading::watch(board, "auth.token", paths.clone(), move |contents| {
-            let mut keys = TrustedKeys::default();
-            for (path, bytes) in paths.iter().zip(contents) {
-                let added = if server.root_bundle.as_ref() == Some(path) {
-                    keys.add_bundle(&decode(bytes))
-                } else {
-                    keys.add_jwks(&decode(bytes))
-                };
-                added.map_err(|error| format!("{}: {error}", path.display()))?;
-            }
-            keys.report_expiry(&reported);
-            Ok((keys, Verifier::new(&server.issuer, &server.service)))
-        });
+        let current =
+            Reloading::watch_grants(board, "auth.token", paths.clone(), move |contents| {
+                let mut keys = TrustedKeys::default();
+                let mut problem = None;
+                for (path, bytes) in paths.iter().zip(contents) {
+                    let added = if server.root_bundle.as_ref() == Some(path) {
+                        keys.add_bundle(&decode(bytes))
+                    } else {
+                        keys.add_jwks(&decode(bytes))
+                    };
+                    if let Err(error) = added {
+                        problem.get_or_insert(format!("{}: {error}", path.display()));
+                    }
+                }
+                keys.report_expiry(&reported);
+                let value = (keys, Verifier::new(&server.issuer, &server.service));
+                Ok(Partial { value, problem })
+            });
         Ok(Self {
             config: config.clone(),
             current: current.map_err(|error| format!("auth.token: {error}"))?,

@@ -64,7 +64,7 @@ pub(crate) const HTPASSWD: Parser = Parser {
         samples(&[format!("# users\na:{hash}:note\r\nb:$apr1$x\n")])
     },
     check: |input| {
-        let Some(users) = accepted(Htpasswd::parse(input)) else {
+        let Some(users) = accepted(Htpasswd::parse(input).strict()) else {
             return false;
         };
         for name in config::text::decode(input).split([':', '\n']) {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bcrypt::HashParts;
+use roadstead_cluster::reload::Partial;
 
 use super::User;
 use super::credentials::is_user_name;
@@ -31,8 +32,10 @@ impl Htpasswd {
     /// Parses a file. As in Distribution, the last entry for a user wins, and a user whose
     /// hash is not bcrypt cannot log in.
     ///
-    /// Errors start with the line number. They never quote the line, which may hold a password.
-    pub(super) fn parse(contents: &[u8]) -> Result<Self, String> {
+    /// The problem starts with the number of the first bad line. It never quotes the line, which may
+    /// hold a password.
+    pub(super) fn parse(contents: &[u8]) -> Partial<Self> {
+        let mut problem = None;
         let mut entries = HashMap::new();
         let mut unusable = BTreeMap::new();
         let text = decode(contents);
@@ -40,19 +43,25 @@ impl Htpasswd {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            match entry(line).map_err(|reason| format!("{number}: {reason}"))? {
-                (name, Some(entry)) => {
+            match entry(line) {
+                Ok((name, Some(entry))) => {
                     unusable.remove(name);
                     entries.insert(name.to_owned(), entry);
                 }
-                (name, None) => {
+                Ok((name, None)) => {
                     entries.remove(name);
                     unusable.insert(name, number);
+                }
+                Err(reason) => {
+                    // The line may be meant to replace an earlier password.
+                    entries.remove(line.split(':').next().unwrap_or_default().trim());
+                    problem.get_or_insert_with(|| format!("{number}: {reason}"));
                 }
             }
         }
         warn_about(&unusable);
-        Ok(Self::new(entries))
+        let value = Self::new(entries);
+        Partial { value, problem }
     }
 
     /// Collects users and their hashes, without those whose hash is neither bcrypt nor PBKDF2.

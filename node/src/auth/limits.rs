@@ -72,6 +72,30 @@ pub(super) const OIDC_EXCHANGES_MAX: usize = 64;
 /// Time to sign in at an OpenID Connect provider.
 pub(crate) const OIDC_FLOW_LIFETIME: Duration = Duration::from_mins(15);
 
+/// Time between the checks of one user with the OpenID Connect provider.
+pub(super) const PROVIDER_CHECK_INTERVAL: Duration = Duration::from_hours(1);
+
+/// Time between searches for users whose check is due, in milliseconds.
+pub(super) const PROVIDER_SCAN_MS: u64 = 60_000;
+
+/// Users who are checked concurrently.
+pub(super) const PROVIDER_CHECKS_MAX: usize = 8;
+
+/// Attempts to store the result of a check, which may have the only valid refresh token.
+pub(super) const CHECK_RECORD_ATTEMPTS: u32 = 10;
+
+/// Time between those attempts.
+pub(super) const CHECK_RECORD_RETRY: Duration = Duration::from_secs(1);
+
+/// Time without a sign-in or a check after which a user's credentials are paused.
+pub(super) const UNCONFIRMED_MAX: Duration = Duration::from_hours(7 * 24);
+
+/// Bytes in a refresh token that is stored.
+pub(super) const REFRESH_TOKEN_BYTES_MAX: usize = 16 << 10;
+
+/// The shortest lifetime of a refresh token that is stored. It must outlast a missed check.
+pub(super) const REFRESH_TOKEN_LIFETIME_MIN: Duration = Duration::from_hours(24);
+
 /// Time to paste the code of `roadstead login --web`.
 pub(crate) const LOGIN_CODE_LIFETIME: Duration = Duration::from_mins(5);
 

@@ -4,7 +4,10 @@ mod claims;
 mod discovery;
 mod flow;
 mod keys;
+mod offline;
 mod workloads;
 
-pub(crate) use flow::Oidc;
+pub(super) use flow::Verdict;
+pub(crate) use flow::{Oidc, Proven};
+pub(crate) use offline::{asks_for_offline_access, may_be_about_offline_access};
 pub(super) use workloads::Workloads;

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use roadstead_cluster::Metadata;
 use roadstead_cluster::conditions::Board;
-use roadstead_cluster::reload::Reloading;
+use roadstead_cluster::reload::{Partial, Reloading};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -90,17 +90,19 @@ impl Passwords {
     pub(super) fn load(board: &Board, path: &Path) -> Result<Self, String> {
         let name = path.display().to_string();
         let latest = RefCell::new((None, 0));
-        let source = Reloading::watch(
+        let source = Reloading::watch_grants(
             board,
             "auth.htpasswd",
             vec![path.to_owned()],
             move |contents| {
-                let file =
-                    Htpasswd::parse(&contents[0]).map_err(|error| format!("{name}:{error}"))?;
-                let file = Arc::new(file);
+                let parsed = Htpasswd::parse(&contents[0]);
+                let file = Arc::new(parsed.value);
                 let (previous, generation) =
                     latest.replace_with(|(_, count)| (Some(Arc::clone(&file)), *count + 1));
-                Ok(Source::new(file, previous, generation))
+                Ok(Partial {
+                    value: Source::new(file, previous, generation),
+                    problem: parsed.problem.map(|problem| format!("{name}:{problem}")),
+                })
             },
         );
         let source = source.map_err(|error| format!("auth.htpasswd: {error}"))?;

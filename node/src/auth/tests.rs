@@ -33,7 +33,7 @@ fn htpasswd_files_work_as_editors_save_them() {
         format!("zoë:{}\n{line}", bcrypt::hash("old", 4).unwrap()).into(),
     ];
     for (index, contents) in files.iter().enumerate() {
-        let file = Htpasswd::parse(contents).unwrap();
+        let file = Htpasswd::parse(contents).strict().unwrap();
         assert!(
             file.verify("zoë", "pässword".as_bytes()).is_some(),
             "{index}"
@@ -44,7 +44,7 @@ fn htpasswd_files_work_as_editors_save_them() {
             "{index}"
         );
     }
-    assert!(Htpasswd::parse(b"").unwrap().verify("a", b"b").is_none());
+    assert!(Htpasswd::parse(b"").value.verify("a", b"b").is_none());
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn invalid_htpasswd_entries_are_reported_by_line() {
         (format!("robot+a:{HASH}"), "reserved"),
     ] {
         let error = Htpasswd::parse(format!("\r\n{line}").as_bytes())
-            .err()
+            .problem
             .unwrap();
         assert!(
             error.starts_with("2: ") && error.contains(reason),
@@ -106,7 +106,7 @@ proptest! {
     #[test]
     fn damaged_hash_is_never_quoted(at in 0..60_usize, damage in "[^:\\s\\p{C}]{2,4}") {
         let line = format!("a:{}{damage}{}", &HASH[..at], &HASH[at + 1..]);
-        let error = Htpasswd::parse(line.as_bytes()).err().unwrap();
+        let error = Htpasswd::parse(line.as_bytes()).problem.unwrap();
         prop_assert!(!error.contains(&HASH[7..15]) && !error.contains(&HASH[52..]));
     }
 

@@ -5,12 +5,14 @@ use std::collections::HashMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use data_encoding::BASE32_NOPAD;
-use jsonwebtoken::jwk::{Jwk, JwkSet, PublicKeyUse, ThumbprintHash};
+use jsonwebtoken::jwk::{Jwk, PublicKeyUse, ThumbprintHash};
 use jsonwebtoken::{DecodingKey, Header};
 use roadstead_cluster::conditions::Board;
 use roadstead_tls::{VERSION_1_ADVICE, is_version_1, verify_version_1};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime};
+use serde::Deserialize;
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter};
 use x509_parser::oid_registry::{
@@ -22,6 +24,12 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 use super::AuthError;
 use super::token::UNTRUSTED;
 
+/// A JSON Web Key Set whose keys have yet to be checked.
+#[derive(Deserialize)]
+struct KeySet {
+    keys: Vec<Value>,
+}
+
 #[derive(Default)]
 pub(super) struct TrustedKeys {
     roots: Vec<CertificateDer<'static>>,
@@ -29,29 +37,40 @@ pub(super) struct TrustedKeys {
 }
 
 impl TrustedKeys {
-    /// Trusts each certificate as a CA, and its key under both styles of key ID.
+    /// Trusts each valid certificate as a CA, and its key under both styles of key ID. Returns the
+    /// first problem.
     pub(super) fn add_bundle(&mut self, pem: &str) -> Result<(), String> {
+        let mut result = Ok(());
         let pem = roadstead_tls::normalize(pem.as_bytes());
-        for (der, number) in CertificateDer::pem_slice_iter(pem.as_bytes()).zip(1..) {
-            let invalid = || format!("certificate {number} is malformed");
-            let der = der.map_err(|_| invalid())?;
-            let (_, certificate) = parse_x509_certificate(&der).map_err(|_| invalid())?;
-            if let Some(key) = decoding_key(certificate.public_key()) {
-                let jwk = Jwk::from_decoding_key(&key, None).ok();
-                self.insert(
-                    &key,
-                    [
-                        jwk.as_ref().and_then(thumbprint),
-                        Some(libtrust_id(certificate.public_key().raw)),
-                    ],
-                );
+        // Each block is parsed alone, because the parser cannot continue after an error.
+        let blocks = pem.split_inclusive("-----END CERTIFICATE-----");
+        let certificates =
+            blocks.filter_map(|block| CertificateDer::pem_slice_iter(block.as_bytes()).next());
+        for (der, number) in certificates.zip(1..) {
+            if der.ok().and_then(|der| self.add_certificate(der)).is_none() {
+                result = result.and(Err(format!("certificate {number} is malformed")));
             }
-            self.roots.push(der);
         }
         if self.roots.is_empty() {
-            return Err("contains no PEM certificate".to_owned());
+            return result.and(Err("contains no PEM certificate".to_owned()));
         }
-        Ok(())
+        result
+    }
+
+    fn add_certificate(&mut self, der: CertificateDer<'static>) -> Option<()> {
+        let (_, certificate) = parse_x509_certificate(&der).ok()?;
+        if let Some(key) = decoding_key(certificate.public_key()) {
+            let jwk = Jwk::from_decoding_key(&key, None).ok();
+            self.insert(
+                &key,
+                [
+                    jwk.as_ref().and_then(thumbprint),
+                    Some(libtrust_id(certificate.public_key().raw)),
+                ],
+            );
+        }
+        self.roots.push(der);
+        Some(())
     }
 
     pub(super) fn report_expiry(&self, board: &Board) {
@@ -59,26 +78,36 @@ impl TrustedKeys {
         board.set_certificates(name, false, &self.roots);
     }
 
+    /// Trusts each valid key. Returns the first problem.
     pub(super) fn add_jwks(&mut self, json: &str) -> Result<(), String> {
         // The parser's message could quote a symmetric key.
-        let set: JwkSet = serde_json::from_str(json).map_err(|error| {
+        let set: KeySet = serde_json::from_str(json).map_err(|error| {
             format!(
                 "invalid JSON Web Key Set at line {}, column {}",
                 error.line(),
                 error.column()
             )
         })?;
+        let mut result = Ok(());
         for (jwk, number) in set.keys.iter().zip(1..) {
-            if jwk.common.public_key_use != Some(PublicKeyUse::Encryption) {
-                let key = DecodingKey::from_jwk(jwk)
-                    .map_err(|_| format!("key {number} is malformed or of an unsupported type"))?;
-                self.insert(&key, [jwk.common.key_id.clone(), thumbprint(jwk)]);
+            if self.add_jwk(jwk).is_none() {
+                let problem = format!("key {number} is malformed or of an unsupported type");
+                result = result.and(Err(problem));
             }
         }
         if self.by_id.is_empty() {
-            return Err("contains no signing key".to_owned());
+            return result.and(Err("contains no signing key".to_owned()));
         }
-        Ok(())
+        result
+    }
+
+    fn add_jwk(&mut self, jwk: &Value) -> Option<()> {
+        let jwk = Jwk::deserialize(jwk).ok()?;
+        if jwk.common.public_key_use != Some(PublicKeyUse::Encryption) {
+            let key = DecodingKey::from_jwk(&jwk).ok()?;
+            self.insert(&key, [jwk.common.key_id.clone(), thumbprint(&jwk)]);
+        }
+        Some(())
     }
 
     fn insert(&mut self, key: &DecodingKey, ids: [Option<String>; 2]) {

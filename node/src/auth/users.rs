@@ -210,8 +210,7 @@ impl Users {
         }
     }
 
-    /// The owner of an account. An OpenID Connect provider cannot be queried without the user, so
-    /// the groups of the last sign-in apply.
+    /// The owner of an account. An OpenID Connect user has the groups of the last sign-in or check.
     pub(super) async fn by_account(
         &self,
         name: &str,

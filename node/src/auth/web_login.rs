@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::accounts::{AccountError, Accounts, Agent, Holder, Kind};
+use super::accounts::{AccountError, Accounts, Agent, Holder, Kind, unless_paused};
 use super::issuer::Issuer;
 use super::limits::LOGIN_CODE_LIFETIME;
 use super::{AuthError, Authenticator, Intent, SERVICE, secret, token};
@@ -128,7 +128,7 @@ impl<'a> WebLogin<'a> {
             .accounts
             .by_secret(Kind::Session, secret, Intent::Write);
         let is_browser = Agent::of(secret) == Some(Agent::Browser);
-        let Some(browser) = found.await?.filter(|_| is_browser) else {
+        let Some(browser) = unless_paused(found.await)?.filter(|_| is_browser) else {
             return Ok(None);
         };
         let account = self.accounts.account(&browser.user.name).await?;
@@ -155,7 +155,7 @@ impl<'a> WebLogin<'a> {
         }
         let accounts = self.accounts;
         let browser = accounts.by_id(Kind::Session, &claims.sub, &claims.sid, Intent::Write);
-        let browser = browser.await?.ok_or(Refusal::SessionEnded)?;
+        let browser = unless_paused(browser.await)?.ok_or(Refusal::SessionEnded)?;
         let holder = Holder {
             credential_id: claims.new_session_id(),
             ..browser
@@ -195,6 +195,7 @@ impl<'a> WebLogin<'a> {
             groups: holder.user.groups.clone(),
             session: Some(session),
             admission: account.admission,
+            // The provider took no part in this sign-in.
             standing: None,
         };
         accounts.change(user, Change::SignIn(sign_in)).await?;

@@ -379,6 +379,7 @@ fn document(user: &User) -> Value {
         "name": user.name,
         "groups": user.groups,
         "is_disabled": user.is_disabled,
+        "paused_because": Some(&user.paused_because).filter(|reason| !reason.is_empty()),
         "signed_in_at_unix_ms": user.signed_in_at_unix_ms,
         "sessions": user.sessions,
         "tokens": tokens.collect::<Value>(),
@@ -402,6 +403,11 @@ fn print_users(output: Output, users: &[User], note: &str) -> Result<(), CliErro
     if !disabled.is_empty() {
         text += &format!("Disabled: {}\n", disabled.join(", "));
     }
+    let paused = users.iter().filter(|user| !user.paused_because.is_empty());
+    let paused = Vec::from_iter(paused.map(|user| user.name.as_str()));
+    if !paused.is_empty() {
+        text += &format!("Paused: {}\n", paused.join(", "));
+    }
     text += note;
     print_either(output, &json!({ "users": documents }), &text)
 }
@@ -415,6 +421,9 @@ fn print_user(output: Output, user: &User) -> Result<(), CliError> {
     }
     if user.is_disabled {
         facts.field("state", "disabled");
+    }
+    if !user.paused_because.is_empty() {
+        facts.field("state", format!("paused, because {}", user.paused_because));
     }
     facts.field("last sign-in", time(user.signed_in_at_unix_ms));
     facts.field("sessions", user.sessions.to_string());

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
+use roadstead_cluster::reload::Partial;
 use roadstead_proto::RepositoryGlob;
 
 use super::error::Report;
@@ -234,19 +235,24 @@ impl Access {
         }
         let uses_certificates = section.boolean("clientcertificates", false);
         let groups = groups(section);
+        let report = section.report();
         let read = |mut section: Section<'_>| {
             let rule = rule(&mut section);
             check_groups(&mut section, &rule.groups, &groups);
             rule
         };
-        let list = section.sections("rules").into_iter().map(read).collect();
+        let sections = section.sections("rules").into_iter();
+        let list = sections
+            .filter_map(|section| report.if_valid(|| read(section)))
+            .collect();
+        let projects = report.if_valid(|| projects::read(&mut section.section("projects")));
         let roles = roles::read(&mut section.section("roles"), &groups);
         Self {
             rules: Rules {
                 groups,
                 list,
                 roles,
-                projects: projects::read(&mut section.section("projects")),
+                projects: projects.unwrap_or_default(),
                 has_anonymous_fallback: section.boolean("anonymousfallback", false),
             },
             uses_certificates,
@@ -261,12 +267,17 @@ impl Access {
 }
 
 impl Rules {
-    /// Reads the rules from the new contents of a configuration file, ignoring other sections.
+    /// Reads the rules from the new contents of a configuration file, ignoring other sections. A rule,
+    /// group or role with a mistake grants nothing.
+    ///
+    /// # Errors
+    /// Fails if the file is not valid YAML or has no rules. It has other settings too, whose editing
+    /// must not lock everyone out.
     pub(crate) fn reload(
         path: &Path,
         contents: &[u8],
         variables: &[(String, String)],
-    ) -> Result<Self, String> {
+    ) -> Result<Partial<Self>, String> {
         let report = Report::new(Some(path.display().to_string()));
         let Some(mut whole) = super::parse_bytes(contents.to_vec(), &report) else {
             return Err(report.into_error().to_string());
@@ -278,9 +289,15 @@ impl Rules {
         {
             root.put("access".to_owned(), entry);
         }
-        let access = Access::of(&mut Section::root(&root, super::KEYS, &report).section("access"));
-        report.close().map_err(|error| error.to_string())?;
-        Ok(access.rules)
+        let is_yaml = !report.has_problems();
+        let mut section = Section::root(&root, super::KEYS, &report).section("access");
+        let has_rules = section.node("rules").is_some();
+        let value = Access::of(&mut section).rules;
+        drop(section);
+        match report.close().err().map(|error| error.to_string()) {
+            Some(problem) if !is_yaml || !has_rules => Err(problem),
+            problem => Ok(Partial { value, problem }),
+        }
     }
 }
 

@@ -67,6 +67,13 @@ impl Report {
         self.problems.borrow().len()
     }
 
+    /// Returns what `read` returns, unless it records a problem.
+    pub(super) fn if_valid<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
+        let before = self.problem_count();
+        let value = read();
+        (self.problem_count() == before).then_some(value)
+    }
+
     /// Records a warning, which leaves the configuration valid.
     pub(super) fn warn(&self, origin: &Origin, message: impl Into<String>) {
         self.warnings

@@ -25,7 +25,7 @@ pub(super) const KEYS: &[Key] = &[
 ];
 
 /// The terms on which users create their own projects.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Creation {
     pub(crate) users: Vec<String>,
     pub(crate) groups: Vec<String>,

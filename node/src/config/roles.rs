@@ -59,7 +59,8 @@ pub(super) fn read(
     roles: &mut Section<'_>,
     defined: &BTreeMap<String, BTreeSet<String>>,
 ) -> Vec<Binding> {
-    let read = |role: Role| {
+    let report = roles.report();
+    let mut read = |role: Role| {
         let section = &mut roles.section(role.as_str());
         let users = names(section, "users", expected("a list of users", "[alice]"));
         let groups = names(section, "groups", expected("a list of groups", "[oncall]"));
@@ -79,5 +80,7 @@ pub(super) fn read(
             groups,
         }
     };
-    [Role::Viewer, Role::Operator, Role::Admin].map(read).into()
+    let all = [Role::Viewer, Role::Operator, Role::Admin].into_iter();
+    all.filter_map(|role| report.if_valid(|| read(role)))
+        .collect()
 }

@@ -7,7 +7,7 @@ use super::schema::Key;
 
 pub(super) const KEYS: &[Key] = &[Key::string(
     "keyfile",
-    "File of keys, one per line, that encrypt the credentials of `Webhook`, `Upstream` and \
+    "File of keys, one per line, that encrypt OpenID Connect refresh tokens and the credentials of `Webhook`, `Upstream` and \
      `ReplicationRule` resources. The first key encrypts, and all decrypt.",
 )];
 

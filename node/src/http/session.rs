@@ -20,7 +20,7 @@ use uuid::Uuid;
 use super::limits::FORM_BYTES_MAX;
 use super::request::Query;
 use super::{Shared, guard};
-use crate::auth::accounts::{Accounts, Holder, Kind};
+use crate::auth::accounts::{Accounts, Holder, Kind, unless_paused};
 use crate::auth::limits::{CREDENTIAL_BYTES_MAX, TOKEN_REQUEST_TIMEOUT};
 use crate::auth::secret::derive;
 use crate::auth::{AuthError, Credentials, Principal, Requirement};
@@ -96,7 +96,7 @@ async fn find_session(
 ) -> Result<Option<Holder>, AuthError> {
     for secret in secrets(shared, request) {
         let found = accounts.by_secret(Kind::Session, secret.as_bytes(), guard::intent(request));
-        if let Some(session) = found.await? {
+        if let Some(session) = unless_paused(found.await)? {
             let own = own_cookie(shared);
             if cookie(shared, request, &own).as_ref() != Some(&secret) {
                 let lifetime = accounts.users.session_lifetime;

@@ -30,6 +30,7 @@ mod queries;
 pub(crate) mod quotas;
 mod removal;
 mod reports;
+mod resets;
 pub(crate) mod reversal;
 pub(crate) mod robots;
 mod seed;
@@ -240,14 +241,24 @@ impl Resources {
             let (revision, is_first) = (snapshot.revision(), snapshot.count() == 0);
             let (this, planned) = (self.clone(), Arc::clone(&request));
             let planning = move || plan::make(&this, &principal, &snapshot, &planned);
-            let Plan { changes, results } = spawn_blocking(planning).await??;
+            let Plan {
+                changes,
+                results,
+                resets,
+            } = spawn_blocking(planning).await??;
             let command = ChangeResources { revision, changes };
             if request.is_dry_run || command.changes.is_empty() {
                 return Ok(results);
             }
+            // The change is not found again by a retry, so the tokens must end before it.
+            self.end_credentials(&resets).await?;
             let command = Action::ChangeResources(command);
             let executed = Box::pin(self.metadata.execute::<()>(command)).await;
             drop(turn);
+            if executed.is_ok() {
+                // The old password could create a token until now.
+                self.end_credentials(&resets).await?;
+            }
             match executed {
                 Ok(()) if is_first => {
                     let _ = timeout(FIRST_CHANGE_TIMEOUT, Box::pin(self.reach_members())).await;

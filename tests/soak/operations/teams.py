@@ -6,7 +6,7 @@ import time
 
 import credentials
 import verdicts
-from browser import Browser
+from browser import Browser, attribute
 from failure import require
 from operations import operation
 from operations.settings import kill_leader
@@ -15,6 +15,8 @@ from team import ALLOWED, FORBIDDEN, UNKNOWN, Team, basic
 from world import CREATOR, DEVELOPER
 
 DAY = 86400
+# Below this level, a node of 0.6 may handle the reset.
+RESET_LEVEL = 7
 
 
 def team_operation(case):
@@ -155,6 +157,19 @@ def change_own_password(team):
     team.apply_as_administrator({"kind": "User", "name": CREATOR, "password": f"not {password}"})
     team.apply_as_administrator(team.user)
     team.expect("a password that was reset", basic(CREATOR, f"not {password}"), "/v2/", ALLOWED)
+
+
+@team_operation
+def reset_password(team):
+    browser = Browser(team.site.client)
+    browser.submit("/ui/login", username=CREATOR, password=credentials.PASSWORD)
+    token = basic("token", attribute(browser.submit("/ui/tokens", description="soak", lifetime=str(DAY)), "data-copy"))
+    yield
+    team.apply_as_administrator(team.user)
+    team.expect("a token whose user was applied again", token, "/v2/", ALLOWED)
+    if team.site.status()["feature_level"] >= RESET_LEVEL:
+        team.apply_as_administrator({"kind": "User", "name": CREATOR, "password": f"the password of {team.name}"})
+        team.expect("a token from before a reset", token, "/v2/", UNKNOWN)
 
 
 def check_usage(team: Team, used: int, pending: int) -> None:

@@ -148,9 +148,13 @@ fn replacing_a_jwks_key_invalidates_its_tokens() {
         )
     });
     let registry = trusting("jwks", &old_keys, "");
+    client(&registry, &old).get("/v2/").expect(200);
     write(&registry, "keys", "{");
     registry.wait_for_log(&["reload failed", "keys: invalid JSON Web Key Set"]);
-    client(&registry, &old).get("/v2/").expect(200);
+    assert_invalid(&registry, &old, "not trusted");
+    write(&registry, "keys", &new_keys.replacen('[', "[{},", 1));
+    registry.wait_for_log(&["reload failed", "key 1 is malformed"]);
+    client(&registry, &new).get("/v2/").expect(200);
     write(&registry, "keys", &new_keys);
     registry.wait_for_log(&["reloaded", "auth.token"]);
     client(&registry, &new).get("/v2/").expect(200);

@@ -1,6 +1,6 @@
 //! `auth.htpasswd`: loading, reloading and logs.
 
-use roadstead_tests::cli::CliOutput;
+use roadstead_tests::cli::{CliOutput, run_cli};
 use roadstead_tests::{Registry, Setup, process};
 
 use super::fixture::{
@@ -34,12 +34,29 @@ fn reload_discards_cached_results_and_tokens_of_removed_users() {
         client(&registry, &bearer(&user(&registry, "reader"), "")),
     ];
     let statuses = || clients.each_ref().map(|client| client.get("/v2/").status);
-    write(&registry, "htpasswd", "root");
-    registry.wait_for_log(&["reload failed", "/htpasswd:1:"]);
     assert_eq!(statuses(), [200, 401, 200]);
     write(&registry, "htpasswd", &entry("root", "new"));
     registry.wait_for_log(&["reloaded", "auth.htpasswd"]);
     assert_eq!(statuses(), [401, 200, 401]);
+}
+
+#[test]
+fn a_bad_line_or_a_missing_file_keeps_no_removed_user() {
+    let registry = with_rules();
+    let statuses = || ["root", "reader", "writer"].map(|it| user(&registry, it).get("/v2/").status);
+    assert_eq!(statuses(), [200; 3]);
+    let lines = ["reader", "root"].map(|name| entry(name, PASSWORD));
+    let contents = format!("{}reader:hunter2\n{}", lines[0], lines[1]);
+    write(&registry, "htpasswd", &contents);
+    registry.wait_for_log(&["reload failed", "/htpasswd:2:"]);
+    assert_eq!(statuses(), [200, 401, 401]);
+    assert!(!registry.logs().contains("hunter2"));
+    let status = run_cli(&registry, &["cluster", "status"]).stdout;
+    assert!(status.contains("uses only the valid entries"), "{status}");
+
+    std::fs::remove_file(registry.directory().join("htpasswd")).unwrap();
+    registry.wait_for_log(&["reload failed", "cannot read"]);
+    assert_eq!(statuses(), [401; 3]);
 }
 
 #[test]

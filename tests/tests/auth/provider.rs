@@ -77,7 +77,7 @@ impl Provider {
     }
 }
 
-fn parameter(url: &str, name: &str) -> String {
+pub(super) fn parameter(url: &str, name: &str) -> String {
     let url = Url::parse(url).expect("a URL");
     let found = url.query_pairs().find(|(key, _)| key == name);
     found
@@ -85,7 +85,8 @@ fn parameter(url: &str, name: &str) -> String {
         .unwrap_or_default()
 }
 
-fn respond(mut stream: &TcpStream, mut document: Value) -> io::Result<()> {
+/// Reads a request, and returns its form as the query of a URL.
+pub(super) fn read_form(stream: &TcpStream) -> io::Result<String> {
     let mut reader = BufReader::new(stream);
     let mut length = 0;
     for line in reader.by_ref().lines().skip(1) {
@@ -96,7 +97,11 @@ fn respond(mut stream: &TcpStream, mut document: Value) -> io::Result<()> {
         }
     }
     let form = io::read_to_string(reader.take(length))?;
-    document["id_token"] = parameter(&format!("http://localhost?{form}"), "code").into();
+    Ok(format!("http://localhost?{form}"))
+}
+
+fn respond(mut stream: &TcpStream, mut document: Value) -> io::Result<()> {
+    document["id_token"] = parameter(&read_form(stream)?, "code").into();
     // A code of three digits selects the status of the token response.
     let code = document["id_token"].as_str();
     let status = code.filter(|code| code.len() == 3).unwrap_or("200");

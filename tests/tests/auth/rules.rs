@@ -167,6 +167,47 @@ fn reloaded_rules_apply_to_issued_tokens() {
 }
 
 #[test]
+fn a_mistake_in_one_rule_keeps_no_removed_right() {
+    let registry = start(Setup::default().with("access", RULES));
+    user(&registry, "root")
+        .repository("team/app")
+        .push_image("v1", 1);
+    let statuses = || {
+        let users = ["reader", "writer", "root"];
+        users.map(|name| user(&registry, name).get("/v2/team/app/tags/list").status)
+    };
+    assert_eq!(statuses(), [200; 3]);
+    let config = fs::read_to_string(registry.config()).unwrap();
+    let config = config.replace("[reader,", "[outsider,");
+    registry
+        .write_config(&config.replace("groups: [developers,", "except: [a], groups: [developers,"));
+    registry.wait_for_log(&["reload failed", "except"]);
+    assert_eq!(statuses(), [403, 403, 200]);
+}
+
+#[test]
+fn a_damaged_file_keeps_no_removed_client_ca() {
+    let [ca, new] = [(); 2].map(|()| Authority::new());
+    let file = ca.file("clients.pem");
+    fs::copy(ca.path(), &file).unwrap();
+    let tls = format!("clientcas: ['{}']", file.display());
+    let registry = start(Setup::default().with_tls(&ca, &tls));
+    let connects = |issuer: &Authority| {
+        let client = ca.client_as(&registry.address(), &issuer.issue("node", &[]));
+        client.request("GET", "/v2/").try_send().is_ok()
+    };
+    assert!(connects(&ca));
+    let damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+    let valid = fs::read_to_string(new.path()).unwrap();
+    fs::write(&file, format!("{damaged}{valid}")).unwrap();
+    registry.wait_for_log(&["reload failed", "certificate 1"]);
+    assert_eq!([&ca, &new].map(connects), [false, true]);
+    fs::write(&file, "").unwrap();
+    registry.wait_for_log(&["reload failed", "no PEM certificate"]);
+    assert!(!connects(&new));
+}
+
+#[test]
 fn certificates_are_not_identities_by_default() {
     let ca = Authority::new();
     let registry = start(mutual_tls(&ca));

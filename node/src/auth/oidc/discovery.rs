@@ -33,6 +33,7 @@ pub(super) struct Document {
     pub(super) authorization_endpoint: Option<String>,
     pub(super) token_endpoint: Option<String>,
     pub(super) userinfo_endpoint: Option<String>,
+    pub(super) scopes_supported: Option<Vec<String>>,
     pub(super) token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
@@ -178,6 +179,11 @@ impl Rejected {
     /// Whether the provider refuses the registry's own credentials (RFC 6749, section 5.2).
     pub(super) fn is_about_client(&self) -> bool {
         matches!(&*self.code, "invalid_client" | "unauthorized_client")
+    }
+
+    /// Whether the provider refuses a refresh token, as it does that of a disabled user.
+    pub(super) fn is_about_user(&self) -> bool {
+        self.status.is_client_error() && matches!(&*self.code, "invalid_grant" | "access_denied")
     }
 }
 

@@ -1,4 +1,4 @@
-//! `auth.oidc`: the authorization code flow with PKCE.
+//! `auth.oidc`: the authorization code flow with PKCE, and later checks with its refresh token.
 //!
 //! The state, nonce and code verifier are all derived from one random seed that the browser keeps
 //! in a cookie. Any node can therefore finish the flow, and starting one stores nothing.
@@ -16,10 +16,10 @@ use tokio::sync::Semaphore;
 use url::Url;
 use url::form_urlencoded::byte_serialize;
 
-use super::claims;
 use super::discovery::{Discovery, Document, Rejected, endpoint, fetch, unavailable};
+use super::{claims, offline};
 use crate::auth::limits::OIDC_EXCHANGES_MAX;
-use crate::auth::secret::{self, derive};
+use crate::auth::secret::{self, derive, random};
 use crate::auth::{AuthError, User};
 use crate::base::conditions::Dependency;
 use crate::base::error::{RegistryError, Source};
@@ -33,6 +33,23 @@ pub(crate) struct Oidc {
     discovery: Discovery,
     exchanges: Semaphore,
     sign_ins: Dependency,
+}
+
+/// What a sign-in has established.
+pub(crate) struct Proven {
+    /// The provider's permanent identifier of the user, `ISSUER#SUB`.
+    pub(in crate::auth) subject: String,
+    pub(in crate::auth) refresh_token: Option<String>,
+}
+
+/// The result of a check.
+pub(in crate::auth) enum Verdict {
+    /// With the current groups, if the provider sent an ID token.
+    Accepted(Option<Vec<String>>),
+    /// With the reason.
+    Refused(String),
+    /// The provider said nothing about the user.
+    Unknown(Source),
 }
 
 impl Oidc {
@@ -57,17 +74,33 @@ impl Oidc {
         })
     }
 
+    /// Returns the seed of a new sign-in, which records whether it asks for offline access.
+    pub(crate) async fn new_seed(&self, wants_offline: bool) -> Result<String, RegistryError> {
+        let discovered = self.discovery.current().await?;
+        let published = discovered.document.scopes_supported.as_deref();
+        let issuer = &self.discovery.provider.issuer;
+        let prefix = match wants_offline && offline::is_offered(issuer, published, &self.scope) {
+            true => offline::SEED_PREFIX,
+            false => "",
+        };
+        Ok(format!("{prefix}{}", random::<32>()?))
+    }
+
     /// Where to send the browser.
     pub(crate) async fn start(&self, seed: &str, redirect_uri: &str) -> Result<Url, RegistryError> {
         let discovered = self.discovery.current().await?;
         let mut url =
             endpoint(discovered.document.authorization_endpoint.as_ref()).map_err(unavailable)?;
         let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(derive(seed, "verifier")));
+        let scope = match offline::asks_for_offline_access(seed) {
+            true => offline::parameters(&self.discovery.provider.issuer, &self.scope),
+            false => vec![("scope", self.scope.clone())],
+        };
         url.query_pairs_mut()
             .append_pair("response_type", "code")
             .append_pair("client_id", &self.discovery.provider.audience)
             .append_pair("redirect_uri", redirect_uri)
-            .append_pair("scope", &self.scope)
+            .extend_pairs(scope)
             .append_pair("state", &derive(seed, "state"))
             .append_pair("nonce", &derive(seed, "nonce"))
             .append_pair("code_challenge", &challenge)
@@ -80,23 +113,39 @@ impl Oidc {
         verify_slices_are_equal(derive(seed, "state").as_bytes(), state.as_bytes()).is_ok()
     }
 
-    /// Redeems a code. Returns the user and their permanent identifier, `ISSUER#SUB`.
+    /// Redeems a code. Returns `None` if the sign-in must be repeated without offline access.
     pub(crate) async fn finish(
         &self,
         seed: &str,
         redirect_uri: &str,
         code: &str,
-    ) -> Result<(Arc<User>, String), AuthError> {
+    ) -> Result<Option<(Arc<User>, Proven)>, AuthError> {
         let _slot = self
             .exchanges
             .try_acquire()
             .map_err(|_| RegistryError::TooMany("sign-ins"))?;
         let discovered = self.discovery.current().await?;
         let (provider, document) = (&self.discovery.provider, &discovered.document);
-        let tokens = self.redeem(document, seed, redirect_uri, code).await;
+        let is_offline = offline::asks_for_offline_access(seed);
+        let verifier = derive(seed, "verifier");
+        let grant = [
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", redirect_uri),
+            ("code_verifier", verifier.as_str()),
+        ];
+        let tokens = self.redeem(document, &grant).await;
         if let Err(error) = &tokens {
             match error.downcast_ref::<Rejected>() {
                 Some(rejected) if rejected.is_about_client() => self.sign_ins.refused(0, error),
+                // Keycloak refuses the code of a user who lacks the role `offline_access`.
+                Some(rejected)
+                    if is_offline
+                        && rejected.status.is_client_error()
+                        && offline::may_be_about_offline_access(&rejected.code) =>
+                {
+                    return Ok(None);
+                }
                 // The visitor supplies the code.
                 Some(rejected) if rejected.status == 400 || rejected.code == "invalid_grant" => {}
                 _ => self.sign_ins.failed(0, error),
@@ -115,28 +164,84 @@ impl Oidc {
         if claims["nonce"] != derive(seed, "nonce") {
             return Err(AuthError::InvalidToken("wrong nonce"));
         }
+        let subject = self.subject(&claims)?;
+        // Continuing without the response would replace the user's groups with none.
+        let completed = self.complete(document, &tokens, &mut claims).await;
+        completed.map_err(|error| {
+            self.sign_ins.failed(0, format!("UserInfo: {error}"));
+            let advice = "if the ID token has all claims, set auth.oidc.userinfo to false";
+            unavailable(format!("the UserInfo request failed: {error}; {advice}").into())
+        })?;
+        self.sign_ins.succeeded(0);
+        let is_lasting = is_offline && !offline::is_short_lived(&tokens);
+        let proven = Proven {
+            subject,
+            refresh_token: offline::refresh_token(&tokens).filter(|_| is_lasting),
+        };
+        Ok(Some((claims::user(provider, &claims)?, proven)))
+    }
+
+    /// Asks whether the provider still accepts a user. If it issues a new refresh token, that replaces
+    /// `refresh_token`, whatever the verdict.
+    pub(in crate::auth) async fn check(
+        &self,
+        subject: &str,
+        refresh_token: &mut String,
+    ) -> Verdict {
+        let verdict = self.refresh(subject, refresh_token).await;
+        verdict.unwrap_or_else(Verdict::Unknown)
+    }
+
+    async fn refresh(&self, subject: &str, refresh_token: &mut String) -> Result<Verdict, Source> {
+        let discovered = self.discovery.current().await?;
+        let grant = [
+            ("grant_type", "refresh_token"),
+            ("refresh_token", refresh_token.as_str()),
+        ];
+        let tokens = match self.redeem(&discovered.document, &grant).await {
+            Err(error) if error.downcast_ref().is_some_and(Rejected::is_about_user) => {
+                return Ok(Verdict::Refused(error.to_string()));
+            }
+            tokens => tokens?,
+        };
+        if let Some(rotated) = offline::refresh_token(&tokens) {
+            *refresh_token = rotated;
+        }
+        let Some(id_token) = tokens["id_token"].as_str() else {
+            return match tokens["access_token"].is_string() {
+                true => Ok(Verdict::Accepted(None)),
+                false => Err("the response has no token".into()),
+            };
+        };
+        let mut claims = self.discovery.verify(id_token).await?;
+        if self.subject(&claims)? != subject {
+            return Err("the ID token describes another subject".into());
+        }
+        self.complete(&discovered.document, &tokens, &mut claims)
+            .await?;
+        Ok(match claims::user(&self.discovery.provider, &claims) {
+            Ok(user) => Verdict::Accepted(Some(user.groups.clone())),
+            Err(error) => Verdict::Refused(error.to_string()),
+        })
+    }
+
+    pub(in crate::auth) fn client_id(&self) -> &str {
+        &self.discovery.provider.audience
+    }
+
+    /// Returns the permanent identifier in an ID token that was issued to this client.
+    fn subject(&self, claims: &Value) -> Result<String, AuthError> {
+        let provider = &self.discovery.provider;
         if claims
             .get("azp")
             .is_some_and(|party| *party != provider.audience)
         {
             return Err(AuthError::InvalidToken("issued to another client"));
         }
-        let subject = match claims["sub"].as_str() {
-            None | Some("") => return Err(AuthError::InvalidToken("no subject")),
-            Some(subject) => format!("{}#{subject}", provider.issuer),
-        };
-        let is_complete = claims::user(provider, &claims).is_ok_and(|user| !user.groups.is_empty());
-        if !is_complete && self.uses_user_info && document.userinfo_endpoint.is_some() {
-            // Continuing without the response would replace the user's groups with none.
-            let added = self.add_user_info(document, &tokens, &mut claims).await;
-            added.map_err(|error| {
-                self.sign_ins.failed(0, format!("UserInfo: {error}"));
-                let advice = "if the ID token has all claims, set auth.oidc.userinfo to false";
-                unavailable(format!("the UserInfo request failed: {error}; {advice}").into())
-            })?;
+        match claims["sub"].as_str() {
+            None | Some("") => Err(AuthError::InvalidToken("no subject")),
+            Some(subject) => Ok(format!("{}#{subject}", provider.issuer)),
         }
-        self.sign_ins.succeeded(0);
-        Ok((claims::user(provider, &claims)?, subject))
     }
 
     /// Whether an identifier from [`finish`](Self::finish) belongs to the configured issuer.
@@ -146,22 +251,10 @@ impl Oidc {
             .is_some_and(|(issuer, _)| issuer == self.discovery.provider.issuer)
     }
 
-    async fn redeem(
-        &self,
-        document: &Document,
-        seed: &str,
-        redirect_uri: &str,
-        code: &str,
-    ) -> Result<Value, Source> {
-        let client_id = self.discovery.provider.audience.as_str();
+    async fn redeem(&self, document: &Document, grant: &[(&str, &str)]) -> Result<Value, Source> {
+        let client_id = self.client_id();
         let secret = self.client_secret.as_ref().map(Reloading::get);
-        let verifier = derive(seed, "verifier");
-        let mut form = vec![
-            ("grant_type", "authorization_code"),
-            ("code", code),
-            ("redirect_uri", redirect_uri),
-            ("code_verifier", verifier.as_str()),
-        ];
+        let mut form = grant.to_vec();
         let methods = document.token_endpoint_auth_methods_supported.as_ref();
         let takes_basic =
             methods.is_none_or(|all| all.iter().any(|it| it == "client_secret_basic"));
@@ -183,13 +276,18 @@ impl Oidc {
         fetch(request.form(&form)).await
     }
 
-    /// Providers may leave the claims of requested scopes out of the ID token.
-    async fn add_user_info(
+    /// Adds the claims of UserInfo if the ID token lacks some, as it may those of requested scopes.
+    async fn complete(
         &self,
         document: &Document,
         tokens: &Value,
         claims: &mut Value,
     ) -> Result<(), Source> {
+        let user = claims::user(&self.discovery.provider, claims);
+        let is_complete = user.is_ok_and(|user| !user.groups.is_empty());
+        if is_complete || !self.uses_user_info || document.userinfo_endpoint.is_none() {
+            return Ok(());
+        }
         let request = self
             .discovery
             .client()

@@ -11,6 +11,7 @@ use crate::auth::token::validation;
 use crate::config::sign_in::Provider;
 
 /// Keys with their IDs.
+#[derive(Default)]
 pub(super) struct Keys(Vec<(Option<String>, DecodingKey)>);
 
 impl Keys {

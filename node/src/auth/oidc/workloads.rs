@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use jsonwebtoken::dangerous::insecure_decode_claims;
 use roadstead_cluster::conditions::Board;
-use roadstead_cluster::reload::Reloading;
+use roadstead_cluster::reload::{Partial, Reloading};
 use serde_json::Value;
 
 use super::claims;
@@ -73,10 +73,16 @@ impl KeySource {
             let discovery = Discovery::new(board, provider)?;
             return Ok(Self::Discovery(Box::new(discovery)));
         };
-        let keys = Reloading::watch(board, "auth.workloads", vec![path.clone()], move |files| {
-            let set: Value = serde_json::from_str(&decode(&files[0]))
-                .map_err(|error| format!("{}: invalid JSON: {error}", path.display()))?;
-            Keys::parse(&set).map_err(|error| format!("{}: {error}", path.display()))
+        let paths = vec![path.clone()];
+        let keys = Reloading::watch_grants(board, "auth.workloads", paths, move |files| {
+            let keys = serde_json::from_str::<Value>(&decode(&files[0]))
+                .map_err(|error| format!("invalid JSON: {error}"))
+                .and_then(|set| Keys::parse(&set).map_err(str::to_owned));
+            let error = keys.as_ref().err();
+            Ok(Partial {
+                problem: error.map(|error| format!("{}: {error}", path.display())),
+                value: keys.unwrap_or_default(),
+            })
         });
         keys.map(Self::File)
     }

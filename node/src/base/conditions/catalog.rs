@@ -87,7 +87,7 @@ kinds! {
         "A setting differs between members.",
         "give every member the same valid settings and files, and restart those that change";
     RELOAD_FAILED: "reload_failed", "drift", Warning,
-        "A changed file was refused, and its previous contents stay in effect. An error for \
+        "A changed file is invalid, so its valid entries or its previous contents are in effect. An error for \
          `cluster.tls`, with which the node would not rejoin.",
         "correct the file before you restart the node; `roadstead config check` tests it";
     RELOAD_REQUIRED: "reload_required", "drift", Warning,

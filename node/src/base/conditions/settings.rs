@@ -40,8 +40,12 @@ fn files(cluster: &ClusterStatus, found: &mut Found) {
     for status in statuses(cluster) {
         let node = status.node;
         for reload in status.reloads.iter().filter(|it| !it.error.is_empty()) {
+            let used = match reload.is_partial {
+                true => "only the valid entries",
+                false => "the previous contents",
+            };
             let cause = format!(
-                "{} failed to reload {} and uses the previous contents: {}",
+                "{} failed to reload {} and uses {used}: {}",
                 name_of(cluster, node),
                 reload.setting,
                 reload.error

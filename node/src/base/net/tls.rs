@@ -9,7 +9,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 use roadstead_cluster::conditions::Board;
-use roadstead_cluster::reload::Reloading;
+use roadstead_cluster::reload::{Partial, Reloading};
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
@@ -76,7 +76,7 @@ impl Acceptor {
             }
             CertificateSource::Acme(acme) => Source::Acme(Arc::new(Issuer::open(board, acme)?)),
         };
-        let config = Reloading::watch(board, names[1], settings.client_cas.clone(), {
+        let config = Reloading::watch_grants(board, names[1], settings.client_cas.clone(), {
             let board = board.clone();
             let settings = settings.clone();
             let source = source.clone();
@@ -161,7 +161,8 @@ fn server_config(
     settings: &HttpTls,
     source: Source,
     client_cas: &[Vec<u8>],
-) -> Result<ServerConfig, String> {
+) -> Result<Partial<ServerConfig>, String> {
+    let verifier = clients::verifier(board, settings, client_cas)?;
     let mut provider = default_provider();
     provider
         .cipher_suites
@@ -169,14 +170,17 @@ fn server_config(
     let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
-        .with_client_cert_verifier(clients::verifier(board, settings, client_cas)?)
+        .with_client_cert_verifier(verifier.value)
         .with_cert_resolver(Arc::new(source));
     if !client_cas.is_empty() {
         // A resumed session is not verified again and could outlive the client's certificate.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
     }
-    Ok(config)
+    Ok(Partial {
+        value: config,
+        problem: verifier.problem,
+    })
 }
 
 #[cfg(test)]

@@ -74,7 +74,11 @@ impl Keys {
         self.0.iter().map(|key| key.fingerprint.clone()).collect()
     }
 
-    pub(super) fn encrypt(&self, binding: &str, text: String) -> Result<Vec<u8>, String> {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn encrypt(&self, binding: &str, text: String) -> Result<Vec<u8>, String> {
         let key = self.0.first().ok_or(
             "secrets cannot be stored until an administrator sets `secrets.keyfile` on every node",
         )?;
@@ -91,7 +95,7 @@ impl Keys {
     }
 
     /// Returns the padded text, and whether the first key decrypted it.
-    pub(super) fn decrypt(&self, binding: &str, sealed: &[u8]) -> Result<(Vec<u8>, bool), String> {
+    pub(crate) fn decrypt(&self, binding: &str, sealed: &[u8]) -> Result<(Vec<u8>, bool), String> {
         let open = |(index, key): (usize, &Key)| {
             let (nonce, data) = sealed.strip_prefix(&[FORMAT])?.split_first_chunk()?;
             let (nonce, mut data) = (Nonce::assume_unique_for_key(*nonce), data.to_vec());

@@ -107,7 +107,7 @@ fn encode_node(scrape: &mut Scrape<'_>, node: &NodeStatus, level: Option<u64>) -
             .get_or_create(&[("setting", reload.setting.clone())])
             .set(has_failed.into());
     }
-    let help = "1 while a changed file is invalid and its previous contents stay in effect";
+    let help = "1 while a changed file is invalid";
     scrape.metric("roadstead_reload_failed", help, &reloads)?;
     let help = "1 if this node serves nothing because it lacks the cluster's authentication";
     let is_missing = node.authentication() == Authentication::Missing;

@@ -42,6 +42,7 @@ const CALLS: &[(&str, &str)] = &[
     ("OverlapRobotSecret", "rotate the secret of the robot {robot}"),
     ("PauseCollection", "pause garbage collection"),
     ("PauseMove", "pause the move to another store"),
+    ("PauseUserCredentials", "pause the credentials of {user}"),
     ("PromoteNode", "promote node {node} to a voter"),
     ("PurgeContent", "purge content of {repository} from the trash"),
     ("PurgeFromTrash", "ask to purge {target} from the trash"),

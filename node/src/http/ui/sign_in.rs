@@ -12,8 +12,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use super::{Layout, Visit, WebError, format, render, with_status};
 use crate::auth::accounts::{AccountError, Accounts, Agent, Holder, Login};
 use crate::auth::limits::{OIDC_FLOW_LIFETIME, RETURN_PATH_BYTES_MAX};
-use crate::auth::oidc::Oidc;
-use crate::auth::secret::random;
+use crate::auth::oidc::{Oidc, asks_for_offline_access, may_be_about_offline_access};
 use crate::auth::{AuthError, Credentials, Requirement, User};
 use crate::content::audit::field;
 use crate::http::guard;
@@ -56,7 +55,11 @@ pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse,
     match (page, visit.is_post(), &accounts.users.oidc) {
         ("", false, _) => attempt.show(StatusCode::OK, ""),
         ("", true, _) => attempt.check_password().await,
-        ("oidc", false, Some(oidc)) => attempt.start(oidc).await,
+        ("oidc", false, Some(oidc)) => {
+            attempt
+                .start(oidc, accounts.can_keep_refresh_tokens())
+                .await
+        }
         ("callback", false, Some(oidc)) => attempt.finish(oidc).await,
         _ => Err(WebError::NotFound),
     }
@@ -103,8 +106,8 @@ impl Attempt<'_> {
         }
     }
 
-    async fn start(self, oidc: &Oidc) -> Result<HttpResponse, WebError> {
-        let seed = random::<32>()?;
+    async fn start(self, oidc: &Oidc, wants_offline: bool) -> Result<HttpResponse, WebError> {
+        let seed = oidc.new_seed(wants_offline).await?;
         let url = oidc.start(&seed, &self.redirect_uri()).await?;
         let flow = format!("{seed}.{}", URL_SAFE_NO_PAD.encode(&self.next));
         set_cookie(self.visit, FLOW_COOKIE, &flow, OIDC_FLOW_LIFETIME);
@@ -123,21 +126,34 @@ impl Attempt<'_> {
             let message = "This sign-in has expired or was started in another window. Try again.";
             return self.show(StatusCode::BAD_REQUEST, message);
         };
-        set_cookie(visit, FLOW_COOKIE, "", Duration::ZERO);
         let next = URL_SAFE_NO_PAD.decode(next).unwrap_or_default();
         self.next = String::from_utf8(next).unwrap_or_default();
         let Some(code) = visit.query.get("code") else {
-            let message = format!(
-                "The provider refused the sign-in ({}).",
-                field(visit.query.text("error"))
-            );
+            let error = visit.query.text("error");
+            if asks_for_offline_access(seed) && may_be_about_offline_access(error) {
+                return self.start_without_offline_access(oidc).await;
+            }
+            set_cookie(visit, FLOW_COOKIE, "", Duration::ZERO);
+            let message = format!("The provider refused the sign-in ({}).", field(error));
             return self.show(StatusCode::FORBIDDEN, &message);
         };
         let redirect_uri = self.redirect_uri();
-        match Box::pin(oidc.finish(seed, &redirect_uri, code)).await {
-            Ok((user, subject)) => self.admit(&user, Login::Oidc(subject)).await,
+        let Some(finished) = Box::pin(oidc.finish(seed, &redirect_uri, code))
+            .await
+            .transpose()
+        else {
+            return self.start_without_offline_access(oidc).await;
+        };
+        set_cookie(visit, FLOW_COOKIE, "", Duration::ZERO);
+        match finished {
+            Ok((user, proven)) => self.admit(&user, Login::Oidc(proven)).await,
             Err(error) => self.refuse(&Credentials::Malformed, error),
         }
+    }
+
+    async fn start_without_offline_access(self, oidc: &Oidc) -> Result<HttpResponse, WebError> {
+        tracing::warn!("sign-in with offline access failed; retrying without it");
+        self.start(oidc, false).await
     }
 
     fn redirect_uri(&self) -> String {

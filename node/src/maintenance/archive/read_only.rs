@@ -114,10 +114,11 @@ fn may_withdraw_access(entry: &Entry) -> bool {
         return false;
     };
     match &command.action {
-        Some(Action::ChangeAccount(account)) => matches!(
-            account.change,
-            Some(Change::RevokeToken(_) | Change::RevokeAll(_) | Change::Delete(_))
-        ),
+        Some(Action::ChangeAccount(account)) => match &account.change {
+            Some(Change::RevokeToken(_) | Change::RevokeAll(_) | Change::Delete(_)) => true,
+            Some(Change::RecordCheck(check)) => check.standing.iter().any(|it| it.is_refused),
+            _ => false,
+        },
         Some(
             Action::RevokeRobot(_)
             | Action::RotateRobot(_)

@@ -8,12 +8,15 @@ use roadstead_cluster::metadata::imported::is_hash;
 use roadstead_proto::rpc::admin::ChangePasswordRequest;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Group, Kind, Resource, User};
+use roadstead_proto::rpc::state::Account;
 
 use super::limits::{FORMER_PASSWORDS_MAX, PASSWORD_COST, PASSWORDS_MAX};
 use super::plan::Request;
 use super::{
     Context, Handler, ResourceError, Resources, disabled, imported, inheritance, known_names,
+    resets,
 };
+use crate::auth::standing::Pause;
 use crate::auth::{Authenticator, ClientAddress, Principal};
 use crate::base::error::RegistryError;
 use crate::config::Role;
@@ -43,6 +46,9 @@ impl Handler for Users {
         };
         let name = &wanted.name;
         let replacement = new_hash(context, name, stored, user)?;
+        if replacement.is_some() && current.is_some() {
+            resets::record(context, name, user.password.is_empty())?;
+        }
         user.password.clear();
         user.password_hash.clone_from(&stored.password_hash);
         user.superseded_hash.clone_from(&stored.superseded_hash);
@@ -180,6 +186,14 @@ fn replace_password(context: &Context<'_>, user: &mut User, hash: String) {
 }
 
 impl Resources {
+    /// Returns why the sessions and personal tokens of an account are paused.
+    pub(crate) fn pause(&self, account: &Account) -> Result<Option<Pause>, ResourceError> {
+        match self.authenticator.as_ref().and_then(|it| it.accounts()) {
+            Some(accounts) => Ok(accounts.pause(account)?),
+            None => Ok(None),
+        }
+    }
+
     /// Returns whether a resource or the htpasswd file defines a user.
     pub(crate) fn has_user(&self, name: &str) -> Result<bool, ResourceError> {
         let in_file = self.handler(Kind::User)?.in_files();

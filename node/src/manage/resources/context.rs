@@ -31,6 +31,8 @@ pub(crate) struct Context<'a> {
     pub(super) documents: BTreeMap<(Kind, &'a str), &'a Document>,
     /// The keys of what the configuration defines.
     pub(super) in_files: BTreeMap<(Kind, String), String>,
+    /// The users whose passwords are reset.
+    pub(super) resets: RefCell<BTreeSet<String>>,
     robots: OnceCell<Robots>,
     /// The resources whose documents are not carried out in full.
     partial: RefCell<BTreeSet<(Kind, String)>>,
@@ -58,6 +60,7 @@ impl<'a> Context<'a> {
             request,
             documents,
             in_files: in_files.collect(),
+            resets: RefCell::default(),
             robots: OnceCell::new(),
             partial: RefCell::default(),
             warnings: RefCell::default(),

@@ -17,7 +17,7 @@ use super::limits::{DOCUMENTS_MAX, REQUEST_BYTES_MAX, RESOURCES_MAX};
 use super::operation::{Operation, allows};
 use super::{
     Context, ResourceError, Resources, accounts, difference, disabled, imported, inheritance,
-    ownership, removal, robots,
+    ownership, removal, resets, robots,
 };
 use crate::auth::Principal;
 use crate::config::resources::{ONLY_RETENTION, validate};
@@ -36,6 +36,8 @@ pub(super) struct Request {
     pub(super) is_renewal: bool,
     /// Whether the user in `documents` changes their own password.
     pub(super) is_own_password: bool,
+    /// Whether a reset of a password leaves the user's personal tokens valid.
+    pub(super) keeps_tokens: bool,
     pub(super) prunes_teams: bool,
     /// Whether the caller addresses one resource by name, instead of applying files.
     pub(super) is_direct: bool,
@@ -47,6 +49,8 @@ pub(super) struct Request {
 pub(super) struct Plan {
     pub(super) changes: Vec<Change>,
     pub(super) results: ResourceResults,
+    /// The users whose sessions and personal tokens end with the changes.
+    pub(super) resets: Vec<String>,
 }
 
 pub(super) fn make(
@@ -72,6 +76,7 @@ pub(super) fn make(
     robots::check_counts(&context, &plan)?;
     imported::check_logins(&context, &plan)?;
     plan.check_size(snapshot)?;
+    plan.resets = Vec::from_iter(context.resets.take());
     plan.results.is_as_team = !request.as_team.is_empty();
     plan.results.warnings.extend(context.take_warnings());
     let is_partial = plan.results.results.iter().any(|result| result.is_partial);
@@ -194,7 +199,8 @@ impl Plan {
         let mut change = Change {
             kind: kind.into(),
             name: name.to_owned(),
-            summary: difference::describe(handler, current, wanted.as_ref()),
+            summary: difference::describe(handler, current, wanted.as_ref())
+                + &resets::describe(context, kind, name)?,
             requires_empty: (kind, effect) == (Kind::Project, Effect::Created)
                 && !context.is_admin(),
             keeps_cursor: context.in_files.contains_key(&(kind, name.to_owned())),

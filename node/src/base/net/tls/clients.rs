@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use roadstead_cluster::conditions::Board;
+use roadstead_cluster::reload::Partial;
 use roadstead_tls::ClientVerifier;
 use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
@@ -42,23 +43,35 @@ impl PeerIdentity {
     }
 }
 
-/// Builds the verifier from the contents of the `clientcas` files.
+/// Builds the verifier from the valid certificates in the `clientcas` files.
 pub(super) fn verifier(
     board: &Board,
     settings: &HttpTls,
     files: &[Vec<u8>],
-) -> Result<Arc<dyn ClientCertVerifier>, String> {
+) -> Result<Partial<Arc<dyn ClientCertVerifier>>, String> {
     if files.is_empty() {
-        return Ok(WebPkiClientVerifier::no_client_auth());
+        return Ok(Partial::whole(WebPkiClientVerifier::no_client_auth()));
     }
     let mut trusted = Vec::new();
+    let mut problem = None;
     for (path, contents) in settings.client_cas.iter().zip(files) {
-        trusted.extend(certificates((path, contents))?);
+        problem = problem.or(certificates((path, contents)).err());
+        let text = roadstead_tls::normalize(contents);
+        let blocks = text.split_inclusive("-----END CERTIFICATE-----");
+        let valid = blocks.filter_map(|block| certificates((path, block.as_bytes())).ok());
+        trusted.extend(valid.flatten());
     }
-    let verifier = ClientVerifier::new(trusted.clone())
+    let mut roots = trusted.clone();
+    if roots.is_empty() {
+        // A verifier needs a root. Nobody has the key of this one.
+        let unused = rcgen::generate_simple_self_signed(Vec::new());
+        roots.push(unused.map_err(|error| error.to_string())?.cert.into());
+    }
+    let verifier = ClientVerifier::new(roots)
         .map_err(|error| format!("http.tls.clientcas: {error}"))?
         .required(settings.client_auth.is_required)
         .verified(settings.client_auth.is_verified);
     board.set_certificates("a certificate in `http.tls.clientcas`", false, &trusted);
-    Ok(Arc::new(verifier))
+    let value: Arc<dyn ClientCertVerifier> = Arc::new(verifier);
+    Ok(Partial { value, problem })
 }

@@ -9,7 +9,7 @@ use roadstead_proto::rpc::resources::{Entry, Group, Kind, User};
 
 use crate::config::ADMIN_GROUP;
 use crate::http::ui::confirm::Question;
-use crate::http::ui::feedback::Feedback;
+use crate::http::ui::feedback::{Changed, Feedback};
 use crate::http::ui::{Layout, Visit, WebError};
 use crate::manage::browse::Batch;
 use crate::manage::resources::Rights;
@@ -102,7 +102,13 @@ pub(super) async fn users(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
         is_disabled: visit.field("state") == "disabled",
         ..User::default()
     };
-    let feedback = save(visit, Spec::User(user)).await?;
+    let put = async |name: &str, version| {
+        let (resources, principal) = (&visit.web.resources, visit.principal()?);
+        let keeps_tokens = visit.field("tokens") == "keep";
+        let edited = resources.edit_user(principal, name, user, version, keeps_tokens);
+        Ok(edited.await?.warnings)
+    };
+    let feedback = save(visit, put).await?;
     if feedback.is_done() {
         return Ok(visit.redirect("admin/users?saved=true"));
     }
@@ -135,7 +141,8 @@ pub(super) async fn groups(visit: &Visit<'_>) -> Result<HttpResponse, WebError> 
         description: visit.field("description").to_owned(),
         members: Vec::from_iter(members.filter(|it| !it.is_empty()).map(str::to_owned)),
     };
-    let feedback = save(visit, Spec::Group(group)).await?;
+    let put = async |name: &str, version| visit.put(name, Spec::Group(group), version).await;
+    let feedback = save(visit, put).await?;
     if feedback.is_done() {
         return Ok(visit.redirect("admin/groups?saved=true"));
     }
@@ -167,10 +174,13 @@ fn unstored_admin_group(visit: &Visit<'_>) -> Result<Option<Account>, WebError> 
     }))
 }
 
-async fn save<'a>(visit: &'a Visit<'a>, spec: Spec) -> Result<Feedback<'a>, WebError> {
+async fn save<'a>(
+    visit: &'a Visit<'a>,
+    put: impl AsyncFnOnce(&str, u64) -> Changed,
+) -> Result<Feedback<'a>, WebError> {
     let edited = visit.query.given("edit");
     let name = edited.unwrap_or(visit.field("name"));
-    let change = async { visit.put(name, spec, visit.version()?).await };
+    let change = async { put(name, visit.version()?).await };
     let mut feedback = Feedback::of(visit, change).await?;
     if edited.is_some() {
         feedback.forget_if_stale();

@@ -23,7 +23,7 @@ pub(super) enum Status {
     Unverified,
     Disabled,
     Expired,
-    /// The directory has no such entry, or has ended the account.
+    /// The directory has no such entry, or the source has ended the account.
     Inactive,
     Missing,
 }
@@ -33,8 +33,10 @@ pub(super) struct Account {
     pub(super) user: User,
     pub(super) robot: Option<Robot>,
     pub(super) status: Status,
-    /// The time of the sign-in that recorded the groups, or 0 if they are not from one.
+    /// The time of the sign-in or check that recorded the groups, or 0 if they are not from one.
     pub(super) groups_as_of_unix_ms: u64,
+    /// Whether that was a check with the OpenID Connect provider.
+    is_checked: bool,
 }
 
 impl Account {
@@ -48,6 +50,7 @@ impl Account {
             robot: None,
             status,
             groups_as_of_unix_ms: 0,
+            is_checked: false,
         }
     }
 
@@ -72,6 +75,11 @@ impl Account {
             (_, Status::Active | Status::Unverified) | (None, Status::Missing) => return None,
             (Some(robot), Status::Disabled) => format!("robot account {robot} is disabled"),
             (Some(robot), _) => format!("robot account {robot} does not exist or has expired"),
+            (None, Status::Inactive)
+                if matches!(Namespace::split(name), Some((Namespace::Oidc, _))) =>
+            {
+                format!("the identity provider has refused user {name} since the last sign-in")
+            }
             (None, Status::Inactive) => {
                 format!("user {name} is not in the directory, or is disabled or has expired there")
             }
@@ -84,15 +92,18 @@ impl Account {
         let name = &self.user.name;
         let cause = match Namespace::split(name)?.0 {
             Namespace::Ldap => "the directory did not respond, and its users need it to log in",
-            Namespace::Oidc => "the identity provider is asked only at sign-in",
+            Namespace::Oidc => {
+                "the identity provider is asked only at sign-in and in hourly checks"
+            }
             Namespace::Certificate | Namespace::Workload => {
                 "only a certificate or an ID token itself names its groups"
             }
         };
+        let event = if self.is_checked { "check" } else { "sign-in" };
         Some(match self.groups_as_of_unix_ms {
             0 => format!("{cause}; the groups of `{name}` are unknown, and may allow more"),
             signed_in => format!(
-                "{cause}; this answer uses the groups that `{name}` had at the last sign-in, on {}",
+                "{cause}; this answer uses the groups that `{name}` had at the last {event}, on {}",
                 time(signed_in)
             ),
         })
@@ -143,7 +154,7 @@ impl Resources {
             _ if matches!(stored, Some(Spec::User(user)) if user.is_disabled) => Status::Disabled,
             Inquiry::Missing => Status::Missing,
             Inquiry::Inactive => Status::Inactive,
-            Inquiry::Unanswered => Status::Unverified,
+            Inquiry::Unanswered => return self.as_last_seen(name),
         };
         Ok(Account {
             status,
@@ -151,14 +162,20 @@ impl Resources {
         })
     }
 
-    /// Returns a user with the groups of the last sign-in, if there was one.
+    /// Returns a user with the groups of the last sign-in or check, if there was one.
     pub(super) fn as_last_seen(&self, name: &str) -> Result<Account, ResourceError> {
         let row = self.metadata.read_local(|view| accounts::get(view, name))?;
         let row = row.filter(|_| Namespace::split(name).is_some());
         let row = row.unwrap_or_default();
+        let status = match accounts::is_refused(&row) {
+            true => Status::Inactive,
+            false => Status::Unverified,
+        };
+        let confirmed_at = accounts::confirmed_at_unix_ms(&row);
         Ok(Account {
-            groups_as_of_unix_ms: row.signed_in_at_unix_ms,
-            ..Account::new(name.to_owned(), row.groups, Status::Unverified)
+            groups_as_of_unix_ms: confirmed_at,
+            is_checked: confirmed_at > row.signed_in_at_unix_ms,
+            ..Account::new(name.to_owned(), row.groups, status)
         })
     }
 
