@@ -14,7 +14,8 @@ const LISTEN: Expected = expected("a listen address for peer traffic", "0.0.0.0:
 const NODE: Expected = expected("host:port", "node1.example:7400");
 const NODES: Expected = expected("a list of host:port addresses", "[node1.example:7400]");
 const LEVEL: Expected = expected(
-    "a feature level of 6 or more, or no `featurelevel` at all",
+    "a feature level of 6 or more (before you upgrade, remove a lower one from every member and \
+     restart each with its present binary)",
     "6",
 );
 const NAME: Expected = expected("a name for the cluster, the same on every node", "prod");

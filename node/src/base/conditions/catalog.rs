@@ -82,7 +82,7 @@ kinds! {
         "finish the upgrade, one node at a time (docs/guides/upgrades.md)";
     FEATURE_LEVEL_LOW: "feature_level_low", "versions", Warning,
         "All members support a higher feature level.",
-        "once you no longer need to roll back, run `roadstead cluster raise-feature-level`";
+        "once you no longer need to roll back, run `roadstead cluster raise-feature-level LEVEL`";
     SETTINGS_DIFFER: "settings_differ", "drift", Warning,
         "A setting differs between members.",
         "give every member the same valid settings and files, and restart those that change";

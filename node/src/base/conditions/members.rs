@@ -186,7 +186,8 @@ fn versions(cluster: &ClusterStatus, found: &mut Found) {
     let (level, max) = (cluster.feature_level, cluster.feature_level_max);
     if level < max {
         let cause = format!("the feature level is {level}, but all members support {max}");
-        found.add(&FEATURE_LEVEL_LOW, CLUSTER, cause);
+        found.add(&FEATURE_LEVEL_LOW, CLUSTER, cause).remedy =
+            FEATURE_LEVEL_LOW.remedy.replace("LEVEL", &max.to_string());
     }
 }
 
