@@ -64,6 +64,23 @@ fn only_public_repositories_can_be_cached_by_others() {
 }
 
 #[test]
+fn a_shared_cache_soon_asks_whether_content_is_still_public() {
+    let registry = start(Setup::default().with("access", RULES));
+    let paths = paths(&user(&registry, "root"), "public/app");
+    let header = |path: &str| {
+        registry
+            .client()
+            .get(path)
+            .header("cache-control")
+            .to_owned()
+    };
+    for path in &paths[..2] {
+        assert_eq!(header(path), "s-maxage=300, max-age=31536000, immutable");
+    }
+    assert_eq!(header(&paths[3]), "no-cache");
+}
+
+#[test]
 fn passwords_and_client_certificates_make_every_repository_private() {
     let registry = start(Setup::default());
     let root = user(&registry, "root");
