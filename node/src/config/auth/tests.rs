@@ -136,6 +136,28 @@ fn unsafe_or_incomplete_identity_sources_are_refused() {
 }
 
 #[test]
+fn a_public_provider_admits_everyone_only_if_that_is_written_out() {
+    let load = |rest: &str| {
+        let oidc = format!("oidc: {{issuer: 'https://accounts.google.com', clientid: a{rest}}}");
+        let text = format!("auth: {{{oidc}}}\naccess: {{rules: []}}");
+        load(&text, Some(("HTTP_HOST", "https://example.com"))).map(drop)
+    };
+    for rest in ["", ", requiredclaims: "] {
+        assert!(
+            load(rest)
+                .unwrap_err()
+                .contains("anyone can create an account")
+        );
+    }
+    for rest in [
+        ", requiredclaims: {}",
+        ", requiredclaims: {hd: example.com}",
+    ] {
+        assert_eq!(load(rest), Ok(()));
+    }
+}
+
+#[test]
 fn name_without_its_source_is_a_warning() {
     let loaded = load("access: {rules: [], groups: {a: [oidc:al]}}", None).unwrap();
     assert!(loaded.warnings[0].contains("no configured source provides \"oidc:al\""));

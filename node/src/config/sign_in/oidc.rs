@@ -70,6 +70,14 @@ pub(in crate::config) const WORKLOAD_KEYS: &[Key] = &[
     CA,
 ];
 
+/// Providers at which anyone can create an account. The last has Microsoft's personal accounts.
+const PUBLIC_ISSUERS: [&str; 4] = [
+    "https://accounts.google.com",
+    "https://appleid.apple.com",
+    "https://gitlab.com",
+    "https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0",
+];
+
 /// An issuer of ID tokens, and how its claims map to users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Provider {
@@ -103,8 +111,20 @@ impl Oidc {
         };
         scopes.retain(|scope| scope != "openid");
         scopes.insert(0, "openid".to_owned());
+        let provider = provider(section, Namespace::Oidc.qualify(""), "clientid");
+        if PUBLIC_ISSUERS.contains(&provider.issuer.trim_end_matches('/'))
+            && section.node("requiredclaims").is_none()
+        {
+            let message = format!(
+                "anyone can create an account at {}, and would be a user here; name yours in {}, or \
+                 set it to `{{}}` to admit everyone",
+                provider.issuer,
+                section.name("requiredclaims")
+            );
+            report_error(section, "issuer", message);
+        }
         Self {
-            provider: provider(section, Namespace::Oidc.qualify(""), "clientid"),
+            provider,
             client_secret: SecretSource::read(section, "clientsecret", "clientsecretfile"),
             display_name: optional(section, "displayname").unwrap_or_else(|| "SSO".to_owned()),
             scope: scopes.join(" "),
