@@ -57,6 +57,7 @@ pub mod project_events;
 pub mod read;
 pub mod removed;
 pub mod resources;
+pub mod review;
 pub mod scans;
 pub mod scrub;
 pub mod sightings;

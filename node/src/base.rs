@@ -15,6 +15,7 @@ pub(crate) mod mutex;
 pub(crate) mod net;
 pub(crate) mod reminders;
 pub(crate) mod remote_registry;
+pub(crate) mod review;
 pub(crate) mod runtime;
 pub(crate) mod secrets;
 pub(crate) mod store;

@@ -65,9 +65,12 @@ def restore(world, site, *arguments, allow=()):
     return site.run("cluster", "restore", *arguments, "--config", site.nodes[0].config, allow=allow)
 
 
-def rejoin(world, site, may_lack_blobs=False, replaced=None):
+def rejoin(world, site, may_lack_blobs=False, replaced=None, before_review=None):
     """Starts a restored site. Its push rules must send nothing until they are resumed."""
     site.form()
+    if before_review:
+        before_review()
+    review(world, site)
     held = [it for it in world.ledger.flows if it.is_active and it.direction == "push" and it.source == site.name]
     for flow in held:
         flow.is_active = False
@@ -77,7 +80,6 @@ def rejoin(world, site, may_lack_blobs=False, replaced=None):
             carry(world, site, replaced)
     if site.is_cluster:
         doctor.require_named(world, site, "verification_required")
-    review(world, site)
     verify(world, site, may_lack_blobs)
     if may_lack_blobs:
         for state in world.ledger.books[site.name].repositories.values():

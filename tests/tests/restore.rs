@@ -9,3 +9,4 @@ pub(crate) mod scenario;
 mod signatures;
 mod trust;
 mod verdicts;
+mod withheld;

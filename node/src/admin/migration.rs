@@ -21,6 +21,7 @@ use super::limits::{EVENTS_BUFFERED, PROGRESS_INTERVAL};
 use super::{RpcResult, Tools, audit, contents, status};
 use crate::base::error::with_causes;
 use crate::base::integrity::marker::StoreGuard;
+use crate::base::review::UNTIL_ACCEPTED;
 use crate::content::registry::{Registry, WriteAccess, object, recheck};
 use crate::exchange::export;
 use crate::exchange::import::{Error, Importer, Reporter, mark_exported};
@@ -95,6 +96,7 @@ impl Migration for Service {
 
     async fn export(&self, request: Request<ExportRequest>) -> RpcResult<Self::ExportStream> {
         check_no_unfinished_import(&self.tools).await?;
+        self.check_nothing_withheld()?;
         let items = export::list(self.tools.metadata.clone());
         let mut items = items.map_err(Error::from).boxed();
         let can_mark = self.tools.metadata.read(|view| accepts_export_marks(view));
@@ -105,6 +107,7 @@ impl Migration for Service {
     }
 
     async fn get_blob(&self, request: Request<GetBlobRequest>) -> RpcResult<Self::GetBlobStream> {
+        self.check_nothing_withheld()?;
         let digest = request.into_inner().digest;
         let blob = self
             .tools
@@ -149,6 +152,21 @@ impl Migration for Service {
 }
 
 impl Service {
+    /// An export has every image, so it would copy those that a restore withholds.
+    fn check_nothing_withheld(&self) -> Result<(), Status> {
+        let withheld = self
+            .tools
+            .metadata
+            .withheld()
+            .map_err(status::of_metadata)?;
+        match withheld.is_some_and(|withheld| withheld.has_images()) {
+            true => Err(Status::failed_precondition(format!(
+                "cannot export, because a restore withholds some images {UNTIL_ACCEPTED}"
+            ))),
+            false => Ok(()),
+        }
+    }
+
     fn start(&self, job: Job) -> Response<Events<ImportEvent>> {
         let importer = self.importer.clone();
         Response::new(events(&self.stopped, move |client| {

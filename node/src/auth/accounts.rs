@@ -31,6 +31,7 @@ use super::standing::{self, Pause};
 use super::users::Users;
 use super::{AuthError, User};
 use crate::base::error::{RegistryError, outcome};
+use crate::base::review;
 use crate::base::secrets::Keyring;
 use crate::config::Grant;
 
@@ -303,6 +304,11 @@ impl Accounts {
         let Some((credential, account, pause)) = found else {
             return Ok(None);
         };
+        if review::withheld(&self.metadata)?
+            .is_some_and(|it| it.has_credential(name, &credential.id))
+        {
+            return Ok(None);
+        }
         let mut user = self.users.by_account(name, account).await?;
         if let Some(pause) = pause.filter(|_| user.is_some()) {
             return Err(pause.into());

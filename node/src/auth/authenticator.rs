@@ -217,7 +217,10 @@ impl Authenticator {
             (
                 Backend::Basic { .. } | Backend::Rules { .. },
                 Credentials::Basic { user, password },
-            ) => return self.by_password(user, password, client, intent).await,
+            ) => (
+                self.by_password(user, password, client, intent).await?,
+                None,
+            ),
             (Backend::Rules { .. }, Credentials::Bearer(token)) => {
                 let claims = self.issuer().ok_or(UNTRUSTED)?.verify(token).await?;
                 (
@@ -241,7 +244,21 @@ impl Authenticator {
                 return Err(AuthError::InvalidCredentials);
             }
         };
+        self.check_withheld(&principal)?;
         Ok(Principal { token, ..principal })
+    }
+
+    fn check_withheld(&self, principal: &Principal) -> Result<(), AuthError> {
+        match self.metadata.withheld()? {
+            Some(withheld) if principal.is_withheld(&withheld) => Err(AuthError::Withheld),
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses a user's correct password while the review of a restore lists it.
+    pub(crate) fn admit_password(&self, user: Arc<User>) -> Result<Arc<User>, AuthError> {
+        let principal = self.user(Arc::clone(&user), Proof::Password { stamp: None });
+        self.check_withheld(&principal).map(|()| user)
     }
 
     /// Returns an anonymous principal in place of a refused password, if `access.anonymousfallback`
@@ -258,6 +275,7 @@ impl Authenticator {
             E::InvalidCredentials
                 | E::RobotExpired
                 | E::RobotDisabled
+                | E::Withheld
                 | E::InvalidToken(_)
                 | E::Backoff(_)
         );
@@ -281,9 +299,10 @@ impl Authenticator {
     }
 
     fn personal_token(&self, holder: Holder) -> Principal {
+        let user = self.user(holder.user, Proof::PersonalToken(holder.credential_id));
         Principal {
-            limits: holder.limits,
-            ..self.user(holder.user, Proof::PersonalToken(holder.credential_id))
+            limits: user.limits.clone().or(holder.limits),
+            ..user
         }
     }
 
@@ -296,14 +315,20 @@ impl Authenticator {
         let rules = self.rules();
         // Unreadable resources grant nothing.
         let resources = rules.as_ref().and_then(|_| self.metadata.resources().ok());
-        Principal {
+        let mut principal = Principal {
             identity,
             rules,
             token: None,
             limits: None,
             proof,
             resources,
+        };
+        // An incomplete review of a restore may lack any client, so only administrators keep access.
+        let is_incomplete = matches!(self.metadata.withheld(), Ok(Some(it)) if it.is_everything());
+        if is_incomplete && !principal.is_admin() {
+            principal.limits = Some(Arc::new([]));
         }
+        principal
     }
 
     /// Sessions, personal tokens and workload tokens name their own user, so `name` is ignored for them.

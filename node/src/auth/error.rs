@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::base::error::RegistryError;
+use crate::base::review::UNTIL_ACCEPTED;
 use crate::config::{Action, Role};
 
 #[derive(Debug, thiserror::Error)]
@@ -15,6 +16,8 @@ pub(crate) enum AuthError {
     RobotExpired,
     #[error("the robot account is disabled")]
     RobotDisabled,
+    #[error("these credentials are withheld after a restore, {UNTIL_ACCEPTED}")]
+    Withheld,
     #[error("invalid token: {0}")]
     InvalidToken(&'static str),
     #[error("the token does not grant the requested access")]

@@ -9,7 +9,7 @@ use super::principal::Identity;
 use super::robots::{Robot, parse_grant};
 use super::rules::Subject;
 use super::{Principal, User};
-use crate::config::{Action, Grant, Rule, Rules};
+use crate::config::{Action, Grant, ROBOT_PREFIX, Rule, Rules};
 
 /// Users and groups of a rule that a sentence names.
 const SUBJECTS_NAMED_MAX: usize = 5;
@@ -124,7 +124,13 @@ impl Principal {
         resources: &Arc<Snapshot>,
     ) -> Self {
         let identity = match robot {
-            Some(row) => Identity::Robot(Robot::new(user.name.clone(), row)),
+            Some(row) => {
+                let mut row = row.clone();
+                if let Some(withheld) = resources.withheld() {
+                    withheld.narrow_robot(user.name.trim_start_matches(ROBOT_PREFIX), &mut row);
+                }
+                Identity::Robot(Robot::new(user.name.clone(), &row))
+            }
             None if user.name.is_empty() => Identity::Anonymous,
             None => Identity::User(Arc::new(user.clone())),
         };

@@ -22,9 +22,10 @@ impl Refusals {
     pub(crate) fn count(&self, error: &AuthError) {
         let reason = match error {
             AuthError::Required => "anonymous",
-            AuthError::InvalidCredentials | AuthError::RobotExpired | AuthError::RobotDisabled => {
-                "invalid_credentials"
-            }
+            AuthError::InvalidCredentials
+            | AuthError::RobotExpired
+            | AuthError::RobotDisabled
+            | AuthError::Withheld => "invalid_credentials",
             AuthError::InvalidToken(_) => "invalid_token",
             AuthError::InsufficientScope => "insufficient_scope",
             AuthError::Forbidden { .. } | AuthError::RoleRequired(_) => "denied",

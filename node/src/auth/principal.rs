@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use roadstead_cluster::metadata::review::Withheld;
 use roadstead_cluster::resources::{Snapshot, project_of};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::resources::Kind;
@@ -211,6 +212,21 @@ impl Principal {
 
     pub(crate) fn is_admin(&self) -> bool {
         self.role() == Some(Role::Admin)
+    }
+
+    /// What the pending review of a restore withholds from projects and groups.
+    pub(crate) fn withheld(&self) -> Option<&Withheld> {
+        self.resources.as_ref()?.withheld().map(Arc::as_ref)
+    }
+
+    /// Whether the review of a restore lists the client's credentials. An administrator keeps a
+    /// password that `--rewind-all` has brought back, and so can accept the review.
+    pub(super) fn is_withheld(&self, withheld: &Withheld) -> bool {
+        let uses_password = matches!(self.proof, Proof::Password { .. });
+        self.name().is_some_and(|name| {
+            withheld.has_login(name)
+                || uses_password && withheld.has_password(name) && !self.is_admin()
+        })
     }
 
     /// The user and their proof, if the client presented a password and so may start a session.

@@ -163,7 +163,7 @@ impl Principal {
     pub(crate) fn standing(&self) -> Option<Standing<'_>> {
         Some(Standing {
             rules: self.rules.as_deref()?,
-            resources: self.resources.as_deref()?,
+            resources: self.resources.as_deref()?.in_effect(),
             user: match &self.identity {
                 Identity::User(user) => Some(user),
                 Identity::Anonymous | Identity::Robot(_) => None,

@@ -165,7 +165,7 @@ impl Robots {
         match found {
             Some(row) if row.is_disabled => Err(AuthError::RobotDisabled),
             Some(row) if is_expired(&row) => Err(AuthError::RobotExpired),
-            Some(row) => Ok(self.admit(name, row)),
+            Some(row) => self.admit(name, row),
             None => Err(AuthError::InvalidCredentials),
         }
     }
@@ -185,7 +185,7 @@ impl Robots {
     ) -> Result<Arc<Robot>, AuthError> {
         let matches = |row: &state::Robot| credential_id == Some(&row.credential_id);
         match self.row(name, intent, matches).await? {
-            Some(row) if !is_expired(&row) && !row.is_disabled => Ok(self.admit(name, row)),
+            Some(row) if !is_expired(&row) && !row.is_disabled => self.admit(name, row),
             Some(row) if row.is_disabled => {
                 Err(AuthError::InvalidToken("the robot account is disabled"))
             }
@@ -215,11 +215,17 @@ impl Robots {
     }
 
     /// Records the use of a valid secret.
-    fn admit(&self, name: &str, row: state::Robot) -> Arc<Robot> {
+    fn admit(&self, name: &str, mut row: state::Robot) -> Result<Arc<Robot>, AuthError> {
         let owner = || Owner::Robot(name.to_owned());
         self.uses
             .record(row.last_used_unix_ms, &row.credential_id, owner);
-        self.compile(name, row)
+        let withheld = self.metadata.withheld()?;
+        Ok(
+            match withheld.is_some_and(|withheld| withheld.narrow_robot(name, &mut row)) {
+                true => Robot::new(format!("{ROBOT_PREFIX}{name}"), &row),
+                false => self.compile(name, row),
+            },
+        )
     }
 
     fn compile(&self, name: &str, row: state::Robot) -> Arc<Robot> {

@@ -99,7 +99,7 @@ impl Rules {
         if let Some(members) = self.groups.get(name) {
             return members.contains(&user.name);
         }
-        let stored = resources.and_then(|it| it.get(Kind::Group, name));
+        let stored = resources.and_then(|it| it.in_effect().get(Kind::Group, name));
         matches!(stored.and_then(|it| it.spec()), Some(Spec::Group(group)) if group.members.binary_search(&user.name).is_ok())
     }
 

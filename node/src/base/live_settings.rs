@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::base::conditions::catalog::RESOURCE_INACTIVE;
 use crate::base::conditions::{self, Found, THIS_NODE};
 use crate::base::mutex::lock;
+use crate::base::review;
 use crate::base::runtime::polling::next_poll;
 use crate::base::secrets::{self, Keyring, Keys, Owner};
 use crate::base::task::spawn;
@@ -75,7 +76,7 @@ pub(crate) struct Opened<'a> {
     pub(crate) version: Version,
     /// The keys. They include the secrets, unless the resource is locked.
     pub(crate) json: String,
-    /// Why the secrets cannot be decrypted. Nothing may be sent to the destination then.
+    /// Why nothing may be sent to the destination, such as secrets that cannot be decrypted.
     pub(crate) locked: Option<String>,
 }
 
@@ -97,6 +98,8 @@ pub(crate) type Items<T> = Arc<[Arc<T>]>;
 struct Set<T> {
     /// The revision of the resources, and the keys, that the set was built from.
     basis: Option<(u64, Arc<Keys>)>,
+    /// Whether the review of a restore was pending then.
+    had_review: bool,
     items: Items<T>,
     /// The version and the item of each resource.
     built: BTreeMap<String, (u64, Option<Arc<T>>)>,
@@ -139,6 +142,7 @@ impl<T: Send + Sync + 'static> Live<T> {
         Self(Opaque::new(Shared {
             set: ArcSwap::from_pointee(Set {
                 basis: None,
+                had_review: false,
                 items: files.clone().into(),
                 built: BTreeMap::new(),
                 problems: BTreeMap::new(),
@@ -216,7 +220,9 @@ impl<T> Shared<T> {
         };
         let set = self.set.load();
         set.basis.as_ref().is_none_or(|(revision, keys)| {
-            *revision != resources.revision() || !Arc::ptr_eq(keys, &source.keyring.get())
+            *revision != resources.revision()
+                || set.had_review != resources.withheld().is_some()
+                || !Arc::ptr_eq(keys, &source.keyring.get())
         })
     }
 
@@ -225,20 +231,25 @@ impl<T> Shared<T> {
             return;
         };
         let (former, keys) = (self.set.load(), source.keyring.get());
-        let has_same_keys = former
-            .basis
-            .as_ref()
-            .is_some_and(|it| Arc::ptr_eq(&it.1, &keys));
+        let withheld = resources.withheld();
+        let is_reusable = former.had_review == withheld.is_some()
+            && former
+                .basis
+                .as_ref()
+                .is_some_and(|it| Arc::ptr_eq(&it.1, &keys));
         let (mut built, kind) = (BTreeMap::new(), kind_name(self.kind));
         let (mut problems, mut found) = (BTreeMap::new(), Found::default());
         for entry in resources.all(self.kind) {
             let (name, known) = (entry.name(), former.built.get(entry.name()));
-            let (item, problem) = match known.filter(|it| has_same_keys && it.0 == entry.version) {
+            let is_withheld = withheld.is_some_and(|it| it.has_exchange(self.kind, name));
+            let (item, problem) = match known.filter(|it| is_reusable && it.0 == entry.version) {
                 Some((_, item)) => (item.clone(), former.problems.get(name).cloned()),
-                None => self.item(source, &keys, entry).unwrap_or_else(|error| {
-                    tracing::error!(kind, name, error, "resource has no effect");
-                    (None, Some(error))
-                }),
+                None => self
+                    .item(source, &keys, entry, is_withheld)
+                    .unwrap_or_else(|error| {
+                        tracing::error!(kind, name, error, "resource has no effect");
+                        (None, Some(error))
+                    }),
             };
             if let Some(problem) = problem {
                 let cause = format!("{kind} `{name}` has no effect: {problem}");
@@ -252,6 +263,7 @@ impl<T> Shared<T> {
         let added = built.values().filter_map(|(_, item)| item.as_ref());
         self.set.store(Arc::new(Set {
             basis: Some((resources.revision(), keys)),
+            had_review: withheld.is_some(),
             items: self.files.iter().chain(added).cloned().collect(),
             built,
             problems,
@@ -265,6 +277,7 @@ impl<T> Shared<T> {
         source: &Source,
         keys: &Keys,
         entry: &Entry,
+        is_withheld: bool,
     ) -> Result<(Option<Arc<T>>, Option<String>), String> {
         let (kind, name) = (self.kind, entry.name());
         let declared = source.declared.all(kind);
@@ -282,6 +295,7 @@ impl<T> Shared<T> {
             tracing::error!(kind = kind_name(kind), name, error, "resource is locked");
         }
         let locked = opened.as_ref().err().cloned();
+        let locked = locked.or_else(|| is_withheld.then(|| format!("it {}", review::reason())));
         let item = (self.build)(Opened {
             name,
             version: Version {

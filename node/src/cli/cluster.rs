@@ -144,10 +144,10 @@ enum Online {
         #[arg(long)]
         config: Option<PathBuf>,
     },
-    /// List the members, grants, keys and visibility that a restore has brought back.
+    /// List the access and the images that a restore has brought back and withholds.
     #[command(after_help = EXIT_CODES)]
     ReviewRestore {
-        /// End the condition `restore_unreviewed`. This changes no access.
+        /// Put everything on the list into effect, unless it has been changed since.
         #[arg(long)]
         accept: bool,
     },

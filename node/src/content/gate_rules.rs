@@ -5,11 +5,12 @@
 
 mod limits;
 pub(crate) mod metrics;
+mod review;
 mod rule;
 mod vulnerabilities;
 pub(crate) mod words;
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::ArcSwap;
 use lru::LruCache;
@@ -20,6 +21,7 @@ use roadstead_proto::{Digest, RepositoryName};
 
 use self::limits::PROJECTS_CACHED;
 use self::metrics::{Counters, Outcome};
+use self::review::ReviewRules;
 pub(crate) use self::rule::{Check, Condition, Rule, Rules, parse};
 pub(crate) use self::vulnerabilities::{Exception, Vulnerabilities, excuse};
 use crate::base::error::RegistryError;
@@ -32,6 +34,7 @@ pub(crate) struct PullRules {
     /// The policy's revision and rules.
     global: ArcSwap<(u64, Rules)>,
     projects: Mutex<LruCache<String, (Arc<Entry>, Rules)>>,
+    review: OnceLock<ReviewRules>,
     pub(crate) counters: Counters,
 }
 
@@ -41,6 +44,7 @@ impl PullRules {
             metadata,
             global: ArcSwap::default(),
             projects: Mutex::new(LruCache::sparse(PROJECTS_CACHED)),
+            review: OnceLock::new(),
             counters: Counters::default(),
         }
     }
@@ -60,8 +64,10 @@ impl PullRules {
         repository: &str,
         mut visit: impl FnMut(Option<&str>, &Arc<Rule>),
     ) -> Result<(), RegistryError> {
+        let mut needs_verdicts = false;
         let mut add = |project: Option<&str>, rules: &Rules| {
             for rule in rules.iter().filter(|it| it.covers(repository)) {
+                needs_verdicts |= !rule.is_audit && rule.check() == Check::Vulnerabilities;
                 visit(project, rule);
             }
         };
@@ -71,6 +77,12 @@ impl PullRules {
         for (entry, project) in resources.projects_of(repository) {
             if let Some(policy) = project.policy.as_ref().filter(|it| has_rules(it)) {
                 add(Some(entry.name()), &self.of_project(entry, policy)?);
+            }
+        }
+        if let Some(withheld) = resources.withheld() {
+            let review = self.review.get_or_init(|| ReviewRules::new(withheld));
+            for rule in review.matching(repository, needs_verdicts) {
+                visit(None, rule);
             }
         }
         Ok(())

@@ -15,6 +15,7 @@ use roadstead_proto::rpc::state::InUseImage;
 use self::limits::{IMAGES_MAX, TAGS_NAMED_MAX, TAGS_PER_COMMAND};
 pub(crate) use self::reference::{ShortDigest, Target, Version};
 use crate::base::error::{OperationError, RegistryError};
+use crate::base::review;
 use crate::base::task::spawn_blocking;
 use crate::content::registry::{WriteAccess, finish_deletion};
 
@@ -75,7 +76,9 @@ impl Plan {
         }
         let mut digests = Vec::new();
         for version in versions {
-            digests.push(version.resolve(metadata, repository).await?);
+            let digest = version.resolve(metadata, repository).await?;
+            review::check_removal(metadata, repository.as_str(), Some(&digest))?;
+            digests.push(digest);
         }
         let (metadata, name) = (metadata.clone(), repository.to_string());
         let query = move |view: &dyn View| {

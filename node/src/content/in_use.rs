@@ -27,7 +27,8 @@ use self::limits::{
     NAME_BYTES_MAX, PATTERNS_MAX, SILENT_AFTER, TRASHED_MAX, UNREAD_BYTES_MAX, UNREAD_MAX,
 };
 use crate::auth::Principal;
-use crate::base::error::OperationError;
+use crate::base::error::{OperationError, RegistryError};
+use crate::base::review;
 use crate::base::task::spawn_blocking;
 use crate::content::registry::WriteAccess;
 
@@ -225,6 +226,13 @@ impl Report {
         name: &str,
         access: Option<WriteAccess>,
     ) -> Result<ReportInUseResponse, OperationError> {
+        if metadata
+            .withheld()?
+            .is_some_and(|withheld| withheld.has_source(name))
+        {
+            let refusal = format!("in-use source {name} {}", review::reason());
+            return Err(RegistryError::Denied(refusal.into()).into());
+        }
         let ReportBegun { report } = change(metadata, name, Change::Begin(Begin {})).await?;
         // The barrier makes this node's state include the steps of every earlier report.
         let row = metadata.read(|view| in_use::source(view, name)).await?;

@@ -32,6 +32,7 @@ pub(crate) use self::rulings::{Ruling, Rulings};
 pub(crate) use self::upgrade::{find_fallback, judge_upgrade};
 pub(crate) use self::watch::watch;
 use crate::base::error::{RegistryError, with_causes};
+use crate::base::review;
 use crate::base::telemetry::Metrics;
 use crate::content::gate_rules::metrics::{Counters, Outcome};
 use crate::content::gate_rules::{Check, Condition, Rule, describe};
@@ -215,6 +216,14 @@ impl Gate {
             Condition::Blocklist(_) => self
                 .registry
                 .read_local(|view| image::judge_blocklist(view, rule, repository, digest, now))?,
+            Condition::WithheldImages
+                if !review::has_content(self.registry.metadata(), repository, digest)? =>
+            {
+                return Ok(Ok(()));
+            }
+            Condition::WithheldImages | Condition::WithheldRepository => {
+                Err(Violation::Other(review::reason()))
+            }
             Condition::MinimumAge(age_ms) => self.judge_age(*age_ms, subject, now)?,
             Condition::Vulnerabilities(limits) => self.registry.read_local(|view| {
                 vulnerabilities::judge_for(view, limits, repository, digest, subject.place(), now)

@@ -28,12 +28,12 @@ def restore(world, rng):
     return return_to(world, site, point) if point else SKIPPED
 
 
-def return_to(world, site, point):
+def return_to(world, site, point, before_review=None):
     # The state that the restore replaces stays restorable.
     replaced = restores.add_point(world, site).book
     restores.restore(world, site, *point.arguments, allow=point.exit_codes)
     world.ledger.restored(site.name, point.book)
-    restores.rejoin(world, site, point.may_lack_blobs, replaced)
+    restores.rejoin(world, site, point.may_lack_blobs, replaced, before_review)
     if is_paused(world, site):
         require(site.json("gc", "status")["is_paused"], f"{site.name}: the restore dropped `gc pause`")
     site.admin("gc", "resume")
@@ -79,6 +79,7 @@ def rehearse(world, rng):
     node.configure(copy.settings(node))
     copy.run("cluster", "restore", point.file, "--rehearsal", "--take-over", "--config", node.config)
     copy.start()
+    copy.admin("cluster", "review-restore", "--accept")
     copy.admin("verify", allow=(PROBLEMS_FOUND,))
     for repository in world.repositories(site):
         state = point.book.repositories[repository]

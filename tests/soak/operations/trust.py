@@ -3,6 +3,7 @@
 import json
 
 import credentials
+import restores
 from failure import require
 from images import Image
 from kit.images import INDEX, descriptor, index_of
@@ -11,7 +12,7 @@ from operations.access import sign_in, valid
 from operations.backups import back_up, return_to
 from operations.gate import set_rules
 from servers import NOT_FOUND
-from team import basic, robot_header
+from team import Team, basic, robot_header
 
 # Outside the ledger, because later restores can carry the block and the source forward again.
 REPOSITORY = "withdrawn/app"
@@ -129,3 +130,38 @@ def restore_to_before_withdrawal(world, rng):
     advance()
     return_to(world, site, point)
     advance()
+
+
+@operation("access")
+def restore_withholds_until_accepted(world, rng):
+    """A visibility and a member that were withdrawn return on every node, but only with the review."""
+    site = rng.choice(world.sites)
+    team = Team(world, rng, site)
+    member = {"user": team.user["name"], "role": "guest"}
+    # These manifests have no blobs, which the ledger would have to track.
+    image = Image(INDEX, json.dumps(index_of([])).encode())
+    repositories = [team.repository(suffix) for suffix in ("-public/app", "-shared/app", "-kept/app")]
+    team.apply_as_administrator(
+        {**team.user, "disabled": False},
+        team.project("-public", members=[], visibility="public"),
+        team.project("-shared", members=[member]),
+        team.project("-kept", members=[member]),
+    )
+    for repository in repositories:
+        require(site.client.put(repository, "v1", image).ok, f"{site.name} refuses a push to {repository}")
+    point = back_up(world, rng, site)
+    team.apply_as_administrator(
+        team.project("-public", members=[], visibility="private"), team.project("-shared", members=[])
+    )
+
+    def expect_pulls(expected):
+        headers = {"Authorization": basic(member["user"], credentials.PASSWORD)}
+        for _ in range(2 * len(site.nodes)):
+            found = [site.client.request("GET", f"/v2/{it}/manifests/v1", headers=headers).status for it in repositories]
+            require(found == expected, f"after a restore, {site.name} answers {found} instead of {expected}")
+
+    return_to(world, site, point, before_review=lambda: expect_pulls([403, 403, 200]))
+    expect_pulls([200, 200, 200])
+    team.remove()
+    # This point and that of the replaced state would bring the team back.
+    del restores.points(world, site)[-2:]

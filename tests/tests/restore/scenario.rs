@@ -57,3 +57,12 @@ pub(crate) fn restore(registry: &mut Registry, arguments: &str, code: i32) -> Va
     registry.run();
     report
 }
+
+/// The command that every refusal names while a review is pending.
+pub(crate) const ACCEPT: &str = "`roadstead cluster review-restore --accept`";
+
+/// Accepts the review of a restore.
+#[track_caller]
+pub(crate) fn accept(registry: &Registry) {
+    run_cli(registry, &["cluster", "review-restore", "--accept"]).expect_exit(0);
+}

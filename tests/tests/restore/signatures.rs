@@ -7,7 +7,7 @@ use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Repository, Setup};
 use serde_json::{Value, json};
 
-use super::scenario::{back_up, now, restore};
+use super::scenario::{accept, back_up, now, restore};
 use crate::signatures::fixture::{
     SIGN, SIMPLE_SIGNING, UNSIGNED, attest, blob, denied, protected, sign_by_tag, signature_tag,
 };
@@ -71,6 +71,11 @@ fn a_revoked_signature_goes_to_the_trash_unless_everything_is_rewound() {
     let report = restore(&mut registry, "backup --rewind-all", 0);
     assert_names(&lines(&report, "widened"), &revoked);
     for image in revoked {
+        app.get_manifest(image.digest()).expect(403);
+    }
+    app.get_manifest(kept.digest()).expect(200);
+    accept(&registry);
+    for image in revoked {
         app.get_manifest(image.digest()).expect(200);
     }
 
@@ -124,6 +129,8 @@ fn a_signature_returns_if_its_image_was_deleted_or_signed_again() {
     let report = restore(&mut registry, "backup", 0);
     assert_names(&lines(&report, "carried"), &[]);
     assert_names(&lines(&report, "widened"), &[signed_again]);
+    app.get_manifest(signed_again.digest()).expect(403);
+    accept(&registry);
     for image in &images {
         app.get_manifest(image.digest()).expect(200);
     }

@@ -6,7 +6,7 @@ use std::process::Command;
 use roadstead_tests::{Registry, Setup, process, release};
 use serde_json::{Value, json};
 
-use super::scenario::{back_up, lose_metadata, now, offline, restore};
+use super::scenario::{accept, back_up, lose_metadata, now, offline, restore};
 use crate::auth::fixture::{self as auth, PASSWORD, basic, client, robot, signed_in};
 use crate::policies::scenario::file;
 use crate::projects::fixture::{
@@ -97,6 +97,11 @@ fn withdrawn_trust_stays_withdrawn_unless_everything_is_rewound() {
         &report["widened"],
         &["undone: the revocation of robot old", "no longer blocks"],
     );
+    assert_eq!(statuses(&registry, &old), [401; 6]);
+    let pull = || auth::user(&registry, "root").get("/v2/shop/web/manifests/v1");
+    pull().expect(403);
+    accept(&registry);
+    pull().expect(200);
     assert_eq!(statuses(&registry, &old), [200; 6]);
     assert_lists(
         &admin_json(&registry, "audit list"),
@@ -105,6 +110,8 @@ fn withdrawn_trust_stays_withdrawn_unless_everything_is_rewound() {
 
     let report = restore(&mut registry, "backup", 0);
     assert_lists(&report["widened"], &["if an intruder set them"]);
+    assert_eq!(statuses(&registry, &current), [200, 401, 401]);
+    accept(&registry);
     assert_eq!(
         (statuses(&registry, &old), statuses(&registry, &current)),
         ([401; 6], [200; 3])
@@ -173,6 +180,7 @@ fn returning_to_the_newer_state_revokes_only_what_was_revoked() {
         admin(&registry, command).expect_exit(0);
     }
     restore(&mut registry, &format!("--from-store --at {point}"), 0);
+    accept(&registry);
     auth::user(&registry, "lee").get("/v2/").expect(401);
     auth::user(&registry, "jon").get("/v2/").expect(401);
     assert_eq!(statuses(&registry, &robots), [401, 401]);
@@ -206,6 +214,9 @@ fn returning_to_the_newer_state_brings_back_no_session_or_token() {
     );
 
     let report = restore(&mut registry, &format!("{newer} --rewind-all"), 0);
+    assert_eq!(statuses(&registry, &tokens), [200, 401]);
+    assert!(!browser.is_signed_in());
+    accept(&registry);
     assert_eq!(statuses(&registry, &tokens), [200, 200]);
     assert_lists(
         &report["widened"],
@@ -223,6 +234,7 @@ fn a_revocation_between_two_restores_stays() {
     admin(&registry, "robot delete b").expect_exit(0);
     restore(&mut registry, "backup", 0);
     restore(&mut registry, &newer, 0);
+    accept(&registry);
     assert_eq!(statuses(&registry, &robots), [200, 401]);
 }
 
@@ -285,8 +297,10 @@ fn undoing_a_rewind_keeps_the_newer_secrets() {
     ];
     let newer = format!("--from-store --at {}", now());
     restore(&mut registry, "backup --rewind-all", 0);
+    accept(&registry);
     assert_eq!(statuses(&registry, &old), [200; 2]);
     restore(&mut registry, &newer, 0);
+    accept(&registry);
     assert_eq!(statuses(&registry, &old), [401; 2]);
     assert_eq!(statuses(&registry, &new), [200; 2]);
 }
@@ -306,6 +320,8 @@ fn a_file_does_not_undo_the_protection_of_a_later_user() {
     assert_eq!(statuses(&registry, &headers), [401, 401]);
     let report = restore(&mut registry, &newer, 0);
     assert_lists(&report["widened"], &["User nina: can log in"]);
+    assert_eq!(statuses(&registry, &headers), [401, 401]);
+    accept(&registry);
     assert_eq!(statuses(&registry, &headers), [401, 200]);
 }
 

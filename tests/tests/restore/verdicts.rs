@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::scenario::{back_up, restore};
+use super::scenario::{accept, back_up, restore};
 use crate::scanning::scenario::{Lab, cli, push, scan_when, settled};
 
 #[test]
@@ -33,5 +33,7 @@ fn a_denied_image_stays_denied_unless_everything_is_rewound() {
         widened.contains("undone: the newer scan verdict"),
         "{widened}"
     );
+    registry.repository("app").get_manifest("zlib").expect(403);
+    accept(&registry);
     registry.repository("app").get_manifest("zlib").expect(200);
 }

@@ -12,6 +12,9 @@ use crate::metadata::resources::project_of;
 use crate::metadata::view::{Fault, View, ViewExt};
 use crate::metadata::{accounts, events, imported, keys, read};
 
+/// The method of the audit entry that repeats an accepted review.
+const ACCEPT_REVIEW: &str = "AcceptRestoreReview";
+
 impl Amendment<'_> {
     /// Ends the sessions and personal tokens that the later state lacks, even if an earlier restore
     /// removed them. Nobody could revoke them while they were absent.
@@ -255,8 +258,9 @@ fn named_since_fork(view: &dyn View, later: Later<'_>) -> Result<BTreeSet<String
             continue;
         }
         let call = event.admin_call.unwrap_or_default();
-        // A user or a group in that list can have the name of a robot.
-        if call.method == events::RECORD_ACCESS {
+        // A user or a group in that list can have the name of a robot, and accepting a review
+        // changes none of the robots that it names.
+        if call.method == events::RECORD_ACCESS || call.method == ACCEPT_REVIEW {
             continue;
         }
         words.extend(

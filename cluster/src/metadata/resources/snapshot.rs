@@ -5,11 +5,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{Entry, Kind, Project};
+use roadstead_proto::rpc::resources::{Entry, Kind, Project, Resource};
 
 use super::kind_of;
 use crate::metadata::keys::resources as keys;
 use crate::metadata::limits::RESOURCE_JOURNAL_LENGTH;
+use crate::metadata::review::Withheld;
 use crate::metadata::usage::prefixes_of;
 use crate::metadata::view::{Fault, View, ViewExt, for_each};
 
@@ -20,6 +21,9 @@ type Entries = BTreeMap<Arc<str>, Arc<Entry>>;
 pub struct Snapshot {
     revision: u64,
     kinds: BTreeMap<Kind, Arc<Entries>>,
+    withheld: Option<Arc<Withheld>>,
+    /// These resources without what is withheld.
+    narrowed: Option<Arc<Self>>,
 }
 
 impl std::fmt::Debug for Snapshot {
@@ -35,7 +39,7 @@ impl Snapshot {
         let behind = revision.checked_sub(self.revision);
         let mut updated = Self {
             revision,
-            kinds: BTreeMap::new(),
+            ..Self::default()
         };
         if behind.is_none_or(|behind| behind > RESOURCE_JOURNAL_LENGTH) {
             for_each(view, &keys::entries(), Vec::new(), |_, entry| {
@@ -54,6 +58,50 @@ impl Snapshot {
             }
         }
         Ok(updated)
+    }
+
+    /// Adds what the review of a restore withholds.
+    pub(crate) fn withholding(self, withheld: Option<Arc<Withheld>>) -> Self {
+        let Some(withheld) = withheld else {
+            return self;
+        };
+        let mut narrowed = self.clone();
+        for (kind, name) in withheld.resources() {
+            let mut entry = self.get(kind, name).map(|entry| Entry::clone(entry));
+            let resource = entry.as_mut().and_then(|entry| entry.resource.as_mut());
+            if let Some(spec) = resource.and_then(|resource| resource.spec.as_mut()) {
+                withheld.narrow(name, spec);
+            }
+            entry.into_iter().for_each(|entry| narrowed.insert(entry));
+        }
+        let nested = withheld.nested_projects().iter();
+        for name in nested.filter(|name| self.project(name).is_none()) {
+            let private = Resource {
+                name: name.clone(),
+                spec: Some(Spec::Project(Project::default())),
+            };
+            narrowed.insert(Entry {
+                resource: Some(private),
+                // It must not extend the history that members of the outer project see.
+                created_after_event: u64::MAX,
+                ..Entry::default()
+            });
+        }
+        Self {
+            withheld: Some(withheld),
+            narrowed: Some(Arc::new(narrowed)),
+            ..self
+        }
+    }
+
+    /// Returns what the pending review of a restore withholds.
+    pub fn withheld(&self) -> Option<&Arc<Withheld>> {
+        self.withheld.as_ref()
+    }
+
+    /// Returns the resources that decide access, which lack what is withheld.
+    pub fn in_effect(&self) -> &Self {
+        self.narrowed.as_deref().unwrap_or(self)
     }
 
     fn edit(&mut self, kind: Kind) -> &mut Entries {

@@ -226,7 +226,7 @@ kinds! {
         "The registry has required a login, but a node has none configured and serves nothing.",
         "restore its `auth` and `access` sections, or set `auth: none` to admit everyone";
     RESTORE_UNREVIEWED: "restore_unreviewed", "access", Warning,
-        "A restore has widened access again, or could not check whether it did.",
+        "A restore withholds access or images that it brought back, or could not check for them.",
         "run `roadstead cluster review-restore`, withdraw what is unwanted, and run it again \
          with `--accept`";
     CREDENTIAL_EXPIRING: "credential_expiring", "access", Warning,

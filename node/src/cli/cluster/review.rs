@@ -24,7 +24,8 @@ pub(super) async fn run(node: &Node, output: Output, accepts: bool) -> Result<()
         (list, _) if list.is_empty() => "nothing awaits review".to_owned(),
         (list, true) => format!("{list}\nThe review is complete."),
         (list, false) => format!(
-            "{list}\nThis is the list from the time of the restore. Withdraw what is unwanted, then run this command with `--accept`."
+            "{list}\nThis is the list from the time of the restore, and what it names is withheld. \
+             Withdraw what is unwanted, then run `roadstead cluster review-restore --accept`."
         ),
     };
     print_either(

@@ -59,6 +59,10 @@ pub(crate) enum Condition {
     /// The registry first saw it at least this many milliseconds ago.
     MinimumAge(u64),
     Vulnerabilities(Vulnerabilities),
+    /// The review of a restore does not list it.
+    WithheldImages,
+    /// No manifest satisfies it, because the review of a restore lists a rule of the repository.
+    WithheldRepository,
 }
 
 #[derive(Debug)]
@@ -82,7 +86,12 @@ pub(crate) struct Rule {
 pub(crate) type Rules = Arc<[Arc<Rule>]>;
 
 impl Rule {
-    fn new(repositories: &[String], is_audit: bool, condition: Condition, effect: String) -> Self {
+    pub(super) fn new(
+        repositories: &[String],
+        is_audit: bool,
+        condition: Condition,
+        effect: String,
+    ) -> Self {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
@@ -106,11 +115,20 @@ impl Rule {
 
     pub(crate) fn check(&self) -> Check {
         match self.condition {
-            Condition::Blocklist(_) => Check::Blocklist,
+            Condition::Blocklist(_) | Condition::WithheldImages => Check::Blocklist,
             Condition::Signatures(_) => Check::Signatures,
-            Condition::MinimumAge(_) => Check::MinimumAge,
+            // Its exemptions let clients push and sign meanwhile.
+            Condition::MinimumAge(_) | Condition::WithheldRepository => Check::MinimumAge,
             Condition::Vulnerabilities(_) => Check::Vulnerabilities,
         }
+    }
+
+    /// Returns whether the rule is that of a restore's review, and not of a policy.
+    pub(crate) fn is_review(&self) -> bool {
+        matches!(
+            self.condition,
+            Condition::WithheldImages | Condition::WithheldRepository
+        )
     }
 
     pub(crate) fn covers(&self, repository: &str) -> bool {
@@ -119,6 +137,9 @@ impl Rule {
 
     /// States the rule for those who use a repository. It names no other repository and no account.
     pub(crate) fn describe(&self, repository: &str) -> String {
+        if self.is_review() {
+            return self.effect.clone();
+        }
         let all = self.repositories.iter();
         let own = words::patterns(all.filter(|it| wildcard::matches_repository(it, repository)));
         let place = match own.as_str() {

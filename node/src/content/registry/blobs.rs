@@ -11,6 +11,7 @@ use roadstead_proto::{Digest, RepositoryName};
 use super::limits::MOUNT_SOURCES_MAX;
 use super::{Push, Registry, found_or, outage};
 use crate::base::error::RegistryError;
+use crate::base::review;
 
 /// Returns whether a blob can be confirmed without renewing its hold or requiring another push.
 fn needs_no_write(linked: &LinkedBlob) -> bool {
@@ -139,6 +140,7 @@ impl Push<'_> {
                 .registry
                 .pull_rules
                 .is_blocked(&from.parse()?, digest)?
+                || review::has_content(metadata, &from, digest.as_str())?
             {
                 continue;
             }

@@ -21,6 +21,7 @@ use url::Url;
 use super::limits::{DAMAGED_RETRY_WAIT, READING_DELAY, REDIRECT_VALID_MIN};
 use super::{Registry, found_or, object, outage, recheck};
 use crate::base::error::RegistryError;
+use crate::base::review;
 use crate::config::limits::REDIRECT_LIFETIME;
 use crate::content::blob_cache::{self, BlobCache, Source};
 
@@ -86,6 +87,7 @@ impl Registry {
         let (mut seen, valid_for) = self.blob_to_open(repository, digest).await?;
         if !client.is_leased {
             self.pull_rules.check_digest(repository, digest)?;
+            review::check_content(&self.metadata, repository.as_str(), digest.as_str())?;
         }
         self.retry_if_damaged(&mut seen, digest).await?;
         let size = seen.found.blob.size;
@@ -240,6 +242,7 @@ impl Registry {
         bytes_max: u64,
     ) -> Result<(Bytes, u64), RegistryError> {
         let (seen, _) = self.linked_blob(repository, digest).await?;
+        review::check_content(&self.metadata, repository.as_str(), digest.as_str())?;
         let size = seen.found.blob.size;
         let range = (size > bytes_max).then_some(0..bytes_max);
         let reader = Box::pin(self.open_linked(repository, digest, seen, range)).await?;

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{CommandError, Seen, expect_outcome, read};
+use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Content, DeleteManifest, DeleteTag, PutManifest};
 use roadstead_proto::rpc::state::trash_record::Cause;
@@ -12,6 +13,7 @@ use super::{Policy, Push, Registry, found_or, outage};
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::Document;
 use crate::base::remote_registry::sites::TagTimes;
+use crate::base::review;
 
 /// A manifest as it was pushed.
 #[derive(Debug, Clone)]
@@ -173,6 +175,23 @@ impl Registry {
         Ok(row.map_or(0, |row| row.updated_at_unix_ms))
     }
 
+    /// Refuses to move a tag that may have been immutable before a restore.
+    async fn check_tags_movable(&self, put: &PutManifest) -> Result<(), RegistryError> {
+        if !review::has_tags(&self.metadata, &put.repository)? {
+            return Ok(());
+        }
+        for tag in put.tags.iter().filter(|tag| !is_attachment_tag(tag)) {
+            let row = self
+                .metadata
+                .read(|view| read::tag(view, &put.repository, tag));
+            let row = Box::pin(row).await.map_err(RegistryError::metadata)?;
+            if row.is_some_and(|row| row.digest != put.digest) {
+                return review::check_removal(&self.metadata, &put.repository, None);
+            }
+        }
+        Ok(())
+    }
+
     /// Deletes a tag, or a manifest with its tags (end-9).
     pub(crate) async fn delete_manifest(
         &self,
@@ -193,6 +212,10 @@ impl Registry {
         cause: Cause,
     ) -> Result<(), RegistryError> {
         self.policy.check_write()?;
+        if matches!(cause, Cause::Request | Cause::Replication) {
+            let image = reference.to_string();
+            review::check_removal(&self.metadata, repository.as_str(), Some(&image))?;
+        }
         let cause = cause.into();
         let name = repository.to_string();
         let response = match reference {
@@ -291,6 +314,7 @@ impl Push<'_> {
         }
         if !put.is_cached {
             registry.check_signatures_kept(&put).await?;
+            registry.check_tags_movable(&put).await?;
         }
         let response = registry.repositories.put_manifest(repository, put).await?;
         match expect_outcome(response) {

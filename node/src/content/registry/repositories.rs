@@ -12,6 +12,7 @@ use roadstead_proto::rpc::state::Repository;
 use super::limits::{DELETIONS_RESUMED, DELETIONS_SCAN_INTERVAL};
 use super::{WriteAccess, finish_deletion};
 use crate::base::error::{RegistryError, Source};
+use crate::base::review;
 use crate::base::runtime::leader::LeaderWorker;
 
 /// Lists up to `limit` repositories after `last`, including those being deleted.
@@ -66,6 +67,7 @@ impl Deletion {
             return Err(RegistryError::NameUnknown(name));
         };
         if !before.deleting {
+            review::check_removal(&metadata, name.as_str(), None)?;
             tracing::info!(repository = %name, "deleting repository");
             let repository = name.to_string();
             let action = Action::DeleteRepository(DeleteRepository { repository, purge });

@@ -16,6 +16,7 @@ use super::Registry;
 use super::upload::{Chunk, Piece, Uploads};
 use crate::base::agent::instance_of;
 use crate::base::error::RegistryError;
+use crate::base::review;
 use crate::base::runtime::Arbiters;
 use crate::base::task::spawn_local;
 
@@ -80,6 +81,7 @@ impl Transfers {
         });
         let found = found.await.map_err(RegistryError::metadata)?;
         let found = found.ok_or_else(|| RegistryError::BlobUnknown(digest.clone()))?;
+        review::check_content(self.metadata(), name.as_str(), digest.as_str())?;
         let is_local = false;
         let opened = self
             .registry

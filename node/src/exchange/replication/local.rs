@@ -21,6 +21,7 @@ use crate::base::live_settings::Version;
 use crate::base::remote_registry::history::{Attachment, History};
 use crate::base::remote_registry::sites::{Question, TagTimes};
 use crate::base::remote_registry::{Document, Head};
+use crate::base::review;
 use crate::content::registry::{Provenance, Registry, Transfers, attachments, replicas};
 use crate::exchange::pull_through::Cache;
 
@@ -216,6 +217,9 @@ impl Site for Local {
     ) -> Result<Option<Document>, Error> {
         let reference = Reference::Digest(digest.clone());
         let stored = optional(self.registry().manifest(name, &reference, u64::MAX).await)?;
+        if stored.is_some() {
+            review::check_content(self.metadata(), name.as_str(), digest.as_str())?;
+        }
         Ok(stored.map(|stored| stored.parse()).transpose()?)
     }
 

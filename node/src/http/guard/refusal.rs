@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::auth::{AuthError, Challenge, Credentials, Denied, Principal, Requirement, SERVICE};
 use crate::base::error::RegistryError;
+use crate::base::review;
 use crate::config::Action;
 use crate::http::Shared;
 
@@ -49,8 +50,15 @@ pub(crate) fn respond(
     {
         response.insert_header((WWW_AUTHENTICATE, challenge));
     }
-    let error =
-        json!({ "code": code.as_str(), "message": error.to_string(), "detail": detail(&needed) });
+    let mut message = error.to_string();
+    if matches!(
+        error,
+        E::Required | E::Forbidden { .. } | E::InvalidToken(_)
+    ) {
+        let withheld = review::withheld(shared.registry.metadata())?;
+        message = review::explain(withheld.as_deref(), message);
+    }
+    let error = json!({ "code": code.as_str(), "message": message, "detail": detail(&needed) });
     Ok(response.json(json!({ "errors": [error] })))
 }
 
@@ -66,6 +74,7 @@ fn classify(error: &AuthError) -> (StatusCode, ErrorCode) {
         | E::InvalidCredentials
         | E::RobotExpired
         | E::RobotDisabled
+        | E::Withheld
         | E::InvalidToken(_)
         | E::InsufficientScope => (StatusCode::UNAUTHORIZED, ErrorCode::Unauthorized),
         E::Forbidden { .. } | E::RoleRequired(_) => (StatusCode::FORBIDDEN, ErrorCode::Denied),

@@ -95,11 +95,12 @@ impl Attempt<'_> {
         };
         let client = visit.shared.guard.client(visit.request);
         let login = Login::Password(self.accounts.password_stamp(user));
-        match self
-            .accounts
-            .users
-            .by_password(user, password, client)
+        let authenticator = visit.shared.guard.authenticator.as_ref();
+        let authenticator = authenticator.ok_or(WebError::NotFound)?;
+        let user = self.accounts.users.by_password(user, password, client);
+        match user
             .await
+            .and_then(|user| authenticator.admit_password(user))
         {
             Ok(user) => self.admit(&user, login).await,
             Err(error) => self.refuse(&credentials, error),

@@ -21,6 +21,7 @@ use super::limits::{COMMAND_PAUSE, POLL_INTERVAL, REPOSITORIES_PER_PAGE};
 use super::{Policies, acting_as, creation, preview};
 use crate::base::error::{RegistryError, Source};
 use crate::base::integrity::ownership;
+use crate::base::review;
 use crate::base::runtime::leader::LeaderWorker;
 use crate::base::task::spawn_blocking;
 use crate::content::image_deletion;
@@ -106,8 +107,12 @@ impl Pass {
         Ok(later.expired.len().saturating_sub(plan.expired.len()) as u64)
     }
 
-    /// Loads the rules of a repository. Returns false if they are too new to act on.
+    /// Loads the rules of a repository. Returns false if they are too new to act on, or if a
+    /// restore may have removed an immutability rule.
     fn enter(&mut self, repository: &str) -> Result<bool, RegistryError> {
+        if review::has_tags(&self.policies.metadata, repository)? {
+            return Ok(false);
+        }
         let found =
             (self.policies.metadata).read_local(|view| resources::policies(view, repository));
         let mut projects = found.map_err(RegistryError::metadata)?;

@@ -17,6 +17,7 @@ use super::text::{Notices, short_name};
 use super::{Browser, Error, Kind, Pair, Summary, authorize, config, present};
 use crate::auth::Principal;
 use crate::base::error::RegistryError;
+use crate::base::review;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Artifact {
@@ -127,12 +128,14 @@ impl Browser {
         let found = self.read(move |view| {
             let summary = Summary::of(view, &repository, &wanted)?;
             summary
-                .map(|summary| query(view, &repository, summary))
+                .map(|summary| Ok((summary.digest.clone(), query(view, &repository, summary)?)))
                 .transpose()
         });
-        Ok(found
+        let (digest, found) = found
             .await?
-            .ok_or_else(|| RegistryError::ManifestUnknown(reference.to_string()))?)
+            .ok_or_else(|| RegistryError::ManifestUnknown(reference.to_string()))?;
+        review::check_content(&self.metadata, name.as_str(), &digest)?;
+        Ok(found)
     }
 
     /// The manifest as indented JSON, or `None` if that is too large to show.
@@ -147,6 +150,7 @@ impl Browser {
             .registry
             .manifest(name, reference, DOCUMENT_BYTES_MAX)
             .await?;
+        review::check_content(&self.metadata, name.as_str(), &stored.digest)?;
         let indent = move || {
             let value: Value = serde_json::from_slice(&stored.body).ok()?;
             // Indentation can multiply the size of deeply nested JSON.

@@ -139,7 +139,8 @@ impl Resources {
                 answer.access.groups = groups.filter(is_member).map(str::to_owned).collect();
                 answer.access.source_groups.clone_from(&user.groups);
             }
-            let mut projects = Vec::from_iter(snapshot.projects_of(repository).enumerate());
+            let mut projects =
+                Vec::from_iter(standing.resources.projects_of(repository).enumerate());
             projects.retain(|(_, (entry, _))| may_examine(&principal, entry.name()));
             for (distance, (entry, project)) in projects {
                 let mut members = Vec::from_iter(standing.memberships(project));
@@ -180,11 +181,14 @@ impl Resources {
         let rules = self.authenticator.as_ref().and_then(|known| known.rules());
         let snapshot = self.metadata.resources()?;
         let assumed = Principal::assumed(&user, None, rules, &snapshot);
-        let projects = snapshot.projects().filter_map(|(entry, project)| {
-            let memberships = assumed.standing()?.memberships(project);
-            let role = memberships.map(Member::role).max()?;
-            Some((entry.name().to_owned(), role_name(role)))
-        });
+        let projects = snapshot
+            .in_effect()
+            .projects()
+            .filter_map(|(entry, project)| {
+                let memberships = assumed.standing()?.memberships(project);
+                let role = memberships.map(Member::role).max()?;
+                Some((entry.name().to_owned(), role_name(role)))
+            });
         Ok(Rights {
             role: assumed.role(),
             projects: projects.collect(),

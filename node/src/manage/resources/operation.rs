@@ -4,6 +4,7 @@ use roadstead_proto::rpc::resources::{Kind, ProjectRole};
 
 use super::ResourceError;
 use crate::auth::Principal;
+use crate::base::review;
 use crate::config::resources::{ROBOT_AS_OWNER, role_name};
 use crate::config::{ROBOT_PREFIX, Role};
 
@@ -163,7 +164,8 @@ pub(crate) fn require(
     if is_robot && project.is_some() && matches!(others, Others::Members(ProjectRole::Owner)) {
         reason = format!("{reason}, and {ROBOT_AS_OWNER}");
     }
-    Err(ResourceError::Forbidden(reason))
+    let withheld = principal.withheld();
+    Err(ResourceError::Forbidden(review::explain(withheld, reason)))
 }
 
 /// Like [`require`], but reports a project that the principal cannot see as missing.

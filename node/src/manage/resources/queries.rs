@@ -187,7 +187,7 @@ impl Resources {
         let memberships = principal
             .standing()
             .into_iter()
-            .flat_map(|it| it.memberships(project));
+            .flat_map(|it| it.memberships(it.resources.project(name).unwrap_or(project)));
         Ok(Summary {
             name: name.to_owned(),
             description: project.description.clone(),

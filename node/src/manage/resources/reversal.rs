@@ -1,4 +1,6 @@
 //! Names the settings that a restore takes back, and those of them that widen access.
+//!
+//! `roadstead_cluster::metadata::review` reads these sentences in order to withhold what they name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -184,8 +186,17 @@ impl Reversal {
                     widen("can log in".to_owned());
                 }
                 for grant in &robot.grants {
-                    if !matches!(before, Some(Spec::Robot(it)) if it.grants.contains(grant)) {
-                        widen(format!("grant {}", show_grant(grant)));
+                    let mut added = grant.clone();
+                    if let Some(Spec::Robot(before)) = before {
+                        let known = before
+                            .grants
+                            .iter()
+                            .filter(|it| it.repository == grant.repository);
+                        let known = Vec::from_iter(known.flat_map(|it| &it.actions));
+                        added.actions.retain(|action| !known.contains(&action));
+                    }
+                    if !added.actions.is_empty() {
+                        widen(format!("grant {}", show_grant(&added)));
                     }
                 }
             }
@@ -198,28 +209,34 @@ impl Reversal {
 
     fn project(&mut self, label: &str, before: &Project, after: &Project) {
         if after.visibility > before.visibility {
+            let latest = match before.visibility() {
+                Visibility::Private => String::new(),
+                latest => format!(" instead of {}", visibility_name(latest)),
+            };
             self.widened.push(format!(
-                "{label}: visibility {}",
+                "{label}: visibility {}{latest}",
                 visibility_name(after.visibility())
             ));
         }
         for member in &after.members {
-            let includes = |it: &Member| {
+            let covers = |it: &&Member| {
                 (&it.user, &it.group) == (&member.user, &member.group)
-                    && it.role >= member.role
                     && (it.repositories.is_empty() || it.repositories == member.repositories)
             };
-            if !before.members.iter().any(includes) {
+            let latest = before.members.iter().filter(covers).map(Member::role).max();
+            if latest < Some(member.role()) {
+                let latest = latest.map(|role| format!(" instead of {}", role_name(role)));
                 let kind = if member.user.is_empty() {
                     "group"
                 } else {
                     "member"
                 };
                 self.widened.push(format!(
-                    "{label}: {kind} {}{} as {}",
+                    "{label}: {kind} {}{} as {}{}",
                     member.user,
                     member.group,
-                    role_name(member.role())
+                    role_name(member.role()),
+                    latest.unwrap_or_default()
                 ));
             }
         }
@@ -262,17 +279,19 @@ impl Reversal {
             ))
         };
         missing(&before.signatures, &after.signatures)
+            .filter(|it| !it.audit)
             .for_each(|it| lost("signatures", &it.repositories));
         missing(&before.vulnerabilities, &after.vulnerabilities)
+            .filter(|it| !it.audit)
             .for_each(|it| lost("vulnerabilities", &it.repositories));
         missing(&before.minimum_age, &after.minimum_age)
+            .filter(|it| !it.audit)
             .for_each(|it| lost("minimumage", &it.repositories));
         missing(&before.immutability, &after.immutability)
             .for_each(|it| lost("immutability", &it.repositories));
-        let unblocked = before
-            .blocklist
-            .iter()
-            .filter(|rule| after.blocklist.iter().all(|it| it.digest != rule.digest));
+        let unblocked = before.blocklist.iter().filter(|rule| {
+            !rule.audit && after.blocklist.iter().all(|it| it.digest != rule.digest)
+        });
         found.extend(unblocked.map(|it| format!("no longer blocks {}", it.digest)));
         self.widened
             .extend(found.iter().map(|it| format!("{label}: {it}")));

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::io;
 
 use roadstead_cluster::metadata::carry::{self, Amendment};
-use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::metadata::{Fault, View, review};
 use roadstead_cluster::{Replay, milliseconds, unix_ms};
 
 use super::absent_signatures::{self, States};
-use super::limits::{REVIEW_ITEMS_MAX, archive_silence};
+use super::limits::{archive_silence, review_items_max};
 use super::signatures::{self, Deleted};
 use crate::base::error::with_causes;
 use crate::base::integrity::divergence;
@@ -160,6 +160,8 @@ impl Later {
                     .map(|it| format!("undone: {it}")),
             );
         } else if self.was_rewound && !carried.is_empty() {
+            let secrets = carried.iter().filter(|it| review::is_secret(it));
+            (reversal.widened).extend(secrets.map(|it| format!("carried forward again: {it}")));
             reversal.widened.push(
                 "the passwords and secrets that an earlier `--rewind-all` had undone are carried \
                  forward again; if an intruder set them, repeat this restore with `--rewind-all`"
@@ -227,18 +229,16 @@ impl Later {
                 .cloned()
                 .chain(self.warning()),
         );
-        let omitted = items.len().saturating_sub(REVIEW_ITEMS_MAX);
-        let mut items = Vec::from_iter(items.into_iter().take(REVIEW_ITEMS_MAX));
-        items.extend(
-            (omitted > 0).then(|| format!("and {omitted} more, which the restore has printed")),
-        );
-        if items.is_empty() {
-            return Ok(false);
+        let items = review::shorten(&items, review_items_max());
+        let has_items = !items.is_empty();
+        // The restored state may have a review of its own, which was accepted later.
+        if has_items || !state.read(carry::review)?.items.is_empty() {
+            state.amend(|it| {
+                it.request_review(items);
+                Ok(())
+            })?;
         }
-        state.amend(|it| {
-            it.request_review(items);
-            Ok(true)
-        })
+        Ok(has_items)
     }
 }
 

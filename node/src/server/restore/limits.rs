@@ -22,4 +22,6 @@ pub(super) const TAGS_NAMED: usize = 10_000;
 pub(super) const REPOSITORIES_NAMED: usize = 5;
 
 /// Maximum number of items that are stored for review. The restore prints all of them.
-pub(super) const REVIEW_ITEMS_MAX: usize = 5_000;
+pub(super) fn review_items_max() -> usize {
+    bound("ROADSTEAD_REVIEW_ITEMS", 5_000) as usize
+}

@@ -364,11 +364,15 @@ pub(crate) fn ask<'a>(
 
 impl Breach {
     pub(super) fn of(rule: &Rule, repository: &str, violation: &Violation) -> Self {
+        let (check, remedy) = match rule.is_review() {
+            true => ("restore", "Ask an administrator to review the restore."),
+            false => (rule.check().as_str(), remedy(rule.check(), violation)),
+        };
         Self {
-            check: rule.check().as_str(),
+            check,
             result: outcome_of(rule, violation),
             reason: violation.reason(),
-            remedy: remedy(rule.check(), violation),
+            remedy,
             platform: None,
             manifest: None,
             rule: rule.describe(repository),

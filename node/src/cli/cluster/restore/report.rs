@@ -235,7 +235,10 @@ fn next_steps(config: &NodeConfig, outcome: &Outcome, is_rehearsal: bool) -> Vec
         steps.push("Push rules send nothing until you run `roadstead replication resume`.");
     }
     if outcome.preview.awaits_review {
-        steps.push("Before you let clients connect, run `roadstead cluster review-restore` and withdraw the access that is unwanted.");
+        steps.push(
+            "The access and the images that `roadstead cluster review-restore` lists are withheld. \
+             Withdraw what is unwanted, then run `roadstead cluster review-restore --accept`.",
+        );
     }
     if outcome.preview.is_paused {
         steps.push("Garbage collection stays paused until you run `roadstead gc resume`.");
