@@ -234,7 +234,6 @@ fn a_revocation_between_two_restores_stays() {
     admin(&registry, "robot delete b").expect_exit(0);
     restore(&mut registry, "backup", 0);
     restore(&mut registry, &newer, 0);
-    accept(&registry);
     assert_eq!(statuses(&registry, &robots), [200, 401]);
 }
 
