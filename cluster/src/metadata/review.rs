@@ -248,6 +248,7 @@ fn undone(carried: &str) -> Option<Item<'_>> {
         between(subject, "session ", " of ").or(between(subject, "personal token ", " of "));
     Some(match change {
         "newer scan verdict" | "newer scan verdicts" => Item::Verdicts,
+        "identity provider's refusal" => Item::Login(subject.to_owned()),
         "binding" => {
             let user = subject.strip_suffix(" to its OpenID Connect subject")?;
             Item::Login(user.to_owned())

@@ -35,6 +35,10 @@ fn credentials_are_recognized() {
         ),
         ("undone: the disabling of user sid", login("sid")),
         (
+            "undone: the identity provider's refusal of oidc:al",
+            login("oidc:al"),
+        ),
+        (
             "undone: the binding of oidc:a of b to its OpenID Connect subject",
             login("oidc:a of b"),
         ),
