@@ -37,7 +37,7 @@ impl Algorithm {
     }
 
     /// Returns the number of hexadecimal digits in the encoded part.
-    pub fn hex_digits(self) -> usize {
+    pub(crate) fn hex_digits(self) -> usize {
         match self {
             Self::Sha256 => 64,
             Self::Sha512 => 128,

@@ -1,16 +1,16 @@
 //! Limits on names, tags, digests, media types and manifests, with the reason for each.
 
 /// Maximum length of a digest in bytes: `sha512:` and 128 hexadecimal digits.
-pub const DIGEST_BYTES_MAX: usize = 7 + 128;
+pub(crate) const DIGEST_BYTES_MAX: usize = 7 + 128;
 
 /// Maximum length of a tag in bytes, from the specification's grammar.
-pub const TAG_BYTES_MAX: usize = 128;
+pub(crate) const TAG_BYTES_MAX: usize = 128;
 
 /// Maximum length of a repository name in bytes, as in Distribution and OCI clients.
 pub const NAME_BYTES_MAX: usize = 255;
 
 /// Maximum length of a media type in bytes. RFC 6838 allows 127 on each side of the slash.
-pub const MEDIA_TYPE_BYTES_MAX: usize = 255;
+pub(crate) const MEDIA_TYPE_BYTES_MAX: usize = 255;
 
 /// Maximum JSON nesting depth. Real manifests have about five levels.
 pub const NESTING_MAX: usize = 100;

@@ -54,7 +54,7 @@ impl MediaType {
 
     /// Returns whether layers of this type are stored elsewhere, so that they may never be pushed
     /// to the registry.
-    pub fn is_non_distributable(&self) -> bool {
+    pub(crate) fn is_non_distributable(&self) -> bool {
         self.0
             .starts_with("application/vnd.oci.image.layer.nondistributable.v1.")
             || *self.0 == *"application/vnd.docker.image.rootfs.foreign.diff.tar.gzip"

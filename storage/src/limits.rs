@@ -9,11 +9,11 @@ pub const KEY_BYTES_MAX: usize = 1024;
 
 /// Maximum size of a checkpoint payload in bytes. It fits the list of all 10,000 parts of an S3
 /// upload.
-pub const PAYLOAD_BYTES_MAX: usize = 1024 * 1024;
+pub(crate) const PAYLOAD_BYTES_MAX: usize = 1024 * 1024;
 
 /// Upper bound on the size of a marker in bytes. A larger object under the marker's key is not a
 /// marker.
-pub const MARKER_BYTES_MAX: u64 = 4096;
+pub(crate) const MARKER_BYTES_MAX: u64 = 4096;
 
 /// Maximum size of a reader's chunks in bytes: large enough to amortize the handoff to the blocking
 /// pool, and small enough for every reader to hold two.
@@ -77,14 +77,15 @@ pub const BUFFER_BYTES_DEFAULT: u64 = 256 << 20;
 /// Maximum part size in bytes. S3 accepts five times as much, but parts are buffered in memory.
 pub(crate) const PART_BYTES_MAX: u64 = 1 << 30;
 
-/// The part size doubles after this many parts, so that 10,000 parts hold [`OBJECT_BYTES_MAX`].
+/// The part size doubles after this many parts, so that 10,000 parts hold `OBJECT_BYTES_MAX`.
 pub(crate) const PART_GROWTH_NUMBERS: u32 = 700;
 
 /// Highest part number. This is the S3 limit.
 pub(crate) const PART_NUMBER_MAX: u32 = 10_000;
 
 /// Maximum object size in bytes. This is the S3 limit.
-pub const OBJECT_BYTES_MAX: u64 = 5 << 40;
+#[cfg(test)]
+pub(crate) const OBJECT_BYTES_MAX: u64 = 5 << 40;
 
 /// Parts of one upload that are sent concurrently to hide the store's latency. More would let one
 /// upload use the whole memory budget.

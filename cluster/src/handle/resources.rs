@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, OnceLock};
 use arc_swap::ArcSwap;
 
 use super::Metadata;
-use super::group::until;
 use crate::error::Error;
 use crate::metadata::resources::{self, Snapshot};
 use crate::metadata::review::Withheld;
@@ -80,18 +79,5 @@ impl Metadata {
                 std::future::pending().await
             }
         }
-    }
-
-    /// Waits until this node's resources have another revision than `revision`.
-    ///
-    /// # Errors
-    /// As [`Self::resources`], or [`Error::Stopped`] once Raft has stopped.
-    pub async fn resources_after(&self, revision: u64) -> Result<Arc<Snapshot>, Error> {
-        let changed = until(self.raft.data_metrics(), |_| {
-            let current = self.read_rows(|view| resources::revision(view));
-            (!current.is_ok_and(|it| it == revision)).then_some(())
-        });
-        changed.await?;
-        self.resources()
     }
 }

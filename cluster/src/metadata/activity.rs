@@ -21,7 +21,7 @@ pub fn of<V: View + ?Sized>(view: &V, repository: &str, digest: &str) -> Result<
 
 /// Returns the cluster time before which pulls are unknown. Any manifest may have been pulled until
 /// then.
-pub fn recorded_since_ms<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
+pub(crate) fn recorded_since_ms<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
     Ok(view
         .row(&keys::policy::pulls_since())?
         .unwrap_or_default()
@@ -29,7 +29,7 @@ pub fn recorded_since_ms<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
 }
 
 /// Returns how far a recorded pull time may lag behind the last pull under this policy.
-pub fn pull_resolution_ms(policy: &Policy) -> u64 {
+pub(crate) fn pull_resolution_ms(policy: &Policy) -> u64 {
     let windows = policy
         .retention
         .iter()

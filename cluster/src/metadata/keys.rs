@@ -56,7 +56,7 @@ const BODY_SEPARATOR: u8 = 1;
 /// Returns the first `PARTS` text parts of `key`, including the separator after each, or `None` if
 /// the key has too few separators. The count is a const parameter because RocksDB accepts only
 /// closures that capture nothing.
-pub fn first_parts<const PARTS: usize>(key: &[u8]) -> Option<&[u8]> {
+pub(crate) fn first_parts<const PARTS: usize>(key: &[u8]) -> Option<&[u8]> {
     let mut separators = (0..key.len()).filter(|at| key[*at] == SEPARATOR);
     let last = separators.nth(PARTS - 1)?;
     Some(&key[..=last])
@@ -234,7 +234,7 @@ pub fn manifests(repository: &str) -> Prefix<state::Manifest> {
 }
 
 /// Returns the prefix of a repository's manifests whose digests begin with `start`.
-pub fn manifests_beginning(repository: &str, start: &str) -> Prefix<state::Manifest> {
+pub(crate) fn manifests_beginning(repository: &str, start: &str) -> Prefix<state::Manifest> {
     Prefix::new(Table::Manifests, join([repository, start]))
 }
 
@@ -287,7 +287,7 @@ pub fn committed(upload: &str, digest: &str) -> Key<state::Committed> {
 }
 
 /// Returns the prefix of all records of committed uploads.
-pub fn all_committed() -> Prefix<state::Committed> {
+pub(crate) fn all_committed() -> Prefix<state::Committed> {
     Prefix::new(Table::Committed, Vec::new())
 }
 
@@ -365,7 +365,7 @@ pub fn unheld(since_ms: u64, repository: &str, digest: &str) -> Key<state::Prese
 }
 
 /// Returns the prefix of all queued unheld manifests, which are ordered oldest first.
-pub fn all_unheld() -> Prefix<state::Presence> {
+pub(crate) fn all_unheld() -> Prefix<state::Presence> {
     Prefix::new(Table::Unheld, Vec::new())
 }
 
@@ -378,7 +378,7 @@ pub fn reclaimable(since_ms: u64, object_key: &str) -> Key<state::Presence> {
 }
 
 /// Returns the prefix of all reclaimed objects, which are ordered oldest first.
-pub fn all_reclaimable() -> Prefix<state::Presence> {
+pub(crate) fn all_reclaimable() -> Prefix<state::Presence> {
     Prefix::new(Table::Reclaimable, Vec::new())
 }
 
@@ -389,7 +389,7 @@ pub fn request(node: u64, boot: u64, serial: u64) -> Key<Response> {
 }
 
 /// Returns the boot and serial numbers in a request key.
-pub fn request_parts(key: &[u8]) -> Option<(u64, u64)> {
+pub(crate) fn request_parts(key: &[u8]) -> Option<(u64, u64)> {
     let (_node, rest) = split_number(key)?;
     let (boot, rest) = split_number(rest)?;
     let (serial, _) = split_number(rest)?;
@@ -447,7 +447,7 @@ pub fn removed(period: u64, repository: &str, digest: &str) -> Key<state::Counte
 }
 
 /// Returns the prefix of all records of removals.
-pub fn all_removed() -> Prefix<state::Counter> {
+pub(crate) fn all_removed() -> Prefix<state::Counter> {
     Prefix::new(Table::Counters, join_prefix(["removed"]))
 }
 
@@ -498,7 +498,7 @@ pub fn trimmed_events() -> Key<state::Counter> {
 
 /// Returns the key of the number of events missing between the oldest and the newest one. Feature
 /// level 3.
-pub fn evicted_events() -> Key<state::Counter> {
+pub(crate) fn evicted_events() -> Key<state::Counter> {
     counter("evicted_events")
 }
 
@@ -522,7 +522,7 @@ pub fn tag_change_sequence(key: &[u8]) -> u64 {
 }
 
 /// Returns the prefix of a tag's changes, which are ordered newest first.
-pub fn tag_changes(repository: &str, tag: &str) -> Prefix<state::Presence> {
+pub(crate) fn tag_changes(repository: &str, tag: &str) -> Prefix<state::Presence> {
     Prefix::new(Table::TagHistory, join_prefix([repository, tag]))
 }
 

@@ -34,17 +34,17 @@ pub const CONTENTS_PER_DELETION_STEP: usize = 1_024;
 pub const LINKS_PER_DELETION_STEP: usize = 256;
 
 /// Referencing manifests that a refused blob deletion lists, as documented for the HTTP response.
-pub const REFERENCES_NAMED_MAX: usize = 10;
+pub(crate) const REFERENCES_NAMED_MAX: usize = 10;
 
 /// Recorded responses that one command drops, counted separately for earlier boots and the current
 /// one. A command adds one response, so any limit above one lets the table shrink.
-pub const REQUESTS_DROPPED_MAX: usize = 16;
+pub(crate) const REQUESTS_DROPPED_MAX: usize = 16;
 
 /// Commit records that one commit examines and, if they have expired, drops.
-pub const COMMITTED_SWEPT_MAX: usize = 4;
+pub(crate) const COMMITTED_SWEPT_MAX: usize = 4;
 
 /// How long the record of a committed upload is kept, in milliseconds.
-pub const COMMITTED_FOR_MS: u64 = 60 * 60 * 1000;
+pub(crate) const COMMITTED_FOR_MS: u64 = 60 * 60 * 1000;
 
 /// User accounts in a cluster.
 pub const ACCOUNTS_MAX: u64 = 100_000;
@@ -56,7 +56,7 @@ pub const ACCOUNT_SESSIONS_MAX: usize = 16;
 pub const ACCOUNT_TOKENS_MAX: usize = 32;
 
 /// Bytes in a command that changes an account, most of which are group names.
-pub const ACCOUNT_CHANGE_BYTES_MAX: usize = 64 << 10;
+pub(crate) const ACCOUNT_CHANGE_BYTES_MAX: usize = 64 << 10;
 
 /// Robot accounts in a cluster.
 pub const ROBOTS_MAX: u64 = 10_000;
@@ -83,7 +83,7 @@ pub const RESOURCE_CHANGES_MAX: usize = 20_000;
 pub const RESOURCE_JOURNAL_LENGTH: u64 = 64;
 
 /// Encoded bytes of a published signing key, including its ID and algorithm.
-pub const SIGNING_KEY_BYTES_MAX: usize = 4_096;
+pub(crate) const SIGNING_KEY_BYTES_MAX: usize = 4_096;
 
 /// Events that one trim removes.
 pub const EVENTS_PER_TRIM: usize = 1_024;
@@ -98,7 +98,7 @@ pub(crate) const PULL_RULES_PER_ROW: usize = 8;
 pub const DELIVERIES_MAX: usize = 20;
 
 /// Encoded bytes of a notice that a node proposes.
-pub const NOTICE_BYTES_MAX: usize = 8 << 10;
+pub(crate) const NOTICE_BYTES_MAX: usize = 8 << 10;
 
 /// Manifests whose first sighting is remembered beyond their removal.
 pub(crate) const SIGHTINGS_MAX: u64 = 1_000_000;
@@ -113,7 +113,7 @@ pub const POLICY_BYTES_MAX: usize = 1 << 20;
 pub const PREFIX_DEPTH_MAX: usize = 8;
 
 /// Rows that one step of the usage backfill visits.
-pub const ROWS_PER_BACKFILL_STEP: usize = 256;
+pub(crate) const ROWS_PER_BACKFILL_STEP: usize = 256;
 
 /// Rows that a scan of a whole repository reads at a time.
 pub const ROWS_PER_SCAN: usize = 256;
@@ -123,27 +123,27 @@ pub(crate) const ROWS_PER_WALK: usize = 512;
 pub(crate) const ROWS_AFTER_SKIP: usize = 32;
 
 /// Tags that a deletion examines for immutable ones. If it affects more, it is refused.
-pub const IMMUTABILITY_TAGS_MAX: usize = 100_000;
+pub(crate) const IMMUTABILITY_TAGS_MAX: usize = 100_000;
 
 /// Parent indexes that a manifest's deletion examines for immutable tags. If there are more, it is
 /// refused.
-pub const IMMUTABILITY_INDEXES_MAX: usize = 10_000;
+pub(crate) const IMMUTABILITY_INDEXES_MAX: usize = 10_000;
 
 /// Age at which a recorded pull time is refreshed, unless a retention rule needs a finer one.
 pub const PULL_RESOLUTION_MS: u64 = 10 * 60 * 1_000;
 
 /// How long a removal makes manifests that name the removed content fail, in milliseconds.
-pub const REMOVED_FOR_MS: u64 = 24 * 60 * 60 * 1_000;
+pub(crate) const REMOVED_FOR_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// Expired records of removals that one command drops.
-pub const REMOVED_PER_TRIM: usize = 512;
+pub(crate) const REMOVED_PER_TRIM: usize = 512;
 
 /// Rows after which a command that restores, purges or expires trash ends. Its last image may exceed
 /// the limit.
-pub const TRASH_ROWS_PER_STEP: usize = 1_024;
+pub(crate) const TRASH_ROWS_PER_STEP: usize = 1_024;
 
 /// Manifests and attached tags of one image that are restored together.
-pub const TRASH_PARTS_MAX: usize = 16_384;
+pub(crate) const TRASH_PARTS_MAX: usize = 16_384;
 
 /// Bytes in the description of a repository.
 pub const DESCRIPTION_BYTES_MAX: usize = 32 << 10;
@@ -152,19 +152,19 @@ pub const DESCRIPTION_BYTES_MAX: usize = 32 << 10;
 pub const IN_USE_SOURCES_MAX: usize = 1_024;
 
 /// Digests that one command adds to or removes from a source.
-pub const IN_USE_IMAGES_PER_STEP: usize = 2_048;
+pub(crate) const IN_USE_IMAGES_PER_STEP: usize = 2_048;
 
 /// Digests that one source protects. During a report, it may have twice as many.
 pub const IN_USE_IMAGES_MAX: usize = 250_000;
 
 /// Kinds of scanners whose databases are tracked.
-pub const SCANNERS_MAX: usize = 8;
+pub(crate) const SCANNERS_MAX: usize = 8;
 
 /// How long after its last request a worker counts as active, in milliseconds.
 pub const SCANNER_SEEN_MS: u64 = 2 * 60 * 1_000;
 
 /// Bytes of the encoded findings of one image. A scan with more fails.
-pub const SCAN_FINDINGS_BYTES_MAX: usize = 256 << 10;
+pub(crate) const SCAN_FINDINGS_BYTES_MAX: usize = 256 << 10;
 
 /// Bytes of the encoded aliases and package names of one image. A scan with more fails.
 pub(crate) const SCAN_DETAILS_BYTES_MAX: usize = 512 << 10;
@@ -188,25 +188,25 @@ pub(crate) const SCAN_NOTICE_ITEMS_MAX: usize = 32;
 pub(crate) const SCAN_POSTPONED_MAX_MS: u64 = 15 * 60 * 1_000;
 
 /// Bytes of manifests after which a step of the scan queue's sweep ends.
-pub const SCAN_SWEEP_BYTES: u64 = 4 << 20;
+pub(crate) const SCAN_SWEEP_BYTES: u64 = 4 << 20;
 
 /// Manifests below one index whose scans are read or requested.
-pub const SCAN_PLATFORMS_MAX: usize = 1_024;
+pub(crate) const SCAN_PLATFORMS_MAX: usize = 1_024;
 
 /// Indexes above one manifest that are examined for tags and workloads.
-pub const SCAN_INDEXES_MAX: usize = 256;
+pub(crate) const SCAN_INDEXES_MAX: usize = 256;
 
 /// Expired leases that one request for a job returns to the queue.
-pub const SCAN_EXPIRIES_PER_LEASE: usize = 16;
+pub(crate) const SCAN_EXPIRIES_PER_LEASE: usize = 16;
 
 /// Consecutive leases that may expire before the scan counts as failed.
-pub const SCAN_LOST_LEASES_MAX: u32 = 3;
+pub(crate) const SCAN_LOST_LEASES_MAX: u32 = 3;
 
 /// The delay before the first retry of a failed scan, in milliseconds.
 pub const SCAN_RETRY_MIN_MS: u64 = 30 * 1_000;
 
 /// The longest delay before a retry of a failed scan, in milliseconds.
-pub const SCAN_RETRY_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
+pub(crate) const SCAN_RETRY_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// The blobs that no manifest references yet may take this many times a quota.
 pub(crate) const PENDING_QUOTA_FACTOR: u64 = 2;

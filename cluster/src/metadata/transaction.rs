@@ -61,7 +61,7 @@ impl<'a, V: View + ?Sized> Transaction<'a, V> {
     }
 
     /// Removes a row whose key came from a scan.
-    pub fn delete_raw(&mut self, table: Table, key: Vec<u8>) {
+    pub(crate) fn delete_raw(&mut self, table: Table, key: Vec<u8>) {
         self.change(table, key, None);
     }
 

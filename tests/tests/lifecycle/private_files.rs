@@ -9,11 +9,15 @@ use roadstead_tests::release::{back_up, restore};
 use roadstead_tests::{Registry, Setup};
 
 fn mode(path: &Path) -> u32 {
-    fs::metadata(path).unwrap().permissions().mode() & 0o7777
+    fs::metadata(path)
+        .expect("the path exists")
+        .permissions()
+        .mode()
+        & 0o7777
 }
 
 fn set_mode(path: &Path, mode: u32) {
-    fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+    fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("the path exists");
 }
 
 fn archive(registry: &Registry) -> PathBuf {

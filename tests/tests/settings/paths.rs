@@ -27,7 +27,7 @@ fn audit(registry: &Registry) -> String {
 fn target(registry: &Registry, receiver: &Receiver, tag: &str) -> String {
     push(&registry.client(), "app", tag);
     tags_until(receiver, tag);
-    receiver.deliveries().pop().unwrap().target
+    receiver.deliveries().pop().expect("a delivery").target
 }
 
 #[test]

@@ -40,12 +40,12 @@ pub fn counted(digest: &str, repository: &str) -> Key<state::Counter> {
 }
 
 /// Returns the repository in a [`counted`] key.
-pub fn counted_repository(key: &[u8]) -> String {
+pub(crate) fn counted_repository(key: &[u8]) -> String {
     super::last_part(key.strip_suffix(b"/").unwrap_or(key))
 }
 
 /// Returns the key prefix of the repositories under `prefix` for which a blob counts.
-pub fn counted_under(digest: &str, prefix: &str) -> Prefix<state::Counter> {
+pub(crate) fn counted_under(digest: &str, prefix: &str) -> Prefix<state::Counter> {
     match prefix {
         "" => Prefix::new(Table::Counted, join_prefix([digest])),
         prefix => Prefix(counted(digest, prefix)),
@@ -58,12 +58,12 @@ pub fn activity(repository: &str, digest: &str) -> Key<state::Activity> {
 }
 
 /// Returns the prefix of the activity of a repository's manifests.
-pub fn activity_in(repository: &str) -> Prefix<state::Activity> {
+pub(crate) fn activity_in(repository: &str) -> Prefix<state::Activity> {
     Prefix::new(Table::Activity, join_prefix([repository]))
 }
 
 /// Returns the prefix of the contents of a repository's manifests.
-pub fn contents_in(repository: &str) -> Prefix<state::Contents> {
+pub(crate) fn contents_in(repository: &str) -> Prefix<state::Contents> {
     Prefix::new(Table::Contents, join_prefix([repository]))
 }
 

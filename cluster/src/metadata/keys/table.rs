@@ -164,7 +164,7 @@ impl Table {
     }
 
     /// Returns the tables that column families are named after.
-    pub fn homes() -> impl Iterator<Item = Self> {
+    pub(crate) fn homes() -> impl Iterator<Item = Self> {
         Self::ALL.into_iter().filter(|table| table.home() == *table)
     }
 
@@ -219,15 +219,9 @@ impl Table {
         }
     }
 
-    /// Returns whether the table is a queue, whose rows are both read and deleted at the front. The
-    /// storage engine should compact its tombstones promptly, because every scan has to skip them.
-    pub fn is_queue(self) -> bool {
-        matches!(self, Self::Candidates | Self::Reclaimable | Self::Unheld)
-    }
-
     /// Returns the key prefix by which existence checks search the table, if any. The storage
     /// engine can build a prefix filter on it.
-    pub fn filter_prefix(self) -> Option<FilterPrefix> {
+    pub(crate) fn filter_prefix(self) -> Option<FilterPrefix> {
         match self {
             Self::LinkedIn => Some(FilterPrefix::One),
             Self::References | Self::Referrers | Self::TaggedBy => Some(FilterPrefix::Two),

@@ -101,8 +101,10 @@ impl Pass {
         else {
             return Ok(0);
         };
-        let mut facts = Facts::default();
-        facts.ignores_restores = true;
+        let facts = Facts {
+            ignores_restores: true,
+            ..Facts::default()
+        };
         let later = self.informed_plan(name, &rule, facts).await?;
         Ok(later.expired.len().saturating_sub(plan.expired.len()) as u64)
     }
