@@ -6,7 +6,7 @@
 - name: Require a quorum
   ansible.builtin.assert:
     that: roadstead_remover != ''
-    fail_msg: No other node has a quorum. Start the nodes, or see docs/guides/backup.md#recover-from-quorum-loss
+    fail_msg: No other node has a quorum. Start the nodes, or see docs/guides/recovery.md#a-lost-quorum
     quiet: true
 
 - name: Require a known node
