@@ -69,9 +69,12 @@ use roadstead_cluster::conditions::Board;
 use self::limits::{FREED_BYTES_KEPT, LARGE_BUFFER_BYTES};
 use self::resources::{kinds, members};
 use crate::auth::Backend;
+use crate::auth::enforcement;
 use crate::base::error::with_causes;
 use crate::base::format;
-use crate::config::{ConfigError, LoadedConfig, NodeConfig, UnknownKeys, policy_document};
+use crate::config::{
+    ConfigError, DataDirectory, LoadedConfig, NodeConfig, UnknownKeys, policy_document,
+};
 use crate::content::registry::Policy;
 use crate::exchange::notifications::Endpoints;
 use crate::server::{self, Stopped};
@@ -89,7 +92,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a registry node. Defaults to 127.0.0.1:5000 with data in ./data.
+    /// Run a node. Defaults to 127.0.0.1:5000 with data in ./data.
     Serve {
         /// Configuration file in CNCF Distribution format.
         config: Option<PathBuf>,
@@ -368,6 +371,11 @@ fn check(path: Option<PathBuf>) -> ExitCode {
     if let Err(error) = Endpoints::new(&loaded.config.notifications) {
         print_error(&with_causes(&error));
         return ExitCode::from(3);
+    }
+    if let DataDirectory::At(datadir) = &loaded.config.cluster.data
+        && enforcement::has_lost_rules(&loaded.config, datadir)
+    {
+        print_warning(enforcement::MISSING_RULES);
     }
     for step in upgrade_steps::pending(&loaded) {
         print_note(&format!("upgrade from 0.6: {step}"));

@@ -1,4 +1,5 @@
-//! Keeps a node without authentication settings from serving a registry that has required a login.
+//! Keeps a node without authentication settings from serving a registry that has required a login, and
+//! one without access rules from serving a registry that has had them.
 //!
 //! A node decides once, when it starts. Nodes that are already running therefore keep serving while
 //! authentication is enabled node by node.
@@ -30,6 +31,14 @@ pub(crate) const NO_SETTINGS: &str = "{}";
 
 /// Its record of a login that has neither an `access` section nor an htpasswd file to show.
 pub(crate) const LOGIN_REQUIRED: &str = r#"{"login":true}"#;
+
+const MISSING_LOGIN: &str = "the cluster requires authentication, but this node has none and serves \
+    nothing; restore its `auth` and `access` settings, or set `auth: none` to admit everyone, and \
+    restart it";
+
+pub(crate) const MISSING_RULES: &str = "the registry has had access rules, and a node without them \
+    serves nothing, because every user could change every repository; restore the `access` section, \
+    or write one with a rule for `users: [\"*\"]`";
 
 /// How a configuration authenticates clients.
 pub(crate) fn configured(config: &NodeConfig) -> Authentication {
@@ -70,18 +79,29 @@ pub(crate) async fn may_serve(
         return Ok(true);
     }
     let authentication = configured(config);
-    let is_missing =
-        authentication == Authentication::Unset && has_required_login(datadir, metadata).await?;
+    let (is_missing, problem) = match authentication {
+        Authentication::Unset => (has_required_login(datadir, metadata).await?, MISSING_LOGIN),
+        Authentication::Htpasswd => {
+            let resources = metadata.resources().map_err(|error| with_causes(&error))?;
+            let has_projects = resources.projects().next().is_some();
+            (
+                has_projects || has_lost_rules(config, datadir),
+                MISSING_RULES,
+            )
+        }
+        _ => (false, ""),
+    };
     remember(datadir, is_missing || is_enforced(authentication));
     if is_missing {
         metadata.board().facts().authentication = Authentication::Missing;
-        tracing::error!(
-            "the cluster requires authentication, but this node has none and serves nothing; \
-             restore its `auth` and `access` settings, or set `auth: none` to admit everyone, and \
-             restart it"
-        );
+        tracing::error!("{problem}");
     }
     Ok(!is_missing)
+}
+
+/// Whether a node that has used access rules, which leave a signing key, now has only passwords.
+pub(crate) fn has_lost_rules(config: &NodeConfig, datadir: &Path) -> bool {
+    configured(config) == Authentication::Htpasswd && datadir.join(KEY_FILE).exists()
 }
 
 /// The marker outlasts the entries of the audit log, which in turn reach a restored node and one

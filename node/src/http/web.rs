@@ -4,10 +4,12 @@ pub(super) mod audit;
 pub(super) mod console;
 pub(super) mod content;
 mod failure;
+mod forwarded;
 pub(super) mod overview;
 pub(super) mod projects;
 pub(super) mod webhooks;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use actix_web::HttpRequest;
@@ -36,6 +38,8 @@ pub(crate) struct Web {
     pub(crate) admin: Gateway,
     /// Set without a login and `ui.enabled`. A proxy may then be the only guard, and cover only `/v2`.
     pub(crate) refuses_proxies: bool,
+    /// `None` for a Unix socket.
+    pub(crate) listener: Option<SocketAddr>,
 }
 
 impl Web {
@@ -47,10 +51,13 @@ impl Web {
         let path = || request.path().chars().take(QUOTED_PATH_MAX).collect();
         let web = shared.web.as_ref();
         let web = web.ok_or_else(|| RegistryError::PathUnknown(path()))?;
-        if web.refuses_proxies && shared.guard.is_proxied(request) {
+        let is_forwarded = |listener| forwarded::is_for_another_address(request, listener);
+        if web.refuses_proxies
+            && (shared.guard.is_proxied(request) || web.listener.is_some_and(is_forwarded))
+        {
             return Err(RegistryError::denied(
                 "this registry has no login, so its web UI and JSON API refuse requests through a \
-                 proxy; configure `auth`, or set `ui.enabled: true`",
+                 proxy or a forwarded port; configure `auth`, or set `ui.enabled: true`",
             ));
         }
         Ok(web)

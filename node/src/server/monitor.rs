@@ -214,7 +214,7 @@ impl Monitor {
 /// A node with damaged files keeps running, so that it can report them.
 fn add_damage(damage: &str, found: &mut Found) {
     let cause = format!("its metadata is damaged: {damage}");
-    let remedy = "check the metadata disk, and replace the node (docs/guides/operations.md); \
+    let remedy = "check the metadata disk, and replace the node (docs/guides/recovery.md); \
         recover a single node with `roadstead cluster restore`. A restart repairs nothing";
     found.add(&NODE_FAILED, THIS_NODE, cause).remedy = remedy.to_owned();
 }

@@ -289,6 +289,7 @@ impl Serving {
             resources,
             store,
             refuses_proxies: http_guard.authenticator.is_none() && !config.ui.is_explicit,
+            listener: listeners.http.address(),
         });
         let shared = Arc::new(
             shared

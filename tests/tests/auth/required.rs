@@ -64,6 +64,47 @@ fn only_auth_none_opens_a_registry_that_has_required_a_login() {
 }
 
 #[test]
+fn passwords_alone_do_not_open_a_registry_that_has_had_access_rules() {
+    let mut registry = with_rules();
+    user(&registry, "root")
+        .repository("team/app")
+        .push_image("v1", 1);
+    run_cli(&registry, &words("project create team")).expect_exit(0);
+    let passwords = format!("auth: {{{HTPASSWD}}}\n");
+    // The signing key tells, and so does a project on a node that lacks the key.
+    for has_key in [true, false] {
+        registry.stop();
+        if !has_key {
+            fs::remove_file(registry.metadata().join("token.key")).unwrap();
+        }
+        start_with(&mut registry, &passwords);
+        registry.wait_for_log(&["restore the `access` section"]);
+        user(&registry, "reader")
+            .repository("team/app")
+            .get_manifest("v1")
+            .expect(503);
+        let mut check = registry.program(&registry.binary());
+        let checked = check
+            .args(["config", "check"])
+            .arg(registry.config())
+            .output()
+            .unwrap();
+        assert_eq!(
+            String::from_utf8_lossy(&checked.stderr).contains("`access`"),
+            has_key
+        );
+    }
+
+    registry.stop();
+    let rule = "access: {rules: [{repositories: ['**'], users: ['*'], actions: [pull]}]}";
+    start_with(&mut registry, &(passwords + rule));
+    user(&registry, "reader")
+        .repository("team/app")
+        .get_manifest("v1")
+        .expect(200);
+}
+
+#[test]
 fn restoring_the_settings_ends_the_refusal() {
     let mut registry = with_rules();
     let config = fs::read_to_string(registry.config()).expect("a readable file");

@@ -36,6 +36,9 @@ fn a_repair_outlasts_a_restore_to_before_it() {
             report["carried"],
             json!([format!("the repair of blob {}", digest(layer))])
         );
+        if is_deleted {
+            super::scenario::accept(&registry);
+        }
         cli(&registry, "verify --hash").expect_exit(0);
         cli(&registry, "gc run --sweep").expect_exit(0);
         registry.wait_for_objects(image.layers.len() + 1);

@@ -180,6 +180,7 @@ fn the_new_store_alone_restores_the_latest_state_and_earlier_points() {
         it.node.run();
         wait_for_phase(&it.node, "finished");
         it.assert_images();
+        it.admin("cluster review-restore --accept");
         assert_pulls(&it.app(), "deleted", &deleted);
     }
 }

@@ -35,6 +35,12 @@ fn without_a_login_every_sign_of_a_proxy_is_refused() {
                     .expect_error(403, "DENIED")
                     .mentions("ui.enabled");
             }
+            // HAProxy adds no header by default, but passes on the name that its client used.
+            let request = registry.client().request("GET", path);
+            request
+                .header("host", "registry.example.com")
+                .send()
+                .expect_error(403, "DENIED");
             let request = format!("GET {path} HTTP/1.0\r\nHost: registry\r\n\r\n");
             Raw::round_trip(&registry.address(), request).expect_error(403);
         }

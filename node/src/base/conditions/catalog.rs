@@ -45,7 +45,7 @@ kinds! {
          that have lost their data, see docs/runbook.md#roadsteadnoleader";
     NODE_UNREACHABLE: "node_unreachable", "quorum", Error,
         "A member does not respond. The cause repeats the errors that it last reported.",
-        "start it and check the network, or replace it (docs/guides/operations.md)";
+        "start it and check the network, or replace it (docs/guides/recovery.md)";
     NODE_FAILED: "node_failed", "quorum", Sickness,
         "A node's metadata is damaged, or its metadata service has failed and it is exiting.",
         "check the metadata disk and the node's log, and start it again; replace a node whose \
@@ -223,7 +223,7 @@ kinds! {
         "A check could not run, so its result is unknown.",
         "resolve that, and run `roadstead doctor` again";
     AUTH_MISSING: "auth_missing", "access", Error,
-        "The registry has required a login, but a node has none configured and serves nothing.",
+        "A node lacks the login or the access rules that the registry has had, and serves nothing.",
         "restore its `auth` and `access` sections, or set `auth: none` to admit everyone";
     RESTORE_UNREVIEWED: "restore_unreviewed", "access", Warning,
         "A restore withholds access or images that it brought back, or could not check for them.",

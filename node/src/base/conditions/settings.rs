@@ -61,8 +61,8 @@ fn files(cluster: &ClusterStatus, found: &mut Found) {
         }
         if status.authentication() == Authentication::Missing {
             let cause = format!(
-                "{} serves nothing because it has no authentication; restore its `auth` and \
-                 `access` settings, or set `auth: none`",
+                "{} serves nothing because it has no authentication or no access rules; restore its \
+                 `auth` and `access` settings, or set `auth: none`",
                 name_of(cluster, node)
             );
             found.add(&SETTINGS_DIFFER, node, cause);
