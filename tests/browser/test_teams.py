@@ -91,7 +91,8 @@ class Teams(PageTest):
         self.submit("Webhooks", "No webhooks")
         for name, path in (("deploy", "/hooks/deploy"), ("notify", "/broken")):
             self.fill(Name=name, URL=self.receiver + path, Signing_secret="s3cret", Events="push")
-            self.submit("Create webhook", path)
+            self.submit("Create webhook", name)
+            self.assertNotIn(path, self.browser.text())
         self.submit("Send a test to deploy", "accepted the test event")
         self.assertNotIn("s3cret", self.browser.evaluate("document.body.innerHTML"))
 
