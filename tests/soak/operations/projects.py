@@ -39,7 +39,7 @@ def apply(world, site, *documents):
 def apply_project(world, rng):
     site = rng.choice(world.sites)
     name, role = rng.choice(["local", *prefixes(world, site)]), rng.choice([None, "guest", "developer", "owner"])
-    policy = random_policy(rng, [name], has_selectors=True)
+    policy = random_policy(rng, [name])
     for rule in policy["retention"]:
         if "untagged" in rule:
             rule["untagged"] = "2h"
