@@ -64,6 +64,7 @@ class World:
         self.ledger = Ledger(plan_flows(rng) if "replication" in features else [])
         has_users = {"access", "administration", "harbor", "jsonapi", "projects", "teams"} & set(features)
         self.authorization = credentials.BASIC if has_users else None
+        (directory / "htpasswd").write_text(f"{credentials.USER}:{credentials.HASH}\n{DEVELOPER}:{credentials.HASH}\n")
         self.validates = rng.random() < 0.7
         self.cluster, self.single = self.sites = [Site(self, "A", 3), Site(self, "B", 1)]
         if "upgrade" in features:
@@ -140,9 +141,6 @@ class World:
         if "cache" in self.features and CACHE_PREFIX not in self.applied:
             config["proxy"] = {"upstreams": [{"prefix": CACHE_PREFIX, "remoteurl": self.upstream.front.url}]}
         if self.authorization:
-            (self.directory / "htpasswd").write_text(
-                f"{credentials.USER}:{credentials.HASH}\n{DEVELOPER}:{credentials.HASH}\n"
-            )
             config["auth"] = {"htpasswd": {"realm": "soak", "path": str(self.directory / "htpasswd")}}
             rules = [
                 {"repositories": ["**"], "actions": ["admin"], "users": [credentials.USER], "groups": ["roadstead-admins"]},
