@@ -195,8 +195,10 @@ class Cluster(Deployment):
         self.on(PROXY1, "mkdir /etc/prometheus")
         self.sh(f"sed -i 's/#prometheus.example.com/{PROXY1}/' setup/inventory.yml")
         self.sh(f"{SITE} --diff", fails_with="its own version of config.yml, environment, htpasswd")
-        self.sh(f"{adopt.strip()} --diff -v", fails_with=f"{NODE3}/config.yml (tags.maxtags)")
-        self.sh(f"echo '  tags: {{maxtags: 500}}' >>setup/setup.yml\n{adopt}")
+        self.sh(f"{adopt.strip()} --diff -v", fails_with=f"{NODE3}/config.yml (cluster.admin.requireauth, tags.maxtags)")
+        # The previous release's `init` kept the local admin port open. The upgrade discards that.
+        self.sh("echo '  tags: {maxtags: 500}' >>setup/setup.yml")
+        self.sh(adopt, fails_with=f"{NODE3}/config.yml (cluster.admin.requireauth)")
         self.secrets.append(self.sh("cat setup/shared/secrets.key"))
 
     def upgrade_and_roll_back(self) -> None:
@@ -204,7 +206,8 @@ class Cluster(Deployment):
         previous, level = self.versions(NODE1), self.status(NODE1)["feature_level"]
         current = {self.sh("roadstead version")}
         self.assertNotEqual(previous, current)
-        for command, versions in [(upgrade, current), (upgrade.replace("=roadstead", "=previous"), previous), (upgrade, current)]:
+        first = f"{upgrade.strip()} -e roadstead_overwrite=config.yml"
+        for command, versions in [(first, current), (upgrade.replace("=roadstead", "=previous"), previous), (upgrade, current)]:
             self.sh(command)
             self.assertEqual(self.versions(NODE1), versions)
         backups = [self.on(node, "find /var/backups -name '*.backup' -size +0").split() for node in NODES]

@@ -132,7 +132,6 @@ fn violations(files: &[File]) -> Vec<String> {
             let layer = imported.first().copied().unwrap_or("crate");
             match (rank(layer), &module[..], &imported[..]) {
                 (None, ..) if EXEMPT.contains(&layer) => {}
-                // A released path such as `crate::gc` would hide the layer.
                 (None, ..) => {
                     violations.insert(format!("{path}: imports {layer} without its layer"));
                 }
@@ -305,7 +304,7 @@ fn upward_imports_are_detected() {
 }
 
 #[test]
-fn released_paths_are_detected() {
+fn imports_without_a_layer_are_detected() {
     let expected = "node/src/base/a.rs: imports gc without its layer";
     assert_eq!(check(&[("base/a.rs", "use crate::gc::Pass;")]), [expected]);
 }
