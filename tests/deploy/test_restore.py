@@ -48,6 +48,21 @@ class Restore(unittest.TestCase):
         self.serve(FUNCTION + STOP + FROM_FILE + START)
         self.assert_restored(layer)
 
+    def test_daily_backup_clears_its_condition_and_restores(self):
+        def is_overdue():
+            return "backup_overdue" in self.shell("roadstead cluster status --output=json")
+
+        self.serve()
+        layer = self.client.push()
+        (enable,) = code_blocks("backup.md", "## Back up daily")
+        self.shell(f"{enable}mkdir -p /var/lib/roadstead-backup; touch -d '2 days ago' /var/lib/roadstead-backup")
+        wait_for("the condition", is_overdue)
+        self.shell("systemctl start roadstead-backup; systemctl start roadstead-backup")
+        wait_for("its end", lambda: not is_overdue())
+        self.shell("cp /var/backups/roadstead/daily-???.backup monday.backup")
+        self.serve(FUNCTION + STOP + FROM_FILE + START)
+        self.assert_restored(layer)
+
     def test_archive(self):
         self.serve()
         layer = self.client.push()

@@ -59,7 +59,10 @@ pub(super) const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a node reports that it has refused an upload for lack of buffer memory.
 pub(super) const REFUSAL_REPORT_TIME: Duration = Duration::from_secs(5 * 60);
 
-/// How often the leader checks its queues.
+/// The age at which a daily backup is overdue. The packaged `gc.backupretention` is 12 hours longer.
+pub(super) const BACKUP_AGE_MAX: Duration = Duration::from_hours(36);
+
+/// How often the leader checks its queues, and each node its backups.
 pub(super) const BACKLOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The requests of one such check. Each may take an interval.

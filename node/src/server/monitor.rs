@@ -1,6 +1,7 @@
 //! Keeps this node's report current, evaluates the conditions, and acts when the node is sick.
 
 mod backlogs;
+mod backups;
 pub(super) mod probes;
 mod progress;
 mod sickness;
@@ -14,6 +15,7 @@ use roadstead_proto::rpc::peer::{Condition, Service};
 use tokio::time::sleep;
 
 pub(super) use self::backlogs::watch_backlogs;
+pub(super) use self::backups::watch_backups;
 use self::probes::{Failure, Probe};
 use self::progress::Progress;
 use self::sickness::{Sickness, forwarding_targets, has_better_peer, service_with, successor};

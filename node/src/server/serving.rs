@@ -13,7 +13,7 @@ use super::limits::RELEASE_TIMEOUT;
 use super::listeners::Listeners;
 use super::maintenance::{shorten_log, watch_store};
 use super::monitor::probes::Probe;
-use super::monitor::{Monitor, watch_backlogs};
+use super::monitor::{Monitor, watch_backlogs, watch_backups};
 use super::stores::Stores;
 use super::{Environment, Stopped, spare, system_error};
 use crate::admin::{self, Administration};
@@ -305,6 +305,7 @@ impl Serving {
         let admin = administration.services.for_role(Role::Viewer);
         let is_scanning = config.scanning.secret_file.is_some();
         runtime.spawn_boxed(watch_backlogs(metadata.clone(), scrub, admin, is_scanning));
+        runtime.spawn_boxed(watch_backups(metadata.board().clone()));
         let server = Server::start(listeners.http, &config.http, &shared);
         let server = server.map_err(system_error("serve clients"))?;
         let mut operator_servers = Vec::new();

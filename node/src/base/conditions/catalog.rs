@@ -188,6 +188,10 @@ kinds! {
     ARCHIVE_LAG: "archive_lag", "archive", Warning,
         "The metadata archive is more than 30 seconds behind.",
         "check the latency of the store (docs/guides/archive.md)";
+    BACKUP_OVERDUE: "backup_overdue", "archive", Warning,
+        "The daily backup on a node's machine has not succeeded for 36 hours.",
+        "read `journalctl -u roadstead-backup` there, and check that `roadstead-backup.timer` is \
+         active. If you have ended these backups, remove /var/lib/roadstead-backup";
     APPLY_LAG: "apply_lag", "backlogs", Warning,
         "A node is more than 1,000 log entries behind.",
         "check its disk latency, CPU and network";
