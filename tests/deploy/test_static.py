@@ -224,6 +224,12 @@ class Chart(unittest.TestCase):
             before, after = (re.search(field, objects(text, "StatefulSet")[0], re.S)[0] for text in (plain, labelled))
             self.assertEqual(before, after)
 
+    def test_a_variable_replaces_that_of_the_chart(self) -> None:
+        rendered = render(CLUSTER, "env[0].name=POD_NAME,env[0].value=own", "scanner.enabled=true",
+                          "scanner.env[0].name=TMPDIR,scanner.env[0].value=own")
+        self.assertEqual(re.findall(r"name: (?:POD_NAME|TMPDIR)\s+(.*)", rendered), ["value: own"] * 3)
+        self.assertNotIn("$(POD_NAME)", rendered)
+
     def test_sidecars_follow_the_registry_container(self):
         rendered = render("sidecars[0].name=shipper,sidecars[0].image=s,initContainers[0].name=setup,initContainers[0].image=i")
         self.assertRegex(rendered, r"(?s)initContainers:\s+- name: keep-config.*- image: i\s+name: setup\s+containers:\s+- name: roadstead"
@@ -329,10 +335,11 @@ class Chart(unittest.TestCase):
             self.assertEqual(set(re.findall(r"/roadstead:([\d.]+)", (REPOSITORY / "docs/guides" / page).read_text())), {version})
 
 
-class SecondSite(unittest.TestCase):
+class Units(unittest.TestCase):
     def test_systemd_accepts_the_units_without_a_warning(self):
-        units = [DEPLOY / f"second-site/roadstead-accounts.{kind}" for kind in ("service", "timer")]
-        self.assertNotIn("roadstead-accounts", execute("systemd-analyze", "verify", *units).output)
+        for name in ("second-site/roadstead-accounts", "roadstead-backup"):
+            units = [DEPLOY / f"{name}.{kind}" for kind in ("service", "timer")]
+            self.assertNotIn(units[0].stem, execute("systemd-analyze", "verify", *units).output)
 
 
 class Alerts(unittest.TestCase):

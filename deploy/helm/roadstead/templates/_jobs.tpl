@@ -67,14 +67,12 @@ template:
           - -c
           - |
             {{- .root.Files.Get (print "scripts/" .script) | trim | nindent 12 }}
+        {{- $variables := list (dict "name" "PEER_DOMAIN" "value" (include "roadstead.peerDomain" .root)) }}
+        {{- range $name, $value := .env }}
+          {{- $variables = append $variables (dict "name" $name "value" (toString $value)) }}
+        {{- end }}
         env:
-          - {name: PEER_DOMAIN, value: {{ include "roadstead.peerDomain" .root | quote }}}
-          {{- range $name, $value := .env }}
-          - {name: {{ $name }}, value: {{ quote $value }}}
-          {{- end }}
-          {{- with .variables }}
-          {{- toYaml . | nindent 10 }}
-          {{- end }}
+          {{- include "roadstead.env" (concat $variables (.variables | default list)) | nindent 10 }}
         {{- with .envFrom }}
         envFrom:
           {{- toYaml . | nindent 10 }}

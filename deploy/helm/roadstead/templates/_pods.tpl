@@ -72,3 +72,14 @@ priorityClassName: {{ quote . }}
 {{- define "roadstead.cacheDirectory" -}}
 {{- with .Values.blobCache }}{{ .directory | default (empty .volume | ternary "" "/var/cache/roadstead") }}{{ end -}}
 {{- end }}
+
+{{/* A container's variables. Only the last of each name stays, because server-side apply refuses duplicates. */}}
+{{- define "roadstead.env" -}}
+{{- $kept := list -}}
+{{- $seen := dict -}}
+{{- range reverse . -}}
+  {{- if not (hasKey $seen .name) }}{{ $kept = prepend $kept . }}{{ end -}}
+  {{- $_ := set $seen .name true -}}
+{{- end -}}
+{{- toYaml $kept -}}
+{{- end }}

@@ -75,12 +75,9 @@ spec:
             {{- range $scanner.args }}
             - {{ quote . }}
             {{- end }}
+          {{- $variables := list (dict "name" "TMPDIR" "value" "/tmp") (dict "name" "XDG_CACHE_HOME" "value" "/tmp/cache") }}
           env:
-            - {name: TMPDIR, value: /tmp}
-            - {name: XDG_CACHE_HOME, value: /tmp/cache}
-            {{- with $scanner.env }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- include "roadstead.env" (concat $variables ($scanner.env | default list)) | nindent 12 }}
           {{- with $scanner.resources }}
           resources:
             {{- toYaml . | nindent 12 }}

@@ -62,22 +62,18 @@ spec:
           {{- else }}
           command: [roadstead, serve]
           {{- end }}
+          {{- $variables := list (dict "name" "REGISTRY_CONFIGURATION_PATH" "value" "/etc/roadstead/pod/config.yml") }}
+          {{- if $clustered }}
+            {{- /* The address does not use POD_NAME, which `env` may replace. */}}
+            {{- $podName := dict "fieldRef" (dict "fieldPath" "metadata.name") }}
+            {{- $variables = concat $variables (list
+              (dict "name" "POD_NAME" "valueFrom" $podName)
+              (dict "name" "PEER_NAME" "valueFrom" $podName)
+              (dict "name" "REGISTRY_CLUSTER_ADVERTISE" "value" (print "$(PEER_NAME)." (include "roadstead.peerDomain" .) ":7400"))
+              (dict "name" "REGISTRY_CLUSTER_MEMBERS" "valueFrom" (dict "configMapKeyRef" (dict "name" (print $name "-members") "key" "members")))) }}
+          {{- end }}
           env:
-            - name: REGISTRY_CONFIGURATION_PATH
-              value: /etc/roadstead/pod/config.yml
-            {{- if $clustered }}
-            - name: POD_NAME
-              valueFrom:
-                fieldRef: {fieldPath: metadata.name}
-            - name: REGISTRY_CLUSTER_ADVERTISE
-              value: $(POD_NAME).{{ include "roadstead.peerDomain" . }}:7400
-            - name: REGISTRY_CLUSTER_MEMBERS
-              valueFrom:
-                configMapKeyRef: {name: {{ $name }}-members, key: members}
-            {{- end }}
-            {{- with .Values.env }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- include "roadstead.env" (concat $variables (.Values.env | default list)) | nindent 12 }}
           {{- with .Values.envFrom }}
           envFrom:
             {{- toYaml . | nindent 12 }}
