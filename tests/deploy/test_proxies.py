@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import ssl
 import threading
 import time
@@ -75,7 +76,8 @@ class Proxied:
         files = shutil.copytree(self.setup / "haproxy", directory(), dirs_exist_ok=True)
         files.chmod(0o755)
         self.client = self.connect(HOST)
-        Server(self.addCleanup, *type(self).proxy(files), env={"NO_PROXY": "*"}).wait_for("the proxy", self.client.ready)
+        variables = {"NO_PROXY": "*", "ROADSTEAD_IPV6": "1"}
+        Server(self.addCleanup, *type(self).proxy(files), env=variables).wait_for("the proxy", self.client.ready)
 
 
 class Cluster(Proxied):
@@ -119,6 +121,14 @@ class Cluster(Proxied):
         self.assertIn("UNAUTHORIZED", crane("ls", f"{HOST}/team/large", fails=True))
         crane("auth", "login", HOST, "--username=admin", "--password-stdin", stdin=self.password)
         self.assertEqual(sha256(crane.push(image, 128 << 20)), sha256(crane.pull(image)))
+
+    def test_ipv6_client_gets_headers_as_distribution_spells_them(self):
+        self.client.push()
+        curl = ("curl", "-fsS", "--http1.1", "--noproxy", "*", "--cacert", self.ca, "--resolve", f"{HOST}:443:[::1]")
+        head = run(*curl, "--user", f"admin:{self.password}", "--head", f"https://{HOST}/v2/app/manifests/latest")
+        for name in ("Docker-Content-Digest", "Content-Length", "Etag"):
+            self.assertIn(f"\n{name}: ", head)
+        socket.create_connection(("::1", 5056)).close()
 
     def test_chunked_upload_is_not_buffered(self):
         content = os.urandom(8 << 20)

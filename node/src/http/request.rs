@@ -194,6 +194,8 @@ pub(super) async fn serve(
         // HTTP/1.0 has no chunked encoding; closing the connection ends a body of unknown length.
         response.head_mut().no_chunking(true);
     }
+    // Scripts for Distribution match header names by case. HTTP/2 ignores this.
+    response.head_mut().set_camel_case_headers(true);
     let headers = response.headers_mut();
     let (name, value) = API_VERSION;
     headers.insert(name, value);

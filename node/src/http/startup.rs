@@ -72,6 +72,7 @@ async fn respond(request: HttpRequest) -> HttpResponse {
         _ => RegistryError::Waiting.error_response(),
     };
     let head = response.head_mut();
+    head.set_camel_case_headers(true);
     let (name, value) = API_VERSION;
     head.headers_mut().insert(name, value);
     if let Ok(id) = HeaderValue::from_str(&request_id(request.headers())) {

@@ -166,3 +166,19 @@ fn http10_post_needs_no_content_length() {
         assert_eq!(response.status, status, "{rest}");
     }
 }
+
+#[test]
+fn http1_headers_are_spelled_as_distribution_does() {
+    let registry = Registry::start(Setup::default());
+    registry.repository("a").push_image("1", 1);
+    let request = "GET /v2/a/manifests/1 HTTP/1.1\r\nHost: a\r\n\r\n";
+    let headers = Raw::round_trip(&registry.address(), request).headers;
+    for name in [
+        "Content-Length:",
+        "Docker-Content-Digest:",
+        "Docker-Distribution-Api-Version:",
+        "Etag:",
+    ] {
+        assert!(headers.iter().any(|it| it.starts_with(name)), "{headers:?}");
+    }
+}

@@ -20,6 +20,17 @@ global
     group haproxy
     # The certificates are in the same directory as this file.
     default-path config
+    # Scripts for Distribution match these names by case.
+    h1-case-adjust content-length Content-Length
+    h1-case-adjust content-type Content-Type
+    h1-case-adjust docker-content-digest Docker-Content-Digest
+    h1-case-adjust docker-distribution-api-version Docker-Distribution-Api-Version
+    h1-case-adjust docker-upload-uuid Docker-Upload-Uuid
+    h1-case-adjust etag Etag
+    h1-case-adjust link Link
+    h1-case-adjust location Location
+    h1-case-adjust range Range
+    h1-case-adjust www-authenticate Www-Authenticate
 
 defaults
     mode http
@@ -35,7 +46,8 @@ defaults
     default-server inter 2s fall 2 rise 1 init-addr libc,none verify required ca-file https-ca.pem
 
 frontend registry
-    bind {bind} ssl crt registry.pem
+{bind}
+    option h1-case-adjust-bogus-client
     http-request del-header Forwarded
     http-request del-header X-Forwarded-Host
     http-request del-header X-Forwarded-Port
@@ -64,7 +76,7 @@ backend live
 # A node's connections are closed when its check below fails. A draining node closes port {port}
 # before its transfers end, so the check then moves to the admin port. It sends no data.
 {processes}",
-        bind = listener(&layout.host, layout.ports.proxy),
+        bind = bind(layout, layout.ports.proxy, " ssl crt registry.pem"),
         selection = prefer_ready(layout, "http-request"),
         nodes = for_each_node(layout, port, &|name, address| format!(
             "    server {name} {address} ssl track {name}/process on-marked-down shutdown-sessions"
@@ -83,6 +95,22 @@ backend {name}
 "
         )),
     )
+}
+
+/// Returns the lines that listen on a port. HAProxy exits if the kernel lacks IPv6, and cannot test
+/// for that, so either the setup or the host must show that it has it.
+fn bind(layout: &Layout, port: u16, options: &str) -> String {
+    let address = listener(&layout.host, port);
+    let first = format!("    bind {address}{options}");
+    let ipv6 = format!("    bind :::{port} v6only{options}");
+    let has_ipv6 = layout.host.contains(':') || layout.proxies.iter().any(|it| it.addr().is_ipv6());
+    if !address.starts_with(':') {
+        first
+    } else if has_ipv6 {
+        format!("{first}\n{ipv6}")
+    } else {
+        format!("{first}\n.if defined(ROADSTEAD_IPV6)\n{ipv6}\n.endif")
+    }
 }
 
 /// Joins the lines that `text` returns for each node's server name and address.
@@ -127,12 +155,12 @@ fn administration(layout: &Layout) -> String {
         "
 # TLS passes through, so the client verifies the node's certificate.
 listen administration
-    bind {}
+{}
     mode tcp
 {}
 {}
 ",
-        listener(&layout.host, layout.ports.admin),
+        bind(layout, layout.ports.admin, ""),
         prefer_ready(layout, "tcp-request content"),
         for_each_node(layout, layout.ports.admin, &|name, address| format!(
             "    server {name} {address} track {name}/process on-marked-down shutdown-sessions"

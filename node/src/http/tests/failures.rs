@@ -111,7 +111,7 @@ fn read_error_during_the_body_closes_the_connection() {
             } else {
                 let Response { status, body, .. } = &Response::of(&bytes);
                 assert!(*status == 200 && body.len() < LENGTH, "{nth}");
-                let promised = format!("content-length: {LENGTH}\r\n");
+                let promised = format!("Content-Length: {LENGTH}\r\n");
                 assert!(String::from_utf8_lossy(&bytes).contains(&promised), "{nth}");
             }
             let whole = fixture.blob("GET", &digest, &[]).await;
