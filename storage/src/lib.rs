@@ -60,6 +60,7 @@ pub mod middleware;
 mod mutex;
 mod parts;
 pub mod path;
+pub mod proxy;
 mod remote;
 mod rest;
 pub mod s3;

@@ -1,23 +1,29 @@
 //! HTTP connections to storage services: TLS, pooling and proxies.
 //!
-//! `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY` apply, except to addresses that only mean something
-//! on this machine: loopback and instance metadata services.
-
-use std::env;
+//! Instance metadata services are never reached through a [proxy].
 
 use reqwest::header::CONTENT_LENGTH;
-use reqwest::{Client, Method, Request, Response};
+use reqwest::{Client, Method, Proxy, Request, Response};
 use roadstead_tls::ServerVerifier;
 use url::{Host, Url};
 
 use crate::error::{Cause, Error, Result};
 use crate::limits::{STORE_CONNECT_TIME, STORE_CONNECTIONS_IDLE, STORE_IDLE_TIME};
+use crate::proxy;
+
+/// A header that is added to a response, so that an error can name the proxy that may have produced it.
+pub(crate) const ROUTE: &str = "roadstead-route";
+
+/// A request that got no response.
+#[derive(Debug, thiserror::Error)]
+#[error("{source}{route}")]
+pub(crate) struct Failure {
+    route: String,
+    source: reqwest::Error,
+}
 
 #[derive(Clone, Debug)]
-pub(crate) struct Transport {
-    direct: Client,
-    proxied: Option<Client>,
-}
+pub(crate) struct Transport(Client);
 
 impl Transport {
     /// Trusts the certificates of `own` in addition to the system's.
@@ -28,32 +34,29 @@ impl Transport {
             .map_or_else(|| ServerVerifier::only(&[]), Ok)
             .and_then(|verifier| verifier.and_system().config(&["http/1.1"]))
             .map_err(|error| invalid(error.into()))?;
-        let builder = || {
-            let builder = Client::builder()
-                .http1_only()
-                .redirect(reqwest::redirect::Policy::none())
-                .user_agent(concat!("roadstead/", env!("CARGO_PKG_VERSION")))
-                .connect_timeout(STORE_CONNECT_TIME)
-                .pool_idle_timeout(STORE_IDLE_TIME)
-                .pool_max_idle_per_host(STORE_CONNECTIONS_IDLE);
-            if skip_verify {
-                builder.tls_danger_accept_invalid_certs(true)
-            } else {
-                builder.tls_backend_preconfigured(tls.clone())
-            }
+        let proxy = Proxy::custom(|url| proxy::for_url(url).filter(|_| !is_metadata(url)));
+        let builder = Client::builder()
+            .http1_only()
+            .proxy(proxy)
+            .redirect(reqwest::redirect::Policy::none())
+            .user_agent(concat!("roadstead/", env!("CARGO_PKG_VERSION")))
+            .connect_timeout(STORE_CONNECT_TIME)
+            .pool_idle_timeout(STORE_IDLE_TIME)
+            .pool_max_idle_per_host(STORE_CONNECTIONS_IDLE);
+        let builder = if skip_verify {
+            builder.tls_danger_accept_invalid_certs(true)
+        } else {
+            builder.tls_backend_preconfigured(tls)
         };
-        let failed = |error: reqwest::Error| invalid(error.into());
-        let variables = ["HTTP_PROXY", "http_proxy", "HTTPS_PROXY", "https_proxy"];
-        let has_proxy = variables.iter().any(|name| env::var_os(name).is_some());
-        let proxied = has_proxy.then(|| builder().build().map_err(failed));
-        Ok(Self {
-            direct: builder().no_proxy().build().map_err(failed)?,
-            proxied: proxied.transpose()?,
-        })
+        let client = builder.build().map_err(|error| invalid(error.into()))?;
+        Ok(Self(client))
     }
 
     /// Sends a request once. Errors omit the URL, whose query may hold a signature.
-    pub(crate) async fn execute(&self, mut request: Request) -> reqwest::Result<Response> {
+    pub(crate) async fn execute(
+        &self,
+        mut request: Request,
+    ) -> std::result::Result<Response, Failure> {
         // hyper states no length for an empty body, and Ceph RGW and others then answer 411.
         let is_empty = request
             .body()
@@ -61,9 +64,15 @@ impl Transport {
         if is_empty && [Method::PUT, Method::POST, Method::PATCH].contains(request.method()) {
             request.headers_mut().insert(CONTENT_LENGTH, 0.into());
         }
-        let proxied = self.proxied.as_ref().filter(|_| !is_local(request.url()));
-        let response = proxied.unwrap_or(&self.direct).execute(request).await;
-        response.map_err(reqwest::Error::without_url)
+        let route = proxy::route(request.url()).filter(|_| !is_metadata(request.url()));
+        let mut response = self.0.execute(request).await.map_err(|error| Failure {
+            route: route.iter().flat_map(|it| [" ", it]).collect(),
+            source: error.without_url(),
+        })?;
+        if let Some(Ok(route)) = route.map(TryInto::try_into) {
+            response.headers_mut().insert(ROUTE, route);
+        }
+        Ok(response)
     }
 
     /// Whether a client without credentials gets exactly `content` from the URL.
@@ -79,13 +88,11 @@ impl Transport {
     }
 }
 
-fn is_local(url: &Url) -> bool {
+fn is_metadata(url: &Url) -> bool {
     match url.host() {
-        Some(Host::Domain(name)) => matches!(name, "localhost" | "metadata.google.internal"),
-        Some(Host::Ipv4(address)) => address.is_loopback() || address.is_link_local(),
-        Some(Host::Ipv6(address)) => {
-            address.is_loopback() || address.segments()[..2] == [0xfd00, 0xec2]
-        }
+        Some(Host::Domain(name)) => name == "metadata.google.internal",
+        Some(Host::Ipv4(address)) => address.is_link_local(),
+        Some(Host::Ipv6(address)) => address.segments()[..2] == [0xfd00, 0xec2],
         None => false,
     }
 }

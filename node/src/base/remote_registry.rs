@@ -53,7 +53,8 @@ pub(crate) enum Error {
     Throttled(Duration),
     #[error("cannot authenticate to the remote registry: {0}")]
     Login(String),
-    /// `detail` is empty unless the body was a registry's error document, or came from its store.
+    /// `detail` is empty unless the body was a registry's error document, or came from its store or
+    /// through a proxy.
     #[error("the remote registry returned {status}{detail}")]
     Status { status: StatusCode, detail: String },
     /// The pull gate of another Roadstead denied the content, or waits for its scan.
@@ -207,7 +208,7 @@ impl Client {
     pub(crate) fn with_agent(remote: &Remote, agent: &str) -> Result<Self, String> {
         // With HTTP/2, one slow transfer would use up the window that all of them share.
         let ca = remote.ca.as_ref();
-        let http = outbound::build(&remote.url, ca, outbound::HTTP_1, |builder| {
+        let http = outbound::build(ca, outbound::HTTP_1, |builder| {
             builder.user_agent(agent).http1_only()
         });
         let http = http.map_err(|error| format!("{}: {}", remote.url, with_causes(&error)))?;

@@ -123,7 +123,9 @@ impl Client {
             let mut built = request.build()?;
             self.authorizer.authorize(&mut built).await?;
             let sent = built.headers().clone();
-            let received = self.transport.execute(built).await.map_err(failed)?;
+            let received = self.transport.execute(built).await;
+            let received =
+                received.map_err(|error| Error::unavailable(request.subject(), error))?;
             if !(received.status() == 401 && may_renew && self.authorizer.discard(&sent).await) {
                 break received;
             }

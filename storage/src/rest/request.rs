@@ -10,6 +10,7 @@ use url::{Position, Url};
 
 use crate::error::{Cause, Error, Result};
 use crate::limits::{STORE_ASSEMBLY_TIME, STORE_BYTES_PER_SECOND_MIN, STORE_COPIED_PER_SECOND_MIN};
+use crate::transport::ROUTE;
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
@@ -171,7 +172,8 @@ impl Response {
             .map_or(&*self.body, str::as_bytes);
         let detail = String::from_utf8_lossy(&detail[..detail.len().min(DETAIL_BYTES_MAX)]);
         let words = detail.split(|c: char| c.is_whitespace() || c.is_control());
-        let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+        let words = words.filter(|word| !word.is_empty());
+        let words: Vec<_> = words.chain(self.header(ROUTE)).collect();
         let source: Cause = format!("status {} {}", self.status, words.join(" "))
             .trim_end()
             .into();

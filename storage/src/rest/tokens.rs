@@ -68,7 +68,8 @@ impl HttpService for Transport {
         let request = request.map(|body| body.as_bytes().cloned().unwrap_or_default());
         let mut request = reqwest::Request::try_from(request).map_err(failed)?;
         *request.timeout_mut() = Some(STORE_CONNECT_TIME);
-        let received = self.execute(request).await.map_err(failed)?;
+        let received = self.execute(request).await;
+        let received = received.map_err(|error| HttpError::new(HttpErrorKind::Request, error))?;
         let status = received.status();
         let mut response = HttpResponse::new(received.bytes().await.map_err(failed)?.into());
         *response.status_mut() = status;

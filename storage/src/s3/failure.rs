@@ -4,6 +4,7 @@ use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 
 use crate::error::{Cause, Error};
+use crate::transport::ROUTE;
 
 /// The error of a failed SDK request.
 pub(super) type RequestError<E> = SdkError<E, HttpResponse>;
@@ -20,6 +21,11 @@ pub(super) fn status<E>(error: &RequestError<E>) -> Option<u16> {
     error
         .raw_response()
         .map(|response| response.status().as_u16())
+}
+
+/// Names the proxy through which the response came.
+pub(super) fn route<E>(error: &RequestError<E>) -> Option<&str> {
+    error.raw_response()?.headers().get(ROUTE)
 }
 
 /// Converts an S3 error. Errors without a definite meaning become [`Error::Unavailable`]: a
@@ -63,7 +69,7 @@ where
 {
     let detail = error.as_service_error().map(|service| {
         let (code, message) = (service.code(), service.message());
-        [code, message]
+        [code, message, route(&error)]
             .into_iter()
             .flatten()
             .filter(|text| !text.is_empty())

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::bucket::Bucket;
-use super::failure::{RequestError, code, status};
+use super::failure::{RequestError, code, route, status};
 use super::{listing, presigner, quirks};
 use crate::error::{Error, Result};
 use crate::limits::STORE_READ_TIME;
@@ -144,7 +144,7 @@ where
         bucket,
         permission,
         code(&error).unwrap_or_default(),
-        status(&error),
+        status(&error).filter(|status| *status != 403 || route(&error).is_none()),
     );
     let is_refusal = matches!(error, SdkError::ServiceError(_));
     let error = bucket.failed("probe", "", error);
@@ -172,6 +172,7 @@ fn explained(bucket: &Bucket, permission: &str, error: Error) -> Error {
         "InvalidToken",
         "InvalidBucketName",
     ]);
+    let is_proxied = message.contains(crate::proxy::THROUGH);
     let reason = if let Some(code) = code {
         hint(bucket, permission, code, None)
     } else if message.contains("certificate")
@@ -183,7 +184,7 @@ fn explained(bucket: &Bucket, permission: &str, error: Error) -> Error {
              set storage.s3.skipverify"
                 .to_owned(),
         )
-    } else if matches!(error, Error::PermissionDenied { .. }) {
+    } else if matches!(error, Error::PermissionDenied { .. }) && !is_proxied {
         hint(bucket, permission, "AccessDenied", None)
     } else if message.contains("corrupt message") || message.contains("InvalidContentType") {
         Some("the endpoint does not use TLS; use http:// in storage.s3.regionendpoint".to_owned())
@@ -192,6 +193,13 @@ fn explained(bucket: &Bucket, permission: &str, error: Error) -> Error {
             "the service refuses an option; check storage.s3.storageclass, encrypt and keyid"
                 .to_owned(),
         )
+    } else if is_proxied
+        && matches!(
+            error,
+            Error::PermissionDenied { .. } | Error::Unavailable { .. }
+        )
+    {
+        Some("check the proxy's log; allow the store there, or add it to NO_PROXY".to_owned())
     } else if matches!(error, Error::Unavailable { .. }) {
         let endpoint = bucket.options.endpoint.as_ref();
         let target = endpoint.map_or("AWS", |endpoint| endpoint.as_str().trim_end_matches('/'));

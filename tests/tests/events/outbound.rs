@@ -82,6 +82,29 @@ fn the_proxy_is_used_except_for_loopback() {
 }
 
 #[test]
+fn no_proxy_takes_a_port_and_an_error_names_the_proxy() {
+    let (proxy, direct) = (Receiver::start(403), Receiver::start(200));
+    let remote = direct.url().replace("127.0.0.1", "[::ffff:7f00:1]");
+    let authority = |url: &str| url.split('/').nth(2).unwrap().to_owned();
+    let address = authority(&proxy.url());
+    let setup = setup(json!([
+        { "name": "exempt", "url": remote },
+        { "name": "refused", "url": "http://corp.test/" },
+    ]));
+    let registry = Registry::start(
+        setup
+            .variable("HTTP_PROXY", &format!("user:hunter2@{address}"))
+            .variable("NO_PROXY", &format!("*.corp.test,{}", authority(&remote))),
+    );
+    push(&registry, "app", &["1"]);
+    direct.wait_for(1);
+    let error = last_error(&registry, "refused");
+    assert!(error.contains(&format!("proxy {address}")), "{error}");
+    let headers = &proxy.deliveries()[0].headers;
+    assert_eq!(headers["proxy-authorization"], "Basic dXNlcjpodW50ZXIy");
+}
+
+#[test]
 fn a_redirect_to_another_origin_is_a_failure() {
     let (receiver, target) = (Receiver::start(307), Receiver::start(200));
     receiver.redirect_to(target.url());

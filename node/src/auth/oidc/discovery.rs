@@ -54,8 +54,7 @@ pub(super) struct Discovery {
 
 impl Discovery {
     pub(super) fn new(board: &Board, provider: &Provider) -> Result<Self, String> {
-        let url = Url::parse(&provider.issuer).map_err(|error| error.to_string())?;
-        let client = outbound::client(&url, provider.ca.as_deref(), |builder| {
+        let client = outbound::client(provider.ca.as_deref(), |builder| {
             // A code can be redeemed only once, so a request must not fail on a stale connection.
             builder.timeout(SOURCE_TIMEOUT).pool_max_idle_per_host(0)
         });

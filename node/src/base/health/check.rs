@@ -133,20 +133,22 @@ impl Http {
         let response = client
             .execute(request)
             .await
-            // The name of the check already shows the URL, and the full URL may contain a password.
-            .map_err(|error| format!("request failed: {}", description(&error.without_url())))?;
+            .map_err(|error| format!("request failed: {}", outbound::describe(error)))?;
         let (found, expected) = (response.status().as_u16(), self.status_code);
         if found == expected {
             return Ok(());
         }
-        Err(format!("unexpected status {found}, expected {expected}"))
+        let route = outbound::route(response.url());
+        Err(format!(
+            "unexpected status {found}, expected {expected}{route}"
+        ))
     }
 }
 
 /// Builds the client and a `HEAD` request, which is the method that Distribution uses.
 fn prepare(config: &HttpCheck) -> Result<(Client, Request), String> {
     // Do not pool connections: the server may have dropped an idle one.
-    let client = outbound::client(&config.uri, None, |builder| {
+    let client = outbound::client(None, |builder| {
         builder
             .pool_max_idle_per_host(0)
             .redirect(Policy::default())

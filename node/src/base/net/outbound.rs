@@ -1,18 +1,20 @@
 //! The HTTP client for requests to other services.
 //!
 //! It trusts the system's certificate authorities (`SSL_CERT_FILE` and `SSL_CERT_DIR` override
-//! them) and honors `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY`. It does not follow
+//! them) and uses the [proxy] that the environment names for a URL. It does not follow
 //! redirects unless the caller enables them, because custom headers would be sent to the target.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use reqwest::ClientBuilder;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::redirect::Policy;
+use reqwest::{ClientBuilder, Proxy};
 use roadstead_cluster::Opaque;
+use roadstead_storage::proxy;
+pub(crate) use roadstead_storage::proxy::is_loopback;
 use roadstead_tls::ServerVerifier;
-use url::{Host, Url};
+use url::Url;
 
 use crate::base::error::{Source, with_causes};
 use crate::config::{Ca, Header};
@@ -44,46 +46,40 @@ pub(crate) enum Error {
     Client(#[source] reqwest::Error),
 }
 
-/// Creates a client for the service at `url`.
+/// Creates a client.
 ///
 /// `ca` is a PEM file of additional trusted certificates. `configure` sets the options that depend
 /// on the use: a total `timeout` for short requests, or a `read_timeout` for transfers.
 pub(crate) fn client(
-    url: &Url,
     ca: Option<&Path>,
     configure: impl Fn(ClientBuilder) -> ClientBuilder,
 ) -> Result<Client, Error> {
     let ca = ca.map(|path| Ca::File(path.to_owned()));
-    build(url, ca.as_ref(), ANY_HTTP, configure)
+    build(ca.as_ref(), ANY_HTTP, configure)
 }
 
 /// Like [`client`], but never negotiates HTTP/2.
 pub(crate) fn http1_client(
-    url: &Url,
     ca: Option<&Path>,
     configure: impl Fn(ClientBuilder) -> ClientBuilder,
 ) -> Result<Client, Error> {
     let ca = ca.map(|path| Ca::File(path.to_owned()));
-    build(url, ca.as_ref(), HTTP_1, configure)
+    build(ca.as_ref(), HTTP_1, configure)
 }
 
 /// Like [`client`], for a `ca` that need not be a file.
 pub(crate) fn build(
-    url: &Url,
     ca: Option<&Ca>,
     protocols: &[&str],
     configure: impl Fn(ClientBuilder) -> ClientBuilder,
 ) -> Result<Client, Error> {
-    let mut builder = reqwest::Client::builder()
+    let builder = reqwest::Client::builder()
         .user_agent(concat!("roadstead/", env!("CARGO_PKG_VERSION")))
         .connect_timeout(CONNECT_TIMEOUT)
         .pool_idle_timeout(IDLE_TIMEOUT)
         .redirect(Policy::none())
+        .proxy(Proxy::custom(proxy::for_url))
         .tls_backend_preconfigured(verifier(ca)?.config(protocols)?);
-    // Bypass the proxy, as Go does, because it cannot reach this machine's loopback interface.
-    if is_loopback(url) {
-        builder = builder.no_proxy();
-    }
     let client = configure(builder).build().map_err(Error::Client)?;
     Ok(Opaque::new(client))
 }
@@ -101,15 +97,6 @@ fn verifier(ca: Option<&Ca>) -> Result<ServerVerifier, Error> {
     Ok(own.and_system())
 }
 
-/// Returns whether the client for this URL bypasses the proxy.
-pub(crate) fn is_loopback(url: &Url) -> bool {
-    url.host().is_some_and(|host| match host {
-        Host::Domain(name) => name == "localhost",
-        Host::Ipv4(address) => address.is_loopback(),
-        Host::Ipv6(address) => address.is_loopback(),
-    })
-}
-
 /// Converts configured headers, and marks their values as secret.
 pub(crate) fn headers(configured: &[Header]) -> Result<HeaderMap, Error> {
     let mut headers = HeaderMap::new();
@@ -125,7 +112,13 @@ pub(crate) fn headers(configured: &[Header]) -> Result<HeaderMap, Error> {
     Ok(headers)
 }
 
-/// Describes a failed request without its URL, which may contain a secret.
+/// Describes a failed request without its URL, which may contain a secret, and names its proxy.
 pub(crate) fn describe(error: reqwest::Error) -> String {
-    with_causes(&error.without_url())
+    let route = error.url().map(route).unwrap_or_default();
+    with_causes(&error.without_url()) + &route
+}
+
+/// Returns the end of an error about `url`, which is empty unless there is a proxy to name.
+pub(crate) fn route(url: &Url) -> String {
+    proxy::route(url).map_or_else(String::new, |route| format!(" ({route})"))
 }

@@ -285,7 +285,9 @@ impl Authorizer {
         self.account.check(Some(&credentials))?;
         match self.request(endpoint, "", Some(&credentials)).await {
             Err(Error::Status { status, .. }) if matches!(status.as_u16(), 401 | 403) => {
-                let reason = format!("the token server rejected the credentials with {status}");
+                let route = outbound::route(endpoint);
+                let reason =
+                    format!("the token server rejected the credentials with {status}{route}");
                 Err(self.account.rejected(Some(&credentials), &reason))
             }
             Err(error) if error.is_transient() => Err(error),

@@ -6,6 +6,7 @@ use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::rpc::replication::TestStep as Step;
 use roadstead_proto::rpc::replication::test_step::Verdict;
 use roadstead_proto::{Digest, Reference, RepositoryName};
+use roadstead_storage::proxy;
 use tokio::time::Instant;
 
 use super::auth::Scheme;
@@ -50,6 +51,9 @@ fn advice(error: &Error) -> &'static str {
     match error {
         Error::Network(reason) if reason.contains("certificate") => {
             "set `ca` to the certificate's issuer, and use a host name that the certificate lists"
+        }
+        _ if error.to_string().contains(proxy::THROUGH) => {
+            "check the URL and the proxy's log; allow the host there, or add it to NO_PROXY"
         }
         Error::Network(_) | Error::Timeout => {
             "check the URL's scheme, host and port, the firewall and HTTPS_PROXY"

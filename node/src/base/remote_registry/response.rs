@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use reqwest::{Response, StatusCode};
+use roadstead_storage::proxy;
 use serde_json::Value;
 use tokio::time::timeout;
 use url::Url;
@@ -59,11 +60,14 @@ pub(super) async fn successful(response: Response) -> Result<Response, Error> {
             Err(Error::Refused { status, reason })
         }
         _ => {
+            // Callers take a 401 or 404 with a detail for the registry's own.
+            let route = proxy::route(response.url()).filter(|_| status != 401 && status != 404);
             let body = body(response, SMALL_BYTES_MAX).await.unwrap_or_default();
             let document: Value = serde_json::from_slice(&body).unwrap_or_default();
             let field = |name: &str| document["errors"][0][name].as_str();
             let message = field("message").unwrap_or_default();
             let detail = field("code").map(|code| printable(&format!(": {code}: {message}")));
+            let detail = detail.or(route.map(|route| format!(": {route}")));
             Err(Error::Status {
                 status,
                 detail: detail.unwrap_or_default(),

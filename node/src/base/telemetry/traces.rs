@@ -15,7 +15,7 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use roadstead_cluster::RequestContext;
-use roadstead_storage::{Action, BlobStore, Measured, Observer, Outcome};
+use roadstead_storage::{Action, BlobStore, Measured, Observer, Outcome, proxy};
 use roadstead_tls::ServerVerifier;
 use tokio::runtime::Handle;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
@@ -127,6 +127,7 @@ fn http_client() -> Result<reqwest::blocking::Client, String> {
     let tls = verifier()?.config(&["h2", "http/1.1"]);
     let builder = reqwest::blocking::Client::builder()
         .timeout(export_timeout())
+        .proxy(reqwest::Proxy::custom(proxy::for_url))
         .tls_backend_preconfigured(tls.map_err(|error| error.to_string())?);
     // A blocking client must be built outside the runtime's context.
     let building = thread::Builder::new().spawn(move || builder.build());

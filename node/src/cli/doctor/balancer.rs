@@ -50,7 +50,7 @@ async fn registry_url(node: &Node, target: &Target) -> Option<Url> {
 
 /// Returns 0 for an expired certificate, and `None` if the handshake fails for another reason.
 async fn expiry_unix_ms(url: &Url, target: &Target) -> Option<u64> {
-    let client = outbound::client(url, target.ca.as_deref(), |it| {
+    let client = outbound::client(target.ca.as_deref(), |it| {
         it.tls_info(true).timeout(CONNECT_TIMEOUT)
     });
     match client.ok()?.head(url.clone()).send().await {

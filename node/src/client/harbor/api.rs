@@ -125,7 +125,7 @@ struct Reply {
 impl Harbor {
     /// Connects, and checks the password, the account's role and Harbor's version.
     pub(crate) async fn connect(account: Account) -> Result<Self, Error> {
-        let http = outbound::http1_client(&account.url, account.ca.as_deref(), |builder| {
+        let http = outbound::http1_client(account.ca.as_deref(), |builder| {
             builder.user_agent(USER_AGENT).timeout(RESPONSE_TIMEOUT)
         });
         let mut harbor = Self {

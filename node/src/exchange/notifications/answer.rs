@@ -14,7 +14,7 @@ const HIDDEN: &str = "(hidden)";
 const SEPARATOR: &str = ": ";
 
 /// Returns the error for a response that rejects an event: its status and the start of its body.
-pub(super) async fn describe(mut response: Response, config: &Webhook) -> String {
+pub(super) async fn describe(mut response: Response, config: &Webhook, route: &str) -> String {
     let mut body = Vec::new();
     while body.len() < ANSWER_BYTES_READ
         && let Ok(Some(chunk)) = response.chunk().await
@@ -27,7 +27,7 @@ pub(super) async fn describe(mut response: Response, config: &Webhook) -> String
     let body = body.trim_end_matches(|it| !is_whole && is_in_token(it));
     let answer = hide(body, &secrets(config)).replace(char::is_control, " ");
     let answer = Vec::from_iter(answer.split_whitespace()).join(" ");
-    let mut error = format!("endpoint returned {}", response.status());
+    let mut error = format!("endpoint returned {}{route}", response.status());
     if !answer.is_empty() {
         error.push_str(SEPARATOR);
         error.extend(answer.chars().take(ANSWER_CHARS_MAX));

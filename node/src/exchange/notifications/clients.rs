@@ -15,9 +15,7 @@ const REDIRECTS_MAX: usize = 5;
 #[derive(Default)]
 pub(super) struct Clients {
     guarded: OnceLock<Client>,
-    /// Bypasses the proxy.
-    loopback: OnceLock<Client>,
-    remote: OnceLock<Client>,
+    open: OnceLock<Client>,
 }
 
 impl Clients {
@@ -30,8 +28,7 @@ impl Clients {
         let shared = match guard {
             _ if config.ca.is_some() => return create(config, guard),
             Some(_) => &self.guarded,
-            None if outbound::is_loopback(&config.url) => &self.loopback,
-            None => &self.remote,
+            None => &self.open,
         };
         if let Some(client) = shared.get() {
             return Ok(client.clone());
@@ -43,7 +40,7 @@ impl Clients {
 
 fn create(config: &Webhook, guard: Option<&Guard>) -> Result<Client, outbound::Error> {
     let ca = config.ca.as_ref();
-    outbound::build(&config.url, ca, outbound::ANY_HTTP, |builder| {
+    outbound::build(ca, outbound::ANY_HTTP, |builder| {
         let builder = builder.redirect(Policy::custom(redirect));
         match guard {
             Some(guard) => guard.restrict(builder),

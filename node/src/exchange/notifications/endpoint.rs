@@ -254,7 +254,7 @@ impl Endpoint {
         }
         let response = request.body(body).send().boxed().await.map_err(|error| {
             self.counts().errors += 1;
-            outbound::describe(error)
+            with_causes(&error.without_url()) + &self.route()
         })?;
         *self.counts().statuses.entry(response.status()).or_default() += 1;
         let asked = response.headers().get(RETRY_AFTER);
@@ -263,10 +263,18 @@ impl Endpoint {
         Ok(response)
     }
 
+    /// Names the proxy for an error. The webhooks of projects use none.
+    fn route(&self) -> String {
+        match self.project {
+            Some(_) => String::new(),
+            None => outbound::route(&self.config.url),
+        }
+    }
+
     /// Returns the error of a response, which is empty if it accepts the event.
     async fn judge(&self, response: Response) -> String {
         if !response.status().is_success() {
-            return answer::describe(response, &self.config).await;
+            return answer::describe(response, &self.config, &self.route()).await;
         }
         if response
             .content_length()

@@ -73,7 +73,7 @@ impl Client {
     pub(super) async fn new(settings: &Settings) -> Result<Self, String> {
         read_secrets(&settings.secret_file).await?;
         // A redirect to the object store does not carry the secret.
-        let http = outbound::http1_client(&settings.registry, settings.ca.as_deref(), |builder| {
+        let http = outbound::http1_client(settings.ca.as_deref(), |builder| {
             let builder = builder.redirect(Policy::limited(REDIRECTS_MAX));
             builder.referer(false).read_timeout(READ_TIMEOUT)
         });

@@ -200,7 +200,7 @@ impl Issuer {
     }
 
     fn account_builder(&self) -> Result<AccountBuilder, Error> {
-        let client = Client::new(&Url::parse(self.directory())?)?;
+        let client = Client::new()?;
         Ok(Account::builder_with_http(Box::new(client)))
     }
 

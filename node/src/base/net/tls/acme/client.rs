@@ -3,15 +3,14 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
-use url::Url;
 
 use crate::base::net::outbound;
 
 pub(super) struct Client(outbound::Client);
 
 impl Client {
-    pub(super) fn new(directory: &Url) -> Result<Self, outbound::Error> {
-        outbound::client(directory, None, |builder| builder.https_only(true)).map(Self)
+    pub(super) fn new() -> Result<Self, outbound::Error> {
+        outbound::client(None, |builder| builder.https_only(true)).map(Self)
     }
 }
 
