@@ -67,7 +67,9 @@ class ScanningCase(PolicyCase):
             self.fail((error, scans, [log.read_text() for log in self.directory.glob("worker-*.log")]))
         return scans
 
-    def deny(self, *, allow: tuple[str, ...] = ()) -> None:
+    def deny(self, *, allow: tuple[str, ...] = (), allows_end_of_life: bool = True) -> None:
         """Denies unscanned images, and findings of high severity whose IDs are not in `allow`."""
+        # Trivy goes by the clock, so every release in these tests will expire.
+        allow += ("END-OF-LIFE",) * allows_end_of_life
         entries = [{"id": name, "until": "2099-01-01", "reason": "not reachable"} for name in allow]
         self.registry.apply(vulnerabilities=[{"repositories": ["**"], "deny": "high", "unscanned": "deny", "allow": entries}])

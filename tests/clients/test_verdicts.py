@@ -55,6 +55,12 @@ class Verdicts(ScanningCase):
         with self.subTest("end of life"):
             self.assertRegex(self.scans(obsolete)[0]["unsupported_os"], r"^debian 9(\.0)?$")
             self.assertFalse(self.scans(images[GHSA])[0]["unsupported_os"])
+            self.deny(allows_end_of_life=False)
+            self.assert_findings(obsolete, ("END-OF-LIFE",))
+            self.assertIn(obsolete, self.found("END-OF-LIFE"))
+            self.assertNotIn(images[GHSA], self.found("END-OF-LIFE"))
+            self.deny()
+            self.assertEqual(self.pull(obsolete)[0], 200)
 
         # The worker blames an image only if its scanner passes the self-test.
         with self.subTest("corrupt layer"):

@@ -5,6 +5,8 @@ mod blocking;
 mod blocklist;
 mod clients;
 mod document;
+mod edge;
+mod end_of_life;
 mod exceptions;
 mod fixture;
 mod projects;

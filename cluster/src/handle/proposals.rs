@@ -249,6 +249,7 @@ fn needs_origin(action: &Action) -> bool {
         | Action::AcceptRestore(_)
         | Action::CopyAccounts(_)
         | Action::RecordComparison(_)
+        | Action::RecordRefusal(_)
         | Action::LeaseScan(_)
         | Action::RenewScan(_)
         | Action::FinishScan(_)

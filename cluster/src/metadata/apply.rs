@@ -162,6 +162,7 @@ fn dispatch<V: View + ?Sized>(
 
         Action::SetPolicy(document) => policy::set(transaction, moment, document),
         Action::RecordSighting(sighting) => super::sightings::record(transaction, sighting),
+        Action::RecordRefusal(record) => manifest::record_refusal(transaction, record),
         Action::RecordPulls(pulls) => activity::record_pulls(transaction, moment, pulls),
         Action::ApplyRetention(plan) => retention::apply(transaction, moment, plan),
         Action::BackfillUsage(_) => usage::backfill::step(transaction),

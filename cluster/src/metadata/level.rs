@@ -75,7 +75,11 @@ pub(super) const STEP_BYTES: u64 = 5;
 /// The proposer chooses the size of every step of a long operation.
 pub(super) const CHOSEN_STEPS: u64 = 6;
 
+/// A verdict has a grace period for the end of life of its operating system.
+pub const END_OF_LIFE_GRACE: u64 = 7;
 /// An account stores what its OpenID Connect provider last said, and an encrypted refresh token.
 pub const PROVIDER_CHECKS: u64 = 7;
 /// The path of every webhook's URL can be encrypted, not only that of a chat.
 pub const SECRET_PATHS: u64 = 7;
+/// A cached manifest records why its upstream refuses it.
+pub const UPSTREAM_REFUSALS: u64 = 7;

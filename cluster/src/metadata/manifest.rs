@@ -6,6 +6,7 @@
 
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{DeleteTag, PutManifest, Response, SetTag};
+use roadstead_proto::rpc::policy::RecordRefusal;
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Contents, Event, Manifest, ManifestBody, Presence, Tag};
@@ -341,6 +342,7 @@ pub(super) fn store<V: View + ?Sized>(
         has_pull_rules,
         pull_rules: Vec::from_iter(transaction.pull_rule.clone().filter(|_| has_pull_rules)),
         is_first_copy: has_pull_rules && !undoes_revocation(transaction, put)?,
+        upstream_refusal: None,
     };
     usage::count_manifest(transaction, repository, &row, u64::saturating_add)?;
     transaction.put(&keys::manifest(repository, digest), &row);
@@ -582,4 +584,18 @@ pub(super) fn remove<V: View + ?Sized>(
     })?;
     transaction.put(&keys::repository(repository), &counters);
     Ok(digests.len())
+}
+
+pub(super) fn record_refusal<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    record: &RecordRefusal,
+) -> Result<Response, Fault> {
+    for digest in &record.digests {
+        let key = keys::manifest(&record.repository, digest);
+        if let Some(mut row) = transaction.row(&key)? {
+            row.upstream_refusal.clone_from(&record.reason);
+            transaction.put(&key, &row);
+        }
+    }
+    Ok(done())
 }

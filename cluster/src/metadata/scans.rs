@@ -39,6 +39,9 @@ use super::reach::Reach;
 use super::view::{Fault, View, ViewExt, decode};
 use super::{in_use, read};
 
+/// The ID of the finding that an image's operating system is past its end of life.
+pub const END_OF_LIFE: &str = "END-OF-LIFE";
+
 /// What is known about the vulnerabilities of a manifest.
 #[derive(Debug, Clone, PartialEq)]
 #[expect(

@@ -120,6 +120,7 @@ fn commands_keep_their_encoding() {
             0170180822016328012a0b0a066f6964633a611201733003
             3a00420b0a016722060a01641201754a0177
         RecordComparison fa33120a0163120d08011002180320042805320165
+        RecordRefusal e24e090a016112016d1a0172
     "#]]
     .assert_eq(&lines);
 }

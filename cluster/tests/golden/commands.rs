@@ -80,10 +80,11 @@ fn sample_index(action: &Action) -> usize {
         Action::AdvanceCursors(_) => 68,
         Action::CopyAccounts(_) => 69,
         Action::RecordComparison(_) => 70,
+        Action::RecordRefusal(_) => 71,
     }
 }
 
-const ACTIONS: usize = 71;
+const ACTIONS: usize = 72;
 
 pub(super) fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -486,6 +487,7 @@ pub(super) fn samples() -> Vec<Action> {
             }),
         ],
         crate::golden::exports::actions(),
+        vec![crate::golden::gate::refusal()],
     ]
     .concat()
 }

@@ -335,3 +335,17 @@ fn pulls_of_blobs_keep_their_encoding() {
     };
     expect!["c02a01"].assert_eq(&encoded(&link));
 }
+
+#[test]
+fn refusals_and_grace_periods_keep_their_field_numbers() {
+    let manifest = roadstead_proto::rpc::state::Manifest {
+        upstream_refusal: Some(text("r")),
+        ..Default::default()
+    };
+    expect!["e24e0172"].assert_eq(&encoded(&manifest));
+    let verdict = roadstead_proto::rpc::scans::Summary {
+        grace_until_unix_ms: 1,
+        ..Default::default()
+    };
+    expect!["e04e01"].assert_eq(&encoded(&verdict));
+}

@@ -8,7 +8,7 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, Command};
 use roadstead_proto::rpc::policy::{
-    Allowance, BlockRule, MinimumAgeRule, Policy, RecordSighting, ScopedAllowance,
+    Allowance, BlockRule, MinimumAgeRule, Policy, RecordRefusal, RecordSighting, ScopedAllowance,
     VulnerabilityRule,
 };
 use roadstead_proto::rpc::state::Counter;
@@ -153,4 +153,12 @@ fn the_oldest_sighting_is_forgotten_after_a_million() {
     resume(&mut state, vec![Action::RecordSighting(next)]);
     let is_known = |digest| sightings::recorded(&state, digest).unwrap().is_some();
     assert_eq!([is_known("m"), is_known("n")], [false, true]);
+}
+
+pub(super) fn refusal() -> Action {
+    Action::RecordRefusal(RecordRefusal {
+        repository: "a".into(),
+        digests: vec!["m".into()],
+        reason: Some("r".into()),
+    })
 }

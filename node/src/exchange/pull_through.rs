@@ -14,6 +14,7 @@ pub(crate) mod metrics;
 mod pushed;
 mod quota;
 mod referrers;
+mod refusals;
 mod running;
 mod spool;
 mod tag_lists;
@@ -90,7 +91,7 @@ impl CacheError {
         let what = match &self {
             Self::Upstream(error @ remote_registry::Error::Refused { reason, .. }) => {
                 if error.is_forbidden() {
-                    return RegistryError::denied(format!("at the upstream registry, {reason}"));
+                    return refusals::denial(reason);
                 }
                 "the upstream's vulnerability scan of this image"
             }
@@ -138,8 +139,10 @@ struct Link {
     /// Fetches of the remaining platforms of a moved tag.
     completions: Flights<()>,
     pending_tags: PendingTags,
-    /// When this node last revalidated each tag and with what result, for `tagttl`.
+    /// When this node last revalidated each tag or digest and with what result, for `tagttl`.
     fresh_tags: Mutex<LruCache<String, (Instant, Lookup)>>,
+    /// Whether the upstream is Roadstead, once that is known.
+    has_gate: Mutex<Option<bool>>,
     /// When this node last reported that a blob does not fit into a quota.
     quota_reported: Mutex<Option<Instant>>,
 }
@@ -175,6 +178,7 @@ impl Link {
             completions: Flights::new(COMPLETIONS_MAX, runtime, context),
             pending_tags: PendingTags::new(),
             fresh_tags: Mutex::new(LruCache::sparse(FRESH_TAGS_MAX)),
+            has_gate: Mutex::new(None),
             quota_reported: Mutex::new(None),
         }
     }
@@ -185,6 +189,7 @@ struct State {
     links: Live<Link>,
     transfers: Transfers,
     counters: Counters,
+    directory: PathBuf,
     spools: Spools,
     empty_lists: EmptyLists,
     tag_rules: TagRules,
@@ -253,7 +258,8 @@ impl Cache {
         let state = Arc::new(State {
             links,
             empty_lists: EmptyLists::new(&directory),
-            spools: Spools::new(directory, config.spool_bytes),
+            spools: Spools::new(directory.clone(), config.spool_bytes),
+            directory,
             counters: Counters::default(),
             tag_rules,
             config,

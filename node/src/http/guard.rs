@@ -24,6 +24,7 @@ use crate::auth::metrics::Refusals;
 use crate::auth::{
     AuthError, Authenticator, ClientAddress, Clients, Credentials, Intent, Principal, Requirement,
 };
+use crate::base::agent::Product;
 use crate::base::error::RegistryError;
 use crate::base::net::tls::PeerIdentity;
 use crate::base::telemetry::Metrics;
@@ -266,7 +267,8 @@ pub(super) async fn check(
 }
 
 /// Challenges a pull that a policy denied, if it had no credentials. notation and ORAS send theirs
-/// only after a challenge, so they could otherwise never sign or scan in a public repository.
+/// only after a challenge, so they could otherwise never sign or scan in a public repository. A
+/// cache needs no challenge, and would take one for an outage.
 pub(super) fn challenge_or_deny(
     shared: &Shared,
     request: &HttpRequest,
@@ -274,6 +276,7 @@ pub(super) fn challenge_or_deny(
     denial: RegistryError,
 ) -> Result<HttpResponse, RegistryError> {
     if let Some(pull @ Requirement::Repository(_, Action::Pull)) = requirement(endpoint, request)?
+        && super::agent::of(request).product != Product::Cache
         && let Err(error) = principal(request)?.check(&Requirement::Login)
     {
         return refuse(shared, request, &credentials(request), &pull, error);

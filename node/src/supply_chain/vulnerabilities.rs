@@ -2,6 +2,7 @@
 //!
 //! Anyone who can push can attach a report, so its size and every field are untrusted.
 
+mod end_of_life;
 mod folding;
 mod formats;
 #[cfg(any(test, fuzzing))]
@@ -17,6 +18,7 @@ use bytes::Bytes;
 use roadstead_proto::{Digest, Manifest, Reference, RepositoryName};
 use tokio::sync::Semaphore;
 
+pub(crate) use self::end_of_life::EndOfLife;
 pub(crate) use self::formats::SUSE_ADVISORY;
 use self::formats::parse;
 pub(crate) use self::limits::REPORT_BYTES_MAX;
@@ -65,6 +67,7 @@ pub(crate) async fn load(
     referrer: &Digest,
 ) -> Result<Report, Notice> {
     let mut report = load_with(registry, repository, referrer, parse).await?;
+    report.add_end_of_life();
     report.count_once();
     (report.distinct, report.details, report.sources) = Default::default();
     Ok(report)

@@ -124,7 +124,7 @@ def add_and_retire_scanner(world: World, rng: random.Random) -> None:
     site = rng.choice(world.sites)
     first, second, neither = rng.sample(BASE_LAYERS, 3)
     is_old = rng.random() < 0.5
-    database = Database(world, [second], some_layers(rng, 0.2), GRYPE, age_days=20 if is_old else 2)
+    database = Database(world, [second], rng.choice([[], [second]]), GRYPE, age_days=20 if is_old else 2)
     with denying(world, site):
         for tag, layer in {"trivy": first, "grype": second, "clean": neither}.items():
             new_image(world, rng, site, tag, layer)

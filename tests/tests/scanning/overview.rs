@@ -46,6 +46,7 @@ fn the_overview_ranks_findings_by_running_images_in_every_format() {
         "total,in use,,1,1,,0,0,0,,,,,,0,0,0,1",
         r#"finding,"'=A(""<b>"",1)",low,1,1,0,,,,,,,,,,,,"#,
         "finding,CVE-2099-0001,critical,1,0,1,,,,,,,,,,,,",
+        "finding,END-OF-LIFE,critical,1,0,1,,,,,,,,,,,,",
         "repository,app,,3,0,,1,0,1,1,0,0,0,0,0,0,0,0",
         "repository,'007,,1,1,,0,0,0,0,0,0,1,0,0,0,0,0",
     ];
@@ -60,7 +61,7 @@ fn the_overview_ranks_findings_by_running_images_in_every_format() {
     assert!(text(&page).contains(CVE) && text(&page).contains("&#60;b&#62;"));
 
     for (query, total) in [
-        ("severity=high", 1),
+        ("severity=high", 2),
         ("in_use=true", 1),
         ("repository=no/**", 0),
     ] {

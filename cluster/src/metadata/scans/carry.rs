@@ -11,7 +11,7 @@ use crate::metadata::keys::{self as all, Prefix, Table, scans as keys};
 use crate::metadata::limits::{ROWS_PER_SCAN, SCAN_DONORS_MAX, SCAN_KEPT_MAX, SCANNERS_MAX};
 use crate::metadata::moment::Moment;
 use crate::metadata::view::ViewExt;
-use crate::metadata::{Fault, Transaction, View};
+use crate::metadata::{Fault, Transaction, View, level, read};
 
 /// Returns the number of images, including deleted ones, whose verdicts it has replaced.
 pub(in crate::metadata) fn newer_verdicts<V: View + ?Sized>(
@@ -27,6 +27,7 @@ pub(in crate::metadata) fn newer_verdicts<V: View + ?Sized>(
         view,
         queue,
         fork_unix_ms,
+        keeps_grace: read::feature_level(transaction)? >= level::END_OF_LIFE_GRACE,
     };
     let mut change = Change::create(transaction, moment)?;
     let manifests = Prefix::<Manifest>::whole(Table::Manifests);
@@ -52,6 +53,8 @@ struct Later<'a> {
     queue: Queue,
     /// When an earlier restore separated it from the restored state.
     fork_unix_ms: Option<u64>,
+    /// Whether the restored state can store a verdict's grace period.
+    keeps_grace: bool,
 }
 
 impl Later<'_> {
@@ -197,6 +200,9 @@ impl<V: View + ?Sized> Change<'_, '_, V> {
         }
         if !self.has_inventories() {
             (verdict.has_sources, verdict.lacks_packages) = (false, false);
+        }
+        if !later.keeps_grace {
+            verdict.grace_until_unix_ms = 0;
         }
         (verdict.generation, verdict.report) = (0, String::new());
         verdicts::set(row, verdict);

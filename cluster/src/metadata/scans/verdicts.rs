@@ -56,6 +56,7 @@ pub fn union(row: &Scan) -> Option<Cow<'_, Summary>> {
         if other.kind.is_empty() {
             union.kind.clear();
         }
+        union.grace_until_unix_ms = union.grace_until_unix_ms.max(other.grace_until_unix_ms);
         union.has_sources &= other.has_sources;
         union.lacks_packages |= other.lacks_packages;
         // Scanners name packages differently, so their counts cannot be added.

@@ -238,8 +238,8 @@ kinds! {
          last 7. A secret in use after its rotation counts too. The project of a token is `user:NAME`.",
         "run `roadstead robot renew` or `roadstead user renew`, or revoke it";
     EXCEPTION_EXPIRING: "exception_expiring", "access", Warning,
-        "An `allow` entry of a vulnerability rule expires within 14 days or has expired in the last \
-         7, and a stored image depends on it.",
+        "A stored image depends on the grace period of `END-OF-LIFE`, or on an `allow` entry that \
+         expires within 14 days. Also reported for 7 days after either ends.",
         "find the images with `roadstead vulnerabilities search ID`; replace them and remove the \
          exception, or extend it on an image's page or in the policy";
     REGISTRY_OPEN: "registry_open", "access", Error,

@@ -89,7 +89,7 @@ impl Client {
                 // Repeating a wrong password can lock the account.
                 Error::Login(_) => true,
                 Error::Throttled(pause) => *pause > PAUSE_AWAITED,
-                Error::Timeout => true,
+                Error::Timeout | Error::Refused { .. } => true,
                 error => !error.is_transient(),
             };
             if is_final || retries == RETRIES {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use roadstead_cluster::scans::{self, Finding};
+use roadstead_cluster::scans::{self, END_OF_LIFE, Finding};
 use roadstead_proto::rpc::policy::{Allowance, Policy, VulnerabilityRule};
 use roadstead_proto::rpc::scans::{Severity, Summary};
 
@@ -27,6 +27,20 @@ pub(crate) struct Exception {
     /// Empty for all repositories of the rule.
     pub(crate) repositories: Vec<String>,
     pub(crate) reason: String,
+    /// Whether it is the grace period of a verdict, and not an `allow` entry.
+    pub(crate) is_grace: bool,
+}
+
+impl Exception {
+    fn grace(summary: &Summary) -> Option<Self> {
+        (summary.grace_until_unix_ms != 0).then(|| Self {
+            id: END_OF_LIFE.to_owned(),
+            expires_at_unix_ms: summary.grace_until_unix_ms,
+            repositories: Vec::new(),
+            reason: "grace period of an image that passed before".to_owned(),
+            is_grace: true,
+        })
+    }
 }
 
 impl Vulnerabilities {
@@ -39,6 +53,7 @@ impl Vulnerabilities {
                 expires_at_unix_ms: entry.expires_at_unix_ms,
                 repositories: repositories.to_vec(),
                 reason: entry.reason.clone(),
+                is_grace: false,
             });
         }
         let deny = Severity::from_str_name(&rule.deny.to_ascii_uppercase());
@@ -64,7 +79,7 @@ impl Vulnerabilities {
         &self,
         summary: &Summary,
         repository: &str,
-    ) -> Vec<(Finding, Option<&Exception>)> {
+    ) -> Vec<(Finding, Option<Exception>)> {
         let named = |id: &str| {
             let all = self.exceptions.get(&id.to_ascii_uppercase());
             let all = all.into_iter().flatten();
@@ -77,11 +92,13 @@ impl Vulnerabilities {
             }
         }
         let findings = scans::findings(summary).filter(|finding| self.counts(finding));
+        let grace = Exception::grace(summary);
         let with_exception = |finding: Finding| {
             let inherited = by_advisory.get(finding.id.as_str()).into_iter().flatten();
-            let all = named(&finding.id).chain(inherited.copied());
+            let grace = grace.as_ref().filter(|it| it.id == finding.id);
+            let all = named(&finding.id).chain(inherited.copied()).chain(grace);
             let longest = all.max_by_key(|exception| exception.expires_at_unix_ms);
-            (finding, longest)
+            (finding, longest.cloned())
         };
         findings.map(with_exception).collect()
     }
@@ -149,7 +166,7 @@ mod tests {
         let summary = scans::encode([&finding()]).unwrap();
         let ends = ["prod/web", "prod/api", "prod/web/x"].map(|repository| {
             let counted = rule.counted(&summary, repository);
-            counted[0].1.unwrap().expires_at_unix_ms
+            counted[0].1.as_ref().unwrap().expires_at_unix_ms
         });
         assert_eq!(ends, [9, 5, 5]);
     }

@@ -7,7 +7,7 @@ use super::limits::STALE_AFTER;
 use super::metrics::MANIFEST;
 use super::{CacheError, CachedRepository};
 use crate::base::error::RegistryError;
-use crate::base::remote_registry::Error::Invalid;
+use crate::base::remote_registry::Error::{Invalid, Refused};
 use crate::content::registry::{Provenance, StoredManifest};
 
 /// How a request was satisfied.
@@ -74,12 +74,16 @@ impl CachedRepository {
                     .await
             }
         };
-        let resolution = result.map_err(|failure| {
+        let to_error = |failure: CacheError| {
             failure.into_error(RegistryError::ManifestUnknown(reference.to_string()))
-        })?;
+        };
+        let resolution = result.map_err(to_error)?;
         if let Some(newer) = &resolution.newer {
             self.check_fetch(newer)?;
         }
+        let newer = resolution.newer.clone().map(Reference::Digest);
+        let checked = self.check_refusal(newer.as_ref().unwrap_or(reference), resolution.lookup);
+        Box::pin(checked).await.map_err(to_error)?;
         Ok(resolution)
     }
 
@@ -101,7 +105,7 @@ impl CachedRepository {
     }
 
     /// Runs `fetch` once for concurrent requests. With `has_fallback`, a failed or slow fetch
-    /// results in [`Lookup::Stale`].
+    /// results in [`Lookup::Stale`], unless the upstream's pull gate has refused it.
     pub(super) fn shared<F>(
         &self,
         key: String,
@@ -127,6 +131,7 @@ impl CachedRepository {
             };
             match timeout_at(deadline.min(flight.started + STALE_AFTER), flight.result()).await {
                 Ok(Ok(resolution)) => Ok(resolution),
+                Ok(Err(refusal @ CacheError::Upstream(Refused { .. }))) => Err(refusal),
                 Ok(Err(_)) | Err(_) => Ok(Lookup::Stale.into()),
             }
         }

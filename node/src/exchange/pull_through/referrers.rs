@@ -91,6 +91,7 @@ impl CachedRepository {
         let fetch = async move { this.fetch_referrers(&subject, &known).await };
         match self.shared(key, has_fallback, fetch).await {
             Ok(resolution) => Ok(resolution.lookup),
+            Err(_) if has_fallback => Ok(Lookup::Stale),
             Err(failure) => Err(failure.into_error(RegistryError::NameUnknown(self.name.clone()))),
         }
     }

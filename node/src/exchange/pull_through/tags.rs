@@ -20,6 +20,7 @@ use super::{CacheError, CachedRepository, Lookup, Resolution};
 use crate::base::agent::CACHE_AGENT;
 use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
+use crate::base::remote_registry::Error::Refused;
 
 /// The upstream's digest for each pending tag. Losing an entry only delays the move until the next
 /// revalidation.
@@ -106,6 +107,9 @@ impl CachedRepository {
         let (client, name) = self.origin()?;
         let (reference, tags) = (Reference::Tag(tag.clone()), &self.link().pending_tags);
         let head = client.resolve(&name, &reference).await;
+        if let Ok(head) = &head {
+            self.note_served(&reference, head);
+        }
         let rules = self.registry().pull_rules();
         match (head, self.stored(&reference, 0).await?) {
             // The request is denied, and the stored tag keeps its image.
@@ -153,6 +157,15 @@ impl CachedRepository {
                     return Ok(Lookup::Gone.into());
                 }
                 Err(error.into())
+            }
+            (Err(Refused { status, reason }), Some(stored)) => {
+                // The tag may have moved, so the refusal need not be about a cached image.
+                let pending = lock(&tags.digests).pop(&self.tag_key(tag));
+                let pending = pending.map(|digest| digest.to_string());
+                for digest in [stored.digest].into_iter().chain(pending) {
+                    let _ = Box::pin(self.ask_gate(&digest, Some(&reason))).await;
+                }
+                Err(Refused { status, reason }.into())
             }
             (Err(error), _) => Err(error.into()),
         }

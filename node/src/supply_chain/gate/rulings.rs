@@ -79,7 +79,7 @@ impl Gate {
                         finding: finding.clone(),
                         rules: Vec::new(),
                     });
-                    ruling.add(rule, &finding, exception);
+                    ruling.add(rule, &finding, exception.as_ref());
                 }
             }
         }

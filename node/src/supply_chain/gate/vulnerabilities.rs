@@ -93,13 +93,13 @@ pub(super) fn judge_for(
 
 /// Returns each denied vulnerability once, most severe first. The proof expires with the first
 /// exception that it needs.
-fn denied_findings<'a>(
-    mut counted: Vec<(Finding, Option<&'a Exception>)>,
+fn denied_findings(
+    mut counted: Vec<(Finding, Option<Exception>)>,
     now_unix_ms: u64,
     proof: &mut Proof,
-) -> Vec<(Finding, Option<&'a Exception>)> {
+) -> Vec<(Finding, Option<Exception>)> {
     counted.retain(|(_, exception)| {
-        let until = exception.map_or(0, |it| it.expires_at_unix_ms);
+        let until = exception.as_ref().map_or(0, |it| it.expires_at_unix_ms);
         if now_unix_ms < until {
             proof.expire_by(until);
         }
@@ -113,13 +113,17 @@ fn denied_findings<'a>(
 
 fn describe(
     rule: &Vulnerabilities,
-    denied: &[(Finding, Option<&Exception>)],
+    denied: &[(Finding, Option<Exception>)],
     platform: Option<(String, String)>,
 ) -> String {
     let name = |severity: Severity| severity.as_str_name().to_ascii_lowercase();
     let named = denied.iter().take(FINDINGS_NAMED_MAX);
     let named = named.map(|(finding, exception)| {
-        let note = exception.map_or("", |_| "; its allow entry has expired");
+        let note = match exception {
+            Some(exception) if exception.is_grace => "; its grace period has ended",
+            Some(_) => "; its allow entry has expired",
+            None => "",
+        };
         format!("{} ({}{note})", finding.id, name(finding.severity))
     });
     let mut list = Vec::from_iter(named).join(", ");

@@ -38,7 +38,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Report, Notice> {
         line: error.line(),
         column: error.column(),
     })?;
-    let unsupported_os = document.unsupported_os();
+    let (unsupported_os, is_end_of_life) = (document.unsupported_os(), document.is_end_of_life());
     let (name, version, time, mut report) = match document {
         // Trivy omits `Results` if it finds no packages.
         Document {
@@ -57,7 +57,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Report, Notice> {
         _ => return Err(Notice::UnknownFormat),
     };
     report.keep_most_severe();
-    report.unsupported_os = unsupported_os;
+    (report.unsupported_os, report.is_end_of_life) = (unsupported_os, is_end_of_life);
     report.scanner = format!("{name} {}", version.0).trim_end().to_owned();
     if let Ok(time) = DateTime::parse_from_rfc3339(&time.0) {
         report.scanned_at = time.to_utc().to_rfc3339_opts(SecondsFormat::Secs, true);
@@ -86,6 +86,13 @@ struct Document {
 }
 
 impl Document {
+    fn is_end_of_life(&self) -> bool {
+        let trivy = self.metadata.as_ref().and_then(|it| it.os.as_ref());
+        // Without a version, Grype's alert may be about any release of the distribution.
+        let grype = self.distro.as_ref().filter(|it| !it.version.0.is_empty());
+        trivy.is_some_and(|it| it.is_expired) || grype.is_some() && self.alerts.0
+    }
+
     fn unsupported_os(&self) -> Option<String> {
         let trivy = self.metadata.as_ref().and_then(|it| it.os.as_ref());
         let trivy = trivy.filter(|it| {

@@ -18,3 +18,6 @@ pub(super) const PACKAGES_MAX: usize = 5_000;
 pub(super) const FIELD_CHARS_MAX: usize = 200;
 /// Longer links are dropped.
 pub(super) const URL_BYTES_MAX: usize = 1024;
+
+/// How long rules ignore the end of life of an image that was scanned before it.
+pub(super) const END_OF_LIFE_GRACE_DAYS: u64 = 30;

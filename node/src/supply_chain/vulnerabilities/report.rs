@@ -23,6 +23,9 @@ pub(crate) struct Report {
     pub(crate) omitted: u64,
     /// The operating system, if it is past its end of life or the scanner has no data for it.
     pub(crate) unsupported_os: Option<String>,
+    /// Whether `unsupported_os` is past its end of life.
+    #[serde(skip)]
+    pub(super) is_end_of_life: bool,
     /// The number of findings that have a fix.
     #[serde(skip)]
     pub(super) fixable: u64,
@@ -103,6 +106,27 @@ impl Report {
         report.scanner.clone_from(&verdict.scanner);
         report.unsupported_os = Some(verdict.unsupported_os.clone()).filter(|it| !it.is_empty());
         report
+    }
+
+    /// Adds the finding that stands for the advisories which are no longer published. It is fixable,
+    /// or a rule with `fixable` would admit every such image.
+    pub(super) fn add_end_of_life(&mut self) {
+        let Some(system) = self.unsupported_os.clone().filter(|_| self.is_end_of_life) else {
+            return;
+        };
+        let (package, installed) = system.split_once(' ').unwrap_or((&system, ""));
+        self.merge(Self::from(Finding {
+            severity: Severity::Critical,
+            id: scans::END_OF_LIFE.to_owned(),
+            package: package.to_owned(),
+            installed: installed.to_owned(),
+            fixed: "a supported release".to_owned(),
+            title: "The operating system is past its end of life".to_owned(),
+            target: String::new(),
+            url: None,
+            aliases: Vec::new(),
+        }));
+        self.keep_most_severe();
     }
 
     /// Counts each vulnerability once, as a verdict does, although it is listed for each package.

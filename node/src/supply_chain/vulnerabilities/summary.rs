@@ -5,7 +5,7 @@ use roadstead_proto::rpc::scans::{self as rpc, Summary};
 use sha2::{Digest, Sha256};
 
 use super::limits::DISTINCT_FINDINGS_MAX;
-use super::{Counts, Notice, Severity, parse};
+use super::{Counts, EndOfLife, Notice, Severity, parse};
 
 /// What a verdict records besides its findings.
 #[derive(Debug, Clone, Copy, Default)]
@@ -15,6 +15,7 @@ pub(crate) struct Recording<'a> {
     pub(crate) has_sources: bool,
     /// What the worker has found in the image's SBOM.
     pub(crate) lacks_packages: bool,
+    pub(crate) end_of_life: EndOfLife,
 }
 
 /// Returns the summary of a report, or why the report is unusable. A summary omits no finding.
@@ -25,6 +26,13 @@ pub(crate) fn summarize(content: &[u8], recording: Recording<'_>) -> Result<Summ
         }
         _ => "the scanner's output is not a Trivy or Grype report".to_owned(),
     })?;
+    let grace_until_unix_ms = match recording.end_of_life {
+        EndOfLife::CountsFrom(start) if report.is_end_of_life => {
+            report.add_end_of_life();
+            start
+        }
+        _ => 0,
+    };
     if recording.has_sources {
         for (package, source) in &report.sources {
             report.details.add_name(package, source);
@@ -62,6 +70,7 @@ pub(crate) fn summarize(content: &[u8], recording: Recording<'_>) -> Result<Summ
         fixable: narrow(report.fixable),
         fingerprint: u64::from_be_bytes(std::array::from_fn(|index| hash[index])),
         scanner: report.scanner,
+        grace_until_unix_ms,
         ..encoded
     })
 }

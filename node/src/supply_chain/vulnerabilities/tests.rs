@@ -152,6 +152,26 @@ fn each_cve_of_an_advisory_is_a_finding() {
 }
 
 #[test]
+fn only_a_release_that_has_expired_is_past_its_end_of_life() {
+    for (system, expected) in [
+        (json!({"Family": "debian", "Name": "9", "EOSL": true}), true),
+        (json!({"Family": "debian", "Name": "forky/sid"}), false),
+        (json!({"Family": "fedora", "Name": "44"}), false),
+    ] {
+        let document = json!({"SchemaVersion": 2, "ArtifactName": "a", "Metadata": {"OS": system}});
+        let report = parse(document.to_string().as_bytes()).unwrap();
+        assert_eq!(report.is_end_of_life, expected, "{system}");
+    }
+    for (version, expected) in [("16.04", true), ("", false)] {
+        let document = json!({
+            "matches": [], "distro": {"name": "ubuntu", "version": version},
+            "alertsByPackage": [{"alerts": [{"type": "distro-eol"}]}],
+        });
+        assert_eq!(grype(&document).is_end_of_life, expected, "{version}");
+    }
+}
+
+#[test]
 fn an_operating_system_without_current_data_is_unsupported() {
     let of = |system: Value| {
         let document = json!({"SchemaVersion": 2, "ArtifactName": "a", "Metadata": {"OS": system}});

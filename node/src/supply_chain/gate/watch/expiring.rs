@@ -29,18 +29,15 @@ struct Dependents {
     repositories: BTreeSet<String>,
 }
 
-/// Returns the exceptions within the window on which an image depends. One that was refused before
-/// the window began depends on none.
-fn needed<'a>(
-    counted: &[(Finding, Option<&'a Exception>)],
-    window: &Range<u64>,
-) -> BTreeSet<&'a Exception> {
-    let valid = |(_, exception): &(Finding, Option<&'a Exception>)| {
+/// Returns the exceptions within the window, and the grace period, on which an image depends. One
+/// that was refused before the window began depends on none.
+fn needed(counted: Vec<(Finding, Option<Exception>)>, window: &Range<u64>) -> BTreeSet<Exception> {
+    let valid = |(_, exception): (Finding, Option<Exception>)| {
         exception.filter(|it| it.expires_at_unix_ms >= window.start)
     };
-    let all: Option<BTreeSet<_>> = counted.iter().map(valid).collect();
+    let all: Option<BTreeSet<_>> = counted.into_iter().map(valid).collect();
     let mut needed = all.unwrap_or_default();
-    needed.retain(|exception| window.contains(&exception.expires_at_unix_ms));
+    needed.retain(|it| it.is_grace || window.contains(&it.expires_at_unix_ms));
     needed
 }
 
@@ -55,17 +52,18 @@ pub(super) fn search(
             continue;
         };
         let mut ends = limits.exceptions().map(|it| it.expires_at_unix_ms);
-        if !ends.any(|end| window.contains(&end)) {
-            continue;
-        }
+        let has_expiring = ends.any(|end| window.contains(&end));
         let mut dependents = BTreeMap::<_, Dependents>::new();
         let reach = Reach::of(&rule.repositories);
         scans::for_each_scan_in(view, &reach, |repository, digest, row| {
-            let (true, State::Scanned(summary)) = (rule.covers(repository), State::from(row))
-            else {
+            let has_grace = scans::verdicts(&row).any(|it| it.grace_until_unix_ms >= window.start);
+            if !(has_expiring || has_grace) || !rule.covers(repository) {
+                return Ok(());
+            }
+            let State::Scanned(summary) = State::from(row) else {
                 return Ok(());
             };
-            let needed = needed(&limits.counted(&summary, repository), &window);
+            let needed = needed(limits.counted(&summary, repository), &window);
             if !needed.is_empty()
                 && read::manifest(view, repository, digest)?.is_some()
                 && !is_running(view, rule, repository, digest)?
@@ -78,9 +76,9 @@ pub(super) fn search(
             }
             Ok(())
         })?;
-        let expiring = |(exception, dependents): (&Exception, _)| Expiring {
+        let expiring = |(exception, dependents): (Exception, _)| Expiring {
             project: rule.project.clone(),
-            exception: exception.clone(),
+            exception,
             dependents,
         };
         found.extend(dependents.into_iter().map(expiring));
@@ -98,8 +96,12 @@ impl Expiring {
         };
         let policy = words::policy(self.project.as_deref());
         let repositories = some_of(self.dependents.repositories.into_iter());
+        let noun = match self.exception.is_grace {
+            true => "grace period",
+            false => "exception",
+        };
         let cause = format!(
-            "the exception for {id} in {policy} {verb} at {}; the pull gate {effect} {} in {repositories}",
+            "the {noun} for {id} in {policy} {verb} at {}; the pull gate {effect} {} in {repositories}",
             time(end),
             count(self.dependents.images, "image"),
         );
@@ -149,6 +151,7 @@ mod tests {
             expires_at_unix_ms,
             repositories: Vec::new(),
             reason: String::new(),
+            is_grace: false,
         });
         for (exceptions, expected) in [
             (vec![], 0),
@@ -157,9 +160,9 @@ mod tests {
             (vec![Some(&soon), None], 0),
             (vec![Some(&soon), Some(&past)], 0),
         ] {
-            let counted = Vec::from_iter(exceptions.iter().map(|it| (finding.clone(), *it)));
+            let counted = exceptions.iter().map(|it| (finding.clone(), it.cloned()));
             assert_eq!(
-                needed(&counted, &(10..20)).len(),
+                needed(counted.collect(), &(10..20)).len(),
                 expected,
                 "{exceptions:?}"
             );

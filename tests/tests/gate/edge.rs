@@ -1,0 +1,133 @@
+//! A pull-through cache in front of a gated registry.
+
+use roadstead_tests::wait::LONG;
+use roadstead_tests::{Group, Registry, Setup};
+use serde_json::json;
+
+use super::fixture::*;
+use super::vulnerabilities::denying;
+use crate::mirror::scenario::{cache_of, has, note, pull, push_index, put, site, url};
+
+const BLOCKED: &str = "at the upstream registry, the content is blocked: compromised release";
+
+fn unblock(upstream: &Registry) {
+    apply(upstream, &blocking(note("other").digest()));
+}
+
+#[test]
+fn a_refusal_is_passed_on_and_outlasts_an_outage_and_a_restart() {
+    for (level, is_by_tag) in [("6", true), ("6", false), ("7", true), ("7", false)] {
+        let mut upstream = site();
+        let (index, [image, _]) = push_index(&upstream.repository("app"), "v1");
+        let other = put(&upstream.repository("app"), "v2", note("good"));
+        let setup = Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", level);
+        let mut edge = Registry::start(setup.variable("REGISTRY_PROXY_REMOTEURL", &url(&upstream)));
+        let app = edge.repository("app");
+        has(&app, "v1", &index);
+        has(&app, "v2", &other);
+        pull(&app, &image);
+
+        let (digest, platform) = (index.digest(), image.manifest.digest());
+        apply(&upstream, &blocking(&digest));
+        denied(
+            &app,
+            if is_by_tag { "v1" } else { digest.as_str() },
+            BLOCKED,
+        );
+        upstream.kill();
+        edge.restart();
+        let app = edge.repository("app");
+        for reference in ["v1", digest.as_str(), platform.as_str()] {
+            denied(&app, reference, BLOCKED);
+        }
+        has(&app, "v2", &other);
+
+        upstream.run();
+        unblock(&upstream);
+        edge.variable("REGISTRY_PROXY_REMOTEURL", &url(&upstream));
+        edge.restart();
+        let app = edge.repository("app");
+        has(&app, if is_by_tag { "v1" } else { digest.as_str() }, &index);
+        upstream.kill();
+        has(&app, "v1", &index);
+        pull(&app, &image);
+    }
+}
+
+#[test]
+fn every_node_knows_what_the_upstream_told_one() {
+    let mut upstream = site();
+    let [bad, pardoned] =
+        ["bad", "pardoned"].map(|it| put(&upstream.repository("app"), it, note(it)));
+    let mut group = Group::prepare(3);
+    for node in &mut group.nodes {
+        node.variable("REGISTRY_PROXY_REMOTEURL", &url(&upstream));
+        node.spawn();
+    }
+    group.wait_until_ready();
+    let [first, second] = [1, 2].map(|it| group.nodes[(group.leader() + it) % 3].repository("app"));
+    for (tag, manifest) in [("pardoned", &pardoned), ("bad", &bad)] {
+        has(&first, tag, manifest);
+        apply(&upstream, &blocking(manifest.digest()));
+        denied(&first, tag, BLOCKED);
+    }
+    has(&second, "pardoned", &pardoned);
+    upstream.kill();
+    for node in &group.nodes {
+        let app = node.repository("app");
+        denied(&app, "bad", BLOCKED);
+        denied(&app, bad.digest().as_str(), BLOCKED);
+        has(&app, pardoned.digest(), &pardoned);
+    }
+    group.check_convergence(LONG).unwrap();
+}
+
+#[test]
+fn the_refusal_of_a_moved_tag_spares_its_previous_image() {
+    let mut upstream = site();
+    let (source, edge) = (upstream.repository("app"), cache_of(&url(&upstream), ""));
+    let (old, app) = (put(&source, "v1", note("old")), edge.repository("app"));
+    has(&app, "v1", &old);
+    let new = put(&source, "v1", note("new"));
+    apply(&upstream, &blocking(new.digest()));
+    denied(&app, "v1", BLOCKED);
+    upstream.kill();
+    has(&app, "v1", &old);
+}
+
+#[test]
+fn every_rule_of_the_upstream_reaches_an_anonymous_edge_but_a_lost_permission_does_not() {
+    let mut upstream = Registry::prepare(Setup::default());
+    upstream.run();
+    let image = upstream.repository("app").push_image("v1", 1);
+    let mut edge = cache_of(&url(&upstream), "");
+    let check_rules = |upstream: &Registry, edge: &Registry| {
+        let app = edge.repository("app");
+        has(&app, "v1", &image.manifest);
+        apply(upstream, &aging());
+        denied(&app, "v1", TOO_NEW);
+        apply(upstream, &denying(json!({})));
+        app.get_manifest("v1").expect(503);
+        unblock(upstream);
+        has(&app, "v1", &image.manifest);
+    };
+    check_rules(&upstream, &edge);
+
+    let public = json!([{"repositories": ["app"], "actions": ["pull"], "anonymous": true}]);
+    restrict(&mut upstream, &["edge"], &public);
+    upstream.restart();
+    edge.variable("REGISTRY_PROXY_REMOTEURL", &url(&upstream));
+    edge.restart();
+    check_rules(&upstream, &edge);
+
+    let elsewhere = json!([{"repositories": ["other"], "actions": ["pull"], "users": ["edge"]}]);
+    restrict(&mut upstream, &["edge"], &elsewhere);
+    upstream.restart();
+    edge.variable("REGISTRY_PROXY_REMOTEURL", &url(&upstream));
+    edge.variable("REGISTRY_PROXY_USERNAME", "edge");
+    edge.variable("REGISTRY_PROXY_PASSWORD", "secret");
+    edge.restart();
+    let app = edge.repository("app");
+    has(&app, "v1", &image.manifest);
+    has(&app, image.manifest.digest(), &image.manifest);
+}
