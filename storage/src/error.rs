@@ -51,6 +51,14 @@ pub enum Error {
         /// The cause of the failure.
         source: Cause,
     },
+    /// The store asks for fewer requests. This says nothing about the object, however long it lasts.
+    #[error("{subject}: the store is unavailable or overloaded")]
+    Throttled {
+        /// The operation that failed.
+        subject: String,
+        /// The store's own error.
+        source: Cause,
+    },
     /// The store keeps failing to read this object while it serves others. The object is damaged
     /// until it can be read again, and must never be taken for absent.
     #[error("{subject}: the store serves other objects, but cannot read this one")]
@@ -161,7 +169,9 @@ impl Error {
             Self::NotFound { .. } => "not_found",
             Self::AlreadyExists { .. } => "already_exists",
             Self::Busy { .. } => "busy",
-            Self::Unavailable { .. } | Self::Unreadable { .. } => "unavailable",
+            Self::Unavailable { .. } | Self::Throttled { .. } | Self::Unreadable { .. } => {
+                "unavailable"
+            }
             Self::NoMemory { .. } => "no_memory",
             Self::NoSpace { .. } => "no_space",
             Self::PermissionDenied { .. } => "permission_denied",
@@ -180,6 +190,7 @@ impl Error {
         matches!(
             self,
             Self::Unavailable { .. }
+                | Self::Throttled { .. }
                 | Self::Unreadable { .. }
                 | Self::NoMemory { .. }
                 | Self::Busy { .. }

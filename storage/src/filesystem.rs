@@ -74,7 +74,7 @@ impl Filesystem {
     /// Opens the store under `root`, creating the directory if it is missing.
     ///
     /// Checks that files can be written, fsynced, renamed and deleted there. A file system that is
-    /// full or mounted read-only is still opened, because it can serve reads.
+    /// full, or has a marker but is unwritable, is still opened, because it can serve reads.
     ///
     /// # Errors
     ///

@@ -162,6 +162,9 @@ pub(crate) const STORE_BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// Timeout for receiving the next bytes of a download from an object store.
 pub(crate) const STORE_READ_TIME: Duration = Duration::from_secs(30);
 
+/// Time after which a registry starts without waiting for the retries of its test write.
+pub(crate) const PROBE_WRITE_TIME: Duration = Duration::from_secs(3);
+
 /// Time after which a read that is still being retried has its object tested.
 pub(crate) const UNREADABLE_AFTER: Duration = Duration::from_secs(5);
 

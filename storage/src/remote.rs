@@ -9,14 +9,15 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
 use tokio::runtime::Handle;
+use tokio::time::timeout;
 use url::Url;
 
 use crate::checkpoint::Checkpoint;
 use crate::error::{Cause, Error, Result};
-use crate::limits::MARKER_BYTES_MAX;
+use crate::limits::{MARKER_BYTES_MAX, STORE_ATTEMPT_TIME};
 use crate::marker::Marker;
 use crate::parts::{Budget, Opener, PartStore};
-use crate::path::ObjectKey;
+use crate::path::{MARKER_KEY, ObjectKey};
 use crate::store::{BlobReader, BlobStore, BlobWriter, ObjectInfo};
 
 mod deletion;
@@ -38,6 +39,16 @@ pub(crate) trait Backend: PartStore {
 
     fn keeps_versions(&self) -> bool {
         false
+    }
+
+    /// Whether uploads must wait for [`Self::probe`], because writes failed at startup.
+    fn needs_probe(&self) -> bool {
+        false
+    }
+
+    /// Completes the startup check.
+    async fn probe(&self) -> Result<()> {
+        Ok(())
     }
 
     /// Describes an action on an object, for errors.
@@ -128,6 +139,15 @@ pub(crate) fn http_range(range: &Range<u64>) -> String {
     format!("bytes={}-{}", range.start, range.end.saturating_sub(1))
 }
 
+/// Reads the marker. A registry that has one starts even if writes fail, to serve pulls.
+pub(crate) async fn readable_marker(store: &impl PartStore) -> Option<Bytes> {
+    let reading = async {
+        let size = store.size(MARKER_KEY).await?;
+        store.get(MARKER_KEY, 0..size.min(MARKER_BYTES_MAX)).await
+    };
+    timeout(STORE_ATTEMPT_TIME, reading).await.ok()?.ok()
+}
+
 /// Objects in a storage service.
 #[derive(Debug)]
 pub(crate) struct Remote {
@@ -152,6 +172,16 @@ impl Remote {
             opener,
             budget,
         }
+    }
+
+    async fn probed_opener(&self) -> Result<&Opener> {
+        if self.backend.needs_probe() {
+            let backend = Arc::clone(&self.backend);
+            // It outlives an impatient caller, so that it also completes on a slow store.
+            let probing = self.runtime.spawn(async move { backend.probe().await });
+            crate::parts::joined("probe", probing.await)?;
+        }
+        Ok(&self.opener)
     }
 
     /// Fetches pages as the consumer needs them. A failed page ends the listing.
@@ -222,7 +252,7 @@ impl BlobStore for Remote {
     }
 
     async fn create(&self, key: &ObjectKey) -> Result<Box<dyn BlobWriter>> {
-        self.opener.create(key).await
+        self.probed_opener().await?.create(key).await
     }
 
     async fn resume(
@@ -230,7 +260,7 @@ impl BlobStore for Remote {
         key: &ObjectKey,
         checkpoint: &Checkpoint,
     ) -> Result<Box<dyn BlobWriter>> {
-        self.opener.resume(key, checkpoint).await
+        self.probed_opener().await?.resume(key, checkpoint).await
     }
 
     async fn take_over(
@@ -239,7 +269,10 @@ impl BlobStore for Remote {
         checkpoint: &Checkpoint,
         to: &ObjectKey,
     ) -> Result<Box<dyn BlobWriter>> {
-        self.opener.take_over(from, checkpoint, to).await
+        self.probed_opener()
+            .await?
+            .take_over(from, checkpoint, to)
+            .await
     }
 
     async fn read(&self, key: &ObjectKey, range: Option<Range<u64>>) -> Result<BlobReader> {

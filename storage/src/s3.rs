@@ -48,8 +48,9 @@ pub struct S3 {
 }
 
 impl S3 {
-    /// Opens the store and checks that objects can be written, read, listed and deleted. Requests
-    /// run on the current tokio runtime.
+    /// Opens the store and checks that objects can be written, read, listed and deleted. If that
+    /// fails and the marker can be read, uploads repeat the check. Requests run on the current tokio
+    /// runtime.
     ///
     /// # Errors
     ///

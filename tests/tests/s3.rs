@@ -1,7 +1,9 @@
 //! A node on a mock S3 server. The `stores` suite uses real servers.
 
+mod migration;
 mod mock;
 mod unreadable;
+mod unwritable;
 
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::{digest, random};
@@ -119,6 +121,25 @@ fn a_bad_copy_is_never_acknowledged_by_this_owner_or_the_next() {
         );
         assert!(app.get_blob(&expected).expect(200).body == interrupted.content);
     }
+}
+
+#[test]
+fn an_upload_that_the_store_aborted_is_unknown() {
+    let store = Mock::start();
+    let registry = Registry::start(store.setup());
+    let (app, content) = (registry.repository("app"), random(1, MULTIPART_BYTES));
+    for is_last in [false, true] {
+        let mut upload = app.start_upload();
+        upload.chunk(0, &content).expect(202);
+        store.bucket().uploads.clear();
+        let response = if is_last {
+            upload.put(digest(&content).as_str(), b"")
+        } else {
+            upload.chunk(MULTIPART_BYTES, &content)
+        };
+        response.expect_error(404, "BLOB_UPLOAD_UNKNOWN");
+    }
+    app.push_blob(&content);
 }
 
 #[test]

@@ -152,7 +152,7 @@ fn finding_of(finding: verify::Finding) -> Finding {
         Kind::Missing => finding::Kind::Missing,
         Kind::WrongSize => finding::Kind::WrongSize,
         Kind::WrongHash => finding::Kind::WrongHash,
-        Kind::Unreadable => finding::Kind::Unreadable,
+        Kind::Unreadable | Kind::Throttled => finding::Kind::Unreadable,
         Kind::Marked => finding::Kind::Marked,
         Kind::Orphan => finding::Kind::Orphan,
     };

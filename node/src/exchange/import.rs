@@ -107,6 +107,16 @@ impl Importer {
 
     /// Imports what changed in the tree since the last run.
     pub(crate) async fn run(&self, dry_run: bool, reporter: &Reporter) -> Result<(), Error> {
+        self.scan(dry_run, false, reporter).await
+    }
+
+    /// An unattended import stays unfinished while a file is unreadable, so that it is repeated.
+    async fn scan(
+        &self,
+        dry_run: bool,
+        is_unattended: bool,
+        reporter: &Reporter,
+    ) -> Result<(), Error> {
         let _running = self.running.lock().await;
         let mut import = self.state().await?;
         if import.phase() >= Phase::Finalizing {
@@ -132,6 +142,11 @@ impl Importer {
             self.advance(&import, Phase::Links).await?;
         }
         scan.links(&repositories).await?;
+        if is_unattended && let Some(reason) = scan.tree.unreadable.get() {
+            return Err(Error::Refused(format!(
+                "{reason}; to finish without it, run `roadstead import`"
+            )));
+        }
         if !dry_run {
             self.advance(&import, Phase::Imported).await?;
             reporter.log("import complete");

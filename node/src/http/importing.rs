@@ -1,6 +1,8 @@
 //! Prevents content that the first import has not indexed yet from being reported as missing.
 
 use roadstead_cluster::metadata::import::state;
+use roadstead_cluster::metadata::keys;
+use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_proto::rpc::metadata::import_entry::Kind;
 use roadstead_proto::rpc::state::Import;
 use roadstead_proto::rpc::state::import::Phase;
@@ -37,6 +39,18 @@ impl<'a> Importing<'a> {
 
     fn lacks_images(&self) -> bool {
         self.import.phase() == Phase::Images
+    }
+
+    /// Once clients can delete, an entry that was imported may really be missing.
+    fn was_imported(
+        &self,
+        repository: &RepositoryName,
+        kind: Kind,
+        name: &str,
+    ) -> Result<bool, RegistryError> {
+        let key = keys::import::mark(repository.as_str(), kind, name);
+        let mark = self.importer.metadata().read_rows(|view| view.row(&key));
+        Ok(!self.lacks_images() && mark.map_err(RegistryError::metadata)?.is_some())
     }
 
     fn tree(&self) -> Tree<'a> {
@@ -81,13 +95,16 @@ impl<'a> Importing<'a> {
                 tree.has_link(name.as_str(), Kind::Blob, digest.as_str())
                     .await
             }
-            (Endpoint::Manifest(name, reference), E::ManifestUnknown(_)) if self.lacks_images() => {
+            (Endpoint::Manifest(name, reference), E::ManifestUnknown(_)) => {
                 let kind = match reference {
                     Reference::Tag(_) => Kind::Tag,
                     Reference::Digest(_) => Kind::Manifest,
                 };
-                tree.has_link(name.as_str(), kind, &reference.to_string())
-                    .await
+                let reference = reference.to_string();
+                if self.was_imported(name, kind, &reference)? {
+                    return Ok(());
+                }
+                tree.has_link(name.as_str(), kind, &reference).await
             }
             (Endpoint::Manifest(name, _), E::ManifestBlobsUnknown(_)) => {
                 tree.has_directory(name.as_str()).await

@@ -343,7 +343,7 @@ impl Verifier {
         if kind == Kind::Marked && options.hash {
             self.mark(&digest, &blob, true).await?;
         }
-        if kind == Kind::Unreadable {
+        if matches!(kind, Kind::Unreadable | Kind::Throttled) {
             // An outage may have begun since the last check.
             self.check_marker().await?;
         }
@@ -535,11 +535,12 @@ fn problem(error: &StoreError) -> (Kind, String) {
     let kind = match error {
         StoreError::NotFound { .. } => Kind::Missing,
         StoreError::Corrupt { .. } => Kind::WrongSize,
+        StoreError::Throttled { .. } => Kind::Throttled,
         _ => Kind::Unreadable,
     };
     (
         kind,
-        if kind == Kind::Unreadable {
+        if matches!(kind, Kind::Unreadable | Kind::Throttled) {
             with_causes(error)
         } else {
             error.to_string()

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::directories;
 use crate::error::{Error, Result};
+use crate::path::MARKER_KEY;
 
 /// Creates the root if it is missing, and tests every file operation that the driver needs.
 pub(super) fn prepare(root: PathBuf) -> Result<PathBuf> {
@@ -21,20 +22,12 @@ pub(super) fn prepare(root: PathBuf) -> Result<PathBuf> {
         Err(error @ Error::NoSpace { .. }) => {
             tracing::warn!(%error, "storage is full; pushes will fail");
         }
-        Err(error) if is_mounted_read_only(&error) => {
-            tracing::warn!(%error, "storage is mounted read-only; pushes will fail");
+        Err(error) if File::open(root.join(MARKER_KEY)).is_ok() => {
+            tracing::warn!(%error, "storage rejects writes; pushes will fail");
         }
         tried => tried?,
     }
     Ok(root)
-}
-
-fn is_mounted_read_only(error: &Error) -> bool {
-    let Error::PermissionDenied { source, .. } = error else {
-        return false;
-    };
-    let error = source.downcast_ref::<io::Error>();
-    error.is_some_and(|error| error.kind() == io::ErrorKind::ReadOnlyFilesystem)
 }
 
 fn create(directory: &Path) -> Result<()> {

@@ -28,7 +28,10 @@ pub(super) async fn delete(
         Some(result) = overtaking => return vec![result],
     };
     for (key, result) in keys.iter().zip(&mut results) {
-        if matches!(result, Err(Error::Unavailable { .. })) {
+        if matches!(
+            result,
+            Err(Error::Unavailable { .. } | Error::Throttled { .. })
+        ) {
             match delete_unreadable(reads, key, scope).await {
                 Some(repeated) => *result = repeated,
                 // In an outage, each further key would only add its timeouts.

@@ -221,6 +221,7 @@ impl Reading {
                 Err(self.damaged("the object changed during the download"))
             }
             Ok(Ok(None) | Err(Error::Unavailable { .. })) => Ok(false),
+            Ok(Err(Error::Throttled { .. })) if self.rereads < STORE_REREADS_MAX => Ok(false),
             Ok(Err(error)) => Err(error),
             Err(error) => Err(Error::Unavailable {
                 subject: self.object.subject(),

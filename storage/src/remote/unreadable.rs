@@ -1,7 +1,6 @@
 //! The only place that tells one bad object from an outage: an object is unreadable if it keeps
-//! failing while the store serves others.
-//!
-//! The status cannot tell. MinIO returns the same 503 for a checksum error as for an overload.
+//! failing while the store serves others. Throttling never counts, because stores throttle single
+//! keys.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -69,7 +68,11 @@ impl Reads {
                 Err(error) = check() => Err(error),
             },
         };
-        if matches!(result, Err(Error::Unavailable { .. })) {
+        // The 503 of a `HEAD` has no error code, so only the check can tell it from throttling.
+        if matches!(
+            result,
+            Err(Error::Unavailable { .. } | Error::Throttled { .. })
+        ) {
             check().await?;
         }
         result

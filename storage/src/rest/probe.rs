@@ -10,7 +10,7 @@ use super::{Profile, Service};
 use crate::error::{Error, Result, with_sources};
 use crate::parts::{Part, PartStore};
 use crate::path::{MARKER_KEY, ObjectKey, PROBE_PREFIX};
-use crate::remote::{Backend, DeleteScope};
+use crate::remote::{Backend, DeleteScope, readable_marker};
 
 const CONTENT: &[u8] = b"roadstead storage probe";
 
@@ -19,14 +19,23 @@ pub(super) async fn run<S: Service>(bucket: &mut Bucket<S>) -> Result<()> {
     bucket.ping().await.map_err(explain)?;
     let key = ObjectKey::parse(&format!("{PROBE_PREFIX}{}", Uuid::new_v4()))?;
     let tested = write_and_read(bucket, key.as_str()).await;
-    if tested.is_ok() {
-        bucket.redirects = can_redirect(bucket, key.as_str()).await;
+    let marker = match tested {
+        Ok(()) | Err(Error::NotFound { .. } | Error::Corrupt { .. }) => None,
+        Err(_) => readable_marker(bucket).await,
+    };
+    if let Some(marker) = &marker {
+        bucket.redirects = can_redirect(bucket, MARKER_KEY, marker).await;
+    } else if tested.is_ok() {
+        bucket.redirects = can_redirect(bucket, key.as_str(), CONTENT).await;
     }
     let deleted = bucket.delete(vec![key], DeleteScope::Everything).await;
     match tested {
-        // The node must run for garbage collection to free space.
-        Err(error @ Error::NoSpace { .. }) => {
-            tracing::warn!(%error, "storage is full; pushes will fail")
+        // The node must run to serve pulls and to free space.
+        Err(error) if marker.is_some() || matches!(error, Error::NoSpace { .. }) => {
+            tracing::warn!(
+                error = with_sources(&error),
+                "storage rejects writes; pushes will fail"
+            );
         }
         Err(error @ Error::NotFound { .. }) => {
             let setting = format!("storage.{}", S::PROFILE.driver);
@@ -65,11 +74,11 @@ async fn write_and_read(bucket: &impl Backend, name: &str) -> Result<()> {
     Ok(())
 }
 
-async fn can_redirect<S: Service>(bucket: &Bucket<S>, name: &str) -> bool {
+async fn can_redirect<S: Service>(bucket: &Bucket<S>, name: &str, content: &[u8]) -> bool {
     let transport = &bucket.service.client().transport;
     let error = match bucket.signed_url(name, Duration::from_secs(60)).await {
         Ok(None) => return false,
-        Ok(Some(url)) if transport.serves(&url, CONTENT).await => return true,
+        Ok(Some(url)) if transport.serves(&url, content).await => return true,
         Ok(Some(_)) => "the test download failed".to_owned(),
         Err(error) => with_sources(&error),
     };
@@ -100,7 +109,7 @@ pub(crate) fn explain(profile: &Profile, error: Error) -> Error {
             "cannot verify the server certificate; install its CA, point SSL_CERT_FILE at it, or \
              check {endpoint_setting}"
         ),
-        Error::Unavailable { .. } => format!(
+        Error::Unavailable { .. } | Error::Throttled { .. } => format!(
             "no valid response; check {endpoint_setting}, and that the service is reachable"
         ),
         _ => return error,

@@ -177,6 +177,7 @@ impl Response {
         let source: Cause = format!("status {} {}", self.status, words.join(" "))
             .trim_end()
             .into();
+        let is_azure_busy = self.header("x-ms-error-code") == Some("OperationTimedOut");
         let subject = self.subject;
         Err(match self.status {
             401 | 403 => Error::PermissionDenied { subject, source },
@@ -186,7 +187,40 @@ impl Response {
             },
             412 => Error::already_exists(subject),
             413 | 507 => Error::NoSpace { subject, source },
+            // 498 is Swift's rate limit.
+            429 | 498 | 503 => Error::Throttled { subject, source },
+            500 if is_azure_busy => Error::Throttled { subject, source },
             _ => Error::Unavailable { subject, source },
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recognizes_the_throttling_of_each_service() {
+        for (status, azure_code, is_throttled) in [
+            (429, "", true),
+            (498, "", true),
+            (503, "", true),
+            (503, "ServerBusy", true),
+            (500, "OperationTimedOut", true),
+            (500, "InternalError", false),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert("x-ms-error-code", azure_code.parse().unwrap());
+            let response = Response {
+                subject: String::new(),
+                status,
+                headers,
+                body: Bytes::new(),
+                stream: None,
+            };
+            let error = response.success().map(drop).unwrap_err();
+            assert_eq!(matches!(error, Error::Throttled { .. }), is_throttled);
+            assert!(error.is_transient() && !error.is_damage(), "{status}");
+        }
     }
 }

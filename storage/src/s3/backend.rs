@@ -12,7 +12,7 @@ use super::bucket::Bucket;
 use super::client::retries;
 use super::failure::status;
 use super::requests::object_size;
-use super::{deletion, listing};
+use super::{deletion, listing, probe};
 use crate::error::{Error, Result};
 use crate::path::ObjectKey;
 use crate::remote::{Backend, Cursor, DeleteScope, Download, Page, http_range};
@@ -30,6 +30,14 @@ impl Backend for Bucket {
 
     fn keeps_versions(&self) -> bool {
         self.versions.are_kept()
+    }
+
+    fn needs_probe(&self) -> bool {
+        self.quirks.detected.get().is_none()
+    }
+
+    async fn probe(&self) -> Result<()> {
+        probe::repeat(self).await
     }
 
     async fn download(&self, name: &str, range: Option<&Range<u64>>) -> Result<Option<Download>> {

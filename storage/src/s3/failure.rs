@@ -55,6 +55,11 @@ where
             subject,
             source: cause(error),
         },
+        // MinIO returns `SlowDownRead` for an object whose checksum fails.
+        (code, Some(429 | 503)) if code != "SlowDownRead" => Error::Throttled {
+            subject,
+            source: cause(error),
+        },
         _ => Error::Unavailable {
             subject,
             source: cause(error),

@@ -101,7 +101,10 @@ pub(super) async fn uploads(
     prefix: &str,
     markers: Option<Markers>,
 ) -> Result<Page<ObjectInfo>> {
-    let filter = (!bucket.quirks.lists_uploads_without_prefix).then_some(prefix);
+    let detected = bucket.quirks.detected.get();
+    let filter = detected
+        .is_none_or(|it| !it.lists_uploads_without_prefix)
+        .then_some(prefix);
     let page = uploads_page(bucket, filter, markers.clone()).await?;
     let items = page.uploads().iter().filter_map(|upload| {
         let name = bucket.name_of(upload.key()?)?;

@@ -3,54 +3,90 @@
 
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use bytes::Bytes;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use super::bucket::Bucket;
 use super::failure::{RequestError, code, route, status};
 use super::{listing, presigner, quirks};
-use crate::error::{Error, Result};
-use crate::limits::STORE_READ_TIME;
+use crate::error::{Error, Result, with_sources};
+use crate::limits::{PROBE_WRITE_TIME, STORE_READ_TIME};
 use crate::parts::PartStore;
 use crate::path::{MARKER_KEY, ObjectKey, PROBE_PREFIX};
-use crate::remote::http_range;
+use crate::remote::{http_range, readable_marker};
 
 const CONTENT: &[u8] = b"roadstead storage probe";
 
+/// A store whose marker can be read is opened even if the check fails, to serve pulls and to free
+/// space.
 pub(super) async fn run(bucket: &mut Bucket) -> Result<()> {
     quirks::detect_path_style(bucket).await;
-    let error = match exercise(bucket).await {
-        Err(error @ Error::NoSpace { .. }) => error,
-        tested => return tested,
+    let name = format!("{PROBE_PREFIX}{}", Uuid::new_v4());
+    let readable_meanwhile = async {
+        sleep(PROBE_WRITE_TIME).await;
+        readable_marker(bucket).await
     };
-    // An existing registry must run to serve pulls and to free space.
-    let marker = async {
-        let size = bucket.size_of(MARKER_KEY).await?;
-        bucket.get(MARKER_KEY, 0..size).await
+    let mut tested = tokio::select! {
+        written = write_object(bucket, &name) => written,
+        Some(_) = readable_meanwhile => {
+            Err(Error::unavailable(bucket.subject("write", &name), "timed out"))
+        }
     };
-    let Ok(marker) = marker.await else {
+    if tested.is_ok() {
+        presigner::detect_host_style(bucket, &name, CONTENT).await;
+        tested = exercise_and_clean_up(bucket, &name).await;
+    }
+    let error = match tested {
+        Ok(()) | Err(Error::Unsuitable { source: None, .. }) => return tested,
+        Err(error) => error,
+    };
+    let Some(marker) = readable_marker(bucket).await else {
         return Err(error);
     };
+    // The advice for an outage is to check the endpoint, which has just responded.
+    let error = if error.is_outage() {
+        without_advice(error)
+    } else {
+        error
+    };
     tracing::warn!(
-        %error,
-        "storage is full; pushes will fail. Once there is space, restart the node to complete \
-         the startup check"
+        error = with_sources(&error),
+        "storage rejects writes; pushes will fail"
     );
     presigner::detect_host_style(bucket, MARKER_KEY, &marker).await;
     Ok(())
 }
 
-/// Writes, stats, reads, lists and deletes an object, and starts and aborts a multipart upload.
-async fn exercise(bucket: &mut Bucket) -> Result<()> {
+/// Repeats a check that failed at startup.
+pub(super) async fn repeat(bucket: &Bucket) -> Result<()> {
     let name = format!("{PROBE_PREFIX}{}", Uuid::new_v4());
-    let (client, key) = (bucket.client.clone(), bucket.key(&name));
-    bucket
-        .put_object(&name, Bytes::from_static(CONTENT))
+    write_object(bucket, &name).await.map_err(without_advice)?;
+    exercise_and_clean_up(bucket, &name)
         .await
-        .map_err(|error| {
-            // This is the first request, so it also reveals settings that break every request.
-            explained(bucket, "s3:PutObject", error)
-        })?;
+        .map_err(without_advice)
+}
+
+async fn write_object(bucket: &Bucket, name: &str) -> Result<()> {
+    let written = bucket.put_object(name, Bytes::from_static(CONTENT)).await;
+    // This is the first request, so it also reveals settings that break every request.
+    written.map_err(|error| explained(bucket, "s3:PutObject", error))
+}
+
+async fn exercise_and_clean_up(bucket: &Bucket, name: &str) -> Result<()> {
+    let tested = exercise(bucket, name).await;
+    if tested.is_err() {
+        // Best effort: the original error is the one to report.
+        let _ = tokio::join!(
+            bucket.remove(vec![name.to_owned()]),
+            bucket.abort_others(name, None)
+        );
+    }
+    tested
+}
+
+/// Stats, reads, lists and deletes the test object, and starts and aborts a multipart upload.
+async fn exercise(bucket: &Bucket, name: &str) -> Result<()> {
+    let (client, key) = (&bucket.client, bucket.key(name));
     let head = client
         .head_object()
         .bucket(bucket.name())
@@ -66,7 +102,7 @@ async fn exercise(bucket: &mut Bucket) -> Result<()> {
     let get = get.range(http_range(&(1..5))).send().await;
     let get = get.map_err(|error| explain_sdk_error(bucket, "s3:GetObject", error))?;
     let failed = |source| Error::Unavailable {
-        subject: bucket.subject("read", &name),
+        subject: bucket.subject("read", name),
         source,
     };
     let body = timeout(STORE_READ_TIME, get.body.collect()).await;
@@ -78,23 +114,22 @@ async fn exercise(bucket: &mut Bucket) -> Result<()> {
             "a range request returned the wrong bytes",
         ));
     }
-    let listed = listing::names_of(bucket, &name, true).await;
+    let listed = listing::names_of(bucket, name, true).await;
     let listed = listed.map_err(|error| explained(bucket, "s3:ListBucket", error))?;
-    if !listed.contains(&name) {
+    if !listed.iter().any(|listed| listed == name) {
         return Err(not_a_store(
             bucket,
             "the test object is missing from the listing",
         ));
     }
-    presigner::detect_host_style(bucket, &name, CONTENT).await;
-    let needs_all_parts = quirks::needs_all_parts(bucket, &name).await;
-    bucket.quirks.parts.needs_all_parts =
+    let needs_all_parts = quirks::needs_all_parts(bucket, name).await;
+    let needs_all_parts =
         needs_all_parts.map_err(|error| explained(bucket, "s3:PutObject", error))?;
     // Start the upload as real uploads do, with all headers that a bucket policy may require.
-    let upload = bucket.begin(&name).await;
+    let upload = bucket.begin(name).await;
     let upload = upload.map_err(|error| explained(bucket, "s3:PutObject", error))?;
-    let unprefixed = quirks::lists_uploads_without_prefix(bucket, &name).await;
-    bucket.quirks.lists_uploads_without_prefix =
+    let unprefixed = quirks::lists_uploads_without_prefix(bucket, name).await;
+    let lists_uploads_without_prefix =
         unprefixed.map_err(|error| explained(bucket, "s3:ListBucketMultipartUploads", error))?;
     let parts = client
         .list_parts()
@@ -103,11 +138,15 @@ async fn exercise(bucket: &mut Bucket) -> Result<()> {
         .upload_id(&upload);
     let parts = parts.send().await;
     parts.map_err(|error| explain_sdk_error(bucket, "s3:ListMultipartUploadParts", error))?;
+    bucket.quirks.detected.get_or_init(|| quirks::Detected {
+        needs_all_parts,
+        lists_uploads_without_prefix,
+    });
     match remove(bucket, &key, &upload).await {
         // An existing registry can still serve pulls. Objects that cannot be deleted stay until
         // later.
         Err(error) if bucket.size_of(ObjectKey::marker().as_str()).await.is_ok() => {
-            let error = crate::error::with_sources(&error);
+            let error = with_sources(&error);
             tracing::warn!(
                 error,
                 "storage rejects deletes; garbage collection cannot free space"
@@ -156,7 +195,7 @@ where
 
 /// Adds advice to a store error, if its text identifies the cause.
 fn explained(bucket: &Bucket, permission: &str, error: Error) -> Error {
-    let message = crate::error::with_sources(&error);
+    let message = with_sources(&error);
     let named = |names: &[&'static str]| names.iter().copied().find(|name| message.contains(name));
     let code = named(&[
         "InvalidAccessKeyId",
@@ -221,6 +260,20 @@ fn unsuitable(bucket: &Bucket, reason: String, error: Error) -> Error {
         subject: bucket.subject("probe", ""),
         reason,
         source: Some(error.into()),
+    }
+}
+
+/// The reverse of [`unsuitable`].
+fn without_advice(error: Error) -> Error {
+    match error {
+        Error::Unsuitable {
+            subject,
+            source: Some(source),
+            ..
+        } => source
+            .downcast()
+            .map_or_else(|source| Error::unavailable(subject, source), |error| *error),
+        error => error,
     }
 }
 

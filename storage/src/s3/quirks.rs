@@ -1,5 +1,7 @@
 //! Where S3-compatible servers differ from Amazon S3, and how that is detected at startup.
 
+use std::sync::OnceLock;
+
 use aws_sdk_s3::Client;
 use bytes::Bytes;
 use url::Url;
@@ -19,7 +21,14 @@ const EQUAL_PART_BYTES_MIN: u64 = 16 << 20;
 
 #[derive(Debug)]
 pub(super) struct Quirks {
-    pub(super) parts: PartRules,
+    equal_bytes: Option<u64>,
+    /// Unset until the store has accepted the writes of the startup check.
+    pub(super) detected: OnceLock<Detected>,
+}
+
+#[derive(Debug)]
+pub(super) struct Detected {
+    pub(super) needs_all_parts: bool,
     /// MinIO lists multipart uploads by exact key or for the whole bucket, but not by prefix.
     pub(super) lists_uploads_without_prefix: bool,
 }
@@ -33,11 +42,16 @@ impl Quirks {
             || options.region.as_deref() == Some("auto");
         let equal_bytes = is_r2.then(|| options.chunk_bytes.max(EQUAL_PART_BYTES_MIN));
         Self {
-            parts: PartRules {
-                equal_bytes,
-                ..PartRules::default()
-            },
-            lists_uploads_without_prefix: false,
+            equal_bytes,
+            detected: OnceLock::new(),
+        }
+    }
+
+    pub(super) fn parts(&self) -> PartRules {
+        PartRules {
+            equal_bytes: self.equal_bytes,
+            needs_all_parts: self.detected.get().is_some_and(|it| it.needs_all_parts),
+            ..PartRules::default()
         }
     }
 }

@@ -271,7 +271,7 @@ impl PartStore for Bucket {
     }
 
     fn rules(&self) -> PartRules {
-        self.quirks.parts
+        self.quirks.parts()
     }
 
     async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
@@ -440,7 +440,7 @@ impl PartStore for Bucket {
     }
 
     async fn fence(&self, name: &str, upload: &str, parts: &[Part], size: u64) -> Result<()> {
-        if self.quirks.parts.needs_all_parts {
+        if self.rules().needs_all_parts {
             return quirks::complete_with_all_parts(self, name, upload, parts).await;
         }
         self.complete(name, upload, parts, size).await

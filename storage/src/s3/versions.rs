@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 pub(super) struct Versions {
     in_reads: AtomicBool,
     in_writes: AtomicBool,
-    trusts_writes: bool,
+    trusts_writes: AtomicBool,
 }
 
 fn note(seen: &AtomicBool, version: Option<&str>) {
@@ -29,13 +29,15 @@ impl Versions {
 
     /// Notes the read of the first object that was written. Garage keeps no versions, but returns an
     /// ID for every write, so writes count only if this one had none.
-    pub(super) fn note_probe(&mut self, version: Option<&str>) {
+    pub(super) fn note_probe(&self, version: Option<&str>) {
         self.note_read(version);
-        self.trusts_writes = !self.in_writes.load(Relaxed);
+        self.trusts_writes
+            .store(!self.in_writes.load(Relaxed), Relaxed);
     }
 
     pub(super) fn are_kept(&self) -> bool {
-        self.in_reads.load(Relaxed) || self.trusts_writes && self.in_writes.load(Relaxed)
+        self.in_reads.load(Relaxed)
+            || self.trusts_writes.load(Relaxed) && self.in_writes.load(Relaxed)
     }
 }
 
@@ -52,7 +54,7 @@ mod tests {
             (Some("1"), Some("1"), None, true),
             (None, None, Some("2"), true),
         ] {
-            let mut versions = Versions::default();
+            let versions = Versions::default();
             versions.note_write(written);
             versions.note_probe(read);
             versions.note_write(written_later);

@@ -85,6 +85,10 @@ pub(super) struct Bucket {
     pub(super) corrupts_copies: bool,
     /// A `GET` of these keys fails until they are overwritten, as on MinIO after a checksum error.
     pub(super) unreadable: BTreeSet<String>,
+    /// Every request for these keys gets `SlowDown`.
+    pub(super) throttled: BTreeSet<String>,
+    /// Every write gets this status and code.
+    pub(super) write_error: Option<(u16, &'static str)>,
     /// The key of every `GET` of an object.
     pub(super) reads: Vec<String>,
     /// The connection breaks before a larger body of a response.
@@ -118,12 +122,18 @@ impl Bucket {
         {
             return Response::error(403, "QuotaExceeded");
         }
+        if let Some((status, code)) = self.write_error
+            && !matches!(method, "GET" | "HEAD")
+        {
+            return Response::error(status, code);
+        }
         if let Some(id) = request.query("uploadId") {
             return self.continue_upload(&id, request);
         }
         let key = key_of(request.url.path()).to_owned();
         match method {
             "GET" if key.is_empty() => self.list(request),
+            _ if self.throttled.contains(&key) => Response::error(503, "SlowDown"),
             "GET" if self.unreadable.contains(&key) => Response::error(503, "SlowDownRead"),
             "GET" => {
                 self.reads.push(key.clone());
@@ -222,7 +232,7 @@ impl Bucket {
         }
     }
 
-    /// Lists objects or multipart uploads on one page. Delimiters are not supported.
+    /// Lists objects or multipart uploads on one page.
     fn list(&self, request: &Request) -> Response {
         let prefix = request.query("prefix").unwrap_or_default();
         if request.query("uploads").is_some() {
@@ -237,6 +247,23 @@ impl Bucket {
                     )
                 });
             return Response::xml("ListMultipartUploadsResult", entries.collect::<String>());
+        }
+        if request.query("delimiter").is_some() {
+            let below = self
+                .objects
+                .keys()
+                .filter_map(|key| key.strip_prefix(&prefix));
+            let names = BTreeSet::from_iter(below.filter_map(|rest| Some(rest.split_once('/')?.0)));
+            let entry = |name| {
+                tagged(
+                    "CommonPrefixes",
+                    tagged("Prefix", format!("{prefix}{name}/")),
+                )
+            };
+            return Response::xml(
+                "ListBucketResult",
+                String::from_iter(names.iter().map(entry)),
+            );
         }
         let entries = self
             .objects

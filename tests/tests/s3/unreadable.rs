@@ -5,6 +5,7 @@ use roadstead_tests::Setup;
 use roadstead_tests::archive::{assert_pulls, restore, wait_until_archived};
 use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::digest;
+use roadstead_tests::moving;
 use roadstead_tests::raw::Raw;
 use serde_json::json;
 
@@ -60,6 +61,41 @@ fn a_pull_reports_the_blob_beyond_a_restart_and_a_push_repairs_it() {
     app.push_blob(&layer);
     wait_for_blob(&app, &layer);
     assert_eq!(findings(&registry, "blobs"), "");
+}
+
+#[test]
+fn a_throttled_blob_is_not_damaged() {
+    let store = Mock::start();
+    let registry = Registry::start(store.setup().with("storage", UNCACHED));
+    let app = registry.repository("app");
+    let layer = app.push_image("v1", 1).layers.remove(0);
+    let key = rot_blob(&store, &layer);
+    store.bucket().throttled.insert(key);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            app.get_blob(&digest(&layer))
+                .expect_error(503, "UNAVAILABLE")
+        });
+        run_cli(&registry, &["verify", "--hash"]).expect_exit(8);
+    });
+    app.head_blob(&digest(&layer)).expect(200);
+    assert_eq!(findings(&registry, "blobs"), "");
+}
+
+#[test]
+fn a_move_does_not_leave_out_an_unreadable_segment() {
+    let store = Mock::start();
+    let next = "next: {filesystem: {rootdirectory: '{folder}/next'}}";
+    let registry = Registry::start(store.setup().with("storage", next));
+    let app = registry.repository("app");
+    let image = app.push_image("v1", 1);
+    wait_until_archived(&registry);
+    rot(&store, |key, _| key.contains("/archive/log/"));
+    moving::run(&registry, "start").expect_exit(0);
+    moving::wait_for(&registry, |it| it.to_string().contains("is unreadable"));
+    moving::run(&registry, "finish --yes").expect_exit(7);
+    moving::run(&registry, "finish --yes --allow-missing").expect_exit(0);
+    assert_pulls(&app, "v1", &image);
 }
 
 #[test]

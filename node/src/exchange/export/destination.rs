@@ -13,7 +13,7 @@ use roadstead_storage::{BlobStore, Error as StoreError, ObjectKey};
 
 use super::conflict;
 use crate::content::registry::recheck;
-use crate::exchange::import::{StoredTag, Tree, encode_record};
+use crate::exchange::import::{self, StoredTag, Tree, encode_record};
 
 /// Why an item was not written. `E` is the error of the source.
 #[derive(Debug)]
@@ -70,7 +70,16 @@ impl Destination {
         details: &ExportedTag,
     ) -> Result<Option<String>, StoreError> {
         let tree = Tree::new(&*self.store, self.layout.clone());
-        let stored = tree.tag(repository, tag).await?;
+        let stored = match tree.tag(repository, tag).await {
+            Ok(stored) => stored,
+            Err(import::Error::Store(error)) => return Err(error),
+            Err(_) if self.overwrites => None,
+            Err(damage) => {
+                return Ok(Some(format!(
+                    "the destination's value is unknown: {damage}"
+                )));
+            }
+        };
         if !self.overwrites
             && let Some(reason) =
                 conflict::find(digest, details, stored.as_ref(), self.is_imported_tree)

@@ -96,22 +96,28 @@ async fn read_tag(
     repository: &str,
     name: Result<String, Error>,
 ) -> Result<Option<Tag>, Error> {
-    let name = match name {
-        Err(Error::Damaged(_)) => return Ok(None),
-        name => name?,
+    let Some(name) = unless_damaged(name.map(Some))? else {
+        return Ok(None);
     };
-    let Some(stored) = tree.tag(repository, &name).await? else {
+    let Some(stored) = unless_damaged(tree.tag(repository, &name).await)? else {
         return Ok(None);
     };
     let manifest_unix_ms = match stored.recorded_unix_ms {
         Some(_) => None,
-        None => tree.manifest_time(&stored.digest).await?,
+        None => unless_damaged(tree.manifest_time(&stored.digest).await)?,
     };
     Ok(Some(Tag {
         name,
         stored,
         manifest_unix_ms,
     }))
+}
+
+fn unless_damaged<T>(result: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(Error::Damaged(_)) => Ok(None),
+        result => result,
+    }
 }
 
 /// Links that were written in close succession, in no known order of their pushes.

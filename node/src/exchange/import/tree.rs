@@ -1,5 +1,7 @@
 //! Reads a Distribution tree, and distinguishes damage from failures of the store.
 
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
@@ -26,11 +28,17 @@ pub(super) struct Link {
 pub(crate) struct Tree<'a> {
     store: &'a dyn BlobStore,
     pub(super) layout: Layout,
+    /// The first damage that may pass without a repair.
+    pub(super) unreadable: OnceLock<String>,
 }
 
 impl<'a> Tree<'a> {
     pub(crate) fn new(store: &'a dyn BlobStore, layout: Layout) -> Self {
-        Self { store, layout }
+        Self {
+            store,
+            layout,
+            unreadable: OnceLock::new(),
+        }
     }
 
     /// The prefix of the store's tree, if it has one.
@@ -122,13 +130,13 @@ impl<'a> Tree<'a> {
         Err(Error::Damaged(reason))
     }
 
-    /// A tag with its record. `None` if the link is missing or damaged.
+    /// A tag with its record. `None` if the link is missing.
     pub(crate) async fn tag(
         &self,
         repository: &str,
         tag: &str,
-    ) -> Result<Option<StoredTag>, StoreError> {
-        let Some(link) = unless_damaged(self.link(repository, Kind::Tag, tag).await)? else {
+    ) -> Result<Option<StoredTag>, Error> {
+        let Some(link) = self.link(repository, Kind::Tag, tag).await? else {
             return Ok(None);
         };
         let mut stored = StoredTag {
@@ -137,16 +145,16 @@ impl<'a> Tree<'a> {
             recorded_unix_ms: None,
         };
         let record = self.file(self.layout.tag_record(repository, tag), LINK_BYTES_MAX);
-        if let Some((content, written_unix_ms)) = unless_damaged(record.await)? {
+        if let Some((content, written_unix_ms)) = record.await? {
             stored.read_record(&content, written_unix_ms);
         }
         Ok(Some(stored))
     }
 
-    /// When a manifest's data file was written. `None` if it is missing or damaged.
-    pub(super) async fn manifest_time(&self, digest: &Digest) -> Result<Option<u64>, StoreError> {
+    /// When a manifest's data file was written.
+    pub(super) async fn manifest_time(&self, digest: &Digest) -> Result<Option<u64>, Error> {
         let file = self.file(self.layout.data(digest.as_str()), MANIFEST_BYTES_MAX as u64);
-        Ok(unless_damaged(file.await)?.map(|(_, written_unix_ms)| written_unix_ms))
+        Ok(file.await?.map(|(_, written_unix_ms)| written_unix_ms))
     }
 
     /// The content of a small file, and its modification time or 0.
@@ -160,7 +168,11 @@ impl<'a> Tree<'a> {
             return Ok(None);
         };
         let modified_unix_ms = reader.modified_unix_ms().unwrap_or_default();
-        Ok(Some((collect(reader, bytes_max).await?, modified_unix_ms)))
+        let content = reader.collect(bytes_max).await;
+        Ok(Some((
+            content.map_err(|error| self.classify(error))?,
+            modified_unix_ms,
+        )))
     }
 
     pub(super) async fn size(&self, digest: &Digest) -> Result<Option<u64>, Error> {
@@ -171,7 +183,8 @@ impl<'a> Tree<'a> {
     /// The verified body of a manifest.
     pub(super) async fn manifest(&self, digest: &Digest) -> Result<Bytes, Error> {
         let reader = self.open(digest).await?;
-        let body = collect(reader, MANIFEST_BYTES_MAX as u64).await?;
+        let body = reader.collect(MANIFEST_BYTES_MAX as u64).await;
+        let body = body.map_err(|error| self.classify(error))?;
         check_digest(digest, &digest.algorithm().digest(&body))?;
         Ok(body)
     }
@@ -204,9 +217,11 @@ impl<'a> Tree<'a> {
 
     pub(super) fn classify(&self, error: StoreError) -> Error {
         let is_damage = match error {
-            StoreError::Corrupt { .. }
-            | StoreError::Unreadable { .. }
-            | StoreError::InvalidKey { .. } => true,
+            StoreError::Corrupt { .. } | StoreError::InvalidKey { .. } => true,
+            StoreError::Unreadable { .. } => {
+                self.unreadable.get_or_init(|| with_causes(&error));
+                true
+            }
             // On an object store, the credentials may have expired.
             StoreError::PermissionDenied { .. } => self.store.is_local(),
             _ => false,
@@ -216,26 +231,6 @@ impl<'a> Tree<'a> {
         } else {
             error.into()
         }
-    }
-}
-
-async fn collect(reader: BlobReader, bytes_max: u64) -> Result<Bytes, Error> {
-    reader
-        .collect(bytes_max)
-        .await
-        .map_err(|error| match error {
-            StoreError::Corrupt { .. } | StoreError::Unreadable { .. } => {
-                Error::Damaged(with_causes(&error))
-            }
-            error => error.into(),
-        })
-}
-
-/// Treats a damaged file as absent. Reading a file fails only with damage or an error of the store.
-fn unless_damaged<T>(result: Result<Option<T>, Error>) -> Result<Option<T>, StoreError> {
-    match result {
-        Err(Error::Store(error)) => Err(error),
-        result => Ok(result.ok().flatten()),
     }
 }
 

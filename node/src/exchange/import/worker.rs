@@ -86,7 +86,7 @@ impl Resumer {
         match import.phase() {
             Phase::Images | Phase::Links => {
                 tracing::info!("importing Distribution data in place");
-                self.importer.run(false, reporter).await
+                self.importer.scan(false, true, reporter).await
             }
             Phase::Finalizing => self.importer.complete_finalization(&import, reporter).await,
             Phase::None | Phase::Imported | Phase::Finalized => Ok(()),

@@ -90,7 +90,7 @@ pub(super) async fn copy_archive(transfer: &Transfer) -> Result<(), Error> {
             .try_for_each_concurrent(COPIES_CONCURRENT, copy)
             .await?;
     }
-    Ok(())
+    transfer.check_complete()
 }
 
 /// Deletes what an earlier move left of the archive in a store that is used again.

@@ -34,7 +34,7 @@ impl Pass<'_> {
                 .await?;
         }
         if is_returning {
-            return Ok(());
+            return self.transfer.check_complete();
         }
         // Until an import is finalized, a removed blob loses its row and keeps its file.
         let import = metadata.read_local(|view| import::state(view))?;

@@ -3,8 +3,8 @@
 //! An object appears in the destination only after its digest has matched. An object that is
 //! already there is never trusted: an earlier leader may have been interrupted, or may still write.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -57,6 +57,8 @@ pub(super) struct Transfer {
     pub(super) bytes: Arc<AtomicU64>,
     limiter: Option<RateLimiter>,
     large: Semaphore,
+    /// The first object that [`Self::copy_as_is`] could not read.
+    unreadable: OnceLock<ObjectKey>,
 }
 
 impl Transfer {
@@ -68,6 +70,7 @@ impl Transfer {
             bytes: Arc::default(),
             limiter: (bytes_per_second > 0).then(|| RateLimiter::new(bytes_per_second)),
             large: Semaphore::new(LARGE_COPIES_CONCURRENT),
+            unreadable: OnceLock::new(),
         }
     }
 
@@ -114,9 +117,20 @@ impl Transfer {
         let size = unless_damaged(self.from.size(key).await).map_err(Error::origin)?;
         if let Some(size) = size {
             let (key, digest) = (key.clone(), None);
-            self.copy(&Content { key, size, digest }).await?;
+            if self.copy(&Content { key, size, digest }).await? {
+                return Ok(());
+            }
+        }
+        if !matches!(self.from.size(key).await, Err(StoreError::NotFound { .. })) {
+            self.unreadable.get_or_init(|| key.clone());
         }
         Ok(())
+    }
+
+    /// Fails if [`Self::copy_as_is`] has left out an object that exists.
+    pub(super) fn check_complete(&self) -> Result<(), Error> {
+        let unreadable = |key| Err(Error::Origin(format!("{key} is unreadable")));
+        self.unreadable.get().map_or(Ok(()), unreadable)
     }
 
     /// Copies a small object that may change, if it exists.

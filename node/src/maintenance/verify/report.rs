@@ -34,6 +34,8 @@ pub(crate) enum Kind {
     WrongSize,
     WrongHash,
     Unreadable,
+    /// The blob could not be checked. It is reported as unreadable, but never marked.
+    Throttled,
     /// The blob was already marked damaged, but no problem was found now.
     Marked,
     Orphan,
@@ -81,7 +83,7 @@ impl Report {
             Kind::Missing => &mut self.missing,
             Kind::WrongSize => &mut self.wrong_size,
             Kind::WrongHash => &mut self.wrong_hash,
-            Kind::Unreadable => &mut self.unreadable,
+            Kind::Unreadable | Kind::Throttled => &mut self.unreadable,
             Kind::Marked => &mut self.marked_before,
             Kind::Orphan => &mut self.orphans,
         } += 1;

@@ -195,6 +195,9 @@ impl Worker {
                 let (object, reason) = (finding.object_key, finding.detail);
                 tracing::error!(digest, object, reason, images, "scrub found a damaged blob");
             }
+            Some(finding) if finding.kind == Kind::Throttled => {
+                tracing::warn!(digest, reason = finding.detail, "scrub skipped a blob");
+            }
             _ => {
                 counters.intact.inc();
             }

@@ -184,10 +184,11 @@ async fn test_store(guard: StoreGuard, writes: Option<Arc<Writes>>) -> Result<()
     if let Some(writes) = writes.filter(|it| it.has_failed.load(Ordering::Relaxed))
         && guard.alarm().is_none()
     {
-        let count = if store.is_local() {
-            LOCAL_PROBE_OBJECTS
+        // The retries of a refused write must not make the store look silent.
+        let (count, limit) = if store.is_local() {
+            (LOCAL_PROBE_OBJECTS, Duration::MAX)
         } else {
-            1
+            (1, STORE_PROBE_TIMEOUT / 3)
         };
         let keys = Vec::from_iter((0..count).map(|_| ObjectKey::for_upload(Uuid::new_v4())));
         let written = join_all(keys.iter().map(|key| async {
@@ -195,9 +196,11 @@ async fn test_store(guard: StoreGuard, writes: Option<Arc<Writes>>) -> Result<()
             writer.write(Bytes::from_static(b"probe")).await?;
             writer.finish().await
         }));
-        let written: Result<Vec<_>, _> = written.await.into_iter().collect();
+        let written = timeout(limit, written).await;
         // Pushes need no deletes, and the orphan sweep removes what is left.
-        let _ = store.delete(&keys).await;
+        let _ = timeout(limit, store.delete(&keys)).await;
+        let late = |_| Failure::Unwritable(format!("no success within {}s", limit.as_secs()));
+        let written: Result<Vec<_>, _> = written.map_err(late)?.into_iter().collect();
         written.map_err(|error| Failure::Unwritable(with_causes(&error)))?;
         writes.has_failed.store(false, Ordering::Relaxed);
     }

@@ -89,9 +89,11 @@ impl Observer for Writes {
                 offset,
                 format!("it is full, or its quota is reached: {source}"),
             ),
-            Some(error @ (Error::Unavailable { .. } | Error::PermissionDenied { .. })) => {
-                calls.failed(offset, with_causes(error))
-            }
+            Some(
+                error @ (Error::Unavailable { .. }
+                | Error::Throttled { .. }
+                | Error::PermissionDenied { .. }),
+            ) => calls.failed(offset, with_causes(error)),
             Some(_) => {}
         }
     }

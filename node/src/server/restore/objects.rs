@@ -64,7 +64,11 @@ impl<'a> Search<'a> {
                 let is_intact = matches!(&found, Ok(Some(it)) if *it == digest);
                 if !is_intact && self.replace(&digest, &blob).await? {
                     repaired.push(digest.to_string());
-                } else if !matches!(found, Ok(None)) && blob.damaged == is_intact {
+                } else if !matches!(
+                    found,
+                    Ok(None) | Err(roadstead_storage::Error::Throttled { .. })
+                ) && blob.damaged == is_intact
+                {
                     // A missing object is marked later, after it has been reported as lost.
                     self.state
                         .amend(|it| it.mark(digest.as_str(), !is_intact))?;

@@ -140,7 +140,7 @@ fn node_restarted_on_a_full_store_serves_pulls_and_frees_space() {
     let (kept, unused) = (app.push_image("v1", 1), app.push_image("v2", 2));
     proxy.inject(|_| Some(Fault::Full));
     registry.restart();
-    registry.wait_for_log(&["storage is full; pushes will fail"]);
+    registry.wait_for_log(&["storage rejects writes", "storage is full"]);
     assert_pulls(&app, "v1", &kept);
     app.delete_manifest(unused.manifest.digest()).expect(202);
     let run = run_cli(&registry, &["gc", "run", "--older-than", "0s", "--yes"]).expect_exit(0);

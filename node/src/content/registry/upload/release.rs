@@ -23,6 +23,9 @@ impl Upload {
         error: roadstead_storage::Error,
     ) -> UploadError {
         use roadstead_storage::Error as E;
+        if matches!(error, E::NotFound { .. }) {
+            return self.store_failed(error).await;
+        }
         let is_acknowledged = self.acknowledged.checkpoint.is_some() && self.former_key.is_none();
         let is_full = matches!(error, E::NoSpace { .. });
         // If no buffer memory was available, nothing was sent.

@@ -10,7 +10,7 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::state;
 use roadstead_storage::Checkpoint;
 
-use super::claim::{claim_of, claimed_row, parse_key};
+use super::claim::{cancel_lost, claim_of, claimed_row, parse_key};
 use super::{Upload, UploadError};
 use crate::base::error::RegistryError;
 
@@ -22,13 +22,13 @@ impl Upload {
         };
         if let Some(mut writer) = self.writer.take() {
             // Wait for writes in flight, so that none arrives late and overwrites later data.
-            writer.checkpoint().await.map_err(store_failed)?;
+            self.checked(writer.checkpoint().await).await?;
         }
         if self.former_key.is_some() {
             self.take_over(&checkpoint).await?;
         } else {
             let resumed = self.tools.store.resume(&self.object_key, &checkpoint).await;
-            self.writer = Some(resumed.map_err(store_failed)?);
+            self.writer = Some(self.checked(resumed).await?);
         }
         self.hasher = Hasher::restore(&self.acknowledged.hash_state);
         self.offset = self.acknowledged.offset;
@@ -60,7 +60,7 @@ impl Upload {
             )));
         };
         // This returns the checkpoint that sealed the writer, at no cost.
-        let checkpoint = writer.checkpoint().await.map_err(store_failed)?;
+        let checkpoint = self.checked(writer.checkpoint().await).await?;
         drop(writer);
         self.take_over(&checkpoint).await
     }
@@ -78,7 +78,8 @@ impl Upload {
         }
         let store = &self.tools.store;
         let taken = store.take_over(&former, checkpoint, &self.object_key).await;
-        if self.writer.insert(taken.map_err(store_failed)?).is_copied() {
+        let taken = self.checked(taken).await?;
+        if self.writer.insert(taken).is_copied() {
             self.require_read_back();
         }
         self.former_key = Some(former);
@@ -98,8 +99,21 @@ impl Upload {
         self.epoch = row.epoch;
         Ok(row)
     }
-}
 
-fn store_failed(error: roadstead_storage::Error) -> UploadError {
-    UploadError::broken(RegistryError::store(error))
+    /// Ends the session. Also cancels the upload if the store has lost its data, as after an abort.
+    pub(super) async fn store_failed(&self, error: roadstead_storage::Error) -> UploadError {
+        UploadError::broken(match error {
+            roadstead_storage::Error::NotFound { .. } => {
+                Box::pin(cancel_lost(&self.tools, self.id, self.epoch, &error)).await
+            }
+            error => RegistryError::store(error),
+        })
+    }
+
+    async fn checked<T>(&self, result: roadstead_storage::Result<T>) -> Result<T, UploadError> {
+        match result {
+            Ok(value) => Ok(value),
+            Err(error) => Err(self.store_failed(error).await),
+        }
+    }
 }
