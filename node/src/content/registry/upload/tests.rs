@@ -232,7 +232,7 @@ async fn status_of_an_upload_cancelled_elsewhere_is_unknown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commit_with_missing_data_reports_a_cancelled_upload_as_unknown() {
+async fn commit_with_missing_data_reports_the_upload_as_unknown() {
     let mut node = node().await;
     let gone = Plan::none().always(
         StoreAction::Finish,
@@ -248,7 +248,7 @@ async fn commit_with_missing_data_reports_a_cancelled_upload_as_unknown() {
         let committed = upload.commit(&Algorithm::Sha256.digest(b"abc")).await;
         let error = committed.expect_err("there is nothing to commit");
         let is_unknown = matches!(error, RegistryError::UploadUnknown(_));
-        assert_eq!(is_unknown, has_ended, "{error}");
+        assert!(is_unknown, "{error}");
     }
 }
 
