@@ -18,6 +18,13 @@ pub const NESTING_MAX: usize = 100;
 /// Maximum number of descriptors in a manifest, because a single `apply` writes a row for each.
 pub const DESCRIPTORS_MAX: usize = 10_000;
 
+/// Maximum number of a pushed manifest's own annotations, which the log and the state each copy.
+pub(crate) const ANNOTATIONS_MAX: usize = 10_000;
+
+/// Maximum number of JSON values in a pushed manifest. A parsed value can take a hundred times the
+/// memory of its text. An entry of an index has about ten.
+pub(crate) const VALUES_MAX: usize = 15 * DESCRIPTORS_MAX;
+
 /// Maximum number of characters of invalid input that an error quotes, so that errors and logs stay
 /// bounded.
 pub(crate) const QUOTED_MAX: usize = 80;

@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer};
 
 use crate::descriptor::{Platform, annotations, null_as_default};
 use crate::digest::shorten;
-use crate::limits::{DESCRIPTORS_MAX, NESTING_MAX};
+use crate::limits::{ANNOTATIONS_MAX, DESCRIPTORS_MAX, NESTING_MAX, VALUES_MAX};
 use crate::media_type::{
     DOCKER_MANIFEST, DOCKER_MANIFEST_LIST, MANIFESTS, OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST,
 };
@@ -64,6 +64,12 @@ pub enum ManifestError {
     /// The manifest has more than [`DESCRIPTORS_MAX`] descriptors.
     #[error("the manifest has {0} descriptors; the limit is {DESCRIPTORS_MAX}")]
     TooManyDescriptors(usize),
+    /// A pushed manifest has more than [`ANNOTATIONS_MAX`] annotations of its own.
+    #[error("the manifest has {0} annotations; the limit is {ANNOTATIONS_MAX}")]
+    TooManyAnnotations(usize),
+    /// A pushed manifest has more than [`VALUES_MAX`] JSON values.
+    #[error("the manifest has {0} annotations and other JSON values; the limit is {VALUES_MAX}")]
+    TooManyValues(usize),
     /// The media type is not a supported manifest type.
     #[error(
         "manifests of type `{0}` are not supported; use an OCI image manifest or index, or a \
@@ -155,7 +161,7 @@ impl Manifest {
     /// Returns a [`ManifestError`] if the body is not a valid manifest. The body is treated as
     /// untrusted.
     pub fn parse(body: &[u8], declared: Option<&MediaType>) -> Result<Self, ManifestError> {
-        if nesting(body) > NESTING_MAX {
+        if measure(body).depth > NESTING_MAX {
             return Err(ManifestError::TooDeep);
         }
         if let Some(declared) = declared
@@ -183,9 +189,28 @@ impl Manifest {
     /// earlier releases checked less strictly.
     ///
     /// # Errors
+    /// Like [`Self::parse_unambiguous`], and also if it has too many annotations or other values.
+    pub fn parse_pushed(body: &[u8], declared: Option<&MediaType>) -> Result<Self, ManifestError> {
+        let values = measure(body).values;
+        if values > VALUES_MAX {
+            return Err(ManifestError::TooManyValues(values));
+        }
+        let manifest = Self::parse_unambiguous(body, declared)?;
+        match manifest.annotations.len() {
+            ..=ANNOTATIONS_MAX => Ok(manifest),
+            count => Err(ManifestError::TooManyAnnotations(count)),
+        }
+    }
+
+    /// Parses a manifest that every client reads alike.
+    ///
+    /// # Errors
     /// Like [`Self::parse`], and also if clients could read other content from it than the
     /// registry, because a field appears in another letter case.
-    pub fn parse_pushed(body: &[u8], declared: Option<&MediaType>) -> Result<Self, ManifestError> {
+    pub fn parse_unambiguous(
+        body: &[u8],
+        declared: Option<&MediaType>,
+    ) -> Result<Self, ManifestError> {
         let manifest = Self::parse(body, declared)?;
         spelling::check_all(body)?;
         Ok(manifest)
@@ -303,9 +328,17 @@ impl Document {
     }
 }
 
-/// Returns the maximum nesting depth of objects and arrays. The input need not be valid JSON.
-fn nesting(body: &[u8]) -> usize {
-    let (mut depth, mut deepest) = (0usize, 0usize);
+#[derive(Default)]
+struct Shape {
+    /// The maximum nesting depth of objects and arrays.
+    depth: usize,
+    /// The number of their members. An empty one counts as having one.
+    values: usize,
+}
+
+/// Measures JSON without allocating. The input need not be valid.
+fn measure(body: &[u8]) -> Shape {
+    let (mut shape, mut depth) = (Shape::default(), 0usize);
     let (mut in_string, mut escaped) = (false, false);
     for byte in body {
         match byte {
@@ -315,13 +348,15 @@ fn nesting(body: &[u8]) -> usize {
             _ if in_string => {}
             b'{' | b'[' => {
                 depth += 1;
-                deepest = deepest.max(depth);
+                shape.depth = shape.depth.max(depth);
+                shape.values += 1;
             }
+            b',' => shape.values += 1,
             b'}' | b']' => depth = depth.saturating_sub(1),
             _ => {}
         }
     }
-    deepest
+    shape
 }
 
 #[cfg(test)]
@@ -484,8 +519,27 @@ mod tests {
     }
 
     #[test]
+    fn only_a_push_is_limited_in_annotations_and_values() {
+        let annotated = |count: usize| {
+            let pairs = Vec::from_iter((0..count).map(|key| format!(r#""{key}":",""#)));
+            image(&format!(r#","annotations":{{{}}}"#, pairs.join(",")))
+        };
+        assert!(Manifest::parse_pushed(annotated(ANNOTATIONS_MAX).as_bytes(), None).is_ok());
+        let unknown_field = image(&format!(r#","x":[{}0]"#, "0,".repeat(VALUES_MAX)));
+        for (body, limit) in [
+            (annotated(ANNOTATIONS_MAX + 1), ANNOTATIONS_MAX),
+            (annotated(VALUES_MAX), VALUES_MAX),
+            (unknown_field, VALUES_MAX),
+        ] {
+            let error = Manifest::parse_pushed(body.as_bytes(), None).unwrap_err();
+            assert!(error.to_string().ends_with(&format!("limit is {limit}")));
+            assert!(Manifest::parse_unambiguous(body.as_bytes(), None).is_ok());
+        }
+    }
+
+    #[test]
     fn brackets_in_strings_are_not_nesting() {
-        assert_eq!(nesting(br#"{"a":"[[[[\"[["}"#), 1);
-        assert_eq!(nesting(br"[[]]]]]["), 2);
+        assert_eq!(measure(br#"{"a":"[[[[\"[["}"#).depth, 1);
+        assert_eq!(measure(br"[[]]]]][").depth, 2);
     }
 }

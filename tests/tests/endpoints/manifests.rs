@@ -291,6 +291,17 @@ fn manifest_of_exactly_the_largest_size_is_accepted() {
 }
 
 #[test]
+fn annotations_are_limited() {
+    let (repository, _registry) = shared::repository("manifests/annotations");
+    let image = repository.push_content(17).manifest;
+    for (count, status) in [(10_000, 201), (10_001, 400), (330_000, 400)] {
+        let pairs = (0..count).map(|key| (format!("{key:x}"), ""));
+        let image = image.clone().with("annotations", pairs.collect());
+        repository.put_manifest("latest", &image).expect(status);
+    }
+}
+
+#[test]
 fn manifest_may_have_thousands_of_layers() {
     let (repository, _registry) = shared::repository("manifests/thousands");
     repository.push_blob(b"{}");

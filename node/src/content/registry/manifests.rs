@@ -276,7 +276,6 @@ impl Push<'_> {
         body: Bytes,
     ) -> Result<Pushed, RegistryError> {
         let registry = self.registry;
-        self.check_class(repository, declared, &body)?;
         let algorithm = expected.map_or(Algorithm::Sha256, Digest::algorithm);
         let digest = algorithm.digest(&body);
         if let Some(expected) = expected.filter(|expected| **expected != digest) {
@@ -284,6 +283,7 @@ impl Push<'_> {
             return Err(RegistryError::DigestMismatch { expected, actual });
         }
         let manifest = Manifest::parse_pushed(&body, declared)?;
+        self.check_class(repository, declared, &body)?;
         registry.policy.check_urls(&manifest)?;
         let subject = manifest
             .subject

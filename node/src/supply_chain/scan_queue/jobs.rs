@@ -164,7 +164,7 @@ impl Jobs {
             return Ok(None);
         };
         // Earlier releases stored manifests in which runtimes can find other layers than these.
-        let manifest = match (class, Manifest::parse_pushed(&body, None)) {
+        let manifest = match (class, Manifest::parse_unambiguous(&body, None)) {
             (Class::Unscannable(reason), _) => Err(reason.to_owned()),
             (_, parsed) => parsed.map_err(|error| error.to_string()),
         };
