@@ -69,6 +69,7 @@ parsers! {
     fuzz_blob_ranges: http::fuzzing::BLOB_RANGES,
     fuzz_paths: http::fuzzing::PATHS,
     fuzz_authorization: auth::fuzzing::AUTHORIZATION,
+    fuzz_ldap_responses: auth::fuzzing::LDAP_RESPONSES,
     fuzz_scopes: auth::fuzzing::SCOPES,
     fuzz_forwarded_for: auth::fuzzing::FORWARDED_FOR,
     fuzz_cosign_bundles: signatures::fuzzing::COSIGN_BUNDLES,

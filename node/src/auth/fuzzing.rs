@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::htpasswd::Htpasswd;
+use super::ldap::wire;
 use super::{Clients, Credentials, Scope};
 use crate::config::{self, ROBOT_PREFIX};
 use crate::fuzzing::{Parser, accepted, samples};
@@ -22,6 +23,16 @@ pub(crate) const AUTHORIZATION: Parser = Parser {
         }
         credentials != Credentials::Malformed
     },
+};
+
+pub(crate) const LDAP_RESPONSES: Parser = Parser {
+    seeds: || {
+        let entry: &[u8] =
+            b"\x30\x13\x02\x01\x01\x64\x0e\x04\0\x30\x0a\x30\x08\x04\x01o\x31\x03\x04\x01\xff";
+        let refusal = b"\x30\x84\0\0\0\x0d\x02\x01\x01\x61\x08\x0a\x01\x31\x04\0\x04\x01\xe9";
+        samples(&[entry, refusal])
+    },
+    check: |input| wire::response(input).is_some(),
 };
 
 /// A scope covers only what was requested, and is the same after it has been put in a token.

@@ -1,6 +1,7 @@
 //! `auth.ldap`: users and groups of a directory, with cached results and back-off.
 
 mod aliases;
+mod connection;
 mod inactivity;
 mod primary_group;
 mod refusal;
@@ -9,6 +10,7 @@ mod search;
 mod server;
 mod service_account;
 mod subject;
+pub(super) mod wire;
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -63,6 +63,9 @@ pub(super) const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Concurrent connections to the LDAP server.
 pub(super) const LDAP_CONNECTIONS_MAX: usize = 16;
 
+/// Bytes that one LDAP lookup reads. A thousand groups take about a tenth of it.
+pub(super) const LDAP_BYTES_MAX: usize = 2 << 20;
+
 /// Entries in an LDAP search result, and therefore groups of one user.
 pub(super) const LDAP_ENTRIES_MAX: i32 = 1_000;
 

@@ -12,6 +12,7 @@ use roadstead_tests::visitor::{Visitor, exchange, push_status};
 use roadstead_tests::{Registry, Setup};
 use serde_json::{Value, json};
 
+use super::ber::SEQUENCE;
 use super::domain_controller::{BASE, DomainController, dn};
 use super::fixture::{self, PASSWORD, signed_in};
 use crate::upkeep::scenario::{conditions, findings};
@@ -167,6 +168,36 @@ fn the_next_url_serves_if_the_first_is_silent_or_closed() {
     let attempts = silent.incoming().map_while(Result::ok).count();
     // Later logins start with the server that worked, and try the other only if it is slow.
     assert!((1..4).contains(&attempts), "{attempts}");
+}
+
+#[test]
+fn a_bad_reply_fails_only_that_login() {
+    let domain = domain();
+    let registry = start(&[domain.url()], "0s");
+    let levels = (0..100_000_u32).rev();
+    let nested =
+        levels.flat_map(|inner| [&[SEQUENCE, 0x84][..], &(inner * 6).to_be_bytes()].concat());
+    let success: &[u8] = b"\x61\x07\x0a\x01\0\x04\0\x04\0";
+    for (name, reply, status) in [
+        (
+            "latin1",
+            b"\x61\x08\x0a\x01\x31\x04\0\x04\x01\xe9".to_vec(),
+            401,
+        ),
+        ("latin1-dn", b"\x64\x05\x04\x01\xe9\x30\0".to_vec(), 503),
+        ("empty", Vec::new(), 503),
+        ("no-code", b"\x61\x06\x0a\0\x04\0\x04\0".to_vec(), 503),
+        ("other-operation", [b"\x65", &success[1..]].concat(), 503),
+        ("truncated", success[..6].to_vec(), 503),
+        ("nested", nested.collect(), 503),
+        ("large", [success, &vec![0; 2 << 20]].concat(), 503),
+        ("valid", success.to_vec(), 200),
+    ] {
+        domain.add_user(name, "", PASSWORD);
+        domain.set_reply(&dn(name), reply);
+        assert_eq!(exchange(&registry, name, PASSWORD).status, status, "{name}");
+        exchange(&registry, "alice", PASSWORD).expect(200);
+    }
 }
 
 #[test]

@@ -49,10 +49,10 @@ impl Element {
     }
 
     pub(super) fn encode(self) -> Vec<u8> {
-        let length = u16::try_from(self.content.len()).expect("a short message");
+        let length = u32::try_from(self.content.len()).expect("a short message");
         let header = match length.to_be_bytes() {
-            [0, low @ ..LONG_FORM] => vec![self.tag, low],
-            [high, low] => vec![self.tag, LONG_FORM + 2, high, low],
+            [0, 0, 0, low @ ..LONG_FORM] => vec![self.tag, low],
+            digits => [&[self.tag, LONG_FORM + 4][..], &digits].concat(),
         };
         [header, self.content].concat()
     }

@@ -39,6 +39,8 @@ struct Entry {
     password: Option<&'static str>,
     refusal: Option<&'static str>,
     wrong_passwords: u32,
+    /// What a bind is answered with, after the message's ID.
+    reply: Option<Vec<u8>>,
 }
 
 pub(super) struct DomainController {
@@ -115,6 +117,11 @@ impl DomainController {
         lock(&self.entries)[dn].wrong_passwords
     }
 
+    /// Sets the bytes that follow the message ID in the response to a bind.
+    pub(super) fn set_reply(&self, dn: &str, reply: Vec<u8>) {
+        lock(&self.entries).get_mut(dn).expect("a user").reply = Some(reply);
+    }
+
     /// Sets the Windows error code with which a bind with the correct password fails.
     pub(super) fn set_refusal(&self, dn: &str, code: Option<&'static str>) {
         lock(&self.entries).get_mut(dn).expect("a user").refusal = code;
@@ -131,6 +138,14 @@ fn serve(mut stream: TcpStream, entries: &Mutex<Entries>) {
         let [id, request, ..] = &message.children()[..] else {
             panic!("malformed LDAP message");
         };
+        if request.tag == BIND_REQUEST
+            && let Some(entry) = lock(entries).get(request.children()[1].text())
+            && let Some(reply) = &entry.reply
+        {
+            let content = [id.clone().encode(), reply.clone()].concat();
+            let _ = stream.write_all(&Element::new(SEQUENCE, content).encode());
+            continue;
+        }
         let responses = match request.tag {
             BIND_REQUEST => {
                 let refusal = bind_refusal(&mut lock(entries), request);

@@ -3,8 +3,9 @@
 //! The domain is never just removed: the prefix of one person's principal name can be another
 //! person's account name.
 
-use ldap3::{Ldap, Scope, SearchEntry, ldap_escape};
+use ldap3::{Scope, SearchEntry, ldap_escape};
 
+use super::connection::Connection;
 use super::primary_group::domain;
 use super::search::{search, search_in, values};
 use crate::config::sign_in;
@@ -15,7 +16,7 @@ pub(super) fn may_be_alias(name: &str) -> bool {
 
 /// Returns the user name of the one entry that `name` means, in lower case.
 pub(super) async fn resolve(
-    connection: &mut Ldap,
+    connection: &mut Connection,
     config: &sign_in::Ldap,
     name: &str,
 ) -> Result<Option<String>, String> {
@@ -39,7 +40,7 @@ pub(super) async fn resolve(
 }
 
 async fn users(
-    connection: &mut Ldap,
+    connection: &mut Connection,
     config: &sign_in::Ldap,
     attribute: &str,
     name: &str,
@@ -56,7 +57,7 @@ async fn users(
 
 /// Active Directory also accepts `ACCOUNT@DNS-DOMAIN`, unless that is anyone's principal name.
 async fn by_principal(
-    connection: &mut Ldap,
+    connection: &mut Connection,
     config: &sign_in::Ldap,
     name: &str,
 ) -> Result<Vec<SearchEntry>, String> {
@@ -81,7 +82,7 @@ async fn by_principal(
 
 /// Returns the entries with an account name in the domain that has this NetBIOS name.
 async fn in_domain(
-    connection: &mut Ldap,
+    connection: &mut Connection,
     config: &sign_in::Ldap,
     netbios: &str,
     account: &str,
@@ -108,7 +109,7 @@ async fn in_domain(
 
 /// Returns the entries with an account name in the domain that has the DN `wanted`.
 async fn accounts(
-    connection: &mut Ldap,
+    connection: &mut Connection,
     config: &sign_in::Ldap,
     wanted: &str,
     account: &str,

@@ -1,8 +1,9 @@
 //! The Account Policy plug-in of 389 Directory Server, which ends an account that has not logged in
 //! for too long. It refuses binds without marking the entry.
 
-use ldap3::{Ldap, Scope, SearchEntry};
+use ldap3::{Scope, SearchEntry};
 
+use super::connection::Connection;
 use super::refusal::unix_time;
 use super::search::{all_values, search_in};
 
@@ -17,7 +18,7 @@ pub(super) const ATTRIBUTES: [&str; 2] = [LAST_LOGIN, POLICY];
 /// An entry without a last login never counts, because only the server's own configuration says
 /// which attribute applies then.
 pub(super) async fn ended_by(
-    connection: &mut Ldap,
+    connection: &mut Connection,
     entry: &SearchEntry,
     now: i64,
 ) -> Option<&'static str> {

@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, StdStream};
 use roadstead_cluster::conditions::Board;
 use roadstead_tls::ServerVerifier;
 use rustls::ClientConfig;
@@ -14,12 +13,12 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use url::Url;
 
+use super::connection::Connection;
 use super::service_account::{Refused, ServiceAccount};
 use crate::auth::limits::{LDAP_CONNECT_TIMEOUT, LDAP_HEAD_START};
 use crate::auth::secret;
 use crate::base::error::Source;
 use crate::base::mutex::lock;
-use crate::base::task::spawn;
 use crate::config::sign_in;
 
 /// One server: the position of its URL, and its address.
@@ -68,7 +67,7 @@ impl Replicas {
     }
 
     /// Returns the first connection that is bound as the service account.
-    pub(super) async fn connect(&self) -> Result<(Replica, Ldap), Source> {
+    pub(super) async fn connect(&self) -> Result<(Replica, Connection), Source> {
         let _turn = match &self.bind {
             Some(account) => account.admit().await?,
             None => None,
@@ -78,7 +77,7 @@ impl Replicas {
         race(urls.into_iter().map(|url| self.connect_url(url)).collect()).await
     }
 
-    async fn connect_url(&self, url: usize) -> Result<(Replica, Ldap), Source> {
+    async fn connect_url(&self, url: usize) -> Result<(Replica, Connection), Source> {
         let parsed = &self.urls[url];
         let host = parsed.host_str().unwrap_or_default();
         let default_port = if parsed.scheme() == "ldaps" { 636 } else { 389 };
@@ -96,27 +95,21 @@ impl Replicas {
         race(replicas.into_iter().map(attempt).collect()).await
     }
 
-    async fn connect_replica(&self, replica: Replica) -> Result<(Replica, Ldap), Source> {
-        let url = self.urls[replica.url].as_str();
+    async fn connect_replica(&self, replica: Replica) -> Result<(Replica, Connection), Source> {
+        let url = &self.urls[replica.url];
         let connecting = async {
-            let stream = TcpStream::connect(replica.address).await?.into_std()?;
-            let settings = LdapConnSettings::new()
-                .set_std_stream(StdStream::Tcp(stream))
-                .set_config(Arc::clone(&self.tls))
-                .set_starttls(self.starttls);
-            LdapConnAsync::with_settings(settings, url).await
+            let stream = TcpStream::connect(replica.address).await?;
+            Connection::open(stream, url, self.starttls, Arc::clone(&self.tls)).await
         };
-        let (driver, mut connection) = connecting
+        let mut connection = connecting
             .await
             .map_err(|error| format!("cannot connect to {url}: {error}"))?;
-        // Ends when the connection is dropped.
-        spawn(driver.drive());
         if let Some(account) = &self.bind {
             let bound = account.bind(&mut connection, replica.address).await;
             bound.inspect_err(|_| self.record(replica, false))?;
         } else {
             // A silent server must not win the race. Any answer will do.
-            let _ = connection.simple_bind("", "").await?;
+            let _ = connection.bind("", "").await?;
         }
         Ok((replica, connection))
     }

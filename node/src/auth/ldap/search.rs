@@ -1,8 +1,9 @@
 //! Searches, and the attributes of their results.
 
-use ldap3::{Ldap, LdapError, Scope, SearchEntry, SearchOptions, SearchResult};
+use ldap3::{LdapError, Scope, SearchEntry};
 
-use super::{inactivity, primary_group, refusal, subject};
+use super::connection::Connection;
+use super::{inactivity, primary_group, refusal, subject, wire};
 use crate::auth::limits::LDAP_ENTRIES_MAX;
 use crate::auth::password_changes;
 
@@ -20,7 +21,7 @@ pub(super) fn account_attributes() -> impl Iterator<Item = &'static str> {
 
 /// Searches a subtree.
 pub(super) async fn search(
-    connection: &mut Ldap,
+    connection: &mut Connection,
     base: &str,
     filter: &str,
     attributes: &[&str],
@@ -29,31 +30,32 @@ pub(super) async fn search(
 }
 
 pub(super) async fn search_in(
-    connection: &mut Ldap,
+    connection: &mut Connection,
     base: &str,
     scope: Scope,
     filter: &str,
     attributes: &[&str],
 ) -> Result<Vec<SearchEntry>, String> {
-    let failed = |error: LdapError| format!("cannot search {base}: {error}");
-    let result = connection
-        .with_search_options(SearchOptions::new().sizelimit(LDAP_ENTRIES_MAX))
-        .search(base, scope, filter, attributes.to_vec())
-        .await;
-    let (entries, _) = result.map_err(failed)?.success().map_err(failed)?;
-    Ok(entries.into_iter().map(SearchEntry::construct).collect())
+    let request = wire::search(base, scope, LDAP_ENTRIES_MAX, filter, attributes);
+    let entries = run(connection, request).await;
+    entries.map_err(|error| format!("cannot search {base}: {error}"))
+}
+
+async fn run(
+    connection: &mut Connection,
+    request: Result<Vec<u8>, LdapError>,
+) -> Result<Vec<SearchEntry>, LdapError> {
+    let (result, entries) = connection.call(&request?, wire::SEARCH_DONE).await?;
+    result.success().map(|_| entries)
 }
 
 /// Returns whether the server confirms that nothing in a subtree matches.
-pub(super) async fn matches_nothing(connection: &mut Ldap, base: &str, filter: &str) -> bool {
+pub(super) async fn matches_nothing(connection: &mut Connection, base: &str, filter: &str) -> bool {
     // RFC 4511 reserves this name for a request without attributes.
-    let no_attributes = vec!["1.1"];
-    let result = connection
-        .with_search_options(SearchOptions::new().sizelimit(1))
-        .search(base, Scope::Subtree, filter, no_attributes)
-        .await;
-    let result = result.and_then(SearchResult::success);
-    result.is_ok_and(|(entries, _)| entries.is_empty())
+    let no_attributes = ["1.1"];
+    let request = wire::search(base, Scope::Subtree, 1, filter, &no_attributes);
+    let entries = run(connection, request).await;
+    entries.is_ok_and(|entries| entries.is_empty())
 }
 
 /// The values of the one attribute that a search requested, however the server spells it.
@@ -84,7 +86,7 @@ pub(super) fn all_values<'a>(
     matching.flat_map(|(_, values)| values)
 }
 
-/// `ldap3` stores a binary value as text if it happens to be valid UTF-8.
+/// A binary value is stored as text if it happens to be valid UTF-8.
 pub(super) fn value<'a>(entry: &'a SearchEntry, attribute: &str) -> Option<&'a [u8]> {
     let text = entry
         .attrs

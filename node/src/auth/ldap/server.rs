@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use ldap3::{Ldap, SearchEntry};
+use ldap3::SearchEntry;
 use roadstead_cluster::conditions::Board;
 use roadstead_cluster::unix_ms;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
+use super::connection::Connection;
 use super::replicas::Replicas;
 use super::search::{account_attributes, matches_nothing, search, user_names, values};
 use super::service_account::Refused;
@@ -108,18 +109,18 @@ impl Server {
         Box::pin(found).await
     }
 
-    async fn run<T, F>(&self, work: impl FnOnce(Ldap) -> F) -> Result<Option<T>, RegistryError>
+    async fn run<T, F>(
+        &self,
+        work: impl FnOnce(Connection) -> F,
+    ) -> Result<Option<T>, RegistryError>
     where
         F: Future<Output = Result<Option<T>, Source>>,
     {
         let mut used = None;
         let lookup = async {
-            let (replica, mut connection) = self.replicas.connect().await?;
+            let (replica, connection) = self.replicas.connect().await?;
             used = Some(replica);
-            let found = work(connection.clone()).await;
-            // The result stands even if the server has already closed the connection.
-            let _ = connection.unbind().await;
-            found
+            work(connection).await
         };
         let result = timeout(SOURCE_TIMEOUT, lookup).await;
         let result = result.unwrap_or_else(|_| Err("the request timed out".into()));
@@ -136,7 +137,7 @@ impl Server {
 
     async fn find(
         &self,
-        connection: &mut Ldap,
+        connection: &mut Connection,
         name: &str,
         password: Option<&str>,
     ) -> Result<Option<Found>, Source> {
@@ -204,7 +205,7 @@ impl Server {
     /// outdated one would otherwise lock the account.
     async fn check_password(
         &self,
-        connection: &mut Ldap,
+        connection: &mut Connection,
         entry: &SearchEntry,
         password: &str,
     ) -> Result<bool, Source> {
@@ -215,7 +216,7 @@ impl Server {
             tracing::info!(dn = entry.dn, "wrong LDAP password repeated; not binding");
             return Ok(false);
         }
-        let result = connection.simple_bind(&entry.dn, password).await?;
+        let result = connection.bind(&entry.dn, password).await?;
         if result.rc == 0 {
             return Ok(true);
         }
@@ -230,7 +231,7 @@ impl Server {
     }
 
     /// Tells an unknown name from settings that can match nobody.
-    async fn check_users(&self, connection: &mut Ldap) {
+    async fn check_users(&self, connection: &mut Connection) {
         if self.has_users.load(Ordering::Relaxed) {
             return;
         }
@@ -264,7 +265,7 @@ impl Server {
     /// The names of a user's groups in lower case. Fails rather than return only some of them.
     async fn groups(
         &self,
-        connection: &mut Ldap,
+        connection: &mut Connection,
         user: &SearchEntry,
         name: &str,
     ) -> Result<BTreeSet<String>, String> {

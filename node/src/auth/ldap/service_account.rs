@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use ldap3::{Ldap, LdapError, LdapResult};
+use ldap3::{LdapError, LdapResult};
 use roadstead_cluster::reload::Reloading;
 use tokio::sync::MutexGuard;
 
+use super::connection::Connection;
 use super::refusal;
 use crate::auth::cache::{Fingerprint, fingerprint};
 use crate::auth::limits::{LDAP_PAUSE_FIRST, LDAP_PAUSE_MAX, LDAP_WRONG_PASSWORD_TTL};
@@ -97,23 +98,26 @@ impl ServiceAccount {
 
     /// Sends the last password that worked until the directory refuses it, because the file may
     /// change first. Returns the password that was sent last, and the response.
-    async fn send(&self, connection: &mut Ldap) -> Result<(Arc<String>, LdapResult), LdapError> {
+    async fn send(
+        &self,
+        connection: &mut Connection,
+    ) -> Result<(Arc<String>, LdapResult), LdapError> {
         let current = self.password.get();
         let proven = lock(&self.proven).clone();
         if let Some((previous, _)) = proven.filter(|(password, _)| *password != current) {
-            let result = connection.simple_bind(&self.dn, &previous).await?;
+            let result = connection.bind(&self.dn, &previous).await?;
             if refusal::of_bind(&result).is_none() || refusal::concerns_account(&result) {
                 return Ok((previous, result));
             }
             lock(&self.proven).take_if(|(password, _)| *password == previous);
         }
-        let result = connection.simple_bind(&self.dn, &current).await?;
+        let result = connection.bind(&self.dn, &current).await?;
         Ok((current, result))
     }
 
     pub(super) async fn bind(
         &self,
-        connection: &mut Ldap,
+        connection: &mut Connection,
         server: SocketAddr,
     ) -> Result<(), Source> {
         if let Some(wrong) = lock(&self.wrong).as_mut() {
