@@ -29,6 +29,7 @@ use crate::store::BlobStore;
 use crate::transport::Transport;
 
 mod sas;
+mod xml;
 
 const BLOCKS_MAX: usize = 50_000;
 // Block lists cannot be nested.
@@ -340,7 +341,7 @@ impl Service for Azure {
 }
 
 fn parse_listing(xml: &[u8]) -> Result<Listing, quick_xml::DeError> {
-    let page: EnumerationResults = quick_xml::de::from_reader(xml)?;
+    let page: EnumerationResults = xml::parse(xml)?;
     let token = page.next_marker.filter(|marker| !marker.is_empty());
     let mut listing = Listing {
         token,
@@ -359,6 +360,16 @@ fn parse_listing(xml: &[u8]) -> Result<Listing, quick_xml::DeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_listing_with_too_many_nested_elements_is_an_error() {
+        let listing = |count: usize| {
+            let unknown = "<a><b/></a>".repeat(count);
+            parse_listing(format!("<r><Blobs/>{unknown}</r>").as_bytes())
+        };
+        assert!(listing(25_000).is_ok());
+        assert!(listing(70_000).is_err());
+    }
 
     /// Unlike the emulator, Azure sends a byte order mark and interleaves blobs and prefixes.
     #[test]

@@ -15,6 +15,13 @@ pub(crate) const PAYLOAD_BYTES_MAX: usize = 1024 * 1024;
 /// marker.
 pub(crate) const MARKER_BYTES_MAX: u64 = 4096;
 
+/// Largest response held in memory, unless it is object data. A listing page is far smaller.
+pub(crate) const DOCUMENT_BYTES_MAX: usize = 16 << 20;
+
+/// Maximum number of XML elements that contain others; a listing page has a few thousand.
+/// `quick-xml` counts a level for each one that it skips, and overflows at 65,536.
+pub(crate) const XML_PARENTS_MAX: usize = 60_000;
+
 /// Maximum size of a reader's chunks in bytes: large enough to amortize the handoff to the blocking
 /// pool, and small enough for every reader to hold two.
 pub(crate) const READ_CHUNK_BYTES: usize = 128 * 1024;

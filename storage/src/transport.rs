@@ -2,13 +2,16 @@
 //!
 //! Instance metadata services are never reached through a [proxy].
 
+use futures::StreamExt;
 use reqwest::header::CONTENT_LENGTH;
-use reqwest::{Client, Method, Proxy, Request, Response};
+use reqwest::{Body, Client, Method, Proxy, Request, Response};
 use roadstead_tls::ServerVerifier;
 use url::{Host, Url};
 
 use crate::error::{Cause, Error, Result};
-use crate::limits::{STORE_CONNECT_TIME, STORE_CONNECTIONS_IDLE, STORE_IDLE_TIME};
+use crate::limits::{
+    DOCUMENT_BYTES_MAX, STORE_CONNECT_TIME, STORE_CONNECTIONS_IDLE, STORE_IDLE_TIME,
+};
 use crate::proxy;
 
 /// A header that is added to a response, so that an error can name the proxy that may have produced it.
@@ -80,12 +83,29 @@ impl Transport {
         let mut request = Request::new(Method::GET, url.clone());
         *request.timeout_mut() = Some(STORE_CONNECT_TIME);
         match self.execute(request).await {
-            Ok(response) if response.status().is_success() => {
-                response.bytes().await.is_ok_and(|body| body == content)
-            }
+            Ok(response) if response.status().is_success() => bounded(response)
+                .bytes()
+                .await
+                .is_ok_and(|body| body == content),
             _ => false,
         }
     }
+}
+
+/// Makes the body of a response fail after [`DOCUMENT_BYTES_MAX`], for a reader that buffers it.
+pub(crate) fn bounded(response: Response) -> Response {
+    let mut received = 0;
+    let count = move |chunk: reqwest::Result<bytes::Bytes>| -> Result<_, Cause> {
+        let chunk = chunk?;
+        received += chunk.len();
+        if received > DOCUMENT_BYTES_MAX {
+            return Err(format!("the response exceeds {DOCUMENT_BYTES_MAX} bytes").into());
+        }
+        Ok(chunk)
+    };
+    let (parts, body) = http::Response::from(response).into_parts();
+    let chunks = Response::from(http::Response::new(body)).bytes_stream();
+    http::Response::from_parts(parts, Body::wrap_stream(chunks.map(count))).into()
 }
 
 fn is_metadata(url: &Url) -> bool {

@@ -153,7 +153,7 @@ impl Signer {
 
 impl Key {
     fn delegated(xml: &[u8], expiry: DateTime<Utc>) -> Result<Self, quick_xml::DeError> {
-        let key: UserDelegationKey = quick_xml::de::from_reader(xml)?;
+        let key: UserDelegationKey = super::xml::parse(xml)?;
         Ok(Self {
             base64: key.value,
             expiry,

@@ -12,13 +12,10 @@ use super::request::{Request, Response};
 use crate::backoff::Backoff;
 use crate::error::{Error, Result};
 use crate::limits::{
-    STORE_ATTEMPT_TIME, STORE_ATTEMPTS_MAX, STORE_BACKOFF_FIRST, STORE_BACKOFF_MAX,
-    STORE_OPERATION_TIME,
+    DOCUMENT_BYTES_MAX, STORE_ATTEMPT_TIME, STORE_ATTEMPTS_MAX, STORE_BACKOFF_FIRST,
+    STORE_BACKOFF_MAX, STORE_OPERATION_TIME,
 };
 use crate::transport::Transport;
-
-/// Largest response held in memory, unless it is object data. A listing page is far smaller.
-const DOCUMENT_BYTES_MAX: usize = 16 << 20;
 
 /// Adds credentials to each attempt of a request.
 #[async_trait]

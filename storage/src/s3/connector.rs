@@ -14,7 +14,7 @@ use aws_smithy_types::body::SdkBody;
 use roadstead_tls::ServerVerifier;
 
 use crate::error::{Cause, Error, Result};
-use crate::transport::Transport;
+use crate::transport::{Transport, bounded};
 
 /// Returns a transport that also trusts the certificates in `AWS_CA_BUNDLE`.
 pub(super) fn transport(skip_verify: bool) -> Result<Transport> {
@@ -71,8 +71,14 @@ impl Connector {
         });
         let request = reqwest::Request::try_from(request)
             .map_err(|error| ConnectorError::user(error.into()))?;
+        let mut query = request.url().query_pairs();
+        let is_download = query.any(|(key, value)| key == "x-id" && value == "GetObject");
         let response = self.transport.execute(request).await;
-        let response = response.map_err(|error| ConnectorError::io(error.into()))?;
+        let mut response = response.map_err(|error| ConnectorError::io(error.into()))?;
+        // The SDK buffers every other body.
+        if !(is_download && response.status().is_success()) {
+            response = bounded(response);
+        }
         HttpResponse::try_from(http::Response::from(response).map(SdkBody::from_body_1_x))
             .map_err(|error| ConnectorError::other(error.into(), None))
     }

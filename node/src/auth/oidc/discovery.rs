@@ -189,13 +189,7 @@ impl Rejected {
 /// Sends a request and reads a JSON response of bounded size.
 pub(super) async fn fetch(request: RequestBuilder) -> Result<Value, Source> {
     let mut response = request.send().boxed().await.map_err(outbound::describe)?;
-    let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(outbound::describe)? {
-        body.extend_from_slice(&chunk);
-        if body.len() > PROVIDER_RESPONSE_BYTES_MAX {
-            return Err(format!("the response exceeds {PROVIDER_RESPONSE_BYTES_MAX} bytes").into());
-        }
-    }
+    let body = outbound::read_body(&mut response, PROVIDER_RESPONSE_BYTES_MAX).await?;
     let (status, json) = (response.status(), serde_json::from_slice::<Value>(&body));
     if !status.is_success() {
         let code = json.unwrap_or_default()["error"]

@@ -112,6 +112,21 @@ pub(crate) fn headers(configured: &[Header]) -> Result<HeaderMap, Error> {
     Ok(headers)
 }
 
+/// Reads the body of a response, unless it is larger than `bytes_max`.
+pub(crate) async fn read_body(
+    response: &mut reqwest::Response,
+    bytes_max: usize,
+) -> Result<Vec<u8>, String> {
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(describe)? {
+        body.extend_from_slice(&chunk);
+        if body.len() > bytes_max {
+            return Err(format!("the response exceeds {bytes_max} bytes"));
+        }
+    }
+    Ok(body)
+}
+
 /// Describes a failed request without its URL, which may contain a secret, and names its proxy.
 pub(crate) fn describe(error: reqwest::Error) -> String {
     let route = error.url().map(route).unwrap_or_default();
