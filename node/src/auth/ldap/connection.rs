@@ -44,7 +44,11 @@ impl Connection {
             }
             let request = wire::start_tls();
             let (result, _) = connection.call(&request, wire::EXTENDED_RESPONSE).await?;
-            result.success()?;
+            if result.rc != 0 {
+                // Not even the unbind is sent without TLS.
+                connection.stream = Box::new(empty());
+                return Err(result.into());
+            }
         }
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
@@ -70,7 +74,7 @@ impl Connection {
         loop {
             let (id, response) = self.receive().await?;
             match response {
-                // The server says why it closes the connection.
+                // The server reports why it closes the connection.
                 Response::Done(_, notice) if id == 0 => return Err(notice.into()),
                 _ if id != usize::from(self.id) => return Err(malformed().into()),
                 Response::Entry(entry) => entries.push(entry),
@@ -105,7 +109,7 @@ impl Connection {
     }
 }
 
-/// Says goodbye if that needs no wait. A server otherwise logs a lost connection.
+/// Unbinds if that needs no wait. A server otherwise logs a lost connection.
 impl Drop for Connection {
     fn drop(&mut self) {
         let _ = self.send(&wire::UNBIND_REQUEST).now_or_never();
