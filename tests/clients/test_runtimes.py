@@ -1,24 +1,81 @@
-"""Whatever Docker, containerd or Podman can start needs a scan, whichever kind of content it claims to be."""
+"""Docker, containerd and Podman get no refused image, whatever it claims to be and whoever pushed it."""
 
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import condatools
+import content
 import kinds
 import programs
 import scanners
-from policy_case import REPOSITORY
+from credentials import PASSWORD, USER
+from policy_case import REPOSITORY, PolicyCase
 from scanning_case import ScanningCase
-from scenarios import containerd, docker, podman
+from scenarios import containerd, containerd2, docker, podman
 from stage import ENDED_WITHIN, kill
+from test_signatures import OFFLINE
 
 RUNTIMES = ("docker", "dockerd", "containerd", "ctr", "podman", "busybox")
 
 
 def tools() -> None:
     programs.check_machine(set(RUNTIMES))
-    programs.find({*RUNTIMES, "crane", "oras"}, print)
+    programs.find({*RUNTIMES, *containerd2.TOOLS, "crane", "oras", "cosign"}, print)
     condatools.installed("trivy")
+    condatools.installed("docker-buildx")
+
+
+class PushingAccount(PolicyCase):
+    def prepare(self, *programs: str) -> None:
+        # Buildx and ctr assume plain HTTP on loopback.
+        self.start("cosign", "busybox", *programs, has_tls=False)
+        self.stage.run("cosign", "generate-key-pair")
+        self.require(cosign={"keys": ["cosign.pub"]})
+        self.name = f"{self.registry.address}/{REPOSITORY}"
+        self.image = f"{self.name}:1"
+
+    def check(self, push: tuple, pull: tuple) -> None:
+        """The runtime has every layer, so only the gate keeps a pull from succeeding."""
+        for _ in ("new", "existing"):
+            self.stage.run(*push, self.image)
+        digest = self.stage.run("crane", "digest", self.image).stdout.strip()
+        for name in (self.image, self.reference(digest)):
+            requests = self.stage.run(*pull, name, fails=True).requests
+            self.assertEqual({it.status for it in requests if "/manifests/" in it.path} - {401}, {403})
+        self.stage.run("cosign", "sign", *OFFLINE, "--key=cosign.key", self.reference(digest))
+        for name in (self.image, self.reference(digest)):
+            self.stage.run(*pull, name)
+
+    def check_containerd(self, ctr: tuple) -> None:
+        layout = self.stage.layout("layout")
+        layout.tag(layout.image([content.random_layer(1, 64)]), "1")
+        containerd.bring(self.stage, ctr, "layout", self.name, "1")
+        options = (containerd.PLAIN, f"--user={USER}:{PASSWORD}")
+        self.check((*ctr, "images", "push", *options), (*ctr, "images", "pull", *options))
+
+    def test_containerd(self) -> None:
+        self.prepare("containerd", "ctr")
+        self.check_containerd(containerd.start(self.stage))
+
+    def test_containerd_without_a_version(self) -> None:
+        self.prepare(*containerd2.TOOLS)
+        self.check_containerd(containerd2.start(self.stage))
+
+    def test_podman(self) -> None:
+        self.prepare("podman")
+        client = podman.start(self.stage)
+        podman.build(self.stage, client, "app", self.image, "one")
+        self.check((*client, "push", podman.PLAIN), (*client, "pull", podman.PLAIN))
+
+    def test_docker(self) -> None:
+        self.prepare("docker", "dockerd")
+        client = docker.start(self.stage)
+        plugins = self.stage.home / ".docker/cli-plugins"
+        plugins.mkdir()
+        (plugins / "docker-buildx").symlink_to(condatools.installed("docker-buildx"))
+        self.stage.run(*client, "buildx", "build", "--push", "--tag", self.image, self.stage.context("app", "one"))
+        self.stage.run(*client, "buildx", "imagetools", "create", f"--tag={self.name}:list", self.image)
+        self.check((*client, "push"), (*client, "pull"))
 
 
 class Runtimes(ScanningCase):

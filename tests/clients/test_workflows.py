@@ -27,9 +27,9 @@ class Workflows(ScanningCase):
         # Buildx assumes plain HTTP on loopback.
         self.serve("trivy", has_tls=False)
         self.deny()
-        create = (condatools.installed("docker-buildx"), "imagetools", "create")
-        # The command needs no daemon, and must not find the machine's.
-        variables = {"DOCKER_HOST": f"unix://{self.directory}/absent.sock"}
+        create = (condatools.installed("docker-buildx"), "buildx", "imagetools", "create")
+        # The command runs as Docker's plugin. It needs no daemon, and must not find the machine's.
+        variables = {"DOCKER_HOST": f"unix://{self.directory}/absent.sock", "DOCKER_CLI_PLUGIN_ORIGINAL_CLI_COMMAND": "docker"}
         for form in ("tag", "digest"):
             with self.subTest(form):
                 sources = {}

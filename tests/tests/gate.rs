@@ -10,5 +10,6 @@ mod end_of_life;
 mod exceptions;
 mod fixture;
 mod projects;
+mod runtimes;
 mod verdicts;
 mod vulnerabilities;

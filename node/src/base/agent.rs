@@ -33,8 +33,10 @@ pub(crate) enum Product {
     Cache,
     /// Reads a manifest to sign it.
     Signer,
-    /// Confirms an image that it already has with only a `HEAD`.
+    /// Starts containers. It may confirm an image that it already has with only a `HEAD`.
     Runtime,
+    /// Docker, when a program such as Buildx calls its API. It then reads back what it pushed.
+    Engine,
     /// Reads manifests with containerd's library, which then has no version.
     Buildx,
     /// Reads back what it pushed, to finish the push or to build an index.
@@ -51,7 +53,7 @@ pub(crate) enum Product {
     Other,
 }
 
-/// How a user agent begins and ends. The first match applies.
+/// How a user agent begins, and what it contains. The first match applies.
 const PRODUCTS: &[(&str, &str, Product)] = &[
     (IMPORT_AGENT, "", Product::HarborImport),
     (REPLICATION_AGENT, "", Product::Rule),
@@ -62,7 +64,12 @@ const PRODUCTS: &[(&str, &str, Product)] = &[
     ("notation/", "", Product::Signer),
     ("containerd/", "+unknown", Product::Buildx),
     ("containerd/", "", Product::Runtime),
+    ("docker/", "(moby-client/", Product::Engine),
+    ("docker/", "(Go-http-client/", Product::Engine),
     ("docker/", "", Product::Runtime),
+    ("cri-o/", "", Product::Runtime),
+    // Podman sends the name of its library.
+    ("containers/", "", Product::Runtime),
     ("Docker-Client/", "", Product::Builder),
     ("buildx/", "", Product::Builder),
     ("buildkit/", "", Product::Builder),
@@ -87,7 +94,8 @@ pub(crate) struct Agent {
 impl Agent {
     pub(crate) fn parse(text: &str) -> Self {
         let mut products = PRODUCTS.iter();
-        let found = products.find(|(start, end, _)| text.starts_with(start) && text.ends_with(end));
+        let found =
+            products.find(|(start, part, _)| text.starts_with(start) && text.contains(part));
         Self {
             product: found.map_or(Product::Other, |(.., product)| *product),
             skips_known_images: SKIPPING_LIBRARIES.iter().any(|name| text.contains(name)),

@@ -3,7 +3,7 @@
 use actix_web::http::header::USER_AGENT;
 use actix_web::{HttpMessage, HttpRequest};
 
-use crate::base::agent::Agent;
+use crate::base::agent::{Agent, Product};
 
 /// Parses the header for [`of`].
 pub(super) fn remember(request: &HttpRequest) {
@@ -15,6 +15,11 @@ pub(super) fn of(request: &HttpRequest) -> Agent {
     request.extensions().get().copied().unwrap_or_else(|| {
         let header = request.headers().get(USER_AGENT);
         let text = header.map(|value| String::from_utf8_lossy(value.as_bytes()));
-        Agent::parse(&text.unwrap_or_default())
+        let mut agent = Agent::parse(&text.unwrap_or_default());
+        // nerdctl and some builds of containerd have Buildx's user agent, but trace nothing.
+        if agent.product == Product::Buildx && !request.headers().contains_key("traceparent") {
+            agent.product = Product::Runtime;
+        }
+        agent
     })
 }

@@ -44,7 +44,7 @@ pub(super) fn context(
     })
 }
 
-fn caller(shared: &Shared, request: &HttpRequest, id: &str) -> Caller {
+pub(super) fn caller(shared: &Shared, request: &HttpRequest, id: &str) -> Caller {
     let header = |name| request.headers().get(name).map(field);
     let authority = || Some(field(request.uri().authority()?.as_str()));
     let source = shared.events.as_ref();

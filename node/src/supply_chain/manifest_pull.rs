@@ -4,6 +4,7 @@
 //! such as those of replication and the web UI, use the registry directly and are not pulls.
 
 use bytes::Bytes;
+use roadstead_proto::rpc::state::Caller;
 use roadstead_proto::{Reference, RepositoryName};
 
 use crate::auth::Principal;
@@ -18,8 +19,10 @@ pub(crate) struct PullRequest<'a> {
     pub(crate) reference: &'a Reference,
     pub(crate) principal: &'a Principal,
     pub(crate) agent: Agent,
-    /// Whether `Accept` names several manifest types.
-    pub(crate) accepts_several: bool,
+    /// See [`Pull::engine`].
+    pub(crate) engine: Option<&'a Caller>,
+    /// See [`Pull::accepts_one`].
+    pub(crate) accepts_one: bool,
     /// The size up to which the body is read, or `None` for a `HEAD` request.
     pub(crate) body_max: Option<u64>,
     /// Whether retention counts the request as a use of the image.
@@ -63,7 +66,8 @@ impl Puller {
             principal: request.principal,
             agent: request.agent,
             is_head: request.body_max.is_none(),
-            accepts_several: request.accepts_several,
+            engine: request.engine,
+            accepts_one: request.accepts_one,
         };
         let is_gated = self.gate.check(&pull).await?;
         if request.is_recorded {

@@ -174,6 +174,7 @@ fn only_the_account_that_pushed_a_waiting_image_reads_it_back() {
     ] {
         request(user, "GET", reference)
             .header("user-agent", agent)
+            .header("traceparent", super::runtimes::TRACE)
             .send()
             .expect(status);
     }

@@ -8,12 +8,14 @@ use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{MediaType, Reference, RepositoryName, Tag};
 
 use super::sites;
+use crate::base::agent::Product;
 use crate::base::error::RegistryError;
 use crate::base::error::limits::TAGS_PER_PUT_MAX;
 use crate::config::Action;
 use crate::http::Shared;
 use crate::http::agent;
 use crate::http::body::read_manifest;
+use crate::http::events;
 use crate::http::guard;
 use crate::http::limits::RESPONSE_PIECE_BYTES;
 use crate::http::permits;
@@ -38,12 +40,23 @@ async fn pull(
 ) -> Result<Pulled, PullError> {
     let accepted = request.headers().get_all(ACCEPT);
     let accepted = accepted.flat_map(|it| it.as_bytes().split(|byte| *byte == b','));
+    let (named, has_wildcard) = accepted.fold((0_usize, false), |(named, has_wildcard), it| {
+        let is_wildcard = it.contains(&b'*');
+        (
+            named + usize::from(!is_wildcard),
+            has_wildcard || is_wildcard,
+        )
+    });
+    let agent = agent::of(request);
+    let is_engine = agent.product == Product::Engine;
+    let engine = is_engine.then(|| Box::new(events::caller(shared, request, "")));
     let pull = PullRequest {
         repository,
         reference,
         principal: &guard::principal(request)?,
-        agent: agent::of(request),
-        accepts_several: accepted.filter(|it| !it.contains(&b'*')).count() > 1,
+        agent,
+        engine: engine.as_deref(),
+        accepts_one: named <= 1 && has_wildcard,
         body_max: (request.method() != Method::HEAD).then_some(SMALL_BYTES),
         is_recorded: sites::is_pull(request) && !shared.is_watcher(request),
     };

@@ -134,7 +134,8 @@ impl Reader<'_> {
             reference: &reference,
             principal: self.principal,
             agent: Agent::parse(COPY_AGENT),
-            accepts_several: true,
+            engine: None,
+            accepts_one: false,
             body_max: Some(u64::MAX),
             is_recorded: false,
         };

@@ -1,13 +1,14 @@
 //! The requests and manifests to which a rule does not apply. Only a deletion, and the `HEAD` with
 //! which an import looks at the tag that it replaces, are exempt from the block list.
 //!
-//! A user agent grants nothing by itself. It only keeps a rule in force for the container runtime
-//! of an account that may push.
+//! A user agent grants nothing by itself. It keeps every rule in force for a container runtime,
+//! even if its account may push.
 
 use std::collections::BTreeMap;
 
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::{image, read, scans};
+use roadstead_proto::rpc::state::Caller;
 use roadstead_proto::{Reference, RepositoryName};
 
 use super::results::Subject;
@@ -20,6 +21,11 @@ use crate::content::gate_rules::metrics::Outcome;
 use crate::content::gate_rules::{Check, Rule};
 use crate::supply_chain::signatures::is_attached;
 
+/// The clients that run what they pull, or serve it to those that do.
+const RUNTIMES: &[Product] = &[Product::Runtime, Product::Ollama, Product::Cache];
+/// Builders that send the requests of a runtime.
+const LIKE_RUNTIMES: &[Product] = &[Product::Buildx, Product::Engine];
+
 /// A request for a manifest that exists.
 pub(crate) struct Pull<'a> {
     pub(crate) repository: &'a RepositoryName,
@@ -28,9 +34,11 @@ pub(crate) struct Pull<'a> {
     pub(crate) digest: &'a str,
     pub(crate) principal: &'a Principal,
     pub(crate) agent: Agent,
+    /// The client, if it is a [`Product::Engine`].
+    pub(crate) engine: Option<&'a Caller>,
     pub(crate) is_head: bool,
-    /// Whether `Accept` names several manifest types. Before a push, runtimes name only one.
-    pub(crate) accepts_several: bool,
+    /// Whether `Accept` has a wildcard and at most one type. Runtimes send that before a push.
+    pub(crate) accepts_one: bool,
 }
 
 impl Pull<'_> {
@@ -40,6 +48,9 @@ impl Pull<'_> {
 
     /// Pushing takes a `HEAD` of the manifest, and signing takes a `GET`.
     fn is_step_of_push(&self) -> bool {
+        if self.is_from(RUNTIMES) || self.is_from(LIKE_RUNTIMES) {
+            return self.is_head && self.accepts_one;
+        }
         let is_copier = self.is_from(&[Product::Oras, Product::OldOras])
             && matches!(self.reference, Reference::Digest(_));
         self.is_head || is_copier || self.is_from(&[Product::Signer])
@@ -72,10 +83,7 @@ impl Gate {
             }
             Check::Signatures => pull.is_step_of_push() && pull.is_pusher(),
             Check::MinimumAge | Check::Vulnerabilities => {
-                let is_runtime =
-                    pull.accepts_several && pull.is_from(&[Product::Runtime, Product::Buildx]);
                 (pull.is_step_of_push() || pull.agent.is_replication())
-                    && !is_runtime
                     && pull.is_pusher()
                     && !self.is_cached(pull)?
             }
@@ -98,11 +106,11 @@ impl Gate {
         violation: &Violation,
     ) -> Result<bool, RegistryError> {
         // A pipeline must not take an image past the gate by copying it right after its push.
-        if pull.is_from(&[Product::ImageCopy, Product::Bundle]) {
+        if pull.is_from(RUNTIMES) || pull.is_from(&[Product::ImageCopy, Product::Bundle]) {
             return Ok(false);
         }
         let is_waiting = matches!(violation, Violation::Waiting(..));
-        let is_buildx = pull.is_from(&[Product::Buildx]);
+        let is_buildx = pull.is_from(LIKE_RUNTIMES);
         let is_by_digest = matches!(pull.reference, Reference::Digest(_));
         let may_be_anonymous = match rule.check() {
             // Anonymous clients include the runtimes that the rule is for. Helm is not one.
@@ -121,9 +129,9 @@ impl Gate {
             _ if may_be_anonymous && pull.is_pusher() => "",
             _ => return Ok(false),
         };
-        let repository = pull.repository.as_str();
+        let (repository, pushes) = (pull.repository.as_str(), &self.pushes);
         self.registry
-            .read_local(|view| self.pushes.contains(view, repository, pull.digest, user))
+            .read_local(|view| pushes.contains(view, repository, pull.digest, user, pull.engine))
     }
 
     /// Returns why every client may pull a manifest despite a violation, if it may.
