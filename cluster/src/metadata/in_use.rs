@@ -41,6 +41,47 @@ pub fn covers(source: &InUseSource, repository: &str) -> bool {
         .any(|it| wildcard::matches_repository(it, repository))
 }
 
+/// Returns the time since a source's last report, or since its creation.
+pub fn silence_ms(source: &InUseSource, now_unix_ms: u64) -> u64 {
+    now_unix_ms.saturating_sub(source.reported_at_unix_ms.max(source.created_at_unix_ms))
+}
+
+/// Returns whether a source may run images that it has not reported.
+pub fn is_incomplete(source: &InUseSource, now_unix_ms: u64) -> bool {
+    source.reported_at_unix_ms == 0
+        || silence_ms(source, now_unix_ms) > source.silent_after_ms
+        || !source.unread.is_empty()
+}
+
+/// The incomplete sources. Automatic removal waits in their repositories.
+#[derive(Debug)]
+pub struct Awaited(Vec<(String, InUseSource)>);
+
+impl Awaited {
+    /// Reads the sources that are incomplete at a time.
+    pub fn read(view: &dyn View, now_unix_ms: u64) -> Result<Self, Fault> {
+        let mut sources = sources(view)?;
+        sources.retain(|(_, source)| is_incomplete(source, now_unix_ms));
+        Ok(Self(sources))
+    }
+
+    /// Returns the name of a source for which a repository waits.
+    pub fn source_of(&self, repository: &str) -> Option<&str> {
+        let found = self.0.iter().find(|(_, it)| covers(it, repository));
+        found.map(|(name, _)| name.as_str())
+    }
+
+    /// Returns whether no repository waits.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns whether a repository waits.
+    pub fn covers(&self, repository: &str) -> bool {
+        self.source_of(repository).is_some()
+    }
+}
+
 /// Visits the digests of a source in order.
 pub fn for_each_image(
     view: &dyn View,

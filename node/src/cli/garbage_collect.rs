@@ -53,7 +53,8 @@ pub(super) struct Arguments {
     #[arg(short, long)]
     quiet: bool,
     /// Keep content that became unreferenced more recently. Defaults to `gc.backupretention` of the
-    /// cluster or of the configuration, whichever is longer, and to `0s` without one.
+    /// cluster or of the configuration, whichever is longer, and to `0s` without one. With an age,
+    /// the command also destroys what retention and replication moved to the trash.
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     older_than: Option<Duration>,
 }
@@ -84,6 +85,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         delete_untagged: arguments.delete_untagged,
         // Distribution's procedure is to make the registry read-only first.
         ignore_read_only: true,
+        spares_automatic_removals: !has_explicit_age,
     };
     let output = (!arguments.quiet).then_some(Output::Table);
     let inform = |text: &str| output.map_or(Ok(()), |_| print(text));

@@ -51,6 +51,9 @@ pub(super) struct Totals {
     /// Tags and untagged images that only a recent restore keeps.
     #[serde(skip_serializing_if = "is_zero")]
     postponed: u64,
+    /// Tags and untagged images that stay until an in-use source reports.
+    #[serde(skip_serializing_if = "is_zero")]
+    waiting: u64,
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -72,6 +75,13 @@ impl fmt::Display for Totals {
         if self.postponed > 0 {
             let postponed = count(self.postponed, "restored image");
             write!(formatter, "; it would remove {postponed} later")?;
+        }
+        if self.waiting > 0 {
+            let waiting = count(self.waiting, "image");
+            write!(
+                formatter,
+                "; the removal of {waiting} waits for an in-use report"
+            )?;
         }
         Ok(())
     }
@@ -119,7 +129,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
 
 impl Totals {
     pub(super) fn removes_something(&self) -> bool {
-        self.tags + self.manifests + self.postponed > 0
+        self.tags + self.manifests + self.postponed + self.waiting > 0
     }
 }
 
@@ -145,6 +155,7 @@ pub(super) async fn visit_expired(
         }
         totals.undated_tags += expired.undated_tags;
         totals.postponed += expired.postponed;
+        totals.waiting += expired.waiting;
         visit(expired)?;
     }
     Ok(totals)
@@ -165,6 +176,14 @@ fn print_table(expired: ExpiredTags) -> Result<(), CliError> {
              the rule",
             expired.repository,
             count(expired.postponed, "restored image")
+        ))?;
+    }
+    if expired.waiting > 0 {
+        print(&format!(
+            "{}: the removal of {} waits for a complete report of in-use source `{}`",
+            expired.repository,
+            count(expired.waiting, "image"),
+            expired.awaited_source
         ))?;
     }
     if expired.tags.is_empty() {

@@ -60,7 +60,7 @@ async fn change<T: FromOutcome>(
 
 fn describe(name: String, row: InUseSource) -> Source {
     Source {
-        is_silent: silence_ms(&row) > row.silent_after_ms,
+        is_silent: in_use::silence_ms(&row, unix_ms()) > row.silent_after_ms,
         name,
         identity: row.identity,
         repositories: row.repositories,
@@ -69,11 +69,6 @@ fn describe(name: String, row: InUseSource) -> Source {
         images: row.images,
         unread: row.unread,
     }
-}
-
-/// Returns the time since a source's last report, or since its creation.
-pub(crate) fn silence_ms(row: &InUseSource) -> u64 {
-    unix_ms().saturating_sub(row.reported_at_unix_ms.max(row.created_at_unix_ms))
 }
 
 /// Returns a source.

@@ -219,6 +219,10 @@ impl Registry {
         &self.space
     }
 
+    pub(crate) fn store(&self) -> &dyn BlobStore {
+        &*self.store
+    }
+
     /// Returns whether blobs are stored in local files.
     pub(crate) fn has_files(&self) -> bool {
         self.store.is_local()

@@ -30,6 +30,7 @@ use roadstead_cluster::RequestContext;
 use roadstead_proto::rpc::resources::Kind;
 use roadstead_proto::{Digest, RepositoryName};
 use tokio::runtime::Handle;
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use self::blobs::Progress;
@@ -193,6 +194,8 @@ struct State {
     spools: Spools,
     empty_lists: EmptyLists,
     tag_rules: TagRules,
+    /// Whether the imported tree was that of a cache, once this is known.
+    was_mirror: OnceCell<bool>,
 }
 
 impl State {
@@ -262,6 +265,7 @@ impl Cache {
             directory,
             counters: Counters::default(),
             tag_rules,
+            was_mirror: OnceCell::new(),
             config,
             transfers,
         });

@@ -49,6 +49,7 @@ pub(crate) use settings::{sync_ages, sync_trash};
 pub(crate) use status::Status;
 pub(crate) use sweeper::Orphans;
 pub(crate) use throttle::Throttle;
+pub(crate) use trash::PURGING_USER;
 pub(crate) use worker::{Run, Tools};
 
 pub(crate) use crate::base::error::CollectionError;

@@ -74,8 +74,12 @@ fn due(left_ms: u64) -> String {
 /// Lists the side effects of a forced collection.
 pub(crate) fn consequences(request: FreeSpaceRequest) -> Vec<String> {
     let now = time(unix_ms());
+    let destroyed = match request.spares_automatic_removals {
+        true => "what clients deleted",
+        false => "whatever was moved to the trash",
+    };
     let mut effects = vec![
-        "whatever was moved to the trash that long ago can no longer be restored".to_owned(),
+        format!("{destroyed} that long ago can no longer be restored"),
         "pulls in progress of deleted images may fail".to_owned(),
         "pushes in progress that rely on such content fail, and succeed when retried".to_owned(),
         format!(

@@ -47,6 +47,12 @@ impl Layout {
         &self.prefix
     }
 
+    /// The file that Distribution writes beside the tree if it is a pull-through cache.
+    pub fn scheduler_state(&self) -> Result<ObjectKey> {
+        let root = self.prefix.trim_end_matches(DISTRIBUTION_PREFIX);
+        format!("{root}scheduler-state.json").parse()
+    }
+
     /// The prefix of all content.
     pub fn blobs(&self) -> String {
         format!("{}blobs/", self.prefix)

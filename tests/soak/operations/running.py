@@ -57,6 +57,9 @@ def report_after_retention(world, rng):
         return SKIPPED
     with signed_index(world, rng, site) as reference:
         expire(world, rng, site)
+        require(site.client.manifest(REPOSITORY, TAG).ok, f"retention did not wait for a report at {site.name}")
+        report(world, site, f"{REPOSITORY}:absent")
+        expire(world, rng, site)
         require(site.client.manifest(REPOSITORY, TAG).status == 404, f"retention kept {NAME} at {site.name}")
         report(world, site, reference)
         until(f"{site.name} brings {NAME} back", lambda: site.client.manifest(REPOSITORY, TAG).ok)

@@ -7,6 +7,8 @@ use roadstead_tests::receiver::Receiver;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Group, Registry, Setup, directory, fixture, process};
 
+use crate::policies::scenario::{cli, expect_signed, json, push, push_signed, start};
+
 /// Runs the command with the node's configuration. `admin` is its `cluster.admin.addr`.
 fn collect(registry: &Registry, admin: &str, flags: &[&str]) -> CliOutput {
     let mut command = process::command();
@@ -55,6 +57,37 @@ fn check_flags(registry: &Registry, admin: &str) {
         assert_eq!(ran.stderr, "");
         assert_eq!(registry.objects().finished, left, "{flags:?}");
     }
+}
+
+#[test]
+fn what_retention_removed_keeps_its_undo_period_unless_an_age_is_given() {
+    let registry = start("retention: [{repositories: [app], keep: {nothing: true}}]");
+    let admin = registry.admin_address();
+    let [app, other] = ["app", "other"].map(|name| registry.repository(name));
+    let expired = push_signed(&app, "v1", 10);
+    let run = json(&registry, "retention run")["run"].take();
+    push_signed(&other, "v1", 20);
+    cli(&registry, "image delete other:v1 --yes").expect_exit(0);
+    push(&other, "untagged", 30);
+    other.delete_manifest("untagged").expect(202);
+
+    let estimate = collect(&registry, &admin, &["--dry-run"]).expect_exit(0);
+    assert!(estimate.stdout.contains("4 objects"), "{estimate:?}");
+    for (flags, objects, restorable) in [(&[][..], 5, 1), (&["-m"][..], 4, 0)] {
+        collect(&registry, &admin, flags).expect_exit(0);
+        assert_eq!(registry.objects().finished, objects);
+        assert_eq!(json(&registry, "trash list other")["total"], restorable);
+    }
+    let audit = cli(&registry, "audit list --user system:garbage-collect").expect_exit(0);
+    assert!(audit.stdout.contains("other"), "{audit:?}");
+    cli(&registry, &format!("trash restore --run {run}")).expect_exit(0);
+    expect_signed(&app, &expired, 10, 200);
+
+    cli(&registry, "image delete app:v1 --yes").expect_exit(0);
+    push(&app, "v2", 40);
+    cli(&registry, "retention run").expect_exit(0);
+    collect(&registry, &admin, &["--older-than", "0s"]).expect_exit(0);
+    assert_eq!(registry.objects().finished, 0);
 }
 
 #[test]

@@ -51,6 +51,26 @@ fn a_restored_image_returns_at_both_sites() {
 }
 
 #[test]
+fn a_replicated_deletion_spares_what_a_silent_source_may_run() {
+    for direction in ["push", "pull"] {
+        let (sites, owner) = super::revocations::replicated(direction);
+        let [app, copy] = sites.each_ref().map(|site| site.repository("app"));
+        let [deleted, revoked] = [("v1", 1), ("v2", 2)].map(|(tag, seed)| {
+            let signature = signature_tag(&app.push_image(tag, seed).manifest);
+            app.push_image(&signature, 10 + seed);
+            signature
+        });
+        changes(&sites[owner]);
+        run_cli(&sites[1], &["in-use", "bind", "prod", "--repository=app"]).expect_exit(0);
+        run_cli(&sites[0], &["image", "delete", "app:v1", "--yes"]).expect_exit(0);
+        app.delete_manifest(revoked).expect(202);
+        caught_up(&sites[owner]);
+        changes(&sites[owner]);
+        assert_eq!(tags(&copy), json!([deleted, "v1", "v2"]), "{direction}");
+    }
+}
+
+#[test]
 fn a_replicated_deletion_spares_an_image_that_runs_at_the_target() {
     for direction in ["push", "pull"] {
         let other = site();

@@ -91,11 +91,7 @@ fn a_report_replaces_the_last_and_applies_only_to_bound_repositories() {
         push(&ours, tag, seed);
         push(&theirs, tag, seed);
     }
-    cli(
-        &registry,
-        "in-use bind prod --repository team/** --silent-after 1s",
-    )
-    .expect_exit(0);
+    cli(&registry, "in-use bind prod --repository team/**").expect_exit(0);
     let many = (0..3_000).map(|it| format!("x@sha256:{it:064x}\n"));
     report(&registry, many.collect::<String>() + "team/app:a").expect_exit(0);
     assert_eq!(digests(&registry), 3_001);
@@ -110,15 +106,52 @@ fn a_report_replaces_the_last_and_applies_only_to_bound_repositories() {
         "{output}"
     );
 
+    cli(&registry, "retention run").expect_exit(0);
+    assert_eq!(tags(&ours), json!(["b"]));
+    theirs.get_manifest("b").expect(404);
+}
+
+#[test]
+fn automatic_removal_waits_for_a_silent_source() {
+    let registry = start(KEEP_NOTHING);
+    let [ours, theirs] = ["team/app", "other/app"].map(|name| registry.repository(name));
+    let run = |line: &str| cli(&registry, line).expect_exit(0).stdout;
+    let removed = push_signed(&ours, "removed", 10);
+    run("in-use bind prod --repository team/**");
+    assert_eq!(json(&registry, "retention run")["tags"], 0);
+    report(&registry, "team/app:missing").expect_exit(0);
+    run("retention run");
+    ours.get_manifest("removed").expect(404);
+
+    run("in-use bind prod --silent-after 1ms");
+    wait_for_condition(&registry, "job_stuck", "automatic removal waits");
     until("the source is silent", LONG, || {
         registry
             .settled_metrics()
             .contains("roadstead_in_use_source_silent{source=\"prod\"} 1")
             .then_some(())
     });
-    cli(&registry, "retention run").expect_exit(0);
-    assert_eq!(tags(&ours), json!(["b"]));
-    theirs.get_manifest("b").expect(404);
+    push(&ours, "deployed", 1);
+    push(&ours, "unused", 2);
+    let untagged = push(&ours, manifest(3).digest().as_str(), 3);
+    push(&theirs, "v1", 4);
+    let preview = run("retention preview");
+    assert!(
+        preview.contains("2 images waits for a complete report of in-use source `prod`"),
+        "{preview}"
+    );
+    assert_eq!(json(&registry, "retention run")["tags"], 1);
+    run("gc run --older-than 0s --delete-untagged --yes");
+    assert_eq!(tags(&ours), json!(["deployed", "unused"]));
+    ours.get_manifest(untagged.digest()).expect(200);
+    assert_eq!(json(&registry, "trash list other/app")["total"], 0);
+
+    run("in-use bind prod --silent-after 1h");
+    report(&registry, "team/app:deployed team/app:removed").expect_exit(0);
+    run("retention run");
+    expect_signed(&ours, &removed, 10, 200);
+    ours.get_manifest("deployed").expect(200);
+    ours.get_manifest("unused").expect(404);
 }
 
 #[test]
@@ -225,10 +258,11 @@ fn any_kind_of_workload_counts_and_unreadable_objects_are_reported() {
     let output = report(&registry, list(&items)).expect_exit(0).stdout;
     assert_eq!(output.matches("names no image").count(), 1, "{output}");
     wait_for_condition(&registry, "in_use_incomplete", "function/x names no image");
-    cli(&registry, "retention run").expect_exit(0);
-    assert_eq!(tags(&app), json!(["a", "b", "c", "d"]));
+    assert_eq!(json(&registry, "retention run")["tags"], 0);
     items.pop();
     report(&registry, list(&items)).expect_exit(0);
+    cli(&registry, "retention run").expect_exit(0);
+    assert_eq!(tags(&app), json!(["a", "b", "c", "d"]));
     wait_until_cleared(&registry, "in_use_incomplete");
 }
 

@@ -1,6 +1,6 @@
 //! Expiry of untagged images, beside pulls and signatures.
 
-use roadstead_tests::cli::run_cli;
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::fixture;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup};
@@ -27,6 +27,28 @@ fn a_pulled_image_does_not_expire() {
     until("the other follows once it is unused", LONG, || {
         (collect() == 0).then_some(())
     });
+}
+
+#[test]
+fn expiry_waits_for_the_first_report_of_a_source() {
+    let gc = "grace: 1s\ntrash: 1h\nuntagged: {policy: expire, age: 2s}";
+    let registry = Registry::start(Setup::default().with("gc", gc));
+    run_cli(&registry, &["in-use", "bind", "prod", "--repository=app"]).expect_exit(0);
+    for (name, seed) in [("app", 1), ("other", 2)] {
+        push(
+            &registry.repository(name),
+            manifest(seed).digest().as_str(),
+            seed,
+        );
+    }
+    let has_expired = |name: &str| {
+        run_cli(&registry, &["gc", "run"]).expect_exit(0);
+        (run_cli_json(&registry, &["trash", "list", name])["total"] == 1).then_some(())
+    };
+    until("the newer image expires", LONG, || has_expired("other"));
+    assert_eq!(has_expired("app"), None);
+    super::in_use::report(&registry, "app:absent").expect_exit(0);
+    until("the older one follows", LONG, || has_expired("app"));
 }
 
 #[test]

@@ -115,9 +115,30 @@ fn pushed_images_are_never_shadowed_or_evicted() {
 }
 
 #[test]
+fn no_upstream_moves_a_tag_that_was_pushed_to_distribution() {
+    let origin = Registry::start(Setup::default());
+    let mut registry = Registry::start(Setup::default());
+    let tree = Tree::under(&registry.data());
+    let images = ["team/web", "hub/team/web"].map(|name| (name, tree.image(name, "v1", 1)));
+    run_cli(&registry, &["import"]).expect_exit(0);
+    origin.repository("team/web").push_image("v1", 2);
+    let fetched = origin.repository("team/web").push_image("v2", 3);
+    registry.variable("REGISTRY_PROXY_REMOTEURL", &url(&origin));
+    registry.variable("REGISTRY_PROXY_NAMESPACES", "[]");
+    registry.variable("REGISTRY_PROXY_UPSTREAMS_0_PREFIX", "hub");
+    registry.variable("REGISTRY_PROXY_UPSTREAMS_0_REMOTEURL", &url(&origin));
+    registry.restart();
+    for (name, image) in images {
+        assert_pulls(&registry.repository(name), "v2", &fetched);
+        assert_pulls(&registry.repository(name), "v1", &image);
+    }
+}
+
+#[test]
 fn an_upstream_of_the_file_moves_every_tag_that_was_not_pushed() {
     let origin = Registry::start(Setup::default());
     let mut registry = Registry::start(Setup::default());
+    std::fs::write(registry.data().join("scheduler-state.json"), "{}").unwrap();
     Tree::under(&registry.data()).image("app", "adopted", 1);
     run_cli(&registry, &["import"]).expect_exit(0);
     let pushed = registry.repository("app").push_image("pushed", 2);

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use roadstead_proto::Reference;
 use roadstead_proto::digest_tag::cosign_subject;
 use roadstead_proto::media_type::{DOCKER_MANIFEST, OCI_IMAGE_MANIFEST};
+use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{
     Blob, Manifest, ManifestBody, TrashEntry, TrashRecord, TrashedManifest, TrashedTag,
 };
@@ -353,6 +354,22 @@ pub(crate) fn pinned_since_ms<V: View + ?Sized>(
         Ok(())
     })?;
     Ok(latest)
+}
+
+/// Returns whether a manifest that was removed for a selected cause pins a blob.
+pub fn is_pinned_by(
+    view: &dyn View,
+    blob: &str,
+    is_selected: impl Fn(Cause) -> bool,
+) -> Result<bool, Fault> {
+    for key in view.keys(&keys::pins(blob), &[], ROWS_PER_SCAN)? {
+        if let Some([_, _, repository, digest]) = live::split(&key)
+            && removal_of(view, repository, digest)?.is_some_and(|it| is_selected(it.cause()))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the blobs of an entry that no repository links, each with the time of the most recent

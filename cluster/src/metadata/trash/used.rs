@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::media_type::{DOCKER_MANIFEST, OCI_IMAGE_MANIFEST};
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{TrashEntry, TrashRecord};
@@ -67,6 +68,22 @@ pub fn use_of(view: &dyn View, entry: &TrashEntry) -> Result<Option<Use>, Fault>
         .chain([&entry.record]);
     found.was_automatic = !is_deleted && records.all(|it| is_automatic(it.as_ref()));
     Ok(Some(found))
+}
+
+/// Returns whether the registry removed an image by itself, and an awaited report may name it.
+/// Attachments are kept with their subject, because a renewal would hide that one was revoked earlier.
+pub fn may_be_used(
+    view: &dyn View,
+    entry: &TrashEntry,
+    awaited: &in_use::Awaited,
+) -> Result<bool, Fault> {
+    let record = entry.record.as_ref();
+    let is_replicated = record.is_some_and(|it| it.cause() == Cause::Replication);
+    Ok((is_replicated || is_automatic(record))
+        && awaited.covers(&entry.repository)
+        && !is_attachment_tag(&entry.tag)
+        && trash::manifest(view, &entry.repository, &entry.digest)?
+            .is_none_or(|row| rows::subject(&row).is_empty()))
 }
 
 fn is_automatic(record: Option<&TrashRecord>) -> bool {

@@ -167,7 +167,7 @@ kinds! {
          another node. It is a project's condition if only that project's rules refuse the image.",
         "replace the image, or change the rule; `roadstead image show` shows the reason";
     IN_USE_INCOMPLETE: "in_use_incomplete", "blobs", Warning,
-        "A report has objects whose images could not be read, and so are not protected.",
+        "A report has objects whose images could not be read, so automatic removal waits.",
         "report their images in a list under another source, and leave these objects out";
     ALLOWANCE_FULL: "allowance_full", "blobs", Warning,
         "Pending blobs or manifests have filled their allowance, so pushes can fail below a quota. \

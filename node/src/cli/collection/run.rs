@@ -62,7 +62,7 @@ pub(super) async fn run(
         older_than_ms: milliseconds(older_than),
         dry_run,
         delete_untagged,
-        ignore_read_only: false,
+        ..FreeSpaceRequest::default()
     };
     write_line(io::stderr(), &consequences(request));
     if !yes && !dry_run {

@@ -4,10 +4,9 @@ use std::fmt;
 
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use roadstead_cluster::{Metadata, in_use};
+use roadstead_cluster::{Metadata, in_use, unix_ms};
 use roadstead_proto::rpc::state::InUseSource;
 
-use super::silence_ms;
 use crate::base::telemetry::metrics::{Metrics, Scrape};
 
 type BySource = Family<Vec<(&'static str, String)>, Gauge>;
@@ -25,7 +24,8 @@ fn encode(scrape: &mut Scrape<'_>, sources: Vec<(String, InUseSource)>) -> fmt::
     }
     let [images, ages, silent] = <[BySource; 3]>::default();
     for (name, row) in sources {
-        let (labels, silence_ms) = (vec![("source", name)], silence_ms(&row));
+        let labels = vec![("source", name)];
+        let silence_ms = in_use::silence_ms(&row, unix_ms());
         images.get_or_create(&labels).set(row.images.cast_signed());
         ages.get_or_create(&labels)
             .set((silence_ms / 1_000).cast_signed());

@@ -9,7 +9,7 @@ use roadstead_cluster::resources::Snapshot;
 use roadstead_cluster::trash::{self, Use};
 use roadstead_cluster::{CommandError, Error, Metadata, RequestContext, events, in_use, read};
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_proto::rpc::metadata::{RenewTrash, RestoreTrash, TrashChanged, TrashItem};
+use roadstead_proto::rpc::metadata::{RestoreTrash, TrashChanged, TrashItem};
 use roadstead_proto::rpc::state::{Caller, TrashEntry};
 
 use super::limits::{SEARCH_INTERVAL, SEARCH_PAUSE_FACTOR};
@@ -22,7 +22,7 @@ use crate::content::registry::WriteAccess;
 
 /// An entry of the trash that is in use.
 pub(crate) struct Used {
-    entry: TrashEntry,
+    pub(crate) entry: TrashEntry,
     pub(super) how: Use,
 }
 
@@ -55,12 +55,6 @@ pub(crate) async fn find(metadata: &Metadata, until_ms: u64) -> Result<Vec<Used>
     Ok(found)
 }
 
-/// Restarts the trash period of these entries.
-pub(crate) async fn renew(metadata: &Metadata, used: &[Used]) -> Result<(), CommandError> {
-    let command = |repository, items| Action::RenewTrash(RenewTrash { repository, items });
-    propose(metadata, used.iter().collect(), command).await
-}
-
 /// Restores what the registry removed by itself, if this node may. Returns the images that came
 /// back, and those that stay in the trash.
 pub(super) async fn rescue(
@@ -85,7 +79,8 @@ pub(super) async fn rescue(
     };
     let command = |repository, items| Action::RestoreTrash(RestoreTrash { repository, items });
     // Of several values of one tag, the last gets the name.
-    let returning = found.iter().rev().filter(|it| it.may_return()).collect();
+    let returning = found.iter().rev().filter(|it| it.may_return());
+    let returning = returning.map(|it| &it.entry).collect();
     let restored =
         crate::content::audit::Cause::Restore.scope(propose(metadata, returning, command));
     context.scope(restored).await?;
@@ -118,17 +113,22 @@ pub(super) async fn rescue(
     Ok((restored, kept))
 }
 
-async fn propose(
+/// Proposes a command for entries, in batches. Returns the numbers of tags and manifests that changed.
+pub(crate) async fn propose(
     metadata: &Metadata,
-    used: Vec<&Used>,
+    entries: Vec<&TrashEntry>,
     command: fn(String, Vec<TrashItem>) -> Action,
-) -> Result<(), CommandError> {
+) -> Result<TrashChanged, CommandError> {
+    let mut total = TrashChanged::default();
     let mut groups = BTreeMap::<_, Vec<_>>::new();
-    for Used { entry, .. } in used {
+    for entry in entries {
         let item = TrashItem {
             tag: entry.tag.clone(),
             digest: entry.digest.clone(),
-            at_ms: 0,
+            at_ms: match &entry.record {
+                Some(record) if entry.digest.is_empty() => record.at_ms,
+                _ => 0,
+            },
         };
         groups.entry(&entry.repository).or_default().push(item);
     }
@@ -138,12 +138,14 @@ async fn propose(
             let batch = items[..items.len().min(metadata.items_per_step())].to_vec();
             let changed: TrashChanged =
                 metadata.execute(command(repository.clone(), batch)).await?;
+            total.tags += changed.tags;
+            total.manifests += changed.manifests;
             items = items
                 .get(changed.handled.max(1) as usize..)
                 .unwrap_or_default();
         }
     }
-    Ok(())
+    Ok(total)
 }
 
 /// Repeats [`rescue`] on the leader after changes, and raises a condition for what stays.

@@ -8,8 +8,9 @@ mod tests;
 use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
+use roadstead_cluster::in_use::Awaited;
 use roadstead_cluster::metadata::{Fault, View, trash};
-use roadstead_cluster::{activity, events, image, read};
+use roadstead_cluster::{activity, events, image, read, unix_ms};
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{Event, Manifest};
 use roadstead_proto::{Digest, Reference};
@@ -49,9 +50,12 @@ pub(crate) fn history(
     let dropped = drops::since(view, repository, subject, &Removal::NOW)?;
     history.dropped_at = dropped.map(|it| it.at_unix_ms);
     history.is_dropped_by_client = dropped.is_some_and(|it| it.actor == Actor::Client);
+    let may_be_used = Awaited::read(view, unix_ms())?.covers(repository);
     history.image = match (read::manifest(view, repository, subject)?, dropped) {
         (None, _) => Standing::Absent,
-        (_, Some(_)) if image::users(view, repository, subject)?.is_empty() => Standing::Dropped,
+        (_, Some(_)) if !may_be_used && image::users(view, repository, subject)?.is_empty() => {
+            Standing::Dropped
+        }
         _ => Standing::Kept,
     };
     Ok(history)

@@ -1,8 +1,9 @@
 //! The queries that replication makes about this site's images.
 
+use roadstead_cluster::in_use::Awaited;
 use roadstead_cluster::metadata::{Fault, View};
-use roadstead_cluster::retention;
-use roadstead_cluster::{activity, events, image, policy, read, scans};
+use roadstead_cluster::{activity, events, image, policy, read, retention, scans, unix_ms};
+use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::{Algorithm, Digest, Reference, RepositoryName, Tag};
 
@@ -43,6 +44,10 @@ pub(crate) fn head(
         true => 0,
         false => manifest.pushed_at_unix_ms,
     };
+    // The deletion of an attachment may revoke it, and cannot wait.
+    let is_attachment = !manifest.subject.is_empty()
+        || matches!(reference, Reference::Tag(tag) if is_attachment_tag(tag.as_str()));
+    let may_be_used = !is_attachment && Awaited::read(view, unix_ms())?.covers(repository);
     let state = State {
         // A cache knows only when it fetched a tag.
         push_time: tag
@@ -62,7 +67,7 @@ pub(crate) fn head(
         },
         stored: Some(stored_unix_ms),
         is_needed: holds.by_tag || holds.by_index || holds.by_platform || holds.by_use,
-        is_protected: holds.by_use,
+        is_protected: holds.by_use || may_be_used,
         is_immutable: match reference {
             Reference::Tag(tag) => policy::is_immutable(view, repository, tag.as_str())?,
             Reference::Digest(_) => false,

@@ -27,7 +27,7 @@ impl CachedRepository {
 
     /// Returns whether only `keepdeleted` keeps a stored tag, if the upstream confirms that quickly.
     pub(crate) async fn is_kept(&self, tag: &Tag) -> bool {
-        if !self.upstream().keeps_deleted || self.is_pushed(tag).unwrap_or(true) {
+        if !self.upstream().keeps_deleted || self.is_pushed(tag).await.unwrap_or(true) {
             return false;
         }
         let reference = Reference::Tag(tag.clone());

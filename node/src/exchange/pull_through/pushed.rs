@@ -1,10 +1,13 @@
 //! Tells pushed content from cached content under the same prefix.
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::metadata::{Fault, View, import, keys};
 use roadstead_cluster::{Error, events, read};
 use roadstead_proto::Tag;
 use roadstead_proto::rpc::metadata::import_entry::Kind;
+use roadstead_storage::Error as StoreError;
+use roadstead_storage::path::distribution::Layout;
+use tokio::time::timeout_at;
 
 use super::limits::SCAN_ROWS;
 use super::{Cache, CachedRepository};
@@ -36,28 +39,62 @@ impl Cache {
     }
 }
 
+/// Where the value of a tag comes from.
+enum Origin {
+    Cache,
+    Import(Layout),
+    Push,
+}
+
 impl CachedRepository {
-    /// Returns whether a tag was pushed here before the repository became a cache.
-    pub(super) fn is_pushed(&self, tag: &Tag) -> Result<bool, RegistryError> {
+    /// Returns whether a tag was pushed, here or to Distribution, before the repository became a cache.
+    pub(super) async fn is_pushed(&self, tag: &Tag) -> Result<bool, RegistryError> {
         let name = self.name.as_str();
-        let tag = tag.as_str();
-        // Distribution can have filled only a cache that the file configures.
-        let is_from_file = self.link().version.is_none();
-        self.registry().read_local(|view| {
-            let digest = read::tag(view, name, tag)?.unwrap_or_default().digest;
-            let is_cached = read::manifest(view, name, &digest)?.is_none_or(|row| row.is_cached)
-                || is_set_by_cache(view, name, tag)?
-                || is_from_file && is_adopted(view, name, tag, &digest)?;
-            Ok(!is_cached)
+        let origin = self
+            .registry()
+            .read_local(|view| origin(view, name, tag.as_str()))?;
+        Ok(match origin {
+            Origin::Cache => false,
+            Origin::Import(layout) => !Box::pin(self.was_mirror(&layout)).await,
+            Origin::Push => true,
         })
+    }
+
+    /// Returns whether Distribution filled the imported tree as a cache. In doubt, it did not.
+    async fn was_mirror(&self, layout: &Layout) -> bool {
+        let check = || async move {
+            match self
+                .registry()
+                .store()
+                .size(&layout.scheduler_state()?)
+                .await
+            {
+                Err(StoreError::NotFound { .. }) => Ok(false),
+                size => size.map(|_| true),
+            }
+        };
+        let checked = timeout_at(self.deadline, self.state.was_mirror.get_or_try_init(check));
+        matches!(checked.await, Ok(Ok(true)))
     }
 }
 
-/// Returns whether the cache last set a tag. The upstream's tag can name an image that was pushed.
-fn is_set_by_cache(view: &dyn View, repository: &str, tag: &str) -> Result<bool, Fault> {
+fn origin(view: &dyn View, repository: &str, tag: &str) -> Result<Origin, Fault> {
+    let digest = read::tag(view, repository, tag)?.unwrap_or_default().digest;
+    if read::manifest(view, repository, &digest)?.is_none_or(|row| row.is_cached) {
+        return Ok(Origin::Cache);
+    }
+    // The upstream's tag can name an image that was pushed. An import leaves no event.
     let change = events::tag_history(view, repository, tag, u64::MAX, 1)?.pop();
-    let caller = change.and_then(|event| event.caller);
-    Ok(caller.is_some_and(|caller| caller.address.is_empty() && caller.user_agent == CACHE_AGENT))
+    let caller = change
+        .filter(|event| event.digest == digest)
+        .and_then(|event| event.caller);
+    Ok(match caller {
+        Some(it) if it.address.is_empty() && it.user_agent == CACHE_AGENT => Origin::Cache,
+        None if is_adopted(view, repository, tag, &digest)? => {
+            Origin::Import(Layout::at(&import::state(view)?.prefix))
+        }
+        _ => Origin::Push,
+    })
 }
 
 /// Returns whether the image of a tag comes from Distribution's tree.

@@ -70,7 +70,7 @@ impl CachedRepository {
             return Ok(lookup.into());
         }
         // No response from the upstream can change an immutable tag.
-        if is_stored && (self.is_immutable(tag)? || self.is_pushed(tag)?) {
+        if is_stored && (self.is_immutable(tag)? || self.is_pushed(tag).await?) {
             return Ok(Lookup::Hit.into());
         }
         let (this, wanted) = (self.clone(), tag.clone());

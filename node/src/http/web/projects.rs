@@ -59,6 +59,8 @@ pub(crate) struct Preview {
     pub(crate) undated_tags: u64,
     /// Tags and untagged images that stay only for one trash period after their restore.
     pub(crate) postponed: u64,
+    /// Tags and untagged images that stay until an in-use source sends a complete report.
+    pub(crate) waiting: u64,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -147,6 +149,7 @@ impl Web {
             is_truncated,
             undated_tags: groups.iter().map(|it| it.undated_tags).sum(),
             postponed: groups.iter().map(|group| group.postponed).sum(),
+            waiting: groups.iter().map(|group| group.waiting).sum(),
         })
     }
 }

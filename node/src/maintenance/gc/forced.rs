@@ -1,7 +1,8 @@
 //! Forced collection: frees space now instead of after the holds and the deletion delay.
 
+use roadstead_cluster::in_use::Awaited;
 use roadstead_cluster::metadata::{View, forced};
-use roadstead_cluster::{events, garbage};
+use roadstead_cluster::{events, garbage, trash, unix_ms};
 use roadstead_proto::rpc::admin::FreeSpaceRequest;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
@@ -10,6 +11,7 @@ use roadstead_proto::rpc::state::event::Kind;
 
 use super::deleter::Deleter;
 use super::limits::{CONDEMNED_PER_STEP, EVENTS_PER_STEP, EXPIRED_PER_STEP, UNTAGGED_DEPTH_MAX};
+use super::trash::is_spared;
 use super::untagged::Selection;
 use super::worker::expired;
 use super::{CollectionError, Phase, Progress, Run};
@@ -50,12 +52,16 @@ impl Deleter {
             return Ok(());
         };
         progress.enter(Phase::Condemn);
-        self.worker
-            .expire_trash(run, Some(before_ms), progress)
-            .await?;
-        let is_estimated = run.is_dry && !self.backups_may_need_blobs(request).await?;
-        self.force_links(run, before_ms, is_estimated, progress)
-            .await?;
+        if request.spares_automatic_removals {
+            self.worker
+                .purge_deleted(run, request, before_ms, progress)
+                .await?;
+        } else {
+            self.worker
+                .expire_trash(run, Some(before_ms), progress)
+                .await?;
+        }
+        self.force_links(run, request, before_ms, progress).await?;
         progress.enter(Phase::Delete);
         // Delete the objects reclaimed before the cutoff, then those that this run reclaimed.
         let this_run = started_ms.max(before_ms + 1)..=self.worker.now_ms().await?;
@@ -112,7 +118,9 @@ impl Deleter {
         let mut next = Some(Vec::new());
         while let Some(from) = next {
             let read = |view: &dyn View| {
-                let page = garbage::unheld(view, &from, before_ms, limit, |_| true)?;
+                let awaited = Awaited::read(view, unix_ms())?;
+                let page =
+                    garbage::unheld(view, &from, before_ms, limit, |it| !awaited.covers(it))?;
                 let selection = Selection::new(view, page.items, before_ms)?;
                 let count = forced::count_without_subject(view, &selection.expired)?;
                 Ok((count, selection, page.next))
@@ -142,10 +150,11 @@ impl Deleter {
     async fn force_links(
         &self,
         run: Run,
+        request: FreeSpaceRequest,
         before_ms: u64,
-        is_estimated: bool,
         progress: &Progress,
     ) -> Result<(), CollectionError> {
+        let is_estimated = run.is_dry && !self.backups_may_need_blobs(request).await?;
         let limit = self.worker.throttle.batch(CONDEMNED_PER_STEP);
         let mut next = Some(Vec::new());
         while let Some(from) = next {
@@ -155,7 +164,9 @@ impl Deleter {
                 let page = garbage::due_links(view, &from, u64::MAX, limit)?;
                 let (mut links, mut estimated) = (Vec::new(), Vec::new());
                 for name in page.items.into_iter().map(|link| link.name) {
-                    if is_estimated {
+                    if is_estimated
+                        && !trash::is_pinned_by(view, &name.digest, |it| is_spared(request, it))?
+                    {
                         estimated.extend(forced::removable_blob(view, &name, before_ms)?);
                     }
                     if forced::removable_link(view, &name.repository, &name.digest, before_ms)?

@@ -7,8 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use roadstead_cluster::in_use::Awaited;
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::{Passed, garbage, milliseconds, trash};
+use roadstead_cluster::{Passed, garbage, milliseconds, trash, unix_ms};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{Condemn, ExpireManifests, ExpireUploads};
@@ -201,8 +202,9 @@ impl Scanner {
             };
             let Cursor { from, until_ms } = Cursor::next(cursor, until_ms);
             let limit = self.worker.throttle.batch(EXPIRED_PER_STEP);
-            let applies_to = |repository: &str| policy.applies_to(repository);
             let select = |view: &dyn View| {
+                let awaited = Awaited::read(view, unix_ms())?;
+                let applies_to = |name: &str| policy.applies_to(name) && !awaited.covers(name);
                 let page = garbage::unheld(view, &from, until_ms, limit, applies_to)?;
                 Ok((Selection::cautious(view, page.items, until_ms)?, page.next))
             };

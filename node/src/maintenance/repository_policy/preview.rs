@@ -35,7 +35,7 @@ pub(super) fn messages(document: &Policy, repository: &str, plan: Plan) -> Vec<E
             reason,
             tags,
             undated_tags: std::mem::take(&mut undated),
-            postponed: 0,
+            ..ExpiredTags::default()
         });
     }
     messages

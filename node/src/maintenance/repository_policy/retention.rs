@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roadstead_cluster::in_use::Awaited;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::metadata::import;
 use roadstead_cluster::metadata::step_bytes::next_removals;
@@ -83,6 +84,16 @@ impl Pass {
         let Some((repository, plan)) = self.next().await? else {
             return Ok(None);
         };
+        if let Some(awaited_source) = self.awaited_source(&repository)?
+            && !plan.expired.is_empty()
+        {
+            return Ok(Some(vec![ExpiredTags {
+                repository,
+                waiting: plan.expired.len() as u64,
+                awaited_source,
+                ..ExpiredTags::default()
+            }]));
+        }
         let postponed = Box::pin(self.postponed(&repository, &plan)).await?;
         let mut messages = preview::messages(&self.document, &repository, plan);
         if postponed > 0 {
@@ -93,6 +104,13 @@ impl Pass {
             });
         }
         Ok(Some(messages))
+    }
+
+    /// Returns an in-use source without whose report nothing may be removed from a repository.
+    fn awaited_source(&self, repository: &str) -> Result<Option<String>, RegistryError> {
+        let awaited = (self.policies.metadata).read_local(|view| Awaited::read(view, unix_ms()));
+        let awaited = awaited.map_err(RegistryError::metadata)?;
+        Ok(awaited.source_of(repository).map(str::to_owned))
     }
 
     /// Counts the tags and untagged images that `plan` keeps only because of a recent restore.
@@ -287,6 +305,10 @@ impl Policies {
         while let Some((repository, plan)) = pass.next().await? {
             let mut expired = plan.expired.into_iter().map(|it| it.removals);
             while expired.len() > 0 {
+                if let Some(source) = pass.awaited_source(&repository)? {
+                    tracing::info!(repository, source, "retention waits for an in-use report");
+                    break;
+                }
                 let limit = self.metadata.items_per_step();
                 let next = |view: &dyn View| next_removals(view, &repository, &mut expired, limit);
                 let removals = self

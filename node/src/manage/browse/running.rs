@@ -5,13 +5,12 @@ use std::rc::Rc;
 
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
-use roadstead_cluster::{in_use, scans};
+use roadstead_cluster::{in_use, scans, unix_ms};
 use roadstead_proto::rpc::state::{InUseImage, InUseSource};
 
 use super::limits::USE_LOOKUPS_MAX;
 use super::scope::{HashMap, Scope};
 use crate::config::Action;
-use crate::content::in_use::silence_ms;
 use crate::supply_chain::gate::missing_platforms;
 
 /// The digest that a source reports. All platforms and copies of one image have the same.
@@ -94,12 +93,9 @@ fn uses(view: &dyn View) -> Result<Uses, Fault> {
 
 /// Counts the sources that may run images which their last report does not name.
 pub(super) fn incomplete_sources(view: &dyn View) -> Result<u64, Fault> {
-    let is_incomplete = |it: &InUseSource| {
-        it.reported_at_unix_ms == 0 || silence_ms(it) > it.silent_after_ms || !it.unread.is_empty()
-    };
     let mut count = 0;
     for (name, source) in in_use::sources(view)? {
-        count += u64::from(is_incomplete(&source) || lists_tags(view, &name)?);
+        count += u64::from(in_use::is_incomplete(&source, unix_ms()) || lists_tags(view, &name)?);
     }
     Ok(count)
 }

@@ -67,6 +67,8 @@ pub(crate) struct Effects {
     pub(crate) undated_tags: u64,
     /// Tags and untagged images that stay only for one trash period after their restore.
     pub(crate) postponed: u64,
+    /// Tags and untagged images that stay until an in-use source sends a complete report.
+    pub(crate) waiting: u64,
     /// Each as `REPOSITORY:TAG`.
     pub(crate) immutable: Sample<String>,
     pub(crate) denied: Sample<DeniedImage>,
@@ -146,6 +148,7 @@ impl Preview<'_> {
             for group in groups {
                 self.effects.undated_tags += group.undated_tags;
                 self.effects.postponed += group.postponed;
+                self.effects.waiting += group.waiting;
                 for tag in group.tags {
                     tags += u64::from(!tag.tag.is_empty()) + tag.attached_tags.len() as u64;
                     self.effects.removed_bytes += tag.size;

@@ -1,7 +1,7 @@
 //! Raises the conditions of the cluster's queues while this node is the leader.
 
 use roadstead_cluster::metadata::carry;
-use roadstead_cluster::{Metadata, in_use};
+use roadstead_cluster::{Metadata, in_use, unix_ms};
 use tokio::time::{sleep, timeout};
 use tonic::service::Routes;
 
@@ -11,7 +11,6 @@ use crate::base::conditions::content::{self, Backlogs};
 use crate::base::conditions::{self, CLUSTER, Found};
 use crate::base::format::{count, duration};
 use crate::base::integrity::ownership::{self, Refusal};
-use crate::content::in_use::silence_ms;
 use crate::maintenance::verify::scrub::Scrub;
 use crate::manage::resources::quotas;
 use crate::server::limits::{BACKLOG_INTERVAL, BACKLOG_REQUESTS};
@@ -66,15 +65,16 @@ fn check_sources(metadata: &Metadata, found: &mut Found) {
                 .key
                 .clone_from(&name);
         }
-        let silence = silence_ms(&source);
+        let silence = in_use::silence_ms(&source, unix_ms());
         if silence > source.silent_after_ms {
             let cause = format!(
-                "in-use source `{name}` has not reported for {}",
+                "in-use source `{name}` has not reported for {}, so automatic removal waits in its repositories",
                 duration(silence)
             );
             let condition = found.add(&JOB_STUCK, CLUSTER, cause);
             condition.key = format!("in-use {name}");
-            condition.remedy = "repair its reporter (docs/guides/in-use.md)".to_owned();
+            condition.remedy =
+                format!("repair its reporter, or run `roadstead in-use delete {name}`");
         }
     }
 }

@@ -7,6 +7,7 @@ use roadstead_cluster::metadata::{Fault, View, keys, trash};
 use roadstead_cluster::{events, read};
 
 use super::history::each_event;
+use crate::maintenance::gc::PURGING_USER;
 
 /// Describes each image that `restored` has and `latest` lacks, in the repositories that were purged
 /// in between. The audit log does not say which of them a purge removed.
@@ -34,7 +35,11 @@ pub(super) fn undone(latest: &dyn View, restored: &dyn View) -> Result<Vec<Strin
 fn purged_repositories(latest: &dyn View, restored: &dyn View) -> Result<BTreeSet<String>, Fault> {
     let mut repositories = BTreeSet::new();
     each_event(latest, restored, |event| {
-        if events::is_purge(&event) {
+        let is_routine = event
+            .caller
+            .as_ref()
+            .is_some_and(|it| it.user == PURGING_USER);
+        if events::is_purge(&event) && !is_routine {
             repositories.insert(event.repository);
         }
     })?;

@@ -328,6 +328,7 @@ fn run(world: &mut World, site: usize, image: &Document) {
     };
     change(Change::Bind(Bind {
         repositories: vec![APP.to_owned()],
+        silent_after_ms: u64::MAX,
         ..Bind::default()
     }));
     let Outcome::ReportBegun(begun) = change(Change::Begin(Begin {})) else {

@@ -172,7 +172,7 @@ async fn estimate(visit: &Visit<'_>, console: &Console<'_>) -> Result<Estimate, 
         older_than_ms: u64::from(hours) * 3_600_000,
         dry_run: true,
         delete_untagged: visit.field("untagged") == "true",
-        ignore_read_only: false,
+        ..FreeSpaceRequest::default()
     };
     let mut untagged_bytes = 0;
     if request.delete_untagged {
