@@ -91,6 +91,25 @@ fn small_layer_takes_one_request_each_way_and_survives_outages() {
 }
 
 #[test]
+fn node_starts_while_writes_fail_and_a_throttled_blob_is_not_damaged() {
+    let bucket_root = BucketRoot::fresh();
+    let proxy = Proxy::in_front_of(bucket_root.bucket.address());
+    let mut registry = Registry::start(bucket_root.setup_behind(&proxy).with("storage", UNCACHED));
+    let repository = registry.repository("app");
+    let digest = repository.push_blob(b"layer");
+    registry.stop();
+    proxy.inject(|seen| (!matches!(&*seen.method, "GET" | "HEAD")).then_some(Fault::Error));
+    registry.run();
+    repository.get_blob(&digest).expect(200);
+
+    proxy.inject(|seen| seen.path.contains("objects").then_some(Fault::SlowDown));
+    repository.get_blob(&digest).expect(503);
+    proxy.heal();
+    repository.head_blob(&digest).expect(200);
+    repository.push_blob(b"another");
+}
+
+#[test]
 fn push_fails_if_a_gateway_responds_instead_of_the_store() {
     let bucket_root = BucketRoot::fresh();
     let proxy = Proxy::in_front_of(bucket_root.bucket.address());
