@@ -28,7 +28,7 @@ use super::remote::{CliError, print};
 use crate::auth::secret;
 use crate::config::setup::{self, LOCAL_PORTS, Layout, Ports, directory, host, network};
 use crate::config::{ADMINISTRATION_PORT, ConfigError};
-use files::{CHECKSUMS, Files, INVENTORY, README};
+use files::{CHECKSUMS, Files, GITIGNORE, HISTORY, INVENTORY, PASSWORD, README};
 
 type Fallible<T> = Result<T, Box<dyn Error>>;
 
@@ -158,7 +158,7 @@ impl Arguments {
         let ports = [self.port, self.peer_port, self.admin_port];
         let ports = BTreeSet::from_iter(ports.into_iter().chain(LOCAL_PORTS));
         if self.existing.need_update() {
-            Err("--dry-run, --adopt and --output require --update")
+            Err("--dry-run, --adopt, --drop-name and --output require --update")
         } else if !self.local && self.host == NO_HOST {
             Err("pass --host NAME for a server, or --local for this machine alone")
         } else if distinct != self.nodes.len() || ![0, 3, 5].contains(&distinct) {
@@ -210,8 +210,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CliError> {
     let password = secret::random::<16>().map_err(|error| CliError::general(error.to_string()))?;
     let users = htpasswd::entry(&arguments.admin, &password)? + "\n";
     let mut files = Files::default();
-    files.add("admin-password", format!("{password}\n"));
+    files.add(PASSWORD, format!("{password}\n"));
     if arguments.local {
+        files.add(GITIGNORE, "*\n");
         let steps = local::generate(arguments, (&users, &password), &mut files)?;
         // The images are private too, and the directory may have existed.
         let saved = files.save(&arguments.directory, |_| 0o600).and_then(|()| {
@@ -237,6 +238,8 @@ fn generate(arguments: &Arguments, users: &str, files: &mut Files) -> Fallible<(
     let shared = templates::shared(arguments);
     files.add(setup::FILE, templates::description(&layout, &shared));
     files.add(INVENTORY, templates::INVENTORY);
+    files.add(GITIGNORE, templates::IGNORED);
+    files.add(HISTORY, templates::HISTORY);
     files.add("shared/htpasswd", users);
     files.add("shared/secrets.key", secret::random::<32>()? + "\n");
     if arguments.s3_bucket.is_some() {

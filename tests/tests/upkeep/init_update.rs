@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use roadstead_tests::cli::CliOutput;
 use serde_json::Value;
@@ -327,4 +328,116 @@ fn an_overwritten_key_is_kept_and_a_certificate_for_another_name_is_refused() {
     let pair = setup.read("certs/other.test.pem") + &setup.read("certs/other.test.key");
     setup.write("haproxy/registry.pem", &pair);
     setup.refuses(1, &["registry.pem", "not valid for r.test"]);
+}
+
+#[test]
+fn the_warnings_of_config_check_are_shown_with_their_lines() {
+    let setup = Setup::new();
+    assert_eq!(setup.run("init . --update").stderr, "");
+    let good = setup.read("setup.yml");
+    for realm in ["\u{201c}Roadstead\u{201d}", "${REALM}"] {
+        setup.write(
+            "setup.yml",
+            &good.replace("realm: Roadstead", &format!("realm: {realm}")),
+        );
+        let output = setup.run("init . --update --output json").expect_exit(0);
+        for text in [output.stdout, output.stderr] {
+            assert_eq!(text.matches("auth.htpasswd.realm ").count(), 1, "{text}");
+        }
+    }
+    setup.write("setup.yml", &good.replace(" 48h", ""));
+    let line = 1 + good.lines().position(|line| line.contains("48h")).unwrap();
+    let warnings = setup.run("init . --update").expect_exit(0).stderr;
+    assert!(
+        warnings.contains(&format!("setup.yml:{line}: gc.backupretention")),
+        "{warnings}"
+    );
+}
+
+#[test]
+fn a_name_of_the_registry_is_dropped_only_with_a_confirmation() {
+    let setup = Setup::new();
+    setup.edit(
+        "setup.yml",
+        "  gc:",
+        "  http: {host: \"https://10.0.0.1\"}\n  gc:",
+    );
+    setup.update();
+    setup.edit("setup.yml", "host: r.test", "host: q.test");
+    setup.refuses(1, &["--drop-name r.test,"]);
+    setup.edit("setup.yml", "10.0.0.1", "10.0.0.2");
+    setup
+        .run("init . --update --drop-name r.test")
+        .expect_failure(1, &["10.0.0.1,r.test"]);
+    setup
+        .run("init . --update --drop-name r.test,10.0.0.1")
+        .expect_exit(0);
+    assert_eq!(setup.update(), "The setup is up to date.\n");
+}
+
+#[test]
+fn a_directory_of_release_0_6_gets_a_history_and_keeps_its_secrets_from_git_and_other_users() {
+    let setup = Setup::new();
+    let sh = |script: &str| {
+        let mut command = Command::new("sh");
+        let output = command
+            .args(["-ec", script])
+            .current_dir(setup.path(""))
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let staged = "git init -q; git add -A; git ls-files; rm -rf .git";
+    let public = ".gitignore\nREADME.txt\ninventory.yml\nprometheus/roadstead.json\nsetup.yml\n";
+    assert_eq!(sh(staged), public);
+
+    let installed = sh("sha256sum <shared/htpasswd | cut -c -64");
+    sh("rm shared/.history; printf own >.gitignore; touch own package; chmod -R go+rX .");
+    setup.edit("shared/htpasswd", "admin", "root");
+    setup.update();
+    assert_eq!(sh(staged), public);
+    assert!(setup.read("shared/.history").contains(&installed));
+    assert!(!setup.path("nodes/a.test/.history").exists());
+    let secrets = "grep -rlE 'PRIVATE KEY|^root:|^[0-9a-f]{32,}$' .";
+    assert_eq!(sh(&format!("stat -c %a $({secrets}) | sort -u")), "600\n");
+}
+
+#[test]
+fn a_new_directory_is_rebuilt_from_the_hosts_of_a_lost_one() {
+    let single = || {
+        let setup = Setup(tempfile::tempdir().unwrap());
+        setup.run("init . --host a.test").expect_exit(0);
+        setup
+    };
+    for (lost, new, losses) in [(Setup::new(), Setup::new(), 3), (single(), single(), 2)] {
+        lost.edit("setup.yml", "48h", "72h");
+        lost.update();
+        let mut copies = vec![("nodes", "hosts/nodes")];
+        copies.extend((losses == 3).then_some(("haproxy", "hosts/proxies/10.0.0.9")));
+        for (from, to) in copies {
+            for (path, bytes) in contents(&lost.path(from)) {
+                let name = path.strip_prefix(lost.path(from)).unwrap().display();
+                new.write(&format!("{to}/{name}"), &String::from_utf8(bytes).unwrap());
+            }
+        }
+        if losses == 3 {
+            fs::remove_dir_all(new.path("hosts/nodes/b.test")).unwrap();
+        }
+        let warnings = new
+            .run("init . --update --adopt hosts")
+            .expect_exit(0)
+            .stderr;
+        assert_eq!(
+            warnings.matches("cannot be recovered").count(),
+            losses,
+            "{warnings}"
+        );
+        assert_eq!(new.update(), "The setup is up to date.\n");
+        for name in ["htpasswd", "secrets.key", "https.pem", "https.key"] {
+            let path = format!("nodes/a.test/{name}");
+            assert_eq!(new.read(&path), lost.read(&path));
+        }
+        assert!(new.read("setup.yml").contains("72h") && !new.path("admin-password").exists());
+    }
 }

@@ -5,13 +5,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use url::Url;
 
-use super::certificates::{OF_NODE, OF_PROXY};
+use super::certificates::{OF_NODE, OF_PROXY, can_sign};
 use super::derive::is_generated;
-use super::files::{Files, INVENTORY, file_name};
+use super::files::{Files, HISTORY, INVENTORY, file_name};
 use super::plan::difference;
 use super::{Fallible, templates};
+use crate::cli::cluster::certs::Authority;
 use crate::config::Address;
 use crate::config::setup::{self, Layout, Ports, Settings};
+
+const LOST_PASSWORD: &str = "admin-password cannot be recovered; the hosts' passwords remain valid, \
+    and shared/htpasswd changes them";
+const LOST_HTTPS_CA: &str = "the key of the HTTPS CA cannot be recovered, so ca/https-ca.pem has a \
+    new CA; the hosts keep their certificates. Before those expire, make clients trust the new CA \
+    too, and delete haproxy/registry.pem and nodes/*/https.pem";
+const LOST_CLUSTER_CA: &str = "the key of the peer CA cannot be recovered, so ca/cluster-ca.pem has a \
+    new CA, to which site.yml moves the nodes. If a stranger may have the old key, then replace the \
+    peer CA (docs/guides/ansible.md)";
 
 /// Returns the files that people edit, for a directory that has only those of the hosts.
 pub(super) fn describe(current: &Files) -> Fallible<Files> {
@@ -28,12 +38,8 @@ pub(super) fn describe(current: &Files) -> Fallible<Files> {
              write setup.yml by hand (docs/reference/setup.md)"
         )
     })?;
-    let generated = Settings::parse(&path, templates::config(&layout, first, "").as_bytes())?;
     let mut sources = Files::default();
-    sources.add(
-        setup::FILE,
-        templates::description(&layout, &settings.beyond(&generated).to_yaml()),
-    );
+    sources.add(setup::FILE, description(&layout, first, settings)?);
     let mut add =
         |path: &str, contents: &[u8]| sources.add(path, current.get(path).unwrap_or(contents));
     add(INVENTORY, templates::INVENTORY.as_bytes());
@@ -43,6 +49,15 @@ pub(super) fn describe(current: &Files) -> Fallible<Files> {
         }
     }
     Ok(sources)
+}
+
+/// Returns the `setup.yml` from which the node `host` gets these settings.
+fn description(layout: &Layout, host: &str, settings: Settings) -> Fallible<String> {
+    let generated = Settings::parse("", templates::config(layout, host, "").as_bytes())?;
+    Ok(templates::description(
+        layout,
+        &settings.beyond(&generated).to_yaml(),
+    ))
 }
 
 fn layout(settings: &Settings, directories: &[&str]) -> Option<Layout> {
@@ -124,8 +139,88 @@ fn unanimous<'a>(hosts: &'a Files, prefix: &str, name: &str) -> Option<&'a [u8]>
         .then_some(first)
 }
 
+/// What a setup takes from its hosts.
+#[derive(Default)]
+pub(super) struct Adopted {
+    pub(super) files: Files,
+    /// Whether the directory is a new one that stands in for a lost one.
+    pub(super) is_rebuilt: bool,
+    /// What no host has, each with its remedy.
+    pub(super) losses: Vec<String>,
+}
+
+pub(super) fn take(current: &Files, hosts: &Files) -> Fallible<Adopted> {
+    if hosts.nodes().is_empty() && hosts.below("proxies/").next().is_none() {
+        return Err("the directory of --adopt has no nodes/HOST/config.yml".into());
+    }
+    let written = current.get(setup::FILE);
+    let (layout, shared) =
+        setup::parse(written.ok_or("setup.yml is missing; first run this without --adopt")?)?;
+    let files = credentials(hosts, &layout);
+    let is_unused = current.get(HISTORY) == Some(templates::HISTORY.as_bytes());
+    let shares_key = files
+        .iter()
+        .any(|(path, theirs)| path.ends_with(".key") && current.get(path) == Some(theirs));
+    let mut adopted = Adopted {
+        is_rebuilt: is_unused && !shares_key && !hosts.nodes().is_empty(),
+        files,
+        losses: Vec::new(),
+    };
+    if adopted.is_rebuilt
+        && let Some(first) = hosts.nodes().first()
+    {
+        let path = format!("nodes/{first}/config.yml");
+        let settings = Settings::parse(&path, hosts.require(&path)?)?;
+        let own = shared.over(&templates::config(&layout, first, ""))?;
+        if difference(&path, own.to_yaml().as_bytes(), hosts.require(&path)?).is_some() {
+            adopted
+                .files
+                .add(setup::FILE, description(&layout, first, settings)?);
+        }
+        adopted.losses.push(LOST_PASSWORD.to_owned());
+        if layout.proxies.is_empty() {
+            adopted.losses.push(LOST_HTTPS_CA.to_owned());
+        }
+    }
+    if let Some(trusted) = unanimous(hosts, "proxies/", "https-ca.pem")
+        && adopted.succeed(current, "HTTPS", trusted)?
+    {
+        adopted.files.add("haproxy/https-ca.pem", trusted);
+        adopted.losses.push(LOST_HTTPS_CA.to_owned());
+    }
+    if let Some(trusted) = unanimous(hosts, "nodes/", "cluster-ca.pem")
+        && adopted.succeed(current, "cluster", trusted)?
+    {
+        for host in &layout.nodes {
+            adopted
+                .files
+                .add(format!("nodes/{host}/cluster-ca.pem"), trusted);
+        }
+        adopted.losses.push(LOST_CLUSTER_CA.to_owned());
+    }
+    Ok(adopted)
+}
+
+impl Adopted {
+    /// Adds a new CA to those that the hosts trust, unless the setup has the key of one. Returns
+    /// whether it did. The setup's own CA is not used, because the hosts may have retired it.
+    fn succeed(&mut self, current: &Files, purpose: &str, trusted: &[u8]) -> Fallible<bool> {
+        let stem = format!("ca/{}-ca", purpose.to_lowercase());
+        if current
+            .get(&format!("{stem}.key"))
+            .is_some_and(|key| can_sign(trusted, key))
+        {
+            return Ok(false);
+        }
+        let (_, mut issued) = Authority::generate(purpose)?;
+        issued.certificate += &String::from_utf8_lossy(trusted);
+        self.files.add_pair(&stem, &issued);
+        Ok(true)
+    }
+}
+
 /// Returns the passwords, keys and certificates of the hosts, by their paths in the setup.
-pub(super) fn credentials(hosts: &Files, layout: &Layout) -> Files {
+fn credentials(hosts: &Files, layout: &Layout) -> Files {
     let mut taken = Files::default();
     for name in shared_names(hosts, layout) {
         if let Some(contents) = unanimous(hosts, "nodes/", name) {

@@ -1,5 +1,7 @@
 //! Decides which certificates of a setup to keep, and issues the others.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
 use rcgen::{ExtendedKeyUsagePurpose, KeyPair, PublicKeyData};
@@ -8,6 +10,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::ParsedCertificate;
 use url::Url;
+use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
 use super::Fallible;
@@ -138,6 +141,29 @@ fn private_key(pem: &[u8]) -> Option<KeyPair> {
     KeyPair::try_from(&key).ok()
 }
 
+/// Returns whether `key` belongs to one of these CAs.
+pub(super) fn can_sign(cas: &[u8], key: &[u8]) -> bool {
+    let pair = roadstead_tls::certificates(cas).ok().zip(private_key(key));
+    pair.is_some_and(|(cas, key)| signing_certificate(&cas, &key).is_some())
+}
+
+/// Returns the host names and IP addresses for which a certificate is valid.
+fn names_in(pem: &[u8]) -> Option<Vec<String>> {
+    let chain = roadstead_tls::certificates(pem).ok()?;
+    let (_, leaf) = parse_x509_certificate(chain.first()?).ok()?;
+    let names = &leaf.subject_alternative_name().ok()??.value.general_names;
+    let text = |name: &GeneralName<'_>| match *name {
+        GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
+        GeneralName::IPAddress(octets) => {
+            let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
+            let address = v4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from));
+            Some(address.ok()?.to_string())
+        }
+        _ => None,
+    };
+    Some(names.iter().filter_map(text).collect())
+}
+
 fn has_signed(ca: &[u8], certificate: &[u8]) -> bool {
     match (
         parse_x509_certificate(ca),
@@ -162,6 +188,9 @@ fn is_valid_for(certificate: &CertificateDer<'_>, name: &str) -> bool {
 pub(super) struct Certificates {
     pub(super) files: Files,
     pub(super) warnings: Vec<String>,
+    /// The names that an HTTPS certificate has, and its successor lacks.
+    pub(super) lost_names: BTreeSet<String>,
+    has_proxies: bool,
     now: SystemTime,
 }
 
@@ -175,6 +204,8 @@ impl Certificates {
         let mut all = Self {
             files: Files::default(),
             warnings: Vec::new(),
+            lost_names: BTreeSet::new(),
+            has_proxies: !layout.proxies.is_empty(),
             now,
         };
         // The cluster's CA grants control of the cluster, so clients trust a different one.
@@ -275,14 +306,26 @@ impl Certificates {
         let facts = current
             .get(&path)
             .map(|pem| ca.examine(pem, current.get(&key_path), names, self.now));
-        let facts = facts
+        let mut facts = facts
             .transpose()
             .map_err(|error| format!("{path}: {error}; delete it to have a new one issued"))?;
+        // Only a proxy needs the CA of a node's HTTPS certificate.
+        if let Some(facts) = &mut facts
+            && (purpose, facts.signer, self.has_proxies) == (Purpose::Https, Signer::Unknown, false)
+        {
+            facts.signer = Signer::Trusted;
+        }
         match facts.map_or(Action::Issue, |facts| decide(purpose, facts)) {
             Action::Issue => {
                 let issued = ca
                     .authority
                     .issue(names, purpose.usages(), CERTIFICATE_DAYS)?;
+                if matches!(purpose, Purpose::Proxy | Purpose::Https) {
+                    let kept = names_in(issued.certificate.as_bytes()).unwrap_or_default();
+                    let old = current.get(&path).and_then(names_in).unwrap_or_default();
+                    self.lost_names
+                        .extend(old.into_iter().filter(|name| !kept.contains(name)));
+                }
                 if purpose == Purpose::Proxy {
                     self.files.add(path, issued.certificate + &issued.key);
                 } else {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use super::certificates::{self, Certificates};
-use super::files::{Files, README, TARGETS, checksum};
+use super::files::{Files, HISTORY, README, TARGETS, checksum, file_name};
 use super::{Fallible, environment, haproxy, templates};
 use crate::config::setup::{self, Layout, Settings};
 
@@ -19,6 +19,8 @@ pub(super) struct Derived {
     pub(super) startup: BTreeMap<String, String>,
     /// The address of a node's local admin port.
     pub(super) local_admin: String,
+    /// What `config check` would report about the shared settings.
+    pub(super) warnings: Vec<String>,
 }
 
 pub(super) fn derive(current: &Files, now: SystemTime) -> Fallible<Derived> {
@@ -31,6 +33,7 @@ pub(super) fn derive(current: &Files, now: SystemTime) -> Fallible<Derived> {
         files: Files::default(),
         startup: BTreeMap::new(),
         local_admin: String::new(),
+        warnings: Vec::new(),
     };
     for host in layout.hosts() {
         derived.add_node(host, &shared, current)?;
@@ -58,12 +61,17 @@ impl Derived {
         all
     }
 
+    pub(super) fn all_warnings(&self) -> Vec<String> {
+        [self.certificates.warnings.as_slice(), &self.warnings].concat()
+    }
+
     fn add_node(&mut self, host: &str, shared: &Settings, current: &Files) -> Fallible<()> {
         let layout = &self.layout;
         let path = |name: &str| format!("nodes/{host}/{name}");
         let variables = environment::parse(current.get("shared/environment").unwrap_or_default())?;
         let settings = shared.over(&templates::config(layout, host, ""))?;
-        let config = settings.validate(&variables)?;
+        let (config, warnings) = settings.validate(&variables)?;
+        self.warnings = warnings;
         let yaml = settings.to_yaml();
         for (name, _) in current.below(&path("")) {
             if !is_generated(name) && yaml.contains(&format!("\"{}/{name}\"", layout.config_dir)) {
@@ -71,6 +79,9 @@ impl Derived {
             }
         }
         for (name, contents) in current.below("shared/") {
+            if name == file_name(HISTORY) {
+                continue;
+            }
             if is_generated(name) || setup::directory(&format!("/{name}")).is_err() {
                 return Err(format!(
                     "shared/{name}: the name is that of a generated file, or has characters other \

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
 use roadstead_proto::Algorithm;
@@ -12,6 +12,10 @@ use super::Fallible;
 use crate::cli::cluster::certs::{self, Issued};
 
 pub(super) const CHECKSUMS: &str = ".checksums.json";
+pub(super) const GITIGNORE: &str = ".gitignore";
+/// It is in `shared/`, so that no copy gets it without the passwords that it vouches for.
+pub(super) const HISTORY: &str = "shared/.history";
+pub(super) const PASSWORD: &str = "admin-password";
 pub(super) const INVENTORY: &str = "inventory.yml";
 pub(super) const README: &str = "README.txt";
 pub(super) const TARGETS: &str = "prometheus/roadstead.json";
@@ -32,6 +36,10 @@ impl Files {
 
     pub(super) fn extend(&mut self, other: &Self) {
         self.0.extend(other.0.clone());
+    }
+
+    pub(super) fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
+        self.0.retain(|path, _| keeps(path));
     }
 
     pub(super) fn get(&self, path: &str) -> Option<&[u8]> {
@@ -74,7 +82,10 @@ impl Files {
             [
                 crate::config::setup::FILE,
                 CHECKSUMS,
+                GITIGNORE,
+                HISTORY,
                 INVENTORY,
+                PASSWORD,
                 README,
                 TARGETS,
             ]
@@ -88,7 +99,7 @@ impl Files {
         }
         let mut files = Self::default();
         for path in paths {
-            let is_shared = path.starts_with("shared/");
+            let is_shared = path.starts_with("shared/") && path != HISTORY;
             match fs::read(root.join(&path)) {
                 Ok(contents) => files.add(path, contents),
                 Err(error) if is_absent(&error) && !is_shared => {}
@@ -109,12 +120,39 @@ impl Files {
         }
         Ok(())
     }
+
+    /// Takes the secrets from other users, to whom a copy or a clone may have opened them.
+    /// Returns what it could not change.
+    pub(super) fn protect(&self, root: &Path) -> Vec<String> {
+        let names = self.iter().map(|(name, _)| name);
+        let private = names.filter(|name| mode(name) == 0o600);
+        let restrict = |name: &str| {
+            let path = root.join(name);
+            let found = fs::symlink_metadata(&path).ok()?;
+            let bits = found.permissions().mode();
+            if found.is_symlink() || bits & 0o077 == 0 {
+                return None;
+            }
+            let error =
+                fs::set_permissions(&path, fs::Permissions::from_mode(bits & 0o700)).err()?;
+            Some(format!("other users can read {}", named(&path, &error)))
+        };
+        private
+            .chain(["hosts", "replaced"])
+            .filter_map(restrict)
+            .collect()
+    }
 }
 
-/// Removes a file, and its directory if that is then empty.
-pub(super) fn remove(path: &Path) -> Fallible<()> {
+/// Removes a file, and its subdirectory if that is then empty.
+pub(super) fn remove(root: &Path, name: &str) -> Fallible<()> {
+    let path = &root.join(name);
     fs::remove_file(path).map_err(|error| named(path, &error))?;
-    match path.parent().map(fs::remove_dir) {
+    match path
+        .parent()
+        .filter(|_| name.contains('/'))
+        .map(fs::remove_dir)
+    {
         Some(Err(error)) if error.kind() != io::ErrorKind::DirectoryNotEmpty => {
             Err(named(path, &error).into())
         }
@@ -125,8 +163,9 @@ pub(super) fn remove(path: &Path) -> Fallible<()> {
 /// Returns the permissions of a file in the setup of a server.
 pub(super) fn mode(path: &str) -> u32 {
     match file_name(path) {
-        README | "config.yml" | "roadstead.service" | "roadstead.json" | "haproxy.cfg"
-        | "https-ca.pem" | "cluster-ca.pem" | "operator.pem" | "https.pem" | "peer.pem" => 0o644,
+        README | GITIGNORE | "config.yml" | "roadstead.service" | "roadstead.json"
+        | "haproxy.cfg" | "https-ca.pem" | "cluster-ca.pem" | "operator.pem" | "https.pem"
+        | "peer.pem" => 0o644,
         _ => 0o600,
     }
 }

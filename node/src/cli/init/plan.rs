@@ -24,9 +24,7 @@ pub(super) struct Plan {
 
 /// `sources` holds new contents for files that people edit.
 pub(super) fn plan(current: &Files, sources: &Files, derived: &Derived) -> Fallible<Plan> {
-    let recorded =
-        serde_json::from_slice::<BTreeMap<String, String>>(current.get(CHECKSUMS).unwrap_or(b"{}"));
-    let recorded = recorded.map_err(|error| format!("{CHECKSUMS}: {error}; delete it"))?;
+    let recorded = recorded(current)?;
     let mut wanted = sources.clone();
     wanted.extend(&derived.all_files());
     let mut plan = Plan::default();
@@ -57,6 +55,12 @@ pub(super) fn plan(current: &Files, sources: &Files, derived: &Derived) -> Falli
         plan.record.add(CHECKSUMS, record);
     }
     Ok(plan)
+}
+
+/// Returns the checksums of the files as they were last derived, by path.
+pub(super) fn recorded(current: &Files) -> Result<BTreeMap<String, String>, String> {
+    serde_json::from_slice(current.get(CHECKSUMS).unwrap_or(b"{}"))
+        .map_err(|error| format!("{CHECKSUMS}: {error}; delete it"))
 }
 
 /// Returns the contents of the file with which a later run recognizes edits.

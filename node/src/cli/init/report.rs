@@ -57,6 +57,7 @@ pub(super) fn document(
     plan: &Plan,
     derived: &Derived,
     differences: &BTreeMap<String, String>,
+    warnings: &[String],
 ) -> Value {
     let layout = &derived.layout;
     let ports = layout.ports;
@@ -72,7 +73,7 @@ pub(super) fn document(
     json!({
         "changes": changes(current, plan),
         "differences": differences,
-        "warnings": derived.certificates.warnings,
+        "warnings": warnings,
         "is_cluster": layout.is_cluster(),
         "config_dir": layout.config_dir,
         "data_dir": layout.data_dir,

@@ -29,7 +29,7 @@ all:
       ansible_become: false
       ansible_python_interpreter: \"{{ ansible_playbook_python }}\"
   children:
-    # These hosts get the list of nodes as /etc/prometheus/roadstead.json.
+    # These hosts get roadstead.json and roadstead-alerts.yml in /etc/prometheus.
     roadstead_prometheus:
       hosts:
         #prometheus.example.com:
@@ -40,6 +40,24 @@ all:
     roadstead_sick:
     roadstead_ready:
 ";
+
+/// The first line marks a `.gitignore` that has had these lines, which its owner may then change.
+pub(super) const IGNORED: &str = "\
+# Secrets of Roadstead, and what must not travel without them.
+/.check/
+/.checksums.json
+/admin-password
+/ca/
+/haproxy/
+/hosts/
+/nodes/
+/package
+/replaced/
+/shared/
+";
+
+pub(super) const HISTORY: &str =
+    "# The changes that this directory descends from. The playbooks add to it. Do not edit.\n";
 
 pub(super) const ENVIRONMENT: &str = "\
 # Credentials for the bucket. Leave them out to use the machine's IAM role.

@@ -1,13 +1,15 @@
 //! `roadstead init --update`: brings a setup in line with the files that people edit.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use clap::Args;
 use serde_json::json;
 
+use super::certificates::OF_NODE;
 use super::derive::derive;
-use super::files::{self, CHECKSUMS, Files, INVENTORY};
+use super::files::{self, CHECKSUMS, Files, GITIGNORE, HISTORY, INVENTORY, PASSWORD};
 use super::plan::{self, Plan};
 use super::{Fallible, adopt, failure, report, templates};
 use crate::cli::remote::{CliError, Output, print_either};
@@ -26,6 +28,9 @@ pub(super) struct Options {
     /// the other differences.
     #[arg(long, value_name = "DIR")]
     adopt: Option<PathBuf>,
+    /// With --update, confirm that clients no longer use these names.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    drop_name: Vec<String>,
     /// Output format of --update.
     #[arg(long, value_enum, default_value_t = Output::Table)]
     output: Output,
@@ -34,7 +39,10 @@ pub(super) struct Options {
 impl Options {
     /// Clap's `requires` would not apply together with an option that conflicts with `--update`.
     pub(super) fn need_update(&self) -> bool {
-        self.dry_run || self.adopt.is_some() || self.output != Output::Table
+        self.dry_run
+            || self.adopt.is_some()
+            || !self.drop_name.is_empty()
+            || self.output != Output::Table
     }
 }
 
@@ -44,13 +52,14 @@ pub(super) fn run(directory: &Path, options: &Options) -> Result<(), CliError> {
         describe(&current)
     } else {
         let hosts = options.adopt.as_deref().map(Files::load).transpose();
-        hosts.and_then(|hosts| update(&current, hosts.as_ref()))
+        hosts.and_then(|hosts| update(&current, hosts.as_ref(), &options.drop_name))
     };
-    let outcome = outcome.map_err(failure)?;
+    let mut outcome = outcome.map_err(failure)?;
     if options.dry_run {
         print_note("Dry run: no file is changed.");
     } else {
         apply(directory, &outcome.plan).map_err(failure)?;
+        outcome.warnings.extend(current.protect(directory));
     }
     for warning in &outcome.warnings {
         print_warning(warning);
@@ -93,6 +102,8 @@ fn describe(current: &Files) -> Fallible<Outcome> {
         }
         plan.record.add(CHECKSUMS, plan::record(&unedited));
     }
+    described.extend(&plan.record);
+    plan.written.extend(&additions(&described)?);
     let changes = report::changes(current, &plan);
     Ok(Outcome {
         text: format!(
@@ -106,24 +117,58 @@ fn describe(current: &Files) -> Fallible<Outcome> {
     })
 }
 
-fn update(current: &Files, hosts: Option<&Files>) -> Fallible<Outcome> {
-    let mut sources = Files::default();
-    if let Some(hosts) = hosts {
-        if hosts.nodes().is_empty() {
-            return Err("the directory of --adopt has no nodes/HOST/config.yml".into());
-        }
-        let description = current
-            .get(setup::FILE)
-            .ok_or("setup.yml is missing; first run this without --adopt")?;
-        sources = adopt::credentials(hosts, &setup::parse(description)?.0);
-    }
+/// Returns the files that a directory from an earlier release lacks.
+fn additions(current: &Files) -> Fallible<Files> {
+    let mut added = Files::default();
     if current.get(INVENTORY).is_none() {
-        sources.add(INVENTORY, templates::INVENTORY);
+        added.add(INVENTORY, templates::INVENTORY);
     }
+    let ignored = String::from_utf8_lossy(current.get(GITIGNORE).unwrap_or_default());
+    if !ignored
+        .lines()
+        .any(|line| Some(line) == templates::IGNORED.lines().next())
+    {
+        added.add(
+            GITIGNORE,
+            format!("{ignored}\n{}", templates::IGNORED).trim_start(),
+        );
+    }
+    // A host that release 0.6 installed knows only the checksums of its files.
+    if current.get(HISTORY).is_none() {
+        let checksums = BTreeSet::from_iter(plan::recorded(current)?.into_values());
+        let lines = String::from_iter(checksums.into_iter().map(|checksum| checksum + "\n"));
+        added.add(HISTORY, format!("{}{lines}", templates::HISTORY));
+    }
+    Ok(added)
+}
+
+fn update(current: &Files, hosts: Option<&Files>, dropped: &[String]) -> Fallible<Outcome> {
+    let adopted = hosts.map(|hosts| adopt::take(current, hosts)).transpose()?;
+    let adopted = adopted.unwrap_or_default();
+    let mut sources = additions(current)?;
+    sources.extend(&adopted.files);
     let mut input = current.clone();
+    // A node that supplied no certificates needs new ones from the new CA.
+    input.retain(|path| adopted.losses.is_empty() || !OF_NODE.contains(&files::file_name(path)));
     input.extend(&sources);
     let derived = derive(&input, SystemTime::now())?;
-    let plan = plan::plan(current, &sources, &derived)?;
+    let lost_names = &derived.certificates.lost_names;
+    if !lost_names.iter().all(|name| dropped.contains(name)) {
+        let names = Vec::from_iter(lost_names.iter().cloned()).join(",");
+        return Err(format!(
+            "nothing was changed, because clients that use {names} would no longer accept the \
+             certificate. Check `host` and `config.http.host` in setup.yml. To give up the name, \
+             pass --drop-name {names}, or to a playbook -e roadstead_drop_name={names}"
+        )
+        .into());
+    }
+    let mut plan = plan::plan(current, &sources, &derived)?;
+    if adopted.is_rebuilt
+        && let Some(password) = current.get(PASSWORD)
+    {
+        plan.preserved.add(format!("replaced/{PASSWORD}"), password);
+        plan.removed.push(PASSWORD.to_owned());
+    }
     if !plan.edited.is_empty() {
         return Err(format!(
             "nothing was changed, because these generated files were edited:\n  {}\nMake each \
@@ -143,11 +188,12 @@ fn update(current: &Files, hosts: Option<&Files>) -> Fallible<Outcome> {
                 .flat_map(|difference| ["\n  ", difference.as_str()]),
         );
     }
+    let warnings = [adopted.losses, derived.all_warnings()].concat();
     Ok(Outcome {
-        document: report::document(current, &plan, &derived, &differences),
+        document: report::document(current, &plan, &derived, &differences, &warnings),
         text,
         plan,
-        warnings: derived.certificates.warnings,
+        warnings,
         hosts_differ: !differences.is_empty(),
     })
 }
@@ -157,7 +203,7 @@ fn apply(directory: &Path, plan: &Plan) -> Fallible<()> {
     plan.preserved.save(directory, files::mode)?;
     plan.written.save(directory, files::mode)?;
     for path in &plan.removed {
-        files::remove(&directory.join(path))?;
+        files::remove(directory, path)?;
     }
     plan.record.save(directory, files::mode)
 }

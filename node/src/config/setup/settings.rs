@@ -6,7 +6,9 @@ use serde_json::json;
 
 use crate::config::error::{ConfigError, Report};
 use crate::config::tree::{Kind, Map, Node, Origin, Scalar, Value};
-use crate::config::{Defaults, NodeConfig, environment, leniency, parse_bytes, yaml};
+use crate::config::{
+    Defaults, KEYS, NodeConfig, environment, leniency, mistakes, parse_bytes, yaml,
+};
 
 #[derive(Clone)]
 pub(crate) struct Settings(pub(super) Node);
@@ -31,18 +33,21 @@ impl Settings {
         Ok(Self(tree))
     }
 
-    /// Validates a complete configuration. Errors name the lines of the description.
+    /// Validates a complete configuration, and returns it with its warnings. Messages name the lines
+    /// of the description.
     pub(crate) fn validate(
         &self,
         variables: &[(String, String)],
-    ) -> Result<NodeConfig, ConfigError> {
+    ) -> Result<(NodeConfig, Vec<String>), ConfigError> {
         let report = Report::new(Some(super::FILE.to_owned()));
         let mut tree = self.0.clone();
         environment::expand_names(&mut tree);
         environment::overlay(&mut tree, variables.iter().cloned(), &report);
+        let written = tree.clone();
         leniency::normalize(&mut tree, &report);
         let config = NodeConfig::read(&tree, Defaults::OfDistribution, &report);
-        report.close().map(|_| config)
+        mistakes::warn(&written, KEYS, &report);
+        Ok((config, report.close()?))
     }
 
     pub(super) fn node(&self, key: &str) -> Option<&Node> {
