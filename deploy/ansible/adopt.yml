@@ -8,12 +8,16 @@
       ansible.builtin.import_role: {name: roadstead, tasks_from: setup}
     - name: List the hosts
       ansible.builtin.import_role: {name: roadstead, tasks_from: hosts}
+    - name: Find the package
+      ansible.builtin.import_role: {name: roadstead, tasks_from: package}
 
 - name: Fetch the files of the nodes
   hosts: roadstead_nodes
   gather_facts: false
   any_errors_fatal: true
   become: true
+  vars:
+    roadstead_adopts: true
   tasks:
     - name: Read the files
       ansible.builtin.import_role: {name: roadstead, tasks_from: survey}
@@ -30,6 +34,7 @@
   any_errors_fatal: true
   become: true
   vars:
+    roadstead_adopts: true
     roadstead_part: proxy
   tasks:
     - name: Read the files

@@ -17,6 +17,8 @@
   any_errors_fatal: true
   become: true
   tasks:
+    - name: Read the files
+      ansible.builtin.import_role: {name: roadstead, tasks_from: survey}
     - name: Read the status
       ansible.builtin.import_role: {name: roadstead, tasks_from: status}
     - name: Remove it from the cluster

@@ -44,7 +44,7 @@
     - name: Check the configuration
       ansible.builtin.import_role: {name: roadstead, tasks_from: proxy_check}
 
-- name: Prepare a change of the package
+- name: Prepare the nodes
   hosts: roadstead_nodes
   gather_facts: false
   any_errors_fatal: true
@@ -52,6 +52,10 @@
   tasks:
     - name: Take a backup
       ansible.builtin.import_role: {name: roadstead, tasks_from: backup}
+    - name: Open the ports
+      ansible.builtin.import_role: {name: roadstead, tasks_from: firewall}
+    - name: Extend the trust
+      ansible.builtin.import_role: {name: roadstead, tasks_from: trust}
 
 # These nodes serve nothing, and may need each other for a quorum.
 - name: Start new and stopped nodes
@@ -82,6 +86,8 @@
   vars:
     roadstead_part: proxy
   tasks:
+    - name: Open the ports
+      ansible.builtin.import_role: {name: roadstead, tasks_from: firewall}
     - name: Update the proxy
       ansible.builtin.import_role: {name: roadstead, tasks_from: proxy}
 
@@ -91,7 +97,7 @@
   any_errors_fatal: true
   become: true
   tasks:
-    - name: Install the targets
+    - name: Install the targets and the alerts
       ansible.builtin.import_role: {name: roadstead, tasks_from: prometheus}
 
 - name: Check the registry
@@ -100,5 +106,7 @@
   any_errors_fatal: true
   become: true
   tasks:
+    - name: Schedule the backups
+      ansible.builtin.import_role: {name: roadstead, tasks_from: timer}
     - name: Run doctor
       ansible.builtin.import_role: {name: roadstead, tasks_from: doctor}

@@ -38,7 +38,7 @@ RUN update-ca-certificates && useradd --create-home --home-dir {HOME} --shell /b
  && echo DefaultEnvironment=AWS_EC2_METADATA_DISABLED=true >>/etc/systemd/system.conf \\
  && echo force-unsafe-io >/etc/dpkg/dpkg.cfg.d/no-sync \\
  && rm /etc/apt/sources.list \\
- && systemctl disable haproxy && systemctl mask timers.target getty.target systemd-logind e2scrub_reap
+ && systemctl disable haproxy firewalld && systemctl mask timers.target getty.target systemd-logind e2scrub_reap
 """
 # Docker Hub is out of reach, so `FROM busybox` finds this image locally.
 BUSYBOX = """

@@ -6,6 +6,11 @@ roadstead_node: ""
 roadstead_restart: false
 # Names of files, separated by commas, whose edits on the hosts may be discarded.
 roadstead_overwrite: ""
+# Names of the registry, separated by commas, that clients no longer use.
+roadstead_drop_name: ""
+# What restore.yml restores: `store`, or a backup file on this machine. With `store`, optionally a time.
+roadstead_from: ""
+roadstead_at: ""
 # Seconds to wait until a node may stop, and until it is healthy again.
 roadstead_timeout: 120
 # The ID for a new user `roadstead`. Nodes that share a directory need the same.
@@ -21,3 +26,4 @@ roadstead_admin_options: >-
 # The playbooks set these.
 roadstead_part: node
 roadstead_update_options: []
+roadstead_adopts: false

@@ -39,6 +39,8 @@ cat <<END
   "has_user": $(holds id "$service"),
   "has_data": $(holds test -n "$(ls -A "$metadata" 2>/dev/null)"),
   "has_staged": $(holds test -e "$directory.staged"),
+  "has_firewalld": $(holds systemctl is-active firewalld),
+  "has_selinux": $(holds selinuxenabled),
   "is_active": $(holds systemctl is-active "$service"),
   "is_enabled": $(holds systemctl is-enabled "$service")
 }

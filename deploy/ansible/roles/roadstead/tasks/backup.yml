@@ -1,7 +1,7 @@
 - name: Note whether a node with data gets another package
   ansible.builtin.set_fact:
     roadstead_is_upgraded: "{{ roadstead_plan.package and roadstead_host.has_data }}"
-    roadstead_backup_file: "{{ roadstead_backup_directory }}/{{ now(utc=true, fmt='%Y%m%dT%H%M%SZ') }}.backup"
+    roadstead_backup_file: "{{ roadstead_backup_directory }}/{{ roadstead_stamp }}.backup"
 
 # If no node serves, the package may be the remedy, so the run continues.
 - name: Take a backup on one node

@@ -1,11 +1,13 @@
 - name: Stop if the hosts differ from the setup
-  when: roadstead_setup.differences | length > 0
+  when: roadstead_unresolved | length > 0
   ansible.builtin.debug:
     msg:
       - These files in {{ roadstead_directory }}/hosts differ from the setup.
       - "{{ roadstead_setup.differences.values() | list }}"
       - Move what you want to keep to setup.yml, shared/ or ca/, and run adopt.yml again.
-      - To discard the rest, run site.yml with -e roadstead_overwrite={{ roadstead_setup.differences | map('basename') | unique | join(',') }}
+      - >-
+        To discard the rest, run adopt.yml and then site.yml with
+        -e roadstead_overwrite={{ roadstead_setup.differences | map('basename') | unique | join(',') }}
   failed_when: true
 
 - name: Remove the fetched files
@@ -20,4 +22,4 @@
 
 - name: Report the result
   ansible.builtin.debug:
-    msg: The setup has everything that the hosts have. Continue with site.yml.
+    msg: The setup is up to date with the hosts. Any file that it gave up is in replaced/. Continue with site.yml.

@@ -1,7 +1,8 @@
-- name: Stop and disable the service
+- name: Stop and disable the service and its backups
   ansible.builtin.systemd:
-    name: roadstead
+    name: "{{ item }}"
     state: stopped
     enabled: false
+  loop: [roadstead, roadstead-backup.timer]
   register: roadstead_disabled
   failed_when: roadstead_disabled is failed and 'Could not find the requested service' not in roadstead_disabled.msg

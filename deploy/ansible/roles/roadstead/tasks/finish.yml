@@ -4,3 +4,4 @@
     dest: "{{ roadstead_record }}"
     mode: "0600"
   diff: false
+  changed_when: false

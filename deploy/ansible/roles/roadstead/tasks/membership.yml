@@ -19,6 +19,7 @@
     quiet: true
 
 - name: Require every member to have its data
+  when: not roadstead_adopts
   ansible.builtin.assert:
     that: roadstead_host.has_data or roadstead_own.address not in roadstead_members
     fail_msg: >-

@@ -23,19 +23,9 @@
 - name: Check the staged files
   when: roadstead_plan.work and not ansible_check_mode
   block:
-    # The command sees the staged files at their final paths, as the service's user.
     - name: Check the configuration with the binary that will run
-      vars:
-        roadstead_arguments:
-          - --property=BindReadOnlyPaths={{ roadstead_staged }}:{{ roadstead_target }}
-          - --property=EnvironmentFile=-{{ roadstead_staged }}/environment
-          - env
-          - "{{ roadstead_scratch ~ '/usr/bin/roadstead' if roadstead_plan.package else roadstead_host.program }}"
-          - config
-          - check
-          - "{{ roadstead_target }}/config.yml"
       ansible.builtin.command:
-        argv: "{{ roadstead_as_service + roadstead_arguments }}"
+        argv: "{{ roadstead_staged_cli + ['config', 'check', roadstead_config_file] }}"
       register: roadstead_check
       changed_when: false
       failed_when: false
@@ -45,6 +35,25 @@
       ansible.builtin.fail:
         msg: "{{ ['The new files fail `roadstead config check`. No service was changed.'] + roadstead_check.stderr_lines }}"
 
-    - name: Keep the warnings for the end of the run
-      ansible.builtin.set_fact:
-        roadstead_check_warnings: "{{ roadstead_check.stderr_lines }}"
+    - name: Show the warnings of the configuration
+      when: roadstead_check.stderr != '' and roadstead_check.stderr not in roadstead_earlier
+      vars:
+        roadstead_earlier: >-
+          {{ ansible_play_hosts[:ansible_play_hosts.index(inventory_hostname)] | map('extract', hostvars)
+             | map(attribute='roadstead_check.stderr', default='') | list }}
+      ansible.builtin.debug:
+        msg: "{{ roadstead_check.stderr_lines | map('regex_replace', '^ *(warning:|WARN)? *', 'WARNING: ') | list }}"
+
+    # The command probes the store as a start does. A node that does not serve has nothing to lose by a restart.
+    - name: Try the store with the new settings
+      when: roadstead_plan.restart and roadstead_status.state == 'ready'
+      ansible.builtin.command:
+        argv: "{{ roadstead_staged_cli + ['cluster', 'restore', '--list', '--config', roadstead_config_file] }}"
+      register: roadstead_store
+      changed_when: false
+      failed_when: false
+
+    - name: Stop if the node would lose its store
+      when: roadstead_store.rc | default(0) != 0
+      ansible.builtin.fail:
+        msg: "{{ ['The store cannot be used with the new files. No service was changed.'] + roadstead_store.stderr_lines }}"

@@ -3,19 +3,21 @@
     # The loop runs on the host, because Ansible reports each of its own retries as a failure. A node
     # needs up to 7 seconds to notice that it is sick, so one success after a start proves little.
     - name: Wait until the node stays ready
-      ansible.builtin.shell: |
-        end=$(($(date +%s) + {{ roadstead_timeout | int }})) passed=0
-        while [ "$passed" -lt {{ 8 if roadstead_plan.restart else 3 }} ]; do
-          sleep 1
-          if reason=$({{ roadstead_health_command | map('quote') | join(' ') }} 2>&1 </dev/null); then
-            passed=$((passed + 1))
-          elif [ "$(date +%s)" -ge "$end" ] || systemctl --quiet is-failed roadstead; then
-            echo "$reason" >&2
-            exit 1
-          else
-            passed=0
-          fi
-        done
+      ansible.builtin.command:
+        cmd: sh
+        stdin: |
+          end=$(($(date +%s) + {{ roadstead_timeout | int }})) passed=0
+          while [ "$passed" -lt {{ 8 if roadstead_plan.restart else 3 }} ]; do
+            sleep 1
+            if reason=$({{ roadstead_health_command | map('quote') | join(' ') }} 2>&1 </dev/null); then
+              passed=$((passed + 1))
+            elif [ "$(date +%s)" -ge "$end" ] || systemctl --quiet is-failed roadstead; then
+              echo "$reason" >&2
+              exit 1
+            else
+              passed=0
+            fi
+          done
       changed_when: false
 
     # A sick node stays ready if it forwards its clients, or if no other node is better.

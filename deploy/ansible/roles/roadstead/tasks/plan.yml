@@ -30,12 +30,18 @@
     roadstead_needs_restart: >-
       {{ roadstead_needs_package or roadstead_restart | bool or not roadstead_host.is_active
          or roadstead_comparison.record.startup != roadstead_host.record.startup | default('') }}
+    roadstead_is_revised: "{{ roadstead_needs_package or roadstead_recorded_files | symmetric_difference(roadstead_wanted_files) | length > 0 }}"
+    roadstead_revision: >-
+      {{ {'revision': roadstead_run} if roadstead_is_revised
+         else {'revision': roadstead_host.record.revision} if roadstead_host.record.revision is defined else {} }}
+    roadstead_new_record: "{{ roadstead_comparison.record | combine(roadstead_revision) }}"
     roadstead_decision:
+      record: "{{ roadstead_new_record }}"
       package: "{{ roadstead_needs_package }}"
       restart: "{{ roadstead_needs_restart }}"
       work: >-
         {{ roadstead_needs_restart or roadstead_comparison.changed | length > 0 or not roadstead_host.is_enabled
-           or roadstead_comparison.record != roadstead_host.record }}
+           or roadstead_new_record != roadstead_host.record }}
   ansible.builtin.set_fact:
     roadstead_plans: "{{ roadstead_plans | default({}) | combine({roadstead_part: roadstead_comparison | combine(roadstead_decision)}) }}"
 
@@ -48,7 +54,8 @@
     that: roadstead_edited | length == 0
     fail_msg: >-
       This host has its own version of {{ roadstead_edited | join(', ') }}. To keep it, run adopt.yml.
-      To discard it, pass -e roadstead_overwrite={{ roadstead_edited | join(',') }}
+      {{ 'Stored secrets need its secrets.key.' if 'secrets.key' in roadstead_edited
+         else 'To discard it, pass -e roadstead_overwrite=' ~ roadstead_edited | join(',') }}
     quiet: true
 
 - name: Require a package that takes effect

@@ -7,6 +7,11 @@
     - name: Install the files
       ansible.builtin.import_tasks: install.yml
 
+    - name: Let HAProxy use its ports under SELinux
+      when: roadstead_host.has_selinux
+      ansible.builtin.shell: '[ "$(getsebool haproxy_connect_any)" = "haproxy_connect_any --> on" ] || setsebool -P haproxy_connect_any on'
+      changed_when: false
+
     - name: Start or reload HAProxy
       ansible.builtin.systemd:
         name: haproxy
@@ -14,13 +19,19 @@
         enabled: true
 
     # The certificate is for the registry's name. The request carries no credentials.
+    # The module `uri` of ansible-core 2.14 fails with Python 3.12.
     - name: Wait until the proxy reaches a node
-      ansible.builtin.uri:
-        url: https://127.0.0.1:{{ roadstead_setup.ports.proxy }}/readyz
-        validate_certs: false
-        use_proxy: false
+      ansible.builtin.command:
+        argv: [python3, "-"]
+        stdin: |
+          import http.client, ssl, sys
+          proxy = http.client.HTTPSConnection("127.0.0.1", {{ roadstead_setup.ports.proxy }}, timeout=30, context=ssl._create_unverified_context())
+          proxy.request("GET", "/readyz")
+          status = proxy.getresponse().status
+          sys.exit(None if status == 200 else f"the proxy answers {status}")
       register: roadstead_probe
-      until: roadstead_probe.status == 200
+      changed_when: false
+      until: roadstead_probe.rc == 0
       retries: "{{ roadstead_timeout | int // 2 + 1 }}"
       delay: 2
 

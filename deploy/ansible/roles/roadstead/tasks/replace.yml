@@ -26,5 +26,5 @@
 
     - name: Move its metadata aside
       ansible.builtin.command:
-        argv: [mv, -T, "{{ roadstead_metadata }}", "{{ roadstead_metadata }}.replaced-{{ now(utc=true, fmt='%Y%m%dT%H%M%SZ') }}"]
+        argv: [mv, -T, "{{ roadstead_metadata }}", "{{ roadstead_metadata }}.replaced-{{ roadstead_stamp }}"]
       changed_when: true

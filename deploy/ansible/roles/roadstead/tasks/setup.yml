@@ -4,6 +4,13 @@
     fail_msg: Pass -i SETUP/inventory.yml. If the directory lacks that file, run `roadstead init --update SETUP`.
     quiet: true
 
+- name: Name this run
+  when: roadstead_this_run is not defined
+  vars:
+    roadstead_user: "{{ lookup('ansible.builtin.pipe', 'echo $(id -un)@$(uname -n)') }}"
+  ansible.builtin.set_fact:
+    roadstead_this_run: "{{ roadstead_user }}:{{ roadstead_home }} at {{ now(utc=true, fmt='%F %T UTC') }} (run {{ 1000000000 | random }})"
+
 - name: Remove the copy of an earlier run
   ansible.builtin.import_tasks: clean.yml
 
@@ -14,7 +21,7 @@
     cmd: |
       set -e
       mkdir -m 700 .check
-      for name in setup.yml inventory.yml README.txt .checksums.json ca shared nodes haproxy prometheus; do
+      for name in setup.yml inventory.yml README.txt .gitignore .checksums.json ca shared nodes haproxy prometheus; do
         [ ! -e "$name" ] || cp -RLp "$name" .check
       done
   check_mode: false

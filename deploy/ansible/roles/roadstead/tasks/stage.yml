@@ -4,10 +4,10 @@
 - name: Show what the host needs
   when: roadstead_plan.work
   ansible.builtin.debug:
-    msg:
-      install: "{{ roadstead_plan.changed + (['the package'] if roadstead_plan.package else []) }}"
-      delete: "{{ roadstead_plan.obsolete }}"
-      service: "{{ 'start' if not roadstead_host.is_active else 'restart' if roadstead_is_node and roadstead_plan.restart else 'reload' }}"
+    msg: >-
+      {{ ((roadstead_plan.changed + (['the package'] if roadstead_plan.package else [])) | map('regex_replace', '^', 'install ') | list
+          + roadstead_plan.obsolete | map('regex_replace', '^', 'delete ') | list
+          + ['start' if not roadstead_host.is_active else 'restart' if roadstead_is_node and roadstead_plan.restart else 'reload']) | join(', ') }}
   changed_when: ansible_check_mode
 
 # Every other file can hold secrets.

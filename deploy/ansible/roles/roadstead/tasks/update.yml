@@ -1,6 +1,8 @@
 - name: Derive the files and renew the certificates
   ansible.builtin.command:
-    argv: "{{ [roadstead_command, 'init', '--update', '--output=json', roadstead_directory] + roadstead_update_options }}"
+    argv: >-
+      {{ [roadstead_command, 'init', '--update', '--output=json', '--drop-name=' ~ roadstead_drop_name, roadstead_directory]
+         + roadstead_update_options }}
   register: roadstead_update
   check_mode: false
   changed_when: false
@@ -15,9 +17,10 @@
 - name: Read the result
   ansible.builtin.set_fact:
     roadstead_updated: "{{ roadstead_update.stdout | from_json }}"
+    roadstead_history: "{{ lookup('ansible.builtin.file', roadstead_directory ~ '/shared/.history').splitlines() }}"
 
 - name: Show the changes and warnings of the setup
   when: (roadstead_updated.changes + roadstead_updated.warnings) | length > 0
   ansible.builtin.debug:
-    msg: "{{ roadstead_updated.changes + roadstead_updated.warnings }}"
+    msg: "{{ roadstead_updated.changes + roadstead_updated.warnings | map('regex_replace', '^', 'WARNING: ') | list }}"
   changed_when: roadstead_updated.changes | length > 0

@@ -22,15 +22,19 @@ roadstead_staged: "{{ roadstead_target }}.staged"
 roadstead_state: /var/lib/roadstead-ansible
 roadstead_record: "{{ roadstead_state }}/{{ roadstead_part }}.json"
 roadstead_scratch: "{{ roadstead_state }}/{{ roadstead_part }}.staged"
+roadstead_previous: "{{ roadstead_state }}/{{ roadstead_part }}.previous"
 roadstead_metadata: "{{ roadstead_setup.data_dir }}/metadata"
 roadstead_item_path: "{{ '/etc/systemd/system' if item == 'roadstead.service' else roadstead_target }}/{{ item }}"
 
 # Commands on a node. The PATH of sudo may lack the tarball's directory.
 roadstead_cli: [env, "PATH=/usr/local/bin:/usr/bin", roadstead]
-roadstead_as_service: [systemd-run, --quiet, --wait, --collect, --pipe, --property=User=roadstead]
-roadstead_health_command: >-
-  {{ roadstead_as_service + ['--property=EnvironmentFile=-' ~ roadstead_target ~ '/environment']
-     + roadstead_cli + ['health', roadstead_target ~ '/config.yml'] }}
+roadstead_as_service: [sh, -c, "{{ lookup('ansible.builtin.file', 'as_service.sh') }}", sh]
+roadstead_config_file: "{{ roadstead_target }}/config.yml"
+roadstead_health_command: "{{ roadstead_as_service + [roadstead_target] * 2 + roadstead_cli + ['health', roadstead_config_file] }}"
+# The binary that will run, with the staged files at their final paths.
+roadstead_staged_cli: >-
+  {{ roadstead_as_service + [roadstead_staged, roadstead_target]
+     + [roadstead_scratch ~ '/usr/bin/roadstead' if roadstead_plan.package else roadstead_host.program] }}
 roadstead_status_command: "{{ roadstead_cli + ['cluster', 'status', '--output=json'] + roadstead_admin_options }}"
 roadstead_peer_options:
   - --address={{ roadstead_own.address }}
@@ -47,6 +51,18 @@ roadstead_members: "{{ roadstead_witnesses | map(attribute='members') | flatten 
 roadstead_wanted_files: "{{ roadstead_wanted | dictsort | map('join', '=') | list }}"
 roadstead_present_files: "{{ roadstead_host.files | dictsort | map('join', '=') | list }}"
 roadstead_recorded_files: "{{ roadstead_host.record.files | default([]) }}"
+
+# A run that changes a host leaves its name there, and in the setup's history. Release 0.6 left only
+# checksums, with which `init --update` starts a history. It has none of certificates.
+roadstead_run: "{{ hostvars.localhost.roadstead_this_run }}"
+roadstead_marks: >-
+  {{ [roadstead_host.record.revision] if roadstead_host.record.revision is defined
+     else roadstead_recorded_files | intersect(roadstead_present_files) | reject('match', '(https|peer|registry)[.](pem|key)=')
+       | map('regex_replace', '.*=', '') | list }}
+roadstead_missed: "{{ roadstead_marks | difference(hostvars.localhost.roadstead_history) }}"
+# The files of the hosts that adopt.yml has neither taken nor been told to discard.
+roadstead_unresolved: "{{ roadstead_setup.differences | map('basename') | difference(roadstead_overwrite.split(',')) }}"
+roadstead_stamp: "{{ now(utc=true, fmt='%Y%m%dT%H%M%SZ') }}"
 
 # What the other hosts rely on while a node runs.
 roadstead_layout: >-
