@@ -378,8 +378,9 @@ In this directory, one playbook does that and steps 1 and 2, now and after every
      install -d {config_dir}
      install -g roadstead -m 640 * {config_dir}
      install -m 644 roadstead.service /etc/systemd/system
-     systemctl daemon-reload && systemctl enable --now roadstead
+     systemctl daemon-reload && systemctl enable --now roadstead roadstead-backup.timer
 2. {balancer} {host}, copy the files in haproxy/ to /etc/haproxy and restart HAProxy.
+   For IPv6, first add ROADSTEAD_IPV6=1 to /etc/default/haproxy.
 {proxies}3. Make clients trust ca/https-ca.pem, and log in. For Docker:
      sudo install -D -m 644 ca/https-ca.pem /etc/docker/certs.d/{registry}/ca.crt
      docker login {registry} --username {admin} --password-stdin < admin-password

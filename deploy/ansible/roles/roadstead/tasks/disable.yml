@@ -3,6 +3,12 @@
     name: "{{ item }}"
     state: stopped
     enabled: false
-  loop: [roadstead, roadstead-backup.timer]
+  loop: [roadstead-backup.timer, roadstead-backup, roadstead]
   register: roadstead_disabled
   failed_when: roadstead_disabled is failed and 'Could not find the requested service' not in roadstead_disabled.msg
+
+- name: Stop expecting backups
+  ansible.builtin.file:
+    path: /var/lib/roadstead-backup
+    state: absent
+  diff: false

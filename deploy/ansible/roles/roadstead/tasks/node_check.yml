@@ -36,7 +36,7 @@
         msg: "{{ ['The new files fail `roadstead config check`. No service was changed.'] + roadstead_check.stderr_lines }}"
 
     - name: Show the warnings of the configuration
-      when: roadstead_check.stderr != '' and roadstead_check.stderr not in roadstead_earlier
+      when: roadstead_restored is not defined and roadstead_check.stderr != '' and roadstead_check.stderr not in roadstead_earlier
       vars:
         roadstead_earlier: >-
           {{ ansible_play_hosts[:ansible_play_hosts.index(inventory_hostname)] | map('extract', hostvars)

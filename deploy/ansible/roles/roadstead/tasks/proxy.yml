@@ -12,10 +12,17 @@
       ansible.builtin.shell: '[ "$(getsebool haproxy_connect_any)" = "haproxy_connect_any --> on" ] || setsebool -P haproxy_connect_any on'
       changed_when: false
 
+    - name: Have HAProxy listen on IPv6 from its next start
+      ansible.builtin.shell: |
+        if [ -e /etc/sysconfig/haproxy ]; then file=/etc/sysconfig/haproxy; else file=/etc/default/haproxy; fi
+        [ ! -e /proc/net/if_inet6 ] || grep -qs ROADSTEAD_IPV6 $file || printf '\nROADSTEAD_IPV6=1\n' >>$file
+      changed_when: false
+
+    # Debian starts HAProxy when it installs it.
     - name: Start or reload HAProxy
       ansible.builtin.systemd:
         name: haproxy
-        state: reloaded
+        state: "{{ 'reloaded' if 'haproxy.cfg' in roadstead_host.files else 'restarted' }}"
         enabled: true
 
     # The certificate is for the registry's name. The request carries no credentials.
