@@ -16,7 +16,7 @@ const DENIED: &str = "END-OF-LIFE (critical)";
 fn rescan(registry: &Registry) -> u64 {
     cli(registry, "vulnerabilities scan app:clean").expect_exit(0);
     let scan = settled(registry, "app:clean");
-    scan["counts"]["critical"].as_u64().unwrap()
+    scan["counts"]["critical"].as_u64().expect("a count")
 }
 
 #[test]
