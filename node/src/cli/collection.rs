@@ -64,6 +64,7 @@ async fn show_status(mut node: Node, output: Output) -> Result<(), CliError> {
     let status = response.await.map_err(|error| node.failed(&error))?;
     let mut status = status.into_inner();
     leave_out_attachments(&node, &mut status).await;
+    super::in_use::warn_of_awaited(&node).await;
     let (mut document, mut shown) = (status_json(&status), &status);
     if let Some(leader) = &status.leader {
         document["leader"] = status_json(leader);

@@ -211,6 +211,34 @@ fn source_json(source: &Source) -> Value {
     })
 }
 
+/// Returns the state of a source for which automatic removal waits.
+fn fault(source: &Source) -> Option<&'static str> {
+    if source.is_silent {
+        Some("silent")
+    } else if source.reported_at_unix_ms == 0 {
+        Some("unreported")
+    } else {
+        (!source.unread.is_empty()).then_some("incomplete")
+    }
+}
+
+/// Names the sources for which automatic removal waits, and returns whether there are any.
+pub(super) async fn warn_of_awaited(node: &Node) -> bool {
+    let mut client = InUseClient::new(node.channel.clone());
+    let listed = client.list_sources(ListSourcesRequest {}).await;
+    let mut sources = listed.map(|it| it.into_inner().sources).unwrap_or_default();
+    sources.retain(|it| fault(it).is_some());
+    for Source { name, .. } in &sources {
+        let warning = format!(
+            "warning: until in-use source `{name}` sends a complete report, its repositories keep \
+             their untagged images and what retention moved to the trash. To stop waiting, run \
+             `roadstead in-use delete {name}`; its images then lose their protection"
+        );
+        super::write_line(io::stderr(), &warning);
+    }
+    !sources.is_empty()
+}
+
 fn table(sources: &[Source]) -> String {
     let mut table = Table::new(&[
         left("SOURCE"),
@@ -227,14 +255,7 @@ fn table(sources: &[Source]) -> String {
             source.repositories.join(","),
             source.images.to_string(),
             time(source.reported_at_unix_ms),
-            if source.is_silent {
-                "silent"
-            } else if !source.unread.is_empty() {
-                "incomplete"
-            } else {
-                "ok"
-            }
-            .to_owned(),
+            fault(source).unwrap_or("ok").to_owned(),
         ]);
     }
     table.to_string()

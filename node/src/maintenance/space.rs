@@ -79,7 +79,7 @@ pub(crate) fn consequences(request: FreeSpaceRequest) -> Vec<String> {
         false => "whatever was moved to the trash",
     };
     let mut effects = vec![
-        format!("{destroyed} that long ago can no longer be restored"),
+        format!("{destroyed} that long ago can no longer be restored, unless it may be in use"),
         "pulls in progress of deleted images may fail".to_owned(),
         "pushes in progress that rely on such content fail, and succeed when retried".to_owned(),
         format!(
@@ -88,8 +88,8 @@ pub(crate) fn consequences(request: FreeSpaceRequest) -> Vec<String> {
         ),
     ];
     if request.delete_untagged {
-        let effect = "untagged images can no longer be pulled by digest; a dry run does not count \
-                      their blobs";
+        let effect = "untagged images can no longer be pulled by digest, unless they may be in \
+                      use; a dry run does not count their blobs";
         effects.push(effect.to_owned());
     }
     effects

@@ -117,7 +117,7 @@ fn automatic_removal_waits_for_a_silent_source() {
     let [ours, theirs] = ["team/app", "other/app"].map(|name| registry.repository(name));
     let run = |line: &str| cli(&registry, line).expect_exit(0).stdout;
     let removed = push_signed(&ours, "removed", 10);
-    run("in-use bind prod --repository team/**");
+    assert!(run("in-use bind prod --repository team/**").contains("unreported"));
     assert_eq!(json(&registry, "retention run")["tags"], 0);
     report(&registry, "team/app:missing").expect_exit(0);
     run("retention run");
@@ -141,13 +141,21 @@ fn automatic_removal_waits_for_a_silent_source() {
         "{preview}"
     );
     assert_eq!(json(&registry, "retention run")["tags"], 1);
-    run("gc run --older-than 0s --delete-untagged --yes");
+    for line in [
+        "gc run --older-than 0s --delete-untagged --yes",
+        "gc status",
+    ] {
+        let output = cli(&registry, line).expect_exit(0);
+        assert!(output.stderr.contains("`roadstead in-use delete prod`"));
+        assert!(!output.stdout.contains("--delete-untagged"));
+    }
     assert_eq!(tags(&ours), json!(["deployed", "unused"]));
     ours.get_manifest(untagged.digest()).expect(200);
     assert_eq!(json(&registry, "trash list other/app")["total"], 0);
 
     run("in-use bind prod --silent-after 1h");
     report(&registry, "team/app:deployed team/app:removed").expect_exit(0);
+    assert_eq!(cli(&registry, "gc status").expect_exit(0).stderr, "");
     run("retention run");
     expect_signed(&ours, &removed, 10, 200);
     ours.get_manifest("deployed").expect(200);

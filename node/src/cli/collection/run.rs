@@ -16,7 +16,7 @@ use tonic::{Response, Status, Streaming};
 use super::{collected_text, progress_json, run_table};
 use crate::cli::format::{age, count, size};
 use crate::cli::remote::{CliError, Node, Output, print, print_event};
-use crate::cli::{progress, write_line};
+use crate::cli::{in_use, progress, write_line};
 use crate::maintenance::space::{self, Space};
 
 #[derive(Debug, Args)]
@@ -153,13 +153,14 @@ async fn report(
 ) -> Result<(), CliError> {
     // The run has succeeded even if this fails.
     let pending = pending(node).await;
+    let is_awaiting = in_use::warn_of_awaited(node).await;
     if output == Output::Json {
         let mut event = progress_json(last);
         event["waiting"] = pending.as_ref().map_or(Value::Null, pending_json);
         return print_event(&event);
     }
     let waiting = match pending {
-        Ok(pending) => pending_text(&pending, !frees_all && !last.keeps_versions),
+        Ok(pending) => pending_text(&pending, !frees_all && !last.keeps_versions, is_awaiting),
         Err(status) => format!("Cannot measure the remaining garbage: {}", status.code()),
     };
     print(&format!("{}\n{waiting}", run_table(last, is_dry)))
@@ -179,7 +180,7 @@ fn pending_json(pending: &PendingGarbage) -> Value {
     })
 }
 
-fn pending_text(pending: &PendingGarbage, can_free_more: bool) -> String {
+fn pending_text(pending: &PendingGarbage, can_free_more: bool, is_awaiting: bool) -> String {
     let space = Space::of(pending);
     let total = size(space.waiting_bytes());
     let mut lines = vec![format!("Waiting to be freed: {total}")];
@@ -190,9 +191,11 @@ fn pending_text(pending: &PendingGarbage, can_free_more: bool) -> String {
     }
     if pending.untagged_manifests > 0 {
         let manifests = count(pending.untagged_manifests, "untagged manifest");
-        lines.push(format!(
-            "  not counted: the blobs of {manifests} (gc.untagged, `--delete-untagged`)"
-        ));
+        let hint = match is_awaiting {
+            true => "",
+            false => " (gc.untagged, `--delete-untagged`)",
+        };
+        lines.push(format!("  not counted: the blobs of {manifests}{hint}"));
     }
     let forced = [pending.held, pending.delayed, pending.trash];
     if can_free_more && forced.iter().flatten().any(|sum| sum.objects > 0) {

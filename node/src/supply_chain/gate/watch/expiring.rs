@@ -110,7 +110,13 @@ impl Expiring {
         let key = format!("{project} {id} {end} {scope:.256}");
         let condition = found.add(&EXCEPTION_EXPIRING, CLUSTER, cause);
         (condition.key, condition.project) = (key.clone(), project.clone());
-        condition.remedy = condition.remedy.replace("ID", id);
+        condition.remedy = match self.exception.is_grace {
+            true => format!(
+                "find the images with `roadstead vulnerabilities search {id}`; rebuild them on a \
+                 supported release, or add an exception"
+            ),
+            false => condition.remedy.replace("ID", id),
+        };
 
         let texts = [
             ("id", id.clone()),
