@@ -144,6 +144,8 @@ struct Link {
     fresh_tags: Mutex<LruCache<String, (Instant, Lookup)>>,
     /// Whether the upstream is Roadstead, once that is known.
     has_gate: Mutex<Option<bool>>,
+    /// When the gate last failed to respond, unless it has responded since.
+    gate_failed: Mutex<Option<Instant>>,
     /// When this node last reported that a blob does not fit into a quota.
     quota_reported: Mutex<Option<Instant>>,
 }
@@ -180,6 +182,7 @@ impl Link {
             pending_tags: PendingTags::new(),
             fresh_tags: Mutex::new(LruCache::sparse(FRESH_TAGS_MAX)),
             has_gate: Mutex::new(None),
+            gate_failed: Mutex::new(None),
             quota_reported: Mutex::new(None),
         }
     }

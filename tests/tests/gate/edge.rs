@@ -1,12 +1,15 @@
 //! A pull-through cache in front of a gated registry.
 
+use std::time::{Duration, Instant};
+
+use roadstead_tests::proxy::{Fault, Proxy};
 use roadstead_tests::wait::LONG;
 use roadstead_tests::{Group, Registry, Setup};
 use serde_json::json;
 
 use super::fixture::*;
 use super::vulnerabilities::denying;
-use crate::mirror::scenario::{cache_of, has, note, pull, push_index, put, site, url};
+use crate::mirror::scenario::{cache_of, eventually, has, note, pull, push_index, put, site, url};
 
 const BLOCKED: &str = "at the upstream registry, the content is blocked: compromised release";
 
@@ -52,6 +55,29 @@ fn a_refusal_is_passed_on_and_outlasts_an_outage_and_a_restart() {
         has(&app, "v1", &index);
         pull(&app, &image);
     }
+}
+
+#[test]
+fn a_silent_upstream_delays_only_the_first_pull_by_digest() {
+    let upstream = site();
+    let images = ["a", "b", "c"].map(|it| put(&upstream.repository("app"), it, note(it)));
+    let proxy = Proxy::in_front_of(url(&upstream).trim_start_matches("http://"));
+    let edge = cache_of(&format!("http://{}", proxy.address()), "");
+    let app = edge.repository("app");
+    for image in &images {
+        has(&app, image.digest(), image);
+    }
+    proxy.inject(|_| Some(Fault::Stall(LONG)));
+    has(&app, images[0].digest(), &images[0]);
+    let started = Instant::now();
+    has(&app, images[1].digest(), &images[1]);
+    assert!(started.elapsed() < Duration::from_secs(4));
+
+    proxy.heal();
+    apply(&upstream, &blocking(images[2].digest()));
+    eventually("the refusal is passed on", || {
+        app.get_manifest(images[2].digest().as_str()).status == 403
+    });
 }
 
 #[test]

@@ -50,6 +50,10 @@ pub(super) const FLIGHTS_MAX: usize = 4_096;
 /// How long a request waits for the upstream before cached content is served instead.
 pub(super) const STALE_AFTER: Duration = Duration::from_secs(5);
 
+/// How long a cached manifest waits for an upstream's gate that has failed within [`OUTAGE_KEPT`].
+pub(super) const OUTAGE_WAIT: Duration = Duration::from_millis(200);
+pub(super) const OUTAGE_KEPT: Duration = Duration::from_mins(1);
+
 /// Tags whose last revalidation is remembered.
 pub(super) const FRESH_TAGS_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("not zero");
 

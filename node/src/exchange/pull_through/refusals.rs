@@ -13,7 +13,7 @@ use roadstead_proto::rpc::policy::RecordRefusal;
 use roadstead_proto::{Algorithm, Digest, Reference};
 use tokio::time::Instant;
 
-use super::limits::STALE_AFTER;
+use super::limits::{OUTAGE_KEPT, OUTAGE_WAIT, STALE_AFTER};
 use super::{CacheError, CachedRepository, Lookup};
 use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
@@ -49,9 +49,16 @@ impl CachedRepository {
                 this.ask_gate(&wanted, None).await?;
                 Ok(Lookup::Hit.into())
             };
-            let response = self.shared(format!("gate {name}@{digest}"), true, request);
+            let (mut waiter, failed) = (self.clone(), *lock(&self.link().gate_failed));
+            // The request continues, so its response ends the outage however late it is.
+            if known.is_none() && failed.is_some_and(|at| at.elapsed() < OUTAGE_KEPT) {
+                waiter.deadline = self.deadline.min(Instant::now() + OUTAGE_WAIT);
+            }
+            let response = waiter.shared(format!("gate {name}@{digest}"), true, request);
             if response.await?.lookup == Lookup::Hit {
                 return Ok(());
+            } else if Instant::now() >= self.deadline {
+                *lock(&self.link().gate_failed) = Some(Instant::now());
             }
         }
         // A request that timed out may have got as far as the file.
@@ -95,6 +102,9 @@ impl CachedRepository {
         let (client, name) = self.origin()?;
         let reference = Reference::Digest(digest.parse::<Digest>().map_err(RegistryError::from)?);
         let response = client.resolve(&name, &reference).await;
+        let is_outage =
+            matches!(&response, Err(it) if it.is_transient() && !matches!(it, Refused { .. }));
+        *lock(&self.link().gate_failed) = is_outage.then(Instant::now);
         let reason = match &response {
             Ok(head) => {
                 self.note_served(&reference, head);
