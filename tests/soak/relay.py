@@ -1,10 +1,13 @@
-"""A TCP relay that balances over servers, and can go down, or cut or delay connections."""
+"""A TCP relay that balances over servers, and can go down, throttle requests, or cut or delay connections."""
 
 import contextlib
 import functools
+import re
 import socket
 import threading
 import time
+
+SLOW_DOWN = b"HTTP/1.1 503 Slow Down\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
 
 
 def nobody(_connection):
@@ -22,6 +25,7 @@ class Relay:
         self._targets = targets
         self._refuses = nobody
         self._delays = nobody
+        self._throttled = None
         self._clients = set()
         self._listener = socket.create_server(address)
         threading.Thread(target=self._accept, daemon=True).start()
@@ -55,6 +59,15 @@ class Relay:
         finally:
             self._delays = nobody
 
+    @contextlib.contextmanager
+    def throttling(self, pattern):
+        """Responds with 503 to the requests whose first line begins with a match."""
+        self._throttled = re.compile(pattern.encode())
+        try:
+            yield
+        finally:
+            self._throttled = None
+
     def _accept(self):
         while True:
             client, _ = self._listener.accept()
@@ -83,6 +96,9 @@ class Relay:
         with contextlib.suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while (data := source.recv(65536)) and not self._refuses(source):
+                if (throttled := self._throttled) and throttled.match(data):
+                    source.sendall(SLOW_DOWN)
+                    break
                 if delay := self._delays(client):
                     time.sleep(delay)
                 if (limit := self.limit) is not None:

@@ -6,9 +6,10 @@ import time
 
 import doctor
 import writes
-from images import short
+from failure import require
+from images import sha256, short
 from ledger import Push
-from operations import operation, traffic
+from operations import SKIPPED, operation, traffic
 from operations.content import any_tag, new_image, target_at
 
 
@@ -83,4 +84,34 @@ def store_outage(world, rng):
             traffic(world, rng, 1)
             doctor.require_named(world, site, "store_unavailable")
     site.start()
+    world.ledger.changed.update(world.repositories(site))
+
+
+@operation("faults")
+def throttle_blob(world, rng):
+    """A throttled object is never taken for a damaged one."""
+    site, image = rng.choice(world.sites), world.ledger.images.image(rng)
+    if not writes.push(world, site, "local/app", image, any_tag(world, rng)):
+        return SKIPPED
+    digest = sha256(image.blobs[-1])
+    key = site.json("gc", "explain", digest)["blob"]["object_key"]
+    with site.store.throttling(f"(GET|HEAD) [^ ]*{key}"), world.impatient(site):
+        # The blob cache may have it.
+        for method in ("GET", "HEAD"):
+            response = site.client.request(method, f"/v2/local/app/blobs/{digest}")
+            require(response.status in (200, 503), f"{site.name} responds to {method} of a throttled blob with {response}")
+
+
+@operation("faults")
+def restart_on_unwritable_store(world, rng):
+    site, image = rng.choice(world.sites), world.ledger.images.image(rng)
+    if not writes.push(world, site, "local/app", image, any_tag(world, rng)):
+        return SKIPPED
+    node = victim(rng, site)
+    world.log(f"  restart {node.name} while its store refuses writes")
+    node.end(signal.SIGTERM)
+    with site.store.throttling("(PUT|POST|DELETE) /"):
+        site.start()
+        site.client.pull("local/app", image.digest)
+    doctor.require_ended(world, site, "store_unavailable")
     world.ledger.changed.update(world.repositories(site))

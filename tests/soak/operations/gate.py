@@ -1,7 +1,9 @@
 """The pull gate. Enforced rules cover only repositories outside the ledger, because a restore can revive them."""
 
+import itertools
 import time
 
+import credentials
 import doctor
 import verdicts
 from failure import require, until
@@ -15,6 +17,12 @@ from world import CACHE_PREFIX, World
 REPOSITORY = "gated/app"
 CACHED = f"{CACHE_PREFIX}/{REPOSITORY}"
 AGE_SECONDS = 5
+RUNTIMES = ("containerd/v2.1.4", "cri-o/1.34.0", "containers/5.36.0")
+PUBLIC_KEY = """-----BEGIN PUBLIC KEY-----
+MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAErT+G11mB+uzHyR01iVNQl6kQ1jGC
+8KaAwTrRvoXmTEGmdMqPSUDlRTKQcOhYVWxsnpaZ8kxgD0s2yj/LVZr6mA==
+-----END PUBLIC KEY-----
+"""
 STATUS_OF_RESULT = {"allowed": 200, "audited": 200, "waiting": 429, "refused": 403}
 
 
@@ -74,6 +82,45 @@ def block(world, rng):
     expect_everywhere(site, f"{kind}/{digest}", 403)
     set_rules(world, site, blocklist=[])
     require(site.client.pull(REPOSITORY, "blocked") == index.digest, f"{site.name} serves another image")
+
+
+@operation("gate")
+def deploy_as_pusher(world, rng):
+    """The account that has pushed a refused image does not get it through a container runtime."""
+    site, image = rng.choice(world.sites), world.ledger.images.image(rng)
+    former = world.ledger.books[site.name].policy.get("signatures", [])
+    set_rules(world, site, signatures=[{"repositories": ["gated/**"], "cosign": {"keys": [PUBLIC_KEY]}}])
+    push(site, image, "unsigned")
+    for reference, method in itertools.product(("unsigned", image.digest), ("HEAD", "GET")):
+        agent = {"User-Agent": rng.choice(RUNTIMES)}
+        response = site.client.request(method, f"/v2/{REPOSITORY}/manifests/{reference}", headers=agent)
+        require(response.status == 403, f"{site.name} responds to {method} of an unsigned image by {agent} with {response}")
+    set_rules(world, site, signatures=former)
+
+
+@operation("gate")
+def block_behind_edge(world, rng):
+    """One site caches the other, and keeps to its refusal during an outage."""
+    if "settings" not in world.features:
+        return SKIPPED
+    (site, edge), image = rng.sample(world.sites, 2), world.ledger.images.image(rng)
+    login = {"username": credentials.USER, "password": credentials.PASSWORD} if world.authorization else {}
+    world.apply_settings(edge, [{"kind": "Upstream", "name": "edge", "remoteurl": site.front.url, "namespaces": [], **login}])
+    push(site, image, "edge")
+    cached, references = f"edge/{REPOSITORY}", ("edge", image.digest)
+    edge.client.pull(cached, "edge")
+    set_rules(world, site, blocklist=[{"digest": image.digest, "repositories": ["gated/**"]}])
+    reference = rng.choice(references)
+    # Below feature level 7, each node must receive the refusal itself.
+    for _ in edge.nodes:
+        until(f"{edge.name} refuses a blocked image", lambda: edge.client.manifest(cached, reference).status == 403)
+    with site.front.down():
+        for it in references:
+            require(edge.client.manifest(cached, it).status == 403, f"{edge.name} serves a blocked image in an outage")
+    set_rules(world, site, blocklist=[])
+    until(f"{edge.name} serves the image again", lambda: edge.client.manifest(cached, reference).ok)
+    edge.admin("upstream", "delete", "edge")
+    edge.admin("repository", "delete", cached, "--purge", "--yes")
 
 
 @operation("gate")
