@@ -32,6 +32,7 @@ mod spare;
 mod stateless;
 mod store_outage;
 mod stores;
+mod takeover;
 mod unmounted;
 
 use std::io;

@@ -44,6 +44,12 @@ pub(super) const OWNER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a restore starts over because the archive grew before its writer was fenced.
 pub(super) const TAKEOVER_ATTEMPTS: usize = 3;
 
+/// How long a node without a data directory tries to write its marker before it serves pulls.
+pub(super) const MARKER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How often a node that has yet to take over the store checks that no other node has changed it.
+pub(super) const TAKEOVER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Delay before a failed automatic verification is repeated.
 pub(super) const VERIFY_RETRY_INTERVAL: Duration = Duration::from_secs(300);
 

@@ -27,7 +27,7 @@ use crate::config::limits::PROPOSAL_TIMEOUT;
 use crate::config::{Group, NodeConfig};
 use crate::exchange::import;
 use crate::http::StartupListener;
-use crate::maintenance::gc;
+use crate::maintenance::{archive, gc};
 
 /// Opens the store and the metadata, and waits until the cluster has a quorum. Returns `None` if a
 /// signal interrupts the wait.
@@ -120,9 +120,11 @@ async fn open_or_restore(
     metrics: Arc<Metrics>,
     closing: Closing,
 ) -> Result<(Stores, Metadata), Source> {
+    let mut takeover = None;
     if config.archive.is_only_copy {
-        Box::pin(stateless::restore(&config, &datadir)).await?;
+        takeover = Box::pin(stateless::restore(&config, &datadir)).await?;
     }
+    let lacks_marker = takeover.as_ref().is_some_and(|it| it.former != it.own);
     let existed = datadir.exists();
     let opened = Box::pin(open(
         &board,
@@ -131,6 +133,7 @@ async fn open_or_restore(
         group,
         metrics,
         &closing,
+        lacks_marker,
     ))
     .await;
     if let Err(bootstrap::BootstrapError::Open(roadstead_cluster::OpenError::Refused(_))) = &opened
@@ -140,9 +143,15 @@ async fn open_or_restore(
         // Fails if the node has metadata.
         let _ = std::fs::remove_dir(&datadir);
     }
-    let (stores, metadata) = opened?;
-    if config.archive.is_only_copy {
-        stateless::claim(metadata.clone(), Arc::clone(&stores.serving)).await?;
+    let (mut stores, metadata) = opened?;
+    if lacks_marker {
+        stores.takeover = takeover;
+    } else if config.archive.is_only_copy {
+        match stateless::claim(metadata.clone(), Arc::clone(&stores.serving)).await {
+            // The marker may fit into a store that has no room for the metadata.
+            Err(archive::Error::Store(_)) if takeover.is_some() => stores.takeover = takeover,
+            claimed => drop(claimed?),
+        }
     }
     Ok((stores, metadata))
 }
@@ -155,6 +164,7 @@ async fn open(
     group: Option<(Group, Bound)>,
     metrics: Arc<Metrics>,
     closing: &Closing,
+    lacks_marker: bool,
 ) -> Result<(Stores, Metadata), bootstrap::BootstrapError> {
     let is_member = group.is_some() && Metadata::has_joined(&datadir);
     let (mut stores, outage) = Stores::open(board, config, &datadir, is_member, metrics).await?;
@@ -190,6 +200,9 @@ async fn open(
     }
     let start = || async {
         stores.check(&metadata).await?;
+        if lacks_marker {
+            return bootstrap::start_node(&metadata, &metadata.settings().await?).await;
+        }
         let joined = match &outage {
             Some(outage) => outage.join_or_bootstrap(&metadata).await,
             None => bootstrap::join_or_bootstrap(&metadata, stores.serving.as_ref()).await,

@@ -7,12 +7,13 @@ use futures::StreamExt;
 use roadstead_proto::rpc::admin::BackupHead;
 use roadstead_storage::{BlobStore, Marker};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::bootstrap;
-use super::limits::{OWNER_POLL_INTERVAL, TAKEOVER_ATTEMPTS};
+use super::limits::{MARKER_TIMEOUT, OWNER_POLL_INTERVAL, TAKEOVER_ATTEMPTS};
 use super::restore::{self, BlobCheck, Carried, Plan, RestoreError};
 use super::scratch::Scratch;
+use super::takeover::Takeover;
 use crate::base::integrity::divergence;
 use crate::config::NodeConfig;
 use crate::maintenance::archive::limits::owner_timeout;
@@ -54,6 +55,7 @@ pub(crate) enum RecoveryError {
 pub(super) struct Restored {
     pub(super) head: BackupHead,
     pub(super) warnings: Vec<String>,
+    pub(super) takeover: Takeover,
 }
 
 /// The state of the registry that last used the store.
@@ -122,7 +124,7 @@ pub(super) async fn find_owner(
 }
 
 /// Restores the latest state into `datadir` at the start of a node without a data directory, and
-/// replaces `marker`, which fences the former owner.
+/// replaces `marker`, which fences the former owner, if the store accepts that.
 pub(super) async fn recover(
     config: &NodeConfig,
     store: &Arc<dyn BlobStore>,
@@ -148,14 +150,32 @@ pub(super) async fn recover(
             store,
             marker,
             takes_over: true,
+            writes_marker: false,
             blobs: BlobCheck::Skip,
             carried: Carried::default(),
             events: &events,
         };
         let pieces = recovered.pieces.map(Ok);
-        marker.incarnation = Box::pin(restore::install(&plan, &head, pieces)).await?;
-        if keep_if_latest(store.as_ref(), (recovered.timeline, head.index), datadir).await? {
-            return Ok(Restored { head, warnings });
+        let incarnation = Box::pin(restore::install(&plan, &head, pieces)).await?;
+        let mut takeover = Takeover {
+            store: Arc::clone(store),
+            former: marker,
+            own: Marker {
+                incarnation,
+                ..marker
+            },
+            end: (recovered.timeline, head.index),
+        };
+        // After a failure, the takeover repeats the write and reports its error.
+        if let Ok(Ok(())) = timeout(MARKER_TIMEOUT, store.write_marker(&takeover.own)).await {
+            (marker, takeover.former) = (takeover.own, takeover.own);
+        }
+        if keep_if_latest(store.as_ref(), takeover.end, datadir).await? {
+            return Ok(Restored {
+                head,
+                warnings,
+                takeover,
+            });
         }
     }
     Err(RestoreError::Overtaken.into())

@@ -211,6 +211,8 @@ pub(super) struct Plan<'a> {
     /// The marker to replace.
     pub(super) marker: Marker,
     pub(super) takes_over: bool,
+    /// Otherwise the caller replaces it.
+    pub(super) writes_marker: bool,
     pub(super) blobs: BlobCheck,
     pub(super) carried: Carried<'a>,
     pub(super) events: &'a mpsc::Sender<Event>,
@@ -296,7 +298,9 @@ pub(super) async fn install(
         return Err(RestoreError::Overtaken);
     }
     // Nothing so far is visible to other nodes. Writing the marker fences the previous incarnation.
-    store.write_marker(&fresh).await?;
+    if plan.writes_marker {
+        store.write_marker(&fresh).await?;
+    }
     fs::rename(partial, datadir).map_err(system(datadir))?;
     locked.sync_all().map_err(system(parent))?;
     Ok(incarnation)

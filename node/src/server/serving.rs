@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use roadstead_cluster::Metadata;
 use roadstead_storage::BlobStore;
 
@@ -15,6 +16,7 @@ use super::maintenance::{shorten_log, watch_store};
 use super::monitor::probes::Probe;
 use super::monitor::{Monitor, watch_backlogs, watch_backups};
 use super::stores::Stores;
+use super::takeover::Takeover;
 use super::{Environment, Stopped, spare, system_error};
 use crate::admin::{self, Administration};
 use crate::auth::Clients;
@@ -93,10 +95,11 @@ impl Serving {
                 .map(|_| environment.closing.new_arbiter())
                 .collect(),
         );
-        let guard = StoreGuard::new(metadata.clone(), Arc::clone(&store));
+        let mut guard = StoreGuard::new(metadata.clone(), Arc::clone(&store));
+        guard.former = stores.takeover.as_ref().map(|it| it.former);
         let space = watch_space(config, directories, &metadata, configured.pair.clone())?;
         // Start the archiver before the workers that wait for it.
-        let archiver = start_archiver(environment, &metadata, &store, &space);
+        let archiver = start_archiver(environment, &metadata, &store, &space, stores.takeover);
         runtime.spawn_boxed(ownership::watch(guard.clone()));
         let tools = Tools {
             metadata: metadata.clone(),
@@ -397,6 +400,7 @@ fn start_archiver(
     metadata: &Metadata,
     store: &Arc<dyn BlobStore>,
     space: &Space,
+    takeover: Option<Takeover>,
 ) -> Option<Archiver> {
     let config = environment.config.archive;
     if environment.config.storage.is_read_only && !config.is_enabled {
@@ -414,7 +418,14 @@ fn start_archiver(
             is_synchronous: config.is_synchronous,
             is_only_copy: config.is_only_copy,
         };
-        Archiver::start(context, environment.runtime.handle())
+        let takeover = takeover.map(|takeover| {
+            // Reads need not wait: the state is that of the archive, and of the configuration.
+            metadata
+                .archive()
+                .advance(metadata.applied_index().unwrap_or_default());
+            takeover.finish(context.clone()).boxed()
+        });
+        Archiver::start(context, takeover, environment.runtime.handle())
     })
 }
 

@@ -10,9 +10,10 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::limits::VERIFY_RETRY_INTERVAL;
+use super::limits::{TAKEOVER_CHECK_INTERVAL, VERIFY_RETRY_INTERVAL};
 use super::recovery::{self, Owner, RecoveryError};
 use super::restore::RestoreError;
+use super::takeover::Takeover;
 use crate::base::error::with_causes;
 use crate::base::integrity::disk_space::Space;
 use crate::base::integrity::marker::{StoreGuard, marker_of};
@@ -24,16 +25,19 @@ use crate::maintenance::verify::{Event, Kind, Verifier, VerifyOptions};
 
 /// Restores the archive into `datadir`, if that loses no acknowledged write. Does nothing on an
 /// unused store.
-pub(super) async fn restore(config: &NodeConfig, datadir: &Path) -> Result<(), RecoveryError> {
+pub(super) async fn restore(
+    config: &NodeConfig,
+    datadir: &Path,
+) -> Result<Option<Takeover>, RecoveryError> {
     let store = open_for_restore(config, false).await?;
     let Some(marker) = store.read_marker().await? else {
-        return Ok(());
+        return Ok(None);
     };
     match recovery::find_owner(store.as_ref(), marker).await? {
         Owner::Gone => {}
         Owner::Running => return Err(RecoveryError::SecondReplica),
         Owner::Unknown => return Err(RecoveryError::NeedsOperator),
-        Owner::NeverServed => return reset(store.as_ref()).await,
+        Owner::NeverServed => return reset(store.as_ref()).await.map(|()| None),
     }
     tracing::info!("restoring metadata from the object store");
     let restored = match recovery::recover(config, &store, marker, datadir).await {
@@ -44,7 +48,7 @@ pub(super) async fn restore(config: &NodeConfig, datadir: &Path) -> Result<(), R
         tracing::warn!(damage, "archive object is damaged; no data was lost");
     }
     tracing::info!(index = restored.head.index, "metadata restored");
-    Ok(())
+    Ok(Some(restored.takeover))
 }
 
 /// Removes the marker of a first start that was interrupted before it archived anything.
@@ -110,6 +114,10 @@ async fn load_restore_time(guard: &StoreGuard) -> Result<(), archive::Error> {
 
 /// Runs the verification that garbage collection waits for after a restore.
 pub(super) async fn verify(metadata: Metadata, verifier: Verifier, metrics: Arc<Metrics>) {
+    // The store may not have been taken over yet.
+    while metadata.archive().awaits_comparison() {
+        sleep(TAKEOVER_CHECK_INTERVAL).await;
+    }
     if let Err(error) = load_restore_time(verifier.guard()).await {
         let error = with_causes(&error);
         tracing::warn!(

@@ -10,6 +10,7 @@ use roadstead_storage::{BlobStore, Measured};
 use super::bootstrap::BootstrapError;
 use super::monitor::writes::Writes;
 use super::store_outage::{self, Outage};
+use super::takeover::Takeover;
 use super::{nfs, open_store};
 use crate::base::store;
 use crate::base::telemetry::{Metrics, traces};
@@ -27,6 +28,8 @@ pub(super) struct Stores {
     /// Why the main driver could not be opened. Only the metadata can tell whether the registry has
     /// left that store, or is leaving it.
     pub(super) failure: Option<roadstead_storage::Error>,
+    /// Set if a node without a data directory could not write to the store.
+    pub(super) takeover: Option<Takeover>,
 }
 
 impl Stores {
@@ -78,6 +81,7 @@ impl Stores {
             main,
             writes,
             failure,
+            takeover: None,
             configured: Configured {
                 location: store::location(driver),
                 pair,

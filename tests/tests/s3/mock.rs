@@ -16,7 +16,7 @@ const BUCKET: &str = "images";
 const ETAG: &str = "\"mock\"";
 
 pub(super) struct Mock {
-    address: String,
+    pub(super) address: String,
     bucket: Arc<Mutex<Bucket>>,
 }
 
@@ -89,6 +89,8 @@ pub(super) struct Bucket {
     pub(super) throttled: BTreeSet<String>,
     /// Every write gets this status and code.
     pub(super) write_error: Option<(u16, &'static str)>,
+    /// Spares the marker from `write_error`.
+    pub(super) accepts_marker: bool,
     /// The key of every `GET` of an object.
     pub(super) reads: Vec<String>,
     /// The connection breaks before a larger body of a response.
@@ -123,6 +125,7 @@ impl Bucket {
             return Response::error(403, "QuotaExceeded");
         }
         if let Some((status, code)) = self.write_error
+            && !(self.accepts_marker && request.url.path().ends_with("v1/cluster"))
             && !matches!(method, "GET" | "HEAD")
         {
             return Response::error(status, code);

@@ -18,6 +18,7 @@ use roadstead_storage::ObjectKey;
 use roadstead_storage::{BlobStore, Marker};
 use uuid::Uuid;
 
+use crate::base::conditions::service::ONLY_WRITES_FAIL;
 use crate::base::error::{RegistryError, with_causes};
 use crate::base::mutex::lock;
 
@@ -28,6 +29,8 @@ pub(crate) struct StoreGuard {
     store: Arc<dyn BlobStore>,
     alarm: Arc<Mutex<Alarm>>,
     restored_unix_ms: Arc<OnceLock<u64>>,
+    /// The marker that this node could not replace at startup.
+    pub(crate) former: Option<Marker>,
     /// The orphans that are the only intact copy of a blob. Each sweep or verification finds them again.
     pub(crate) spares: Arc<Mutex<BTreeMap<Digest, ObjectKey>>>,
     /// The reads of damaged blobs that are running or have found wrong bytes, by object key.
@@ -100,6 +103,7 @@ impl StoreGuard {
             spares: Arc::default(),
             retries: Arc::default(),
             restored_unix_ms: Arc::default(),
+            former: None,
         }
     }
 
@@ -143,6 +147,10 @@ impl StoreGuard {
                 }
                 alarm.map_or(Ok(settings), Err)
             }
+            Some(_) if found == self.former => Err(self.raise_alarm(
+                recheck,
+                format!("{ONLY_WRITES_FAIL}: this node cannot write its marker"),
+            )),
             Some(marker) => Err(self.raise_alarm(
                 recheck,
                 format!(

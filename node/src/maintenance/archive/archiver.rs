@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
@@ -31,9 +32,14 @@ pub(crate) struct Archiver {
 }
 
 impl Archiver {
-    pub(crate) fn start(context: Context, runtime: &Handle) -> Self {
+    /// Writes nothing until `takeover` has completed.
+    pub(crate) fn start(
+        context: Context,
+        takeover: Option<BoxFuture<'static, ()>>,
+        runtime: &Handle,
+    ) -> Self {
         context.metadata.archive().enable(context.is_synchronous);
-        let (stop, stopped) = oneshot::channel();
+        let (stop, mut stopped) = oneshot::channel();
         let fenced = CancellationToken::new();
         let stop_timeout = if context.is_synchronous {
             CLOSE_TIMEOUT + CLOSE_REPAIR_TIMEOUT
@@ -51,7 +57,16 @@ impl Archiver {
             checked: 0,
             runs: 0,
         };
-        let task = AbortOnDropHandle::new(runtime.spawn_boxed(worker.run(stopped, fenced.clone())));
+        let on_fence = fenced.clone();
+        let task = AbortOnDropHandle::new(runtime.spawn_boxed(async move {
+            if let Some(takeover) = takeover {
+                tokio::select! {
+                    () = takeover => {}
+                    _ = &mut stopped => return,
+                }
+            }
+            worker.run(stopped, on_fence).await;
+        }));
         Self {
             task,
             stop,

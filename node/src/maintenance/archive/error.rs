@@ -75,7 +75,7 @@ impl Error {
     }
 
     /// Returns where freeing space would help.
-    pub(super) fn full(&self) -> Option<Full> {
+    pub(crate) fn full(&self) -> Option<Full> {
         match self {
             Self::DiskFull(RegistryError::Short(disk)) if !disk.has_blobs => {
                 Some(Full::MetadataDisk)

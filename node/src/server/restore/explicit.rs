@@ -233,6 +233,7 @@ impl<'a> Session<'a> {
                 store: &self.store,
                 marker: self.marker,
                 takes_over,
+                writes_marker: true,
                 blobs: match preview.blobs.missing {
                     0 => BlobCheck::Skip,
                     _ => BlobCheck::Mark,
