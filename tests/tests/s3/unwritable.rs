@@ -30,8 +30,11 @@ fn check_restart(error: (u16, &'static str)) {
     wait_until_cleared(&interrupted.registry, "store_unavailable");
     interrupted.finish();
     app.push_blob(&vec![0; MULTIPART_BYTES]);
-    let bucket = store.bucket();
-    assert!(!bucket.objects.keys().any(|key| key.contains("probe")));
+    // Another writer may still be repeating the startup check.
+    eventually("the test object is removed", || {
+        let bucket = store.bucket();
+        !bucket.objects.keys().any(|key| key.contains("probe"))
+    });
 }
 
 #[test]
