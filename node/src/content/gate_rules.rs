@@ -10,7 +10,7 @@ mod rule;
 mod vulnerabilities;
 pub(crate) mod words;
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use lru::LruCache;
@@ -27,6 +27,16 @@ pub(crate) use self::vulnerabilities::{Exception, Vulnerabilities, excuse};
 use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
 
+/// The pull-through cache, which is in a higher layer.
+pub(crate) trait Upstreams: Send + Sync {
+    /// Returns the remembered refusal of an image, which continues a sentence about it.
+    fn refusal(
+        self: Arc<Self>,
+        repository: &RepositoryName,
+        digest: &str,
+    ) -> Result<Option<String>, RegistryError>;
+}
+
 /// Parses each document once per change.
 #[derive(Debug)]
 pub(crate) struct PullRules {
@@ -35,6 +45,7 @@ pub(crate) struct PullRules {
     global: ArcSwap<(u64, Rules)>,
     projects: Mutex<LruCache<String, (Arc<Entry>, Rules)>>,
     review: OnceLock<ReviewRules>,
+    pub(crate) upstreams: OnceLock<Weak<dyn Upstreams>>,
     pub(crate) counters: Counters,
 }
 
@@ -45,6 +56,7 @@ impl PullRules {
             global: ArcSwap::default(),
             projects: Mutex::new(LruCache::sparse(PROJECTS_CACHED)),
             review: OnceLock::new(),
+            upstreams: OnceLock::new(),
             counters: Counters::default(),
         }
     }
@@ -100,6 +112,16 @@ impl PullRules {
         }
         rules.retain(|rule| !rule.is_audit);
         Ok(rules)
+    }
+
+    /// See [`Upstreams::refusal`].
+    pub(crate) fn upstream_refusal(
+        &self,
+        repository: &RepositoryName,
+        digest: &str,
+    ) -> Result<Option<String>, RegistryError> {
+        let upstreams = self.upstreams.get().and_then(Weak::upgrade);
+        upstreams.map_or(Ok(None), |it| it.refusal(repository, digest))
     }
 
     fn global(&self) -> Result<Arc<(u64, Rules)>, RegistryError> {

@@ -272,6 +272,8 @@ impl Cache {
             config,
             transfers,
         });
+        let weak = Arc::downgrade(&state);
+        let _ = state.transfers.registry.pull_rules().upstreams.set(weak);
         if evicts {
             let metadata = state.transfers.metadata().clone();
             runtime.spawn_boxed(

@@ -8,8 +8,9 @@ use roadstead_proto::rpc::state::Caller;
 use roadstead_proto::{Reference, RepositoryName};
 
 use crate::auth::Principal;
-use crate::base::agent::Agent;
+use crate::base::agent::{Agent, Product};
 use crate::base::error::RegistryError;
+use crate::content::gate_rules::describe;
 use crate::content::registry::{Registry, StoredManifest};
 use crate::supply_chain::gate::{Gate, Pull, PullError};
 
@@ -56,9 +57,19 @@ impl Puller {
     pub(crate) async fn pull(&self, request: &PullRequest<'_>) -> Result<Pulled, PullError> {
         let (repository, reference) = (request.repository, request.reference);
         let manifest = match request.body_max {
-            Some(bytes) => self.registry.manifest(repository, reference, bytes).await?,
-            None => self.registry.stat_manifest(repository, reference).await?,
+            Some(bytes) => self.registry.manifest(repository, reference, bytes).await,
+            None => self.registry.stat_manifest(repository, reference).await,
         };
+        // A cache may still have what was blocked and then deleted. Other clients need the 404.
+        if let (Err(_), Reference::Digest(digest)) = (&manifest, reference)
+            && request.agent.product == Product::Cache
+            && self.registry.pull_rules().is_blocked(repository, digest)?
+        {
+            // The entry's reason may be about another repository.
+            let message = describe(repository, digest.as_str(), "is blocked");
+            return Err(RegistryError::denied(message).into());
+        }
+        let manifest = manifest?;
         let pull = Pull {
             repository,
             reference,

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::proxy::{Fault, Proxy};
 use roadstead_tests::wait::LONG;
 use roadstead_tests::{Group, Registry, Setup};
@@ -156,4 +157,70 @@ fn every_rule_of_the_upstream_reaches_an_anonymous_edge_but_a_lost_permission_do
     let app = edge.repository("app");
     has(&app, "v1", &image.manifest);
     has(&app, image.manifest.digest(), &image.manifest);
+}
+
+#[test]
+fn a_block_outlasts_the_deletion_of_its_image_and_shows_in_the_status() {
+    for (level, keeps_deleted) in [("6", "false"), ("7", "false"), ("7", "true")] {
+        let upstream = site();
+        let source = upstream.repository("app");
+        let [used, idle, good] = ["used", "idle", "good"].map(|it| put(&source, it, note(it)));
+        let proxy = format!(
+            "remoteurl: {}\nkeepdeleted: {keeps_deleted}",
+            url(&upstream)
+        );
+        let setup = Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", level);
+        let mut edge = Registry::start(setup.with("proxy", &proxy));
+        let app = edge.repository("app");
+        for (tag, manifest) in [("used", &used), ("idle", &idle), ("good", &good)] {
+            has(&app, tag, manifest);
+        }
+        report_in_use(&edge, &used);
+        for image in ["app:used", "app:idle"] {
+            let block = ["image", "block", image, "--reason", "compromised release"];
+            run_cli(&upstream, &block).expect_exit(0);
+        }
+        for image in ["app:used", "app:idle", "app:good"] {
+            run_cli(&upstream, &["image", "delete", image, "--yes"]).expect_exit(0);
+        }
+        source.get_manifest(idle.digest().as_str()).expect(404);
+        for reference in ["used", idle.digest().as_str()] {
+            denied(&app, reference, "upstream registry, the content is blocked");
+            let body = app.get_manifest(reference).body;
+            assert!(!String::from_utf8_lossy(&body).contains("compromised"));
+        }
+        has(&app, good.digest(), &good);
+
+        let shown = |edge: &Registry| run_cli(edge, &["image", "show", "app:used"]).stdout;
+        let refusal = "is refused by the upstream registry: the content is blocked";
+        assert!(shown(&edge).contains(refusal), "{}", shown(&edge));
+        let listed = run_cli(&edge, &["image", "list", "app"]).stdout;
+        assert_eq!(listed.matches("refused").count(), 2, "{listed}");
+        roadstead_tests::wait::until("doctor names the image", LONG, || {
+            let report = run_cli(&edge, &["doctor"]).stdout;
+            report
+                .contains("in use by prod, but cannot be pulled")
+                .then_some(())
+        });
+
+        edge.variable("REGISTRY_PROXY_LOCALREPOSITORIES", "[app]");
+        edge.restart();
+        has(&edge.repository("app"), "used", &used);
+        assert!(!shown(&edge).contains("refused"), "{}", shown(&edge));
+    }
+}
+
+#[test]
+fn a_wait_for_a_scan_is_not_remembered() {
+    let mut upstream = site();
+    let image = upstream.repository("app").push_image("v1", 1).manifest;
+    let edge = cache_of(&url(&upstream), "");
+    let app = edge.repository("app");
+    has(&app, "v1", &image);
+    apply(&upstream, &denying(json!({})));
+    app.get_manifest("v1").expect(503);
+    app.get_manifest(image.digest().as_str()).expect(503);
+    upstream.kill();
+    has(&app, "v1", &image);
+    has(&app, image.digest(), &image);
 }

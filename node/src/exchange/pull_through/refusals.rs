@@ -4,13 +4,14 @@
 //! takes a quorum and [`level::UPSTREAM_REFUSALS`].
 
 use std::path::PathBuf;
-use std::{fs, io};
+use std::sync::Arc;
+use std::{fs, io, iter};
 
 use roadstead_cluster::metadata::level;
 use roadstead_cluster::{read, scans};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::RecordRefusal;
-use roadstead_proto::{Algorithm, Digest, Reference};
+use roadstead_proto::{Algorithm, Digest, Reference, RepositoryName};
 use tokio::time::Instant;
 
 use super::limits::{OUTAGE_KEPT, OUTAGE_WAIT, STALE_AFTER};
@@ -20,9 +21,37 @@ use crate::base::mutex::lock;
 use crate::base::remote_registry::Error::Refused;
 use crate::base::remote_registry::Head;
 use crate::base::task::spawn_blocking;
+use crate::content::gate_rules::Upstreams;
 
 pub(super) fn denial(reason: &str) -> RegistryError {
     RegistryError::denied(format!("at the upstream registry, {reason}"))
+}
+
+impl Upstreams for super::State {
+    fn refusal(
+        self: Arc<Self>,
+        repository: &RepositoryName,
+        digest: &str,
+    ) -> Result<Option<String>, RegistryError> {
+        let Some(cached) = super::Cache(self).repository(repository) else {
+            return Ok(None);
+        };
+        let (registry, name) = (cached.registry(), repository.as_str());
+        let platforms = registry.read_local(|view| scans::platforms(view, name, digest))?;
+        for part in iter::once(digest).chain(platforms.iter().map(String::as_str)) {
+            let row = registry.read_rows(|view| read::manifest(view, name, part))?;
+            if let Some(reason) =
+                row.and_then(|it| cached.local_refusal(part).or(it.upstream_refusal))
+            {
+                let reason = format!("is refused by the upstream registry: {reason}");
+                return Ok(Some(match part == digest {
+                    true => reason,
+                    false => format!("includes {part}, which {reason}"),
+                }));
+            }
+        }
+        Ok(None)
+    }
 }
 
 impl CachedRepository {
@@ -68,7 +97,7 @@ impl CachedRepository {
 
     /// Returns whether the upstream has no gate, or served the manifest during this request or
     /// within `tagttl`.
-    fn is_admitted(&self, digest: &str) -> bool {
+    pub(super) fn is_admitted(&self, digest: &str) -> bool {
         if *lock(&self.link().has_gate) == Some(false) {
             return true;
         }
@@ -109,6 +138,10 @@ impl CachedRepository {
             Ok(head) => {
                 self.note_served(&reference, head);
                 None
+            }
+            // A wait for a scan says nothing about the image.
+            Err(error @ Refused { .. }) if !error.is_forbidden() => {
+                return Err(error.clone().into());
             }
             Err(Refused { reason, .. }) => Some(reason.as_str()),
             Err(error) if presumed.is_some() && !error.is_not_found() => presumed,

@@ -156,14 +156,22 @@ impl CachedRepository {
                 } else if client.confirms_absence(&name, &reference, None).await? {
                     return Ok(Lookup::Gone.into());
                 }
+                // A tag that stays is served as stale, although the gate can still be asked.
+                if !is_attachment_tag(tag.as_str())
+                    && !self.is_admitted(&stored.digest)
+                    && self.stored(&reference, 0).await?.is_some()
+                {
+                    Box::pin(self.ask_gate(&stored.digest, None)).await?;
+                }
                 Err(error.into())
             }
             (Err(Refused { status, reason }), Some(stored)) => {
                 // The tag may have moved, so the refusal need not be about a cached image.
                 let pending = lock(&tags.digests).pop(&self.tag_key(tag));
                 let pending = pending.map(|digest| digest.to_string());
+                let presumed = (status == 403).then_some(reason.as_str());
                 for digest in [stored.digest].into_iter().chain(pending) {
-                    let _ = Box::pin(self.ask_gate(&digest, Some(&reason))).await;
+                    let _ = Box::pin(self.ask_gate(&digest, presumed)).await;
                 }
                 Err(Refused { status, reason }.into())
             }

@@ -153,7 +153,33 @@ impl Gate {
     ) -> Result<Decision, RegistryError> {
         let rules = self.registry.pull_rules().matching(repository.as_str())?;
         let subject = Subject::new(repository, digest);
-        self.decision_under(&rules, &subject, reference).await
+        let decision = self.decision_under(&rules, &subject, reference).await?;
+        self.with_upstream(&subject, decision)
+    }
+
+    /// Adds the refusal that a cache remembers, which no policy of this registry can change.
+    fn with_upstream(
+        &self,
+        subject: &Subject<'_>,
+        mut decision: Decision,
+    ) -> Result<Decision, RegistryError> {
+        let rules = self.registry.pull_rules();
+        if let Some(reason) = rules.upstream_refusal(subject.repository, subject.digest)? {
+            let rule = "a cache refuses what its upstream's pull gate refuses";
+            decision.result = Admission::Refused;
+            decision.rules.push(rule.to_owned());
+            decision.violations.push(Breach {
+                check: "remote",
+                result: Outcome::Denied,
+                reason,
+                remedy: "Use another image, or pull this one again once the upstream serves it.",
+                platform: None,
+                manifest: None,
+                rule: rule.to_owned(),
+                project: None,
+            });
+        }
+        Ok(decision)
     }
 
     /// Like [`Self::decision`], without the rules that exempt an account. Each policy that has rules
@@ -175,7 +201,10 @@ impl Gate {
         })?;
         let (subject, mut decisions) = (Subject::new(repository, digest), Vec::new());
         for (project, rules) in policies {
-            let decision = self.decision_under(&rules, &subject, reference).await?;
+            let mut decision = self.decision_under(&rules, &subject, reference).await?;
+            if project.is_none() {
+                decision = self.with_upstream(&subject, decision)?;
+            }
             decisions.push((project, decision));
         }
         Ok(decisions)
@@ -210,7 +239,7 @@ impl Gate {
         let subject = Subject::new(repository, digest.as_str());
         let reference = Reference::Digest(digest.clone());
         let decision = self.decision_under(&rules, &subject, &reference).await?;
-        Ok(decision.why_stopped())
+        Ok(self.with_upstream(&subject, decision)?.why_stopped())
     }
 
     /// Returns whether an enforced rule refuses a stored image for want of a trusted signature.

@@ -45,26 +45,24 @@ impl Gate {
         let rules = self.registry.pull_rules().enforced()?;
         let (mut found, mut notices) = (Found::default(), Vec::new());
         let mut failure = None;
-        if !rules.is_empty() {
-            let registry = self.registry.clone();
-            let search = move || {
-                registry.read_local(|view| {
-                    let exceptions = expiring::search(view, &rules, unix_ms())?;
-                    Ok((exceptions, refused::in_use(view, &rules)?))
-                })
-            };
-            let (exceptions, in_use) = spawn_blocking(search).await??;
-            for exception in exceptions {
-                notices.push(exception.report(&mut found));
+        let registry = self.registry.clone();
+        let search = move || {
+            registry.read_local(|view| {
+                let exceptions = expiring::search(view, &rules, unix_ms())?;
+                Ok((exceptions, refused::in_use(view)?))
+            })
+        };
+        let (exceptions, in_use) = spawn_blocking(search).await??;
+        for exception in exceptions {
+            notices.push(exception.report(&mut found));
+        }
+        for image in in_use {
+            // One image whose signature cannot be read must not hide the others.
+            match Box::pin(image.report(self, &mut found)).await {
+                Ok(notice) => notices.extend(notice),
+                Err(error) => failure = Some(error),
             }
-            for image in in_use {
-                // One image whose signature cannot be read must not hide the others.
-                match Box::pin(image.report(self, &mut found)).await {
-                    Ok(notice) => notices.extend(notice),
-                    Err(error) => failure = Some(error),
-                }
-                tokio::task::coop::consume_budget().await;
-            }
+            tokio::task::coop::consume_budget().await;
         }
         *work = started.elapsed();
         conditions::raise(metadata.board(), NAME, found);

@@ -1,7 +1,6 @@
 //! Finds the images that are in use, and that the gate refuses.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys, notices};
@@ -13,7 +12,6 @@ use super::some_of;
 use crate::base::conditions::catalog::IN_USE_REFUSED;
 use crate::base::conditions::{CLUSTER, Found};
 use crate::base::error::RegistryError;
-use crate::content::gate_rules::Rule;
 use crate::supply_chain::gate::{Admission, Gate};
 
 /// The workloads of each source, and whether each names the image's repository. A project must not
@@ -47,8 +45,8 @@ fn is_pulled_from(image: &InUseImage, repository: &str) -> bool {
     names.is_empty() || names.contains(repository)
 }
 
-/// Returns the stored images in use to which a rule may apply. An index stands for its platforms.
-pub(super) fn in_use(view: &dyn View, rules: &[Arc<Rule>]) -> Result<Vec<InUse>, Fault> {
+/// Returns the stored images in use. An index stands for its platforms.
+pub(super) fn in_use(view: &dyn View) -> Result<Vec<InUse>, Fault> {
     let mut used = BTreeMap::<_, Users>::new();
     for (name, source) in in_use::sources(view)? {
         let mut images = Vec::new();
@@ -56,10 +54,7 @@ pub(super) fn in_use(view: &dyn View, rules: &[Arc<Rule>]) -> Result<Vec<InUse>,
         for (digest, image) in images {
             for key in view.keys(&keys::holders_of_manifest(&digest), &[], usize::MAX)? {
                 let repository = keys::last_part(&key);
-                if in_use::covers(&source, &repository)
-                    && is_pulled_from(&image, &repository)
-                    && rules.iter().any(|rule| rule.covers(&repository))
-                {
+                if in_use::covers(&source, &repository) && is_pulled_from(&image, &repository) {
                     let own = image.by_repository.get(&repository).map(|it| &it.names);
                     let own = own.filter(|names| !names.is_empty());
                     let names = own.unwrap_or(&image.workloads).iter();
@@ -99,6 +94,12 @@ impl InUse {
         found: &mut Found,
     ) -> Result<Option<(String, Notice)>, RegistryError> {
         let repository: RepositoryName = self.repository.parse()?;
+        let rules = gate.registry.pull_rules();
+        if !gate.has_enforced_rule(&repository)?
+            && rules.upstream_refusal(&repository, &self.digest)?.is_none()
+        {
+            return Ok(None);
+        }
         let reference = Reference::Digest(self.digest.parse()?);
         let decision = gate.decision(&repository, &reference, &self.digest).await?;
         // The registry's policy comes first, because a project's condition fails no check.
