@@ -319,7 +319,7 @@ fuzz: ## Fuzz the parsers with seeded mutations (CASES=50000 per parser, SEED=n,
 		$(cargo_test) --lib -- fuzz_$(ONLY)
 
 # tests/fuzz/instrument adds coverage counters to these packages. All others are reused as compiled.
-instrumented := roadstead roadstead-cluster roadstead-fuzz roadstead-proto roadstead-storage coset saphyr-parser
+instrumented := roadstead roadstead-cluster roadstead-fuzz roadstead-proto roadstead-storage coset granit-parser serde-saphyr
 fuzz-guided: ## Fuzz the parsers with libFuzzer (SECONDS=60 per parser, JOBS, ONLY=names)
 	@deploy/setup build
 	RUSTC_WRAPPER="$(CURDIR)/tests/fuzz/instrument" $(cargo) build $(selection) --bin parsers \

@@ -73,7 +73,7 @@ use crate::auth::enforcement;
 use crate::base::error::with_causes;
 use crate::base::format;
 use crate::config::{
-    ConfigError, DataDirectory, LoadedConfig, NodeConfig, UnknownKeys, policy_document,
+    ConfigError, DataDirectory, FileKind, LoadedConfig, NodeConfig, UnknownKeys, policy_document,
 };
 use crate::content::registry::Policy;
 use crate::exchange::notifications::Endpoints;
@@ -99,7 +99,7 @@ enum Command {
     },
     /// Write a secure setup for this machine, one server or a cluster.
     Init(init::Arguments),
-    /// Validate configuration.
+    /// Validate configuration, and print the schemas of files.
     Config {
         #[command(subcommand)]
         command: ConfigCommand,
@@ -214,6 +214,12 @@ enum ConfigCommand {
         /// Configuration file. If omitted, only the environment is checked.
         config: Option<PathBuf>,
     },
+    /// Print the JSON Schema of a kind of file, with which an editor completes and checks its keys.
+    Schema {
+        /// The kind of file.
+        #[arg(value_enum, default_value_t = FileKind::Config)]
+        kind: FileKind,
+    },
 }
 
 /// Runs the program with the given arguments, of which the first is the program name.
@@ -244,6 +250,9 @@ fn dispatch(arguments: Vec<OsString>) -> ExitCode {
         Command::Config {
             command: ConfigCommand::Check { config },
         } => check(config),
+        Command::Config {
+            command: ConfigCommand::Schema { kind },
+        } => write_line(io::stdout(), &format!("{:#}", kind.json_schema())),
         Command::Login(arguments) => remote::run(login::login(arguments)),
         Command::Whoami(options) => remote::run(login::show(&options)),
         Command::Logout(arguments) => remote::run(login::logout(arguments)),

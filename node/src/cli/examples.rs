@@ -33,6 +33,7 @@ group delete developers
 group add-member developers carol
 group remove-member developers carol
 config check /etc/roadstead/config.yml
+config schema policy
 cluster status --watch
 cluster add node4.example.com:7400
 cluster join node1.example.com:7400 --address node4.example.com:7400 --ca ca.pem --certificate operator.pem --key operator.key

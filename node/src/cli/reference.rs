@@ -18,7 +18,10 @@ A [sick node](../guides/health.md#sick-nodes) leaves its clients to the healthy 
 const CONFIGURATION: &str = "\
 `roadstead serve config.yml` reads CNCF Distribution's configuration format.
 `REGISTRY_CONFIGURATION_PATH` names the file if the argument is omitted.
-`roadstead config check` reports every invalid, unknown or unsupported key.
+`roadstead config check` names the line of an invalid, unknown or unsupported key.
+
+An editor with a YAML language server can complete and check keys. Save the output of `roadstead config schema` beside the file, and
+begin the file with `# yaml-language-server: $schema=config.schema.json`. The command also prints the schemas of `policy`, `resources` and `setup`.
 
 - Environment variables override the file. Their values are YAML, except that a string without quotes is literal. `N` is a list index from 0.
   Append a name to set one entry of a map. Unknown variables cause a warning.

@@ -1,217 +1,178 @@
-//! The section `auth`: how clients authenticate.
+//! The section `auth`: how clients authenticate. Its modules also have the section `access`.
+
+pub(super) mod access;
+mod ldap;
+mod oidc;
+pub(crate) mod pbkdf2;
+pub(crate) mod projects;
+pub(super) mod roles;
+pub(crate) mod sign_in;
 
 use std::path::PathBuf;
 
 use jsonwebtoken::Algorithm;
+use schemars::JsonSchema;
+use serde::Deserialize;
 
-use super::reader::{Section, expected};
-use super::schema::{Key, Shape};
-use super::sign_in::{SignIn, ldap, oidc};
+use self::sign_in::SignIn;
+use super::reading::tree::Node;
+use super::reading::{As, Place, form};
+use super::values::Line;
 
-/// The keys of `auth`.
-pub(super) const KEYS: &[Key] = &[
-    Key::section("htpasswd", HTPASSWD),
-    Key::section("token", TOKEN),
-    Key::section("silly", SILLY),
-    Key::new(
-        "none",
-        Shape::Any,
-        "Serve everyone without a login, even if the registry has required one.",
-    ),
-    Key::section("ldap", ldap::KEYS),
-    Key::section("oidc", oidc::KEYS),
-    Key::list("workloads", &Shape::Section(oidc::WORKLOAD_KEYS)),
-    Key::duration("sessionlifetime", "Lifetime of a browser session.").default("12h"),
-    Key::duration(
-        "personaltokenlifetime",
-        "Longest lifetime of a new personal token.",
-    )
-    .default("2160h"),
-];
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("has_short_form" = true))]
+pub(super) struct AuthKeys {
+    htpasswd: Option<Htpasswd>,
+    token: Option<TokenServer>,
+    silly: Option<Silly>,
+    #[serde(rename = "..sign_in")]
+    sign_in: SignIn,
+}
 
-const HTPASSWD: &[Key] = &[
-    Key::string("realm", "Realm of the Basic challenge. Required."),
-    Key::string(
-        "path",
-        "File of bcrypt entries, reloaded on change. Required.",
-    ),
-];
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("need" = "name"))]
+struct Htpasswd {
+    /// Realm of the Basic challenge.
+    #[serde(with = "As::<Line>")]
+    realm: String,
+    /// File of bcrypt entries, reloaded on change.
+    #[serde(with = "As::<Line>")]
+    path: String,
+}
 
-const TOKEN: &[Key] = &[
-    Key::string("realm", "URL of the token server. Required."),
-    Key::string("service", "Expected `aud` claim. Required."),
-    Key::string("issuer", "Expected `iss` claim. Required."),
-    Key::string(
-        "rootcertbundle",
-        "PEM file of trusted certificates, reloaded on change.",
-    ),
-    Key::string("jwks", "JSON Web Key Set file, reloaded on change."),
-    Key::boolean("autoredirect", "Build the realm from the request's host.").default("false"),
-    Key::string("autoredirectpath", "Path of the realm with `autoredirect`.")
-        .default("/auth/token"),
-    Key::strings("signingalgorithms", "Accepted JWS algorithms.").default("all that fit the key"),
-];
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("need" = "name"))]
+struct Silly {
+    /// Realm of the challenge. This backend accepts any credentials.
+    #[serde(with = "As::<Line>")]
+    realm: String,
+    /// Service of the challenge.
+    #[serde(with = "As::<Line>")]
+    service: String,
+}
 
-const SILLY: &[Key] = &[
-    Key::string(
-        "realm",
-        "Realm of the challenge. Required. This backend accepts any credentials.",
-    ),
-    Key::string("service", "Service of the challenge. Required."),
-];
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[schemars(extend("need" = "name"))]
+pub(crate) struct TokenServer {
+    /// URL of the token server.
+    #[serde(with = "As::<Line>")]
+    pub(crate) realm: String,
+    /// Expected `aud` claim.
+    #[serde(with = "As::<Line>")]
+    pub(crate) service: String,
+    /// Expected `iss` claim.
+    #[serde(with = "As::<Line>")]
+    pub(crate) issuer: String,
+    /// PEM file of trusted certificates, reloaded on change.
+    #[serde(rename = "rootcertbundle")]
+    pub(crate) root_bundle: Option<PathBuf>,
+    /// JSON Web Key Set file, reloaded on change.
+    pub(crate) jwks: Option<PathBuf>,
+    #[serde(rename = "..redirect", with = "As::<RedirectPath>")]
+    pub(crate) redirect_path: Option<String>,
+    /// Accepted JWS algorithms.
+    #[serde(rename = "signingalgorithms", with = "As::<KnownAlgorithms>")]
+    #[schemars(extend("otherwise" = "all that fit the key"))]
+    pub(crate) algorithms: Vec<Algorithm>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Redirect {
+    /// Build the realm from the request's host.
+    autoredirect: bool,
+    /// Path of the realm with `autoredirect`.
+    #[serde(with = "As::<Line>")]
+    #[schemars(extend("default" = "/auth/token"))]
+    autoredirectpath: String,
+}
+
+form!(RedirectPath: Redirect => Option<String>, |keys| {
+    Ok(keys.autoredirect.then(|| format!("/{}", keys.autoredirectpath.trim_start_matches('/'))))
+});
+
+form!(
+    /// [`TokenServer::check`] reports the others.
+    KnownAlgorithms: Vec<String> => Vec<Algorithm>,
+    |names| Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
+);
 
 /// The authentication backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Auth {
-    /// No backend.
     None,
-    /// `auth.htpasswd`: passwords from a file.
+    /// Passwords from a file.
     Htpasswd {
-        /// The realm of the challenge.
         realm: String,
-        /// The file.
         path: PathBuf,
     },
-    /// `auth.token`: tokens from an external server.
+    /// Tokens from an external server.
     Token(TokenServer),
-    /// `auth.silly`: any `Authorization` header is accepted.
+    /// Any `Authorization` header is accepted.
     Silly {
-        /// The realm of the challenge.
         realm: String,
-        /// The service of the challenge.
         service: String,
     },
 }
 
-/// The settings of `auth.token`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TokenServer {
-    pub(crate) realm: String,
-    pub(crate) service: String,
-    pub(crate) issuer: String,
-    pub(crate) root_bundle: Option<PathBuf>,
-    pub(crate) jwks: Option<PathBuf>,
-    /// Set if `autoredirect` is enabled.
-    pub(crate) redirect_path: Option<String>,
-    /// Empty allows all.
-    pub(crate) algorithms: Vec<Algorithm>,
-}
-
-impl Auth {
-    pub(super) fn read(root: &mut Section<'_>) -> (Self, SignIn) {
-        let is_empty = root
-            .entry("auth")
-            .is_some_and(|entry| is_empty(&entry.node));
-        let has_rules = root.entry("access").is_some();
-        let mut auth = root.section("auth");
-        let names = ["htpasswd", "token", "silly", "none"].into_iter();
-        let chosen: Vec<_> = names.filter(|name| auth.entry(name).is_some()).collect();
-        let (report, origin) = (auth.report(), auth.origin().clone());
-        if is_empty && !has_rules {
-            report.warn(&origin, "auth is empty, so anyone can pull and push; configure a backend or set `auth: none`");
+impl AuthKeys {
+    pub(super) fn finish(self, at: &Place<'_>, has_rules: bool) -> (Auth, SignIn) {
+        if at.node.is_some_and(Node::is_empty) && !has_rules {
+            let advice = "configure a backend or set `auth: none`";
+            at.note(
+                "",
+                format!("is empty, so anyone can pull and push; {advice}"),
+            );
         }
-        let backend = match chosen[..] {
-            [] | ["none"] => Self::None,
-            ["htpasswd"] => {
-                let mut section = auth.section("htpasswd");
-                Self::Htpasswd {
-                    realm: required(&mut section, "realm", "registry"),
-                    path: required(&mut section, "path", "/etc/roadstead/htpasswd").into(),
-                }
+        let mut chosen = vec!["htpasswd", "token", "silly", "none"];
+        chosen.retain(|name| at.is_written(name));
+        if chosen.len() > 1 {
+            at.refuse(
+                "",
+                format!("has several backends ({}); keep one", chosen.join(", ")),
+            );
+        }
+        self.sign_in.check(at, has_rules);
+        let backend = match (self.htpasswd, self.token, self.silly) {
+            (Some(Htpasswd { realm, path }), ..) => Auth::Htpasswd {
+                realm,
+                path: path.into(),
+            },
+            (_, Some(server), _) => {
+                server.check(&at.at("token"));
+                Auth::Token(server)
             }
-            ["token"] => Self::Token(token_server(&mut auth.section("token"))),
-            ["silly"] => {
-                report.warn(
-                    &origin,
-                    "auth.silly accepts any credentials; use it only for development",
+            (.., Some(Silly { realm, service })) => {
+                at.note(
+                    "silly",
+                    "accepts any credentials; use it only for development",
                 );
-                let mut section = auth.section("silly");
-                Self::Silly {
-                    realm: required(&mut section, "realm", "registry"),
-                    service: required(&mut section, "service", "registry"),
-                }
+                Auth::Silly { realm, service }
             }
-            _ => {
-                report.error(
-                    &origin,
-                    format!(
-                        "auth has several backends ({}); keep one",
-                        chosen.join(", ")
-                    ),
-                );
-                Self::None
-            }
+            (None, None, None) => Auth::None,
         };
-        (backend, SignIn::read(&mut auth, has_rules))
+        (backend, self.sign_in)
     }
 }
 
-fn is_empty(node: &super::Node) -> bool {
-    node.is_null() || matches!(&node.value, super::Value::Map(map) if map.iter().next().is_none())
-}
-
-fn required(section: &mut Section<'_>, key: &'static str, example: &'static str) -> String {
-    let wanted = expected("one line of text", example);
-    if section.node(key).is_none() {
-        section.missing(key, wanted);
-    }
-    section.parsed(key, wanted, line).unwrap_or_default()
-}
-
-fn line(text: &str) -> Option<String> {
-    (!text.contains(char::is_control)).then(|| text.to_owned())
-}
-
-fn token_server(section: &mut Section<'_>) -> TokenServer {
-    let wanted = expected(
-        "a path in rootcertbundle or jwks",
-        "/etc/roadstead/token.pem",
-    );
-    let root_bundle = section.string("rootcertbundle", wanted).map(PathBuf::from);
-    let jwks = section.string("jwks", wanted).map(PathBuf::from);
-    if root_bundle.is_none() && jwks.is_none() {
-        section.missing("rootcertbundle", wanted);
-    }
-    let path = section.parsed("autoredirectpath", expected("a path", "/auth/token"), line);
-    let path = path
-        .as_deref()
-        .unwrap_or("/auth/token")
-        .trim_start_matches('/');
-    TokenServer {
-        realm: required(section, "realm", "https://auth.example.com/token"),
-        service: required(section, "service", "registry.example.com"),
-        issuer: required(section, "issuer", "auth.example.com"),
-        root_bundle,
-        jwks,
-        redirect_path: section
-            .boolean("autoredirect", false)
-            .then(|| format!("/{path}")),
-        algorithms: algorithms(section),
-    }
-}
-
-fn algorithms(section: &mut Section<'_>) -> Vec<Algorithm> {
-    let names = section.strings(
-        "signingalgorithms",
-        expected("a list of JWS algorithms", "[RS256]"),
-    );
-    let algorithms: Vec<_> = names.iter().filter_map(|name| name.parse().ok()).collect();
-    for name in names
-        .iter()
-        .filter(|name| name.parse::<Algorithm>().is_err())
-    {
-        let message = format!(
-            "auth.token.signingalgorithms: {name:?} is not supported; use EdDSA, ES256, ES384, or \
-             RS, PS or HS with 256, 384 or 512"
-        );
-        // Distribution's example configuration lists it among all the others.
-        if name == "ES512" && !algorithms.is_empty() {
-            section.report().warn(section.origin(), message);
-        } else {
-            section.report().error(section.origin(), message);
+impl TokenServer {
+    fn check(&self, at: &Place<'_>) {
+        if self.root_bundle.is_none() && self.jwks.is_none() {
+            at.refuse("rootcertbundle", "is missing; set it or jwks");
+        }
+        for item in at.items("signingalgorithms") {
+            let name = item.node.and_then(Node::text).unwrap_or_default();
+            let message = format!(
+                "auth.token.signingalgorithms: {name:?} is not supported; use EdDSA, ES256, ES384, \
+                 or RS, PS or HS with 256, 384 or 512"
+            );
+            match name.parse::<Algorithm>() {
+                Ok(_) => {}
+                // Distribution's example configuration lists it among all the others.
+                Err(_) if name == "ES512" && !self.algorithms.is_empty() => item.warn(message),
+                Err(_) => item.error(message),
+            }
         }
     }
-    algorithms
 }
 
 /// Returns whether an unknown variable was probably meant to restrict access, in which case

@@ -4,14 +4,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
 use roadstead_proto::{Algorithm, Digest};
 
-use super::error::Report;
+use super::distribution::environment;
 use super::limits::SETTING_SHOWN_BYTES_MAX;
-use super::schema::{Key, Shape, Support};
-use super::tree::{Kind, Node, Scalar, Value};
-use super::{ROOT, duration, environment, size};
+use super::reading::schema::{Key, Shape, Type};
+use super::reading::tree::{Kind, Node, Scalar, Value, join, last_key};
+use super::reading::{Report, yaml};
+use super::values::{duration, size};
 
 /// The keys that follow the file without a signal. Each is compared as a whole.
 pub(crate) const ACCESS_KEYS: [&str; 4] = [
@@ -115,14 +117,14 @@ struct Setting {
 impl FlatKeys {
     pub(super) fn of(root: &Node) -> Self {
         let mut settings = Self::default();
-        settings.add("", root, &ROOT, None);
+        settings.add("", root, super::keys());
         settings
     }
 
     /// Reads a file that is being reloaded, without validating it.
     pub(crate) fn of_file(contents: &[u8], variables: &[(String, String)]) -> Self {
         let report = Report::new(None);
-        let Some(mut root) = super::parse_bytes(contents.to_vec(), &report) else {
+        let Some(mut root) = yaml::parse_bytes(contents, &report) else {
             return Self::default();
         };
         environment::overlay(&mut root, variables.iter().cloned(), &report);
@@ -174,39 +176,37 @@ impl FlatKeys {
         self.0.get(key).map(|setting| &setting.digest)
     }
 
-    fn add(&mut self, path: &str, node: &Node, shape: &Shape, default: Option<&str>) {
-        match (&node.value, shape) {
+    fn add(&mut self, path: &str, node: &Node, key: &Key) {
+        match (&node.value, &key.shape) {
             (Value::Null, _) => {}
-            (Value::Map(map), Shape::Section(keys)) if !ACCESS_KEYS.contains(&path) => {
-                for key in keys.iter().filter(|key| key.support == Support::Read) {
-                    if let Some(entry) = map.get(key.name) {
-                        self.add_key(path, key, &entry.node);
+            _ if ACCESS_KEYS.contains(&path) => self.insert(path, &flatten(node), false),
+            (Value::Map(map), Shape::Section(_)) => {
+                for (name, key) in key.read_keys() {
+                    if let Some(node) = map.get(name) {
+                        self.add(&join(path, name), node, key);
                     }
                 }
             }
-            (Value::List(items), Shape::List(item @ Shape::Section(_)))
-                if !ACCESS_KEYS.contains(&path) =>
-            {
+            (Value::List(items), Shape::List(item)) if matches!(item.shape, Shape::Section(_)) => {
                 for (index, node) in items.iter().enumerate() {
-                    self.add(&format!("{path}[{index}]"), node, item, None);
+                    self.add(&format!("{path}[{index}]"), node, item);
                 }
             }
             (Value::Scalar(scalar), Shape::Value(kind)) => {
-                let typed = canonical(kind, &scalar.text);
-                let default = default.map(|text| canonical(kind, text).unwrap_or(text.to_owned()));
+                let typed = canonical(*kind, &scalar.text);
+                let default = key.fixed_default();
+                let default = default.map(|text| canonical(*kind, &text).unwrap_or(text));
                 let text = typed.as_ref().unwrap_or(&scalar.text);
                 if default.as_ref() != Some(text) {
-                    self.insert(path, text, typed.is_some() || is_shown(path));
+                    self.insert(
+                        path,
+                        text,
+                        typed.is_some() || SHOWN.contains(&last_key(path)),
+                    );
                 }
             }
             _ => self.insert(path, &flatten(node), false),
         }
-    }
-
-    fn add_key(&mut self, section: &str, key: &Key, node: &Node) {
-        let dot = if section.is_empty() { "" } else { "." };
-        let path = format!("{section}{dot}{}", key.name);
-        self.add(&path, node, &key.shape, key.literal_default());
     }
 
     fn insert(&mut self, path: &str, text: &str, is_shown: bool) {
@@ -231,25 +231,21 @@ pub(crate) fn needs_restart(key: &str) -> bool {
     !RELOADED.contains(&key) && !FIRST_START_KEYS.contains(&key)
 }
 
-fn is_shown(path: &str) -> bool {
-    SHOWN.contains(&path.rsplit('.').next().unwrap_or(path))
-}
-
 fn is_secret(path: &str, text: &str) -> bool {
     let has_userinfo = text.contains("://") && text.contains('@');
     has_userinfo || SECRET.iter().any(|word| path.contains(word))
 }
 
 /// Returns one spelling for all equal values, or `None` for a string.
-fn canonical(kind: &str, text: &str) -> Option<String> {
+fn canonical(kind: Type, text: &str) -> Option<String> {
     match (kind, Scalar::plain(text)?.kind) {
-        ("boolean", Kind::Boolean(value)) => Some(value.to_string()),
-        ("integer", Kind::Integer(value)) => Some(value.to_string()),
-        ("duration", Kind::Integer(count)) => {
-            duration::from_nanoseconds(count.try_into().ok()?).map(duration::show)
+        (Type::Boolean, Kind::Boolean(value)) => Some(value.to_string()),
+        (Type::Integer, Kind::Integer(value)) => Some(value.to_string()),
+        (Type::Duration, Kind::Integer(count)) => {
+            Some(duration::show(Duration::from_nanos(count.try_into().ok()?)))
         }
-        ("duration", _) => duration::parse(text).map(duration::show),
-        ("size", _) => size::bytes(text).map(size::show),
+        (Type::Duration, _) => duration::parse(text).map(duration::show),
+        (Type::Size, _) => size::bytes(text).map(size::show),
         _ => None,
     }
 }
@@ -266,7 +262,7 @@ fn flatten(node: &Node) -> String {
         Value::Map(map) => {
             let entries = map
                 .iter()
-                .map(|(key, it)| [key, &flatten(&it.node)].join("\0"));
+                .map(|(key, it)| [key.as_str(), &flatten(it)].join("\0"));
             Vec::from_iter(entries).join("\0") + "\u{2}"
         }
     }

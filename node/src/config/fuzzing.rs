@@ -4,10 +4,11 @@ use std::sync::LazyLock;
 
 use roadstead_proto::rpc::policy::Policy;
 
-use super::error::Report;
-use super::schema::Shape;
-use super::tree::{Origin, Value};
-use super::{NodeConfig, ROOT, duration, policy_document, resources, size, text, yaml};
+use super::reading::schema::{Key, Shape};
+use super::reading::tree::Origin;
+use super::reading::{Report, yaml};
+use super::values::{duration, size};
+use super::{NodeConfig, keys, policy_document, resources, text};
 use crate::fuzzing::{Parser, accepted, file_with, samples};
 
 pub(crate) const FILES: Parser = Parser {
@@ -38,7 +39,7 @@ pub(crate) const VARIABLES: Parser = Parser {
         ])
     },
     check: |input| {
-        static NAMES: LazyLock<Vec<String>> = LazyLock::new(|| variable_names("REGISTRY", &ROOT));
+        static NAMES: LazyLock<Vec<String>> = LazyLock::new(|| variable_names("REGISTRY", keys()));
         let text = String::from_utf8_lossy(input);
         let pairs = text.lines().filter_map(|line| line.split_once('='));
         let variables = pairs.map(|(name, value)| {
@@ -50,16 +51,16 @@ pub(crate) const VARIABLES: Parser = Parser {
     },
 };
 
-fn variable_names(name: &str, shape: &Shape) -> Vec<String> {
-    let below = |segment: &str, shape| variable_names(&format!("{name}_{segment}"), shape);
-    match shape {
+pub(super) fn variable_names(name: &str, key: &Key) -> Vec<String> {
+    let below = |segment: &str, key| variable_names(&format!("{name}_{segment}"), key);
+    match &key.shape {
         Shape::Value(_) | Shape::Any => vec![name.to_uppercase()],
         Shape::Section(keys) => keys
             .iter()
-            .flat_map(|key| below(key.field, &key.shape))
+            .flat_map(|(name, key)| below(name, key))
             .collect(),
         Shape::List(item) => below("0", item),
-        Shape::Names(item) | Shape::NamesAsGiven(item) => below("a", item),
+        Shape::Names(item) => below("a", item),
     }
 }
 
@@ -94,7 +95,7 @@ pub(crate) const POLICIES: Parser = Parser {
 /// Skips documents with signature rules, which would open whatever files the input names.
 fn load_policy(input: &[u8]) -> Option<Policy> {
     let tree = yaml::parse(&text::decode(input), &Origin::Line, &Report::new(None))?;
-    if matches!(&tree.value, Value::Map(map) if map.get(&map.spelling("signatures")).is_some()) {
+    if tree.get("signatures").is_some() {
         return None;
     }
     accepted(policy_document::load(file_with(input).path()))

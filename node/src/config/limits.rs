@@ -5,9 +5,6 @@ use std::time::Duration;
 /// Default of `cluster.proposaltimeout`.
 pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Default of `cluster.drain.notice`: enough for two typical load balancer probes.
-pub(crate) const DRAIN_NOTICE: Duration = Duration::from_secs(5);
-
 /// Default of `cluster.reads.local_after`: longer than a leader election.
 pub(crate) const LOCAL_AFTER: Duration = Duration::from_secs(5);
 
@@ -19,13 +16,13 @@ pub(crate) const BCRYPT_COSTS: std::ops::RangeInclusive<u32> = 4..=17;
 
 /// Rounds of an imported PBKDF2 hash. The most take about a second, a fraction of the highest bcrypt
 /// cost.
-pub(super) const PBKDF2_ROUNDS: std::ops::RangeInclusive<u32> = 1_000..=2_000_000;
+pub(crate) const PBKDF2_ROUNDS: std::ops::RangeInclusive<u32> = 1_000..=2_000_000;
 
 /// Bytes in the salt of a PBKDF2 hash.
-pub(super) const PBKDF2_SALT_BYTES: std::ops::RangeInclusive<usize> = 1..=64;
+pub(crate) const PBKDF2_SALT_BYTES: std::ops::RangeInclusive<usize> = 1..=64;
 
 /// Bytes in the derived key of a PBKDF2 hash.
-pub(super) const PBKDF2_KEY_BYTES: std::ops::RangeInclusive<usize> = 16..=32;
+pub(crate) const PBKDF2_KEY_BYTES: std::ops::RangeInclusive<usize> = 16..=32;
 
 /// Largest configurable page size.
 pub(crate) const PAGE_SETTING_MAX: u32 = 1_000_000;
@@ -51,7 +48,8 @@ pub(crate) const CONFIG_VALUES_MAX: usize = 10_000;
 /// Maximum number of values in a file of many documents.
 pub(crate) const STREAM_VALUES_MAX: usize = 1_000_000;
 
-/// Bytes of a scalar that count as one more value, so that aliases cannot multiply a long one.
+/// Bytes of text that a file may have for each permitted value, so that aliases cannot multiply a
+/// long one.
 pub(crate) const CONFIG_BYTES_PER_VALUE: usize = 256;
 
 /// Maximum number of problems listed in one error; the rest are counted.
@@ -63,14 +61,8 @@ pub(crate) const CONFIG_VALUE_SHOWN_MAX: usize = 60;
 /// Longest host name, in bytes: the DNS limit.
 pub(crate) const HOST_NAME_BYTES_MAX: usize = 253;
 
-/// Longest duration, in nanoseconds: Go's limit of about 292 years.
-pub(crate) const DURATION_NANOSECONDS_MAX: u128 = i64::MAX as u128;
-
-/// Significant fractional digits of a duration: an hour has 13 digits of nanoseconds.
-pub(crate) const DURATION_DIGITS_MAX: usize = 13;
-
-/// Shortest age and interval for upload purging.
-pub(crate) const UPLOAD_PURGING_TIME_MIN: Duration = Duration::from_secs(1);
+/// Longest duration: Go's limit of about 292 years.
+pub(crate) const DURATION_MAX: Duration = Duration::from_nanos(i64::MAX as u64);
 
 /// Longest key that gets a spelling suggestion; the comparison is quadratic.
 pub(crate) const COMPARED_CHARACTERS_MAX: usize = 64;

@@ -4,7 +4,6 @@
 //! again, because gRPC clients send messages instead of documents.
 
 mod accounts;
-mod json_schema;
 pub(crate) mod limits;
 mod project;
 pub(crate) mod settings;
@@ -17,21 +16,25 @@ use roadstead_cluster::resources::{KINDS, kind_name, kind_of};
 use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Document, Kind, Part, Resource};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 
 pub(crate) use self::accounts::validate_owned_name;
-pub(crate) use self::json_schema::{check_types, json_schema};
 use self::limits::{DESCRIPTION_BYTES_MAX, FILE_BYTES_MAX};
 pub(crate) use self::project::{
     ONLY_RETENTION, parse_role, parse_visibility, role_name,
     validate_policy as validate_project_policy, visibility_name,
 };
-use super::error::{ConfigError, Report};
-use super::reader::{Section, expected};
-use super::schema::Key;
-pub(crate) use super::size::{bytes as parse_size, quota_warning, show as show_size};
-use super::tree::{Node, Origin, Value};
-use super::{mistakes, policy_document, text, yaml};
+pub(crate) use super::reading::json_schema::check_types;
+use super::reading::json_schema::{for_api, for_editors};
+use super::reading::schema::{self, Key};
+use super::reading::tree::{Node, Origin, Value};
+use super::reading::{As, Place, Problem, Report, choice, form, mistakes, typed, yaml};
+use super::values::Digits;
+pub(crate) use super::values::size::{bytes as parse_size, quota_warning, show as show_size};
+use super::{ConfigError, policy_document};
 
 /// Begins the description of a project whose members only match with `usernameclaim: sub`.
 pub(crate) const BY_SUBJECT: &str = "Users are named by their OIDC subject";
@@ -44,23 +47,50 @@ pub(crate) const ROBOT_AS_OWNER: &str = "a robot cannot be an owner; in a pipeli
 
 /// The document of one kind.
 struct Format {
-    /// Includes [`KIND`], [`NAME`] and [`VERSION`].
-    keys: &'static [Key],
+    /// Returns the keys, including those of [`Header`].
+    keys: fn() -> &'static Key,
     /// Takes the resource's name, and the directory of the document if it may name other files.
-    read: fn(&mut Section<'_>, &str, Option<&Path>) -> Spec,
+    read: fn(&Place<'_>, &str, Option<&Path>) -> Option<Spec>,
     /// Returns an object without the kind and the name. It may contain empty values.
     render: fn(&Spec) -> Json,
-    validate: fn(&str, &Spec) -> Checked,
+    validate: fn(&str, &Spec) -> Result<(), Problem>,
 }
 
-const KIND: Key = Key::string("kind", "The kind of resource.");
-const NAME: Key = Key::string("name", "The name, which is unique within the kind.");
-const VERSION: Key = Key::integer("version", "The version that the resource must have.");
-const DESCRIPTION: Key = Key::string("description", "One line of text.");
-const PART: Key = Key::string(
-    "part",
-    "Who keeps it in a delegated project: `platform` or `team`.",
-);
+/// The keys that every document has, and those of its kind.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(description = "")]
+struct Header<T> {
+    /// The kind of resource.
+    #[serde(rename = "kind")]
+    _kind: String,
+    /// The name, which is unique within the kind.
+    name: String,
+    /// The version that the resource must have.
+    #[serde(with = "As::<Option<Version>>")]
+    version: Option<u64>,
+    #[serde(rename = "..fields")]
+    fields: Option<T>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct NoFields {}
+
+form!(Version: Digits => u64, |digits| digits.0.parse().or(Err("expected a version".to_owned())));
+
+/// One line of text.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("default" = "", "verbatim" = true))]
+pub(crate) struct Text(String);
+
+form!(Description: Text => String, |text| Ok(text.0.trim().to_owned()));
+
+choice!(Keeper => Part { "platform" => Part::Platform, "team" => Part::Team });
+choice!(Parts => Part { "platform" => Part::Platform, "team" => Part::Team, "both" => Part::Both });
+
+/// Reads a document, and returns the keys of its kind.
+fn read_fields<T: DeserializeOwned + JsonSchema + 'static>(at: &Place<'_>) -> Option<T> {
+    typed::read::<Header<T>>(at)?.fields
+}
 
 fn format(kind: Kind) -> Option<&'static Format> {
     Some(match kind {
@@ -88,13 +118,47 @@ pub(crate) fn kind_names() -> String {
     Vec::from_iter(KINDS.iter().map(|kind| kind_name(*kind))).join(", ")
 }
 
+/// Returns the schema of a kind's documents in the JSON API.
+pub(crate) fn json_schema(kind: Kind) -> Json {
+    format(kind).map_or(Json::Null, |format| for_api((format.keys)()))
+}
+
+/// Returns the schema of a file: a document of any kind, or a list of them.
+pub(super) fn schema_for_editors() -> Json {
+    let kinds = KINDS
+        .iter()
+        .filter_map(|kind| Some((kind_name(*kind), (format(*kind)?.keys)())));
+    let kinds = Vec::from_iter(kinds.chain([("Policy", schema::of::<policy_document::File>())]));
+    let cases = kinds.iter().map(|(name, keys)| {
+        let is_kind = json!({ "required": ["kind"], "properties": { "kind": { "const": name } } });
+        json!({ "if": is_kind, "then": for_editors(keys) })
+    });
+    let names = Vec::from_iter(kinds.iter().map(|(name, _)| name));
+    let document = json!({ "$ref": "#/definitions/document" });
+    json!({
+        "definitions": { "document": {
+            "type": ["object", "null"],
+            "required": ["kind"],
+            "properties": { "kind": { "type": "string", "examples": names } },
+            "allOf": Vec::from_iter(cases),
+        } },
+        "if": { "type": "array" },
+        "then": { "items": document },
+        "else": document,
+    })
+}
+
 /// Checks one resource, without regard to others.
 pub(crate) fn validate(resource: &Resource) -> Checked {
+    Ok(check(resource)?)
+}
+
+fn check(resource: &Resource) -> Result<(), Problem> {
     let (Some(format), Some(spec)) = (format(kind_of(resource)), &resource.spec) else {
-        return Err(format!("the kind must be one of {}", kind_names()));
+        return Err(format!("the kind must be one of {}", kind_names()).into());
     };
     if resource.encoded_len() > RESOURCE_BYTES_MAX {
-        return Err(format!("it is larger than {RESOURCE_BYTES_MAX} bytes"));
+        return Err(format!("it is larger than {RESOURCE_BYTES_MAX} bytes").into());
     }
     (format.validate)(&resource.name, spec)
 }
@@ -109,7 +173,7 @@ pub(crate) struct Contents {
     pub(crate) warnings: Vec<String>,
 }
 
-/// Reads all documents of a file. The error lists every problem with its line.
+/// Reads all documents of a file. The error names the line of each invalid one.
 ///
 /// A policy may name key files relative to `directory`.
 pub(crate) fn parse(
@@ -130,18 +194,19 @@ pub(crate) fn parse(
                 Origin::Line(line) => format!("{file}:{line}"),
                 Origin::Whole | Origin::Variable(_) => file.to_owned(),
             };
-            if let Some(sections) = policy_document::without_kind(node) {
+            let kind = node.get("kind").and_then(Node::text);
+            if kind.is_some_and(|kind| kind.eq_ignore_ascii_case("policy")) {
                 // A truncated file must not remove every protection.
-                if sections.value == Node::empty_map(Origin::Whole).value {
-                    report.error(
-                        &node.origin,
-                        "the policy has no section; write `retention: []` to remove all rules",
-                    );
+                if node
+                    .entries()
+                    .all(|(key, _)| key == "kind" || key == "name")
+                {
+                    let message =
+                        "the policy has no section; write `retention: []` to remove all rules";
+                    report.error(&node.origin, message);
                 }
-                policies.push((
-                    origin,
-                    policy_document::read_global(&sections, directory, &report),
-                ));
+                policies
+                    .extend(policy_document::read(node, directory, &report).map(|it| (origin, it)));
                 continue;
             }
             let document = read(node, directory, &report);
@@ -171,100 +236,38 @@ pub(crate) fn policy_from_text(text: &str) -> Result<(Policy, Vec<String>), Conf
     if let Some(second) = trees.get(1) {
         report.error(&second.origin, "a policy is one YAML document");
     }
-    let policy = trees.first().map(|tree| {
-        let mut root = Section::root(tree, policy_document::KEYS, &report);
-        let policy = policy_document::read(&mut root, None);
-        drop(root);
-        mistakes::warn(tree, policy_document::KEYS, &report);
-        policy
-    });
-    report
-        .close()
-        .map(|warnings| (policy.unwrap_or_default(), warnings))
+    let read = |tree| policy_document::read(tree, None, &report);
+    let policy = trees.first().map_or(Some(Policy::default()), read);
+    report.close_with(policy)
 }
 
 fn trees(bytes: &[u8], origin: &dyn Fn(usize) -> Origin, report: &Report) -> Vec<Node> {
-    if bytes.len() > FILE_BYTES_MAX {
-        let message = format!("is larger than {FILE_BYTES_MAX} bytes");
-        report.error(&Origin::Whole, message);
-        return Vec::new();
-    }
-    let text = text::decode(bytes);
-    let is_damaged = |line: &str| line.contains(char::REPLACEMENT_CHARACTER);
-    if let Some(index) = text
-        .lines()
-        .position(is_damaged)
-        .filter(|_| str::from_utf8(bytes).is_err())
-    {
-        let message = "contains invalid UTF-8; save the file as UTF-8";
-        report.error(&origin(index + 1), message);
-        return Vec::new();
-    }
-    yaml::parse_all(&without_surrogates(text), origin, report).unwrap_or_default()
-}
-
-/// JSON can escape a character as a surrogate pair, which YAML does not accept. Writes the strings of
-/// a JSON text without such escapes, and keeps its lines.
-fn without_surrogates(text: String) -> String {
-    if !text.contains("\\u") || serde_json::from_str::<serde::de::IgnoredAny>(&text).is_err() {
-        return text;
-    }
-    let (mut written, mut rest) = (String::new(), text.as_str());
-    while let Some(start) = rest.find('"') {
-        let mut strings = serde_json::Deserializer::from_str(&rest[start..]).into_iter::<Json>();
-        let Some(Ok(string)) = strings.next() else {
-            break;
-        };
-        written += &rest[..start];
-        written += &string.to_string();
-        rest = &rest[start + strings.byte_offset()..];
-    }
-    written + rest
+    let text = yaml::decode(bytes, FILE_BYTES_MAX as u64, report);
+    text.and_then(|text| yaml::parse_all(&text, origin, report))
+        .unwrap_or_default()
 }
 
 /// Returns `None` only after reporting a problem.
 fn read(node: &Node, directory: Option<&Path>, report: &Report) -> Option<Document> {
-    let written = match &node.value {
-        Value::Map(map) => map.get("kind").map(|entry| &entry.node),
-        _ => None,
-    };
-    let kind = written.and_then(|node| match &node.value {
-        Value::Scalar(scalar) => parse_kind(&scalar.text),
-        _ => None,
-    });
-    let Some(format) = kind.and_then(format) else {
+    let (at, written) = (Place::root(node, report), node.get("kind"));
+    let kind = written.and_then(Node::text).and_then(parse_kind);
+    let Some((kind, format)) = kind.zip(kind.and_then(format)) else {
         let found = written.map_or("missing".to_owned(), Node::describe);
         let message = format!("kind is {found}; expected one of {}, Policy", kind_names());
-        report.error(&written.unwrap_or(node).origin, message);
+        at.at("kind").error(message);
         return None;
     };
-    let problems = report.problem_count();
-    let mut section = Section::document(node, format.keys, report);
-    section.entry("kind");
-    policy_document::require(&mut section, "name", "shop");
-    let name = section.string("name", expected("a name", "shop"));
-    let name = name.unwrap_or_default();
-    let version = section.parsed("version", expected("a version", "7"), |it| it.parse().ok());
-    let spec = Some((format.read)(&mut section, &name, directory));
-    drop(section);
+    let keys = schema::of::<Header<NoFields>>().keys();
+    let header = node.filtered(|key| keys.contains_key(key));
+    let Header::<NoFields> { name, version, .. } = typed::read(&Place::root(&header, report))?;
+    let spec = Some(report.if_valid(|| (format.read)(&at, &name, directory))??);
     let resource = Resource { name, spec };
-    if report.problem_count() == problems
-        && let Err(reason) = validate(&resource)
-    {
-        let kind = kind_name(kind_of(&resource));
-        report.error(
-            &node.origin,
-            format!("{kind} {:.128}: {reason}", resource.name),
-        );
-    }
-    let declared = format.keys.iter().chain(settings::keys(kind_of(&resource)));
-    mistakes::warn(node, declared.clone(), report);
-    let has_value = |key: &&Key| match &node.value {
-        Value::Map(map) => map.get(key.name).is_some_and(|entry| !entry.node.is_null()),
-        _ => false,
-    };
+    let subject = format!("{} {:.128}: ", kind_name(kind), resource.name);
+    at.verify(&subject, check(&resource))?;
+    mistakes::warn(node, (format.keys)(), report);
+    let declared = (format.keys)().keys().keys();
     Some(Document {
-        keys: Vec::from_iter(declared.filter(has_value).map(|key| key.name.to_owned())),
+        keys: declared.filter(|key| at.has(key)).cloned().collect(),
         resource: Some(resource),
         version,
         origin: String::new(),
@@ -301,35 +304,6 @@ pub(crate) fn yaml_document(resource: &Resource, fields: &Json) -> String {
     format!("kind: {kind}\nname: {name}\n{fields}")
 }
 
-fn part_name(part: Part) -> Option<&'static str> {
-    match part {
-        Part::Unspecified => None,
-        Part::Platform => Some("platform"),
-        Part::Team => Some("team"),
-        Part::Both => Some("both"),
-    }
-}
-
-/// Reads [`PART`].
-fn part(section: &mut Section<'_>) -> Part {
-    let parse = |text: &str| {
-        let mut parts = [Part::Platform, Part::Team].into_iter();
-        parts.find(|part| part_name(*part) == Some(text))
-    };
-    let part = section.parsed("part", expected("platform or team", "team"), parse);
-    part.unwrap_or_default()
-}
-
-/// Reads the description, which may be empty.
-fn description(section: &mut Section<'_>) -> String {
-    match section.node("description").map(|node| &node.value) {
-        Some(Value::Scalar(scalar)) => scalar.text.trim().to_owned(),
-        _ => section
-            .string("description", expected("one line of text", "Web shop"))
-            .unwrap_or_default(),
-    }
-}
-
 /// Omits an empty string from a document.
 fn present(text: &str) -> Option<&str> {
     (!text.is_empty()).then_some(text)
@@ -347,21 +321,4 @@ pub(crate) fn validate_description(text: &str) -> Checked {
         ));
     }
     Ok(())
-}
-
-/// Reports the problem of a list item at its own line, unless reading it has already found one.
-fn checked<T>(
-    section: &mut Section<'_>,
-    read: impl FnOnce(&mut Section<'_>) -> T,
-    check: impl FnOnce(&T) -> Checked,
-) -> T {
-    let problems = section.report().problem_count();
-    let item = read(section);
-    if section.report().problem_count() == problems
-        && let Err(reason) = check(&item)
-    {
-        let message = format!("{}: {reason}", section.name("").trim_end_matches('.'));
-        section.report().error(section.origin(), message);
-    }
-    item
 }

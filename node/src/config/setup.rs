@@ -3,16 +3,16 @@
 mod settings;
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use ipnet::IpNet;
 use rustls::pki_types::ServerName;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::Value as Json;
 
-use super::error::{ConfigError, Report};
-use super::reader::{Expected, Section, expected};
-use super::schema::{Key, Shape};
-use super::tree::{Node, Origin, Value};
-use super::{ADMINISTRATION_PORT, REMOTE_ADMIN_PORT};
+use super::reading::json_schema::for_editors;
+use super::reading::{As, Place, Report, form, schema, typed, yaml};
+use super::{ADMINISTRATION_PORT, ConfigError, REMOTE_ADMIN_PORT, values};
 
 pub(crate) use settings::Settings;
 
@@ -37,56 +37,62 @@ pub(crate) const DERIVED: [(&str, &str); 9] = [
     ("metrics.addr", "ports.metrics"),
 ];
 
-const KEYS: &[Key] = &[
-    Key::string("host", "Name at which clients reach the registry."),
-    Key::strings("proxies", "Addresses or networks of the HAProxy machines."),
-    Key::strings("nodes", "Hosts of the nodes of a cluster."),
-    Key::section(
-        "ports",
-        &[
-            Key::integer("registry", "Port of each node for clients."),
-            Key::integer("peer", "Port of each node for the other nodes."),
-            Key::integer("admin", "Port of each node for administration."),
-            Key::integer("metrics", "Port of each node for Prometheus."),
-            Key::integer("proxy", "HTTPS port of HAProxy."),
-        ],
-    ),
-    Key::string("configdir", "Directory of a node's files."),
-    Key::string("datadir", "Directory of a node's data."),
-    Key::new("config", Shape::Any, "Configuration that all nodes share."),
-];
-
-const HOST: Expected = expected("a host name or IP address", "registry.example.com");
-const NODES: Expected = expected(
-    "a list of different host names or IP addresses, without ports",
-    "`- node1.example.com`",
-);
-const PROXIES: Expected = expected(
-    "a list of different IP addresses or networks",
-    "`- 10.0.0.10`",
-);
-const DIRECTORY: Expected = expected("an absolute path that needs no quoting", DATA_DIR);
+#[derive(Deserialize, JsonSchema)]
+struct Description {
+    #[serde(rename = "..layout")]
+    layout: Layout,
+    /// Configuration that all nodes share.
+    #[serde(rename = "config")]
+    #[schemars(extend("need" = "given"))]
+    _config: Json,
+}
 
 /// The machines, ports and directories of a deployment.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 pub(crate) struct Layout {
+    /// Name at which clients reach the registry.
+    #[serde(with = "As::<Host>")]
     pub(crate) host: String,
+    /// Addresses or networks of the HAProxy machines.
+    #[serde(with = "As::<Vec<Network>>")]
     pub(crate) proxies: Vec<IpNet>,
-    /// Empty for a single node.
+    /// Hosts of the nodes of a cluster. A single node has none.
+    #[serde(with = "As::<Vec<Host>>")]
+    #[schemars(extend("verbatim" = true))]
     pub(crate) nodes: Vec<String>,
     pub(crate) ports: Ports,
+    /// Directory of a node's files.
+    #[serde(rename = "configdir", with = "As::<Directory>")]
+    #[schemars(extend("default" = CONFIG_DIR))]
     pub(crate) config_dir: String,
+    /// Directory of a node's data.
+    #[serde(rename = "datadir", with = "As::<Directory>")]
+    #[schemars(extend("default" = DATA_DIR))]
     pub(crate) data_dir: String,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
 pub(crate) struct Ports {
+    /// Port of each node for clients.
+    #[schemars(range(min = 1024), extend("default" = Ports::DEFAULT.registry))]
     pub(crate) registry: u16,
+    /// Port of each node for the other nodes.
+    #[schemars(range(min = 1024), extend("default" = Ports::DEFAULT.peer))]
     pub(crate) peer: u16,
+    /// Port of each node for administration.
+    #[schemars(range(min = 1024), extend("default" = Ports::DEFAULT.admin))]
     pub(crate) admin: u16,
+    /// Port of each node for Prometheus.
+    #[schemars(range(min = 1024), extend("default" = Ports::DEFAULT.metrics))]
     pub(crate) metrics: u16,
+    /// HTTPS port of HAProxy.
+    #[schemars(range(min = 1), extend("default" = Ports::DEFAULT.proxy))]
     pub(crate) proxy: u16,
 }
+
+form!(Host: String => String, |text| Ok(host(&text)?));
+form!(Network: String => IpNet, |text| Ok(network(&text)?));
+form!(Directory: String => String, |text| Ok(directory(&text)?));
 
 impl Layout {
     pub(crate) fn is_cluster(&self) -> bool {
@@ -116,91 +122,52 @@ impl Ports {
         metrics: 5002,
         proxy: 443,
     };
+}
 
-    fn read(section: &mut Section<'_>) -> Self {
-        let unprivileged = expected("a port from 1024 to 65535", "5000");
-        let any = expected("a port from 1 to 65535", "443");
-        let mut port = |key, lowest, wanted, default: u16| {
-            let port = section.integer(key, lowest..=65_535, default.into(), wanted);
-            u16::try_from(port).unwrap_or(default)
-        };
-        let ports = Self {
-            registry: port("registry", 1024, unprivileged, Self::DEFAULT.registry),
-            peer: port("peer", 1024, unprivileged, Self::DEFAULT.peer),
-            admin: port("admin", 1024, unprivileged, Self::DEFAULT.admin),
-            metrics: port("metrics", 1024, unprivileged, Self::DEFAULT.metrics),
-            proxy: port("proxy", 1, any, Self::DEFAULT.proxy),
-        };
-        let mut taken = BTreeSet::from(LOCAL_PORTS);
-        let of_node = [ports.registry, ports.peer, ports.admin, ports.metrics];
-        if !of_node.into_iter().all(|port| taken.insert(port)) {
-            let message = "the ports of a node must differ, and 5001 and 5055 are in use";
-            section.report().error(section.origin(), message);
-        }
-        ports
-    }
+pub(super) fn schema_for_editors() -> Json {
+    let mut schema = for_editors(schema::of::<Description>());
+    schema["properties"]["config"] = for_editors(super::keys());
+    schema
 }
 
 /// Reads a description. Its shared settings are validated later, as part of a node's.
 pub(crate) fn parse(contents: &[u8]) -> Result<(Layout, Settings), ConfigError> {
     let report = Report::new(Some(FILE.to_owned()));
-    let Some(tree) = super::parse_bytes(contents.to_vec(), &report) else {
-        return Err(report.into_error());
-    };
-    let description = read(&mut Section::root(&tree, KEYS, &report));
-    report.close().map(|_| description)
+    let tree = yaml::parse_bytes(contents, &report);
+    let description = tree.and_then(|tree| read(&Place::root(&tree, &report)));
+    report
+        .close_with(description)
+        .map(|(description, _)| description)
 }
 
-fn read(root: &mut Section<'_>) -> (Layout, Settings) {
-    if root.node("host").is_none() {
-        root.missing("host", HOST);
+fn read(root: &Place<'_>) -> Option<(Layout, Settings)> {
+    let Description { layout, .. } = typed::read(root)?;
+    refuse_repeats(&root.at("nodes"), &layout.nodes);
+    refuse_repeats(&root.at("proxies"), &layout.proxies);
+    let (ports, mut taken) = (layout.ports, BTreeSet::from(LOCAL_PORTS));
+    let of_node = [ports.registry, ports.peer, ports.admin, ports.metrics];
+    if !of_node.into_iter().all(|port| taken.insert(port)) {
+        let message = "the ports of a node must differ, and 5001 and 5055 are in use";
+        root.at("ports").error(message);
     }
-    let name = root.parsed("host", HOST, |text| host(text).ok());
-    let config_dir = root.parsed("configdir", DIRECTORY, |text| directory(text).ok());
-    let data_dir = root.parsed("datadir", DIRECTORY, |text| directory(text).ok());
-    let layout = Layout {
-        host: name.unwrap_or_default(),
-        proxies: distinct(root, "proxies", PROXIES, network),
-        nodes: distinct(root, "nodes", NODES, host),
-        ports: Ports::read(&mut root.section("ports")),
-        config_dir: config_dir.unwrap_or_else(|| CONFIG_DIR.to_owned()),
-        data_dir: data_dir.unwrap_or_else(|| DATA_DIR.to_owned()),
-    };
-    (layout, shared(root))
+    let config = root.at("config");
+    for (key, source) in DERIVED
+        .into_iter()
+        .filter(|(key, _)| config.is_written(key))
+    {
+        config.refuse(key, format!("is derived from `{source}`; remove it"));
+    }
+    let wanted = "expected the sections of a node's configuration, for example `storage:`";
+    let shared = config.node.filter(|node| node.map().is_some());
+    let shared = config.check("", shared.ok_or(wanted.to_owned()))?;
+    Some((layout, Settings(shared.clone())))
 }
 
-fn shared(root: &mut Section<'_>) -> Settings {
-    let wanted = expected("the sections of a node's configuration", "`storage:`");
-    let mut shared = Settings(Node::empty_map(Origin::Whole));
-    match root.node("config") {
-        Some(node) if matches!(node.value, Value::Map(_)) => shared = Settings(node.clone()),
-        Some(node) => root.refuse(node, "config", wanted),
-        None => root.missing("config", wanted),
+fn refuse_repeats<T: PartialEq>(list: &Place<'_>, values: &[T]) {
+    for index in (0..values.len()).filter(|it| values[..*it].contains(&values[*it])) {
+        list.item(index)
+            .refuse("", "expected one that differs from those before it");
     }
-    for (key, source) in DERIVED {
-        if let Some(node) = shared.node(key) {
-            let message = format!("config.{key} is derived from `{source}`; remove it");
-            root.report().error(&node.origin, message);
-        }
-    }
-    shared
-}
-
-/// Reads a list without duplicates, and reports each invalid item at its own line.
-fn distinct<T: PartialEq>(
-    root: &mut Section<'_>,
-    key: &'static str,
-    wanted: Expected,
-    parse: fn(&str) -> Result<T, &'static str>,
-) -> Vec<T> {
-    let mut values = Vec::new();
-    for (index, item) in root.items(key, wanted).iter().enumerate() {
-        match settings::text(item).map(parse) {
-            Some(Ok(value)) if !values.contains(&value) => values.push(value),
-            _ => root.refuse(item, &format!("{key}[{index}]"), wanted),
-        }
-    }
-    values
 }
 
 /// Returns the address of a network that has only one.
@@ -226,8 +193,5 @@ pub(crate) fn directory(text: &str) -> Result<String, &'static str> {
 }
 
 pub(crate) fn network(text: &str) -> Result<IpNet, &'static str> {
-    let network = text
-        .parse()
-        .or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-    network.map_err(|_| "expected an IP address or a network, such as 10.0.0.0/24")
+    values::network(text).ok_or("expected an IP address or a network, such as 10.0.0.0/24")
 }

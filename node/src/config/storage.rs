@@ -1,151 +1,120 @@
 //! The `storage` section: where blobs are stored and which operations are allowed.
 
+mod azure;
+pub(crate) mod blob_cache;
+mod gcs;
+pub(super) mod middleware;
+mod parameters;
+mod s3;
+mod swift;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
 use roadstead_storage::middleware::Middleware;
 use roadstead_storage::s3::Options;
+use schemars::JsonSchema;
+use serde::Deserialize;
 
-use super::Defaults;
-use super::blob_cache::{self, BlobCache};
-use super::limits::UPLOAD_PURGING_TIME_MIN;
-use super::reader::{Section, expected};
-use super::schema::{Key, Shape};
-use super::size::Reserve;
-use super::tree::{Entry, Origin, Value};
-use super::unsupported;
-use super::{azure, gcs, middleware, s3, swift};
+use self::blob_cache::BlobCache;
+use super::reading::tree::Origin;
+use super::reading::typed::unsupported;
+use super::reading::{As, Place, form};
+use super::values::size::{Reserve, SizeOrShare};
 
-/// The keys of `storage`.
-pub(super) const KEYS: &[Key] = &[
-    Key::section("filesystem", FILESYSTEM),
-    Key::new(
-        "inmemory",
-        Shape::Section(&[]),
-        "Store blobs in memory. They are lost when the process exits.",
-    ),
-    Key::section("s3", s3::KEYS),
-    Key::new("s3aws", Shape::Section(s3::KEYS), "Alias of `storage.s3`."),
-    Key::section("gcs", gcs::KEYS),
-    Key::section("azure", azure::KEYS),
-    Key::section("swift", swift::KEYS),
-    Key::unsupported("oss", unsupported::DRIVER_REASON),
-    Key::new(
-        "next",
-        Shape::Section(NEXT),
-        "The store to [move to](../guides/storage/moving.md): one of `filesystem`, `s3`, `gcs`, `azure` \
-         and `swift`, with the same keys as under `storage`.",
-    ),
-    Key::size(
-        "reserve",
-        "Free disk space below which pushes are refused. Also accepts a percentage.",
-    )
-    .default("the smaller of `512MiB` and `2%`"),
-    Key::section(
-        "delete",
-        &[Key::boolean(
-            "enabled",
-            "Allow clients to delete manifests, tags and blobs.",
-        )
-        .default("`false`; `true` without a file")],
-    ),
-    Key::section(
-        "redirect",
-        &[Key::boolean(
-            "disable",
-            "Serve blobs through the node instead of redirecting.",
-        )
-        .default("false")],
-    ),
-    Key::section("blobcache", blob_cache::KEYS),
-    Key::section("maintenance", MAINTENANCE),
-    Key::ignored("cache", "every node has a local copy of the metadata"),
-    Key::ignored("tag", "tag lookups use an index"),
-];
+/// Why a storage driver must not be ignored.
+const WRONG_LOCATION: &str = "blobs would be stored in the wrong location";
 
-/// The keys of `storage.next`.
-const NEXT: &[Key] = &[
-    Key::section("filesystem", FILESYSTEM),
-    Key::section("s3", s3::KEYS),
-    Key::section("s3aws", s3::KEYS),
-    Key::section("gcs", gcs::KEYS),
-    Key::section("azure", azure::KEYS),
-    Key::section("swift", swift::KEYS),
-];
-
-/// The keys of `storage.filesystem`.
-const FILESYSTEM: &[Key] = &[
-    Key::string("rootdirectory", "Directory for blobs.")
-        .default("`/var/lib/registry`; `./data` without a file"),
-    Key::ignored("maxthreads", "the thread count is chosen automatically"),
-];
-
-/// The keys of `storage.maintenance`.
-const MAINTENANCE: &[Key] = &[
-    Key::section(
-        "uploadpurging",
-        &[
-            Key::boolean("enabled", "Delete abandoned uploads.").default("true"),
-            Key::duration(
-                "age",
-                "Idle time after which an upload is abandoned. Cluster-wide.",
-            )
-            .default("168h"),
-            Key::duration("interval", "Time between purges.").default("24h"),
-            Key::boolean("dryrun", "Log abandoned uploads without deleting them.").default("false"),
-        ],
-    ),
-    Key::section(
-        "readonly",
-        &[Key::boolean("enabled", "Refuse pushes and deletes.").default("false")],
-    ),
-];
-
-/// The storage driver and the operations allowed on it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) struct StorageConfig {
-    /// The storage driver. Exactly one must be configured.
+    #[serde(skip)]
     pub(crate) driver: Driver,
-    /// `storage.delete.enabled`: whether manifests, tags and blobs can be deleted over HTTP.
-    /// Default false with a file, as in Distribution; true without one.
+    /// Allow clients to delete manifests, tags and blobs.
+    #[serde(rename = "delete.enabled")]
+    #[schemars(extend("otherwise" = "`true` without a file"))]
     pub(crate) is_delete_enabled: bool,
-    /// `storage.redirect.disable`: whether blobs always pass through the node, even if the store
-    /// could serve clients itself. Default false, as in Distribution.
+    /// Serve blobs through the node instead of redirecting.
+    #[serde(rename = "redirect.disable")]
     pub(crate) is_redirect_disabled: bool,
-    /// `storage.reserve`: the free space below which pushes are rejected, as a size or a percentage
-    /// of the file system. Defaults to the smaller of 512 MiB and 2%. Distribution has no such key.
+    /// Free disk space below which pushes are refused. Also accepts a percentage.
+    #[serde(with = "As::<OrUsual>")]
+    #[schemars(extend("otherwise" = "the smaller of `512MiB` and `2%`"))]
     pub(crate) reserve: Reserve,
-    /// `storage.maintenance.uploadpurging`: the removal of abandoned uploads.
+    #[serde(rename = "maintenance.uploadpurging")]
     pub(crate) upload_purging: UploadPurging,
-    /// `storage.maintenance.readonly.enabled`: whether all requests that would change the registry
-    /// are rejected. Default false, as in Distribution.
+    /// Refuse pushes and deletes.
+    #[serde(rename = "maintenance.readonly.enabled")]
     pub(crate) is_read_only: bool,
     /// `middleware.storage`, innermost first.
+    #[serde(skip)]
     pub(crate) middleware: Vec<Middleware>,
-    /// `storage.blobcache`. [`super::NodeConfig::blob_cache`] decides whether the node has one.
+    // `NodeConfig::blob_cache` decides whether the node has one.
+    #[serde(rename = "blobcache")]
     pub(crate) blob_cache: BlobCache,
-    /// `storage.next`: the store to move to.
+    /// The store to move to.
+    #[serde(skip)]
     pub(crate) next: Option<Driver>,
 }
 
+form!(OrUsual: Option<As<SizeOrShare>> => Reserve, |it| Ok(it.map(|it| it.0).unwrap_or_default()));
+
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend(
+    "has_short_form" = true,
+    "ignored" = {
+        "cache": "every node has a local copy of the metadata",
+        "tag": "tag lookups use an index",
+    },
+    "unsupported" = {"oss": WRONG_LOCATION},
+))]
+pub(super) struct StorageKeys {
+    #[serde(rename = "..storage")]
+    storage: StorageConfig,
+    #[serde(rename = "..drivers")]
+    drivers: Drivers,
+    /// Store blobs in memory. They are lost when the process exits.
+    #[serde(rename = "inmemory")]
+    _in_memory: NoKeys,
+    /// The store to [move to](../guides/storage/moving.md): one of `filesystem`, `s3`, `gcs`,
+    /// `azure` and `swift`, with the same keys as under `storage`.
+    #[schemars(extend("is_brief" = true))]
+    next: Option<Drivers>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct NoKeys {}
+
+#[derive(Deserialize, JsonSchema)]
+struct Drivers {
+    filesystem: Filesystem,
+    s3: Option<s3::Keys>,
+    /// Alias of `storage.s3`.
+    #[schemars(extend("is_brief" = true))]
+    s3aws: Option<s3::Keys>,
+    gcs: Option<gcs::Keys>,
+    azure: Option<azure::Keys>,
+    swift: Option<swift::Keys>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("ignored" = {"maxthreads": "the thread count is chosen automatically"}))]
+struct Filesystem {
+    /// Directory for blobs.
+    #[schemars(extend("default" = "/var/lib/registry", "otherwise" = "`./data` without a file"))]
+    rootdirectory: PathBuf,
+}
+
 /// A storage driver and its options.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Driver {
-    /// `storage.filesystem`: files under a root directory.
     Filesystem {
-        /// `storage.filesystem.rootdirectory`. Default `/var/lib/registry` with a file, as in
-        /// Distribution; `./data` without one.
         root: PathBuf,
     },
-    /// `storage.inmemory`: process memory. Blobs are lost when the process exits.
+    #[default]
     InMemory,
-    /// `storage.s3`, or `storage.s3aws`: a bucket of an S3 store.
     S3(Box<Options>),
-    /// `storage.gcs`: a Google Cloud Storage bucket.
     Gcs(Box<roadstead_storage::gcs::Options>),
-    /// `storage.azure`: an Azure Blob Storage container.
     Azure(Box<roadstead_storage::azure::Options>),
-    /// `storage.swift`: an OpenStack Swift container.
     Swift(Box<roadstead_storage::swift::Options>),
 }
 
@@ -178,23 +147,25 @@ impl Driver {
     }
 }
 
-/// The settings for purging abandoned uploads.
-///
-/// Distribution requires all four keys if the section is present; here each has a default.
-#[derive(Clone, Debug, PartialEq, Eq)]
+// Distribution requires all four keys if the section is present.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) struct UploadPurging {
-    /// `enabled`: whether abandoned uploads are removed. Default true, as in Distribution.
+    /// Delete abandoned uploads.
+    #[serde(rename = "enabled")]
+    #[schemars(extend("default" = true))]
     pub(crate) is_enabled: bool,
-    /// `age`: the time since an upload's last request ended after which it is abandoned. At least
-    /// one second. Defaults to one week, as in Distribution.
+    /// Idle time after which an upload is abandoned. Cluster-wide.
+    #[schemars(extend("default" = "168h", "shortest" = "1s"))]
     pub(crate) age: Duration,
-    /// `interval`: the time between purges. At least one second. Defaults to one day, as in
-    /// Distribution.
+    /// Time between purges.
+    #[schemars(extend("default" = "24h", "shortest" = "1s"))]
     pub(crate) interval: Duration,
-    /// `dryrun`: whether abandoned uploads are only logged. Default false, as in Distribution.
+    /// Log abandoned uploads without deleting them.
+    #[serde(rename = "dryrun")]
     pub(crate) is_dry_run: bool,
     /// Whether the section is present. If so, its age becomes the cluster's setting when the node
     /// starts.
+    #[serde(skip)]
     pub(crate) is_given: bool,
 }
 
@@ -217,162 +188,83 @@ impl StorageConfig {
         self.middleware.clear();
         Some(std::mem::replace(&mut self.driver, next))
     }
-
-    /// Reads `storage` from the root section.
-    pub(super) fn read(root: &mut Section<'_>, defaults: Defaults) -> Self {
-        let mut section = root.section("storage");
-        let driver = driver(&mut section, defaults);
-        let next = next(&mut section, &driver);
-        let reserve = section.parsed(
-            "reserve",
-            expected("a size or a percentage below 100", "512MiB"),
-            Reserve::parse,
-        );
-        let blob_cache = BlobCache::read(&mut section.section("blobcache"));
-        let mut maintenance = section.section("maintenance");
-        Self {
-            middleware: middleware::read(root, &driver),
-            driver,
-            is_delete_enabled: section
-                .section("delete")
-                .boolean("enabled", defaults == Defaults::WithoutFile),
-            is_redirect_disabled: section.section("redirect").boolean("disable", false),
-            reserve: reserve.unwrap_or(Reserve::Usual),
-            upload_purging: upload_purging(&mut maintenance),
-            is_read_only: maintenance.section("readonly").boolean("enabled", false),
-            blob_cache,
-            next,
-        }
-    }
 }
 
-fn next(storage: &mut Section<'_>, main: &Driver) -> Option<Driver> {
-    let node = storage.node("next")?;
-    // A template may render an empty map.
-    if matches!(&node.value, Value::Map(map) if map.iter().next().is_none()) {
-        return None;
-    }
-    let next = driver(&mut storage.section("next"), Defaults::OfDistribution);
-    if next == *main {
+impl StorageKeys {
+    pub(super) fn finish(self, at: &Place<'_>, has_file: bool) -> Option<StorageConfig> {
+        let mut storage = self.storage;
+        storage.driver = self.drivers.choose(at, has_file)?;
+        storage.is_delete_enabled |= !has_file && !at.has("delete.enabled");
+        storage.upload_purging.is_given = at.has("maintenance.uploadpurging");
+        storage.next = self.next.and_then(|it| it.choose(&at.at("next"), true));
         // Tools that merge settings, such as Helm, keep it after a move.
-        let message = "storage.next is ignored: it is the same store as the main driver";
-        storage.report().warn(&node.origin, message);
-        return None;
-    }
-    Some(next)
-}
-
-fn driver(section: &mut Section<'_>, defaults: Defaults) -> Driver {
-    let mut chosen: Vec<(&'static str, &Entry)> = Vec::new();
-    for name in [
-        "filesystem",
-        "inmemory",
-        "s3",
-        "s3aws",
-        "gcs",
-        "azure",
-        "swift",
-    ]
-    .into_iter()
-    .chain(unsupported::DRIVERS)
-    {
-        if let Some(entry) = section.entry(name) {
-            chosen.push((name, entry));
-        }
-    }
-    let report = section.report();
-    if chosen.is_empty() && defaults == Defaults::OfDistribution && !section.is_broken() {
-        let example = section.name("filesystem");
-        let path = example.trim_end_matches(".filesystem");
-        let message = format!("{path} has no driver; expected one, for example {example}");
-        report.error(section.origin(), message);
-    }
-    reject_multiple_drivers(&chosen, section);
-    for (name, entry) in &chosen {
-        if unsupported::DRIVERS.contains(name) {
-            let path = section.name(name);
-            report.error(
-                &entry.origin,
-                unsupported::refusal(&path, unsupported::DRIVER_REASON),
+        if storage
+            .next
+            .take_if(|next| *next == storage.driver)
+            .is_some()
+        {
+            at.note(
+                "next",
+                "is ignored: it is the same store as the main driver",
             );
         }
+        Some(storage)
     }
-    // These sections are always read, so that their errors are reported even if another driver is
-    // selected.
-    let root = filesystem_root(&mut section.section("filesystem"), defaults);
-    drop(section.section("inmemory"));
-    let mut service = None;
-    for (name, _) in &chosen {
-        service = match *name {
-            "s3" | "s3aws" => Some(Driver::S3(s3::read(&mut section.section(name)).into())),
-            "gcs" => Some(Driver::Gcs(gcs::read(&mut section.section(name)).into())),
-            "azure" => azure::read(&mut section.section(name))
-                .map(Box::new)
-                .map(Driver::Azure),
-            "swift" => swift::read(&mut section.section(name))
-                .map(Box::new)
-                .map(Driver::Swift),
-            _ => None,
+}
+
+impl Drivers {
+    /// Returns the one driver that is written.
+    fn choose(self, at: &Place<'_>, has_file: bool) -> Option<Driver> {
+        let names = [
+            "filesystem",
+            "inmemory",
+            "s3",
+            "s3aws",
+            "gcs",
+            "azure",
+            "swift",
+            "oss",
+        ];
+        let mut written = Vec::from(names.map(|name| (name, at.at(name))));
+        written.retain(|(_, place)| place.node.is_some());
+        // The later of two drivers is more likely the mistake.
+        written.sort_by_key(|(_, place)| place.origin);
+        let (name, at) = match written.as_slice() {
+            [] if has_file => {
+                let problem = format!("has no driver; expected one, for example {at}.filesystem");
+                return at.check("", Err(problem));
+            }
+            [] => ("filesystem", at.at("filesystem")),
+            [only] => only.clone(),
+            [(_, first), (_, second), ..] => {
+                let location = match first.origin {
+                    Origin::Whole => "by default".to_owned(),
+                    Origin::Line(line) => format!("on line {line} of the file"),
+                    Origin::Variable(name) => format!("by {name}"),
+                };
+                let problem = format!(
+                    "is a second storage driver; {first} is already set {location}, expected \
+                     exactly one"
+                );
+                return second.check("", Err(problem));
+            }
         };
-    }
-    match (chosen.as_slice(), service) {
-        ([("inmemory", entry)], _) => {
-            let message = "storage.inmemory loses all blobs when the process exits";
-            report.warn(&entry.origin, message);
-            Driver::InMemory
-        }
-        ([_], Some(driver)) => driver,
-        _ => Driver::Filesystem { root },
-    }
-}
-
-fn reject_multiple_drivers(chosen: &[(&'static str, &Entry)], section: &Section<'_>) {
-    let Some(((first, first_entry), rest)) = chosen.split_first() else {
-        return;
-    };
-    for (name, entry) in rest {
-        // Report the error at the later of the two, which is more likely the mistake.
-        let mut pair = [(first, &first_entry.origin), (name, &entry.origin)];
-        pair.sort_by_key(|(_, origin)| *origin);
-        let [(earlier, earlier_origin), (later, later_origin)] = pair;
-        let location = match earlier_origin {
-            Origin::Whole => "by default".to_owned(),
-            Origin::Line(line) => format!("on line {line} of the file"),
-            Origin::Variable(name) => format!("by {name}"),
-        };
-        let (earlier, later) = (section.name(earlier), section.name(later));
-        let message = format!(
-            "{later} is a second storage driver; {earlier} is already set {location}, expected \
-             exactly one"
-        );
-        section.report().error(later_origin, message);
-    }
-}
-
-fn filesystem_root(section: &mut Section<'_>, defaults: Defaults) -> PathBuf {
-    let default = match defaults {
-        Defaults::OfDistribution => "/var/lib/registry",
-        Defaults::WithoutFile => "./data",
-    };
-    section
-        .string(
-            "rootdirectory",
-            expected("a directory", "/var/lib/registry"),
-        )
-        .map_or_else(|| PathBuf::from(default), PathBuf::from)
-}
-
-fn upload_purging(maintenance: &mut Section<'_>) -> UploadPurging {
-    const AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-    const INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
-    let is_given = maintenance.node("uploadpurging").is_some();
-    let section = &mut maintenance.section("uploadpurging");
-    let is_enabled = section.boolean("enabled", true);
-    UploadPurging {
-        is_enabled,
-        age: section.duration("age", UPLOAD_PURGING_TIME_MIN, AGE),
-        interval: section.duration("interval", UPLOAD_PURGING_TIME_MIN, INTERVAL),
-        is_dry_run: section.boolean("dryrun", false),
-        is_given,
+        Some(match name {
+            "filesystem" if !has_file && !at.has("rootdirectory") => Driver::Filesystem {
+                root: "./data".into(),
+            },
+            "filesystem" => Driver::Filesystem {
+                root: self.filesystem.rootdirectory,
+            },
+            "inmemory" => {
+                at.note("", "loses all blobs when the process exits");
+                Driver::InMemory
+            }
+            "s3" | "s3aws" => Driver::S3(self.s3.or(self.s3aws)?.finish(&at)?.into()),
+            "gcs" => Driver::Gcs(self.gcs?.finish(&at)?.into()),
+            "azure" => Driver::Azure(self.azure?.finish(&at)?.into()),
+            "swift" => Driver::Swift(self.swift?.finish(&at)?.into()),
+            _ => return at.check("", Err(unsupported(WRONG_LOCATION))),
+        })
     }
 }

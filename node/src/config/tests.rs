@@ -7,6 +7,7 @@ mod group;
 mod hostile;
 mod refusals;
 mod s3;
+mod spellings;
 
 use std::fs;
 use std::path::PathBuf;

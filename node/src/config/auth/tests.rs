@@ -17,35 +17,44 @@ fn load(section: &str, variable: Option<(&str, &str)>) -> Result<LoadedConfig, S
 
 #[test]
 fn misspelled_or_incomplete_sections_are_refused() {
+    let token = |keys| format!("auth: {{token: {{realm: r, service: s, issuer: i, {keys}}}}}");
+    let rule = |keys| format!("access: {{rules: [{{repositories: [a], {keys}}}]}}");
     for (section, expected) in [
         ("auht: {htpasswd: {}}", "did you mean auth?"),
         ("auth: {htpaswd: }", "did you mean auth.htpasswd?"),
         ("auth:\nhtpasswd: {path: p}", "not a known key"),
         ("auth: htpasswd", "auth.htpasswd.path is missing"),
         ("auth: true", "not a known key"),
-        ("auth: [htpasswd]", "expected a map"),
-        ("auth: {none: , token: }", "several backends"),
-        ("auth: {token: {realm: r}}", "rootcertbundle is missing"),
+        ("auth: [htpasswd]", "must be a map"),
         (
-            "auth: {token: {signingalgorithms: [none]}}",
-            "not supported",
+            "auth: {none: , silly: {realm: r, service: s}}",
+            "several backends",
         ),
+        (&token(""), "rootcertbundle is missing"),
+        (&token("signingalgorithms: [none]"), "not supported"),
+        (&token("signingalgorithms: [ES512]"), "not supported"),
+        ("auth: {silly: {realm: \"a\\nb\", service: s}}", "one line"),
         (
-            "auth: {token: {signingalgorithms: [ES512]}}",
-            "not supported",
+            "auth: {silly: {realm: r, service: s}}\naccess: {rules: []}",
+            "cannot be combined",
         ),
-        ("auth: {silly: {realm: \"a\\nb\"}}", "one line"),
-        ("auth: silly\naccess: {rules: []}", "cannot be combined"),
         ("access:", "access.rules is missing"),
-        ("access: {clientcertificates: true}", "clientcas"),
-        ("access: {groups: {a: b}}", "list of user names"),
-        ("access: {rules: [{}]}", "users is missing"),
-        ("access: {rules: [{actions: []}]}", "actions is missing"),
-        ("access: {rules: [{actions: [write]}]}", "unknown action"),
-        ("access: {rules: [{repositories: [A]}]}", "lowercase"),
-        ("access: {rules: [{users: [robot+a]}]}", "own grants"),
+        ("access: {rules: [], clientcertificates: true}", "clientcas"),
+        ("access: {groups: {a: b}}", "must be a list"),
         (
-            "access: {rules: [{anonymous: true, actions: [admin]}]}",
+            "access: {rules: [], groups: {a: ['*']}}",
+            "without robots or wildcards",
+        ),
+        (&rule("actions: [pull]"), "users is missing"),
+        (&rule("actions: []"), "actions is missing"),
+        (&rule("actions: [write]"), "expected pull, push"),
+        (
+            "access: {rules: [{repositories: [A], actions: [pull]}]}",
+            "lowercase",
+        ),
+        (&rule("actions: [pull], users: [robot+a]"), "own grants"),
+        (
+            &rule("anonymous: true, actions: [admin]"),
             "cannot be granted",
         ),
         ("http: {trustedproxies: [proxy]}", "CIDR"),
@@ -108,24 +117,29 @@ fn only_an_explicit_empty_list_overrides_client_cas() {
 
 #[test]
 fn unsafe_or_incomplete_identity_sources_are_refused() {
+    let ldap = |keys| format!("ldap: {{url: 'ldap://h', userbasedn: d, {keys}}}");
+    let workload = |name| format!("{{name: '{name}', issuer: 'https://i', audience: a}}");
     for (auth, expected) in [
-        ("ldap: {}", "requires access.rules"),
-        ("ldap: {url: 'ldap://a:hunter2@h'}", "must be ldaps://"),
+        (ldap("").as_str(), "requires access.rules"),
         (
-            "ldap: {binddn: a, bindpassword: ''}",
-            "must be set together",
+            "ldap: {url: 'ldap://a:hunter2@h', userbasedn: d}",
+            "must be ldaps://",
         ),
+        (&ldap("binddn: a, bindpassword: ''"), "must be set together"),
         (
-            "ldap: {bindpassword: hunter2, bindpasswordfile: f}",
+            &ldap("bindpassword: hunter2, bindpasswordfile: f"),
             "not both",
         ),
-        ("ldap: {groupfilter: '(cn=*)'}", "with {dn} or {username}"),
-        ("ldap: {userfilter: '(a=b'}", "an LDAP filter"),
-        ("oidc: {issuer: 'http://example.com'}", "https URL"),
-        ("oidc: {requiredclaims: {hd: }}", "accepted values"),
-        ("workloads: [{name: 'a:b'}]", "only letters"),
-        ("workloads: [{name: a}, {name: a}]", "unique"),
-        ("workloads: [{name: a}]", "audience is required"),
+        (&ldap("groupfilter: '(cn=*)'"), "with {dn} or {username}"),
+        (&ldap("userfilter: '(a=b'"), "an LDAP filter"),
+        (
+            "oidc: {issuer: 'http://example.com', clientid: a}",
+            "https URL",
+        ),
+        ("oidc: {requiredclaims: {hd: }}", "hd is missing"),
+        (&format!("workloads: [{}]", workload("a:b")), "only letters"),
+        (&format!("workloads: [{0}, {0}]", workload("a")), "unique"),
+        ("workloads: [{name: a}]", "audience is missing"),
     ] {
         let error = load(&format!("auth: {{{auth}}}"), None).unwrap_err();
         assert!(

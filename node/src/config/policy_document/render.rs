@@ -5,46 +5,19 @@ use std::time::Duration;
 use roadstead_proto::rpc::policy::{Policy, RetentionRule};
 use serde_json::{Value, json};
 
-use super::gate;
-use crate::config::{duration, signatures, size};
+use super::{Sections, gate};
+use crate::config::reading::form::Show;
+use crate::config::reading::{schema, typed};
+use crate::config::values::duration;
 
 /// Returns the document as JSON, without unset values.
 pub(crate) fn to_json(policy: &Policy) -> Value {
-    let immutability = policy.immutability.iter().map(|rule| {
-        json!({ "repositories": rule.repositories, "tags": rule.tags, "except": rule.except })
-    });
-    let retention = policy.retention.iter().map(|rule| {
-        let keep = json!({
-            "last": (rule.keep_last > 0).then_some(rule.keep_last),
-            "count": rule.counts_images.then_some("images"),
-            "undated": rule.uses_creation_time.then_some("created"),
-            "pushedwithin": window(rule.keep_pushed_within_ms),
-            "pulledwithin": window(rule.keep_pulled_within_ms),
-            "tags": rule.keep_tags,
-            "aliases": rule.keeps_aliases.then_some(true),
-            "nothing": rule.keep_nothing.then_some(true),
-        });
-        json!({
-            "repositories": rule.repositories,
-            "exclude": rule.excluded_repositories,
-            "tags": rule.tags,
-            "keep": keep,
-            "untagged": window(rule.untagged_ms),
-        })
-    });
-    let quotas = policy
-        .quotas
-        .iter()
-        .map(|quota| json!({ "prefix": quota.prefix, "size": size::show(quota.size) }));
-    let mut document = json!({
-        "immutability": Vec::from_iter(immutability),
-        "retention": Vec::from_iter(retention),
-        "quotas": Vec::from_iter(quotas),
-        "signatures": Vec::from_iter(policy.signatures.iter().map(signatures::show)),
-        "vulnerabilities": Vec::from_iter(policy.vulnerabilities.iter().map(gate::show_vulnerabilities)),
-        "blocklist": Vec::from_iter(policy.blocklist.iter().map(gate::show_block)),
-        "minimumage": Vec::from_iter(policy.minimum_age.iter().map(gate::show_minimum_age)),
-    });
+    let mut policy = policy.clone();
+    policy
+        .vulnerabilities
+        .iter_mut()
+        .for_each(gate::join_exceptions);
+    let mut document = typed::to_document(&Sections::show(&policy), schema::of::<Sections>());
     prune(&mut document);
     document
 }

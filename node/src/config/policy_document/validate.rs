@@ -1,68 +1,81 @@
-//! Checks of a policy document, shared by the YAML reader and the gRPC service.
+//! Checks a policy, whether it comes from a file or from the gRPC service.
 
 use std::collections::BTreeSet;
 
 use prost::Message;
 use roadstead_cluster::metadata::limits::{POLICY_BYTES_MAX, PREFIX_DEPTH_MAX};
 use roadstead_cluster::retention::keeps_tags;
-use roadstead_proto::rpc::policy::{Policy, RetentionRule};
-use roadstead_proto::{RepositoryGlob, RepositoryName, Tag};
+use roadstead_proto::rpc::policy::{Policy, RetentionRule, VulnerabilityRule};
+use roadstead_proto::{Digest, RepositoryGlob, RepositoryName, Tag};
 
-use super::gate;
-use crate::config::limits::{POLICY_PATTERNS_MAX, POLICY_RULES_MAX};
-use crate::config::signatures;
+use super::{exceptions, show_expiry, signatures};
+use crate::config::limits::{POLICY_PATTERNS_MAX, POLICY_RULES_MAX, POLICY_TEXT_CHARS_MAX};
+use crate::config::reading::Problem;
 
-pub(super) type Checked = Result<(), String>;
+/// The values of `deny`, in descending order.
+pub(super) const SEVERITIES: [&str; 5] = ["critical", "high", "medium", "low", "unknown"];
+
+type Checked = Result<(), String>;
 
 /// Checks a whole document and reports its first problem.
 pub(crate) fn validate(policy: &Policy) -> Checked {
+    Ok(check(policy)?)
+}
+
+/// Like [`validate`], with the key that has the problem.
+pub(crate) fn check(policy: &Policy) -> Result<(), Problem> {
     size(policy)?;
-    each("immutability", &policy.immutability, |rule| {
+    rules("immutability", &policy.immutability, |rule| {
         repositories(&rule.repositories)?;
-        if rule.tags.is_empty() {
-            return Err("tags is missing".to_owned());
-        }
-        rule.tags
-            .iter()
-            .chain(&rule.except)
-            .try_for_each(|it| tag_pattern(it))
+        Problem::unless(!rule.tags.is_empty(), "", "tags is missing")?;
+        each("tags", &rule.tags, tag_pattern)?;
+        each("except", &rule.except, tag_pattern)
     })?;
-    each("retention", &policy.retention, |rule| {
+    rules("retention", &policy.retention, |rule| {
         repositories(&rule.repositories)?;
-        rule.excluded_repositories
-            .iter()
-            .try_for_each(|it| repository_pattern(it))?;
-        rule.keep_tags
-            .iter()
-            .chain(&rule.tags)
-            .try_for_each(|it| tag_pattern(it))?;
-        keep(rule)
+        each("exclude", &rule.excluded_repositories, repository_pattern)?;
+        each("tags", &rule.tags, tag_pattern)?;
+        each("keep.tags", &rule.keep_tags, tag_pattern)?;
+        Problem::at("keep", keep(rule))
     })?;
-    each("signatures", &policy.signatures, signatures::validate)?;
-    each(
-        "vulnerabilities",
-        &policy.vulnerabilities,
-        gate::check_vulnerabilities,
-    )?;
-    each("blocklist", &policy.blocklist, gate::check_block)?;
-    each("minimumage", &policy.minimum_age, gate::check_minimum_age)?;
+    rules("signatures", &policy.signatures, |rule| {
+        signatures::Rule::parse(rule).map(drop)
+    })?;
+    rules("vulnerabilities", &policy.vulnerabilities, vulnerabilities)?;
+    rules("blocklist", &policy.blocklist, |rule| {
+        each("repositories", &rule.repositories, repository_pattern)?;
+        let digest = rule.digest.parse::<Digest>();
+        Problem::at("digest", digest.map_err(|it| it.to_string()))?;
+        Problem::at("reason", text(&rule.reason))
+    })?;
+    rules("minimumage", &policy.minimum_age, |rule| {
+        repositories(&rule.repositories)?;
+        exemptions(&rule.exempt, &rule.in_use_sources, rule.allows_in_use)?;
+        Problem::unless(rule.age_ms > 0, "age", "must be more than zero")
+    })?;
     let mut seen = BTreeSet::new();
-    each("quotas", &policy.quotas, |quota| {
-        quota_prefix(&quota.prefix, &mut seen)
+    rules("quotas", &policy.quotas, |quota| {
+        Problem::at("prefix", prefix(&quota.prefix))?;
+        let repeated = format!("`{}` already has a quota", quota.prefix);
+        Problem::unless(seen.insert(&quota.prefix), "prefix", repeated)
     })
 }
 
-pub(super) fn each<T>(key: &str, rules: &[T], mut check: impl FnMut(&T) -> Checked) -> Checked {
-    if rules.len() > POLICY_RULES_MAX {
-        return Err(format!("{key} has more than {POLICY_RULES_MAX} rules"));
-    }
-    for (index, rule) in rules.iter().enumerate() {
-        check(rule).map_err(|reason| format!("{key}[{index}]: {reason}"))?;
-    }
-    Ok(())
+fn rules<'a, T>(
+    key: &str,
+    rules: &'a [T],
+    check: impl FnMut(&'a T) -> Result<(), Problem>,
+) -> Result<(), Problem> {
+    let excess = format!("has more than {POLICY_RULES_MAX} entries");
+    Problem::unless(rules.len() <= POLICY_RULES_MAX, key, excess)?;
+    Problem::each(key, rules, check).map(drop)
 }
 
-pub(super) fn size(policy: &Policy) -> Checked {
+pub(super) fn each(key: &str, texts: &[String], check: fn(&str) -> Checked) -> Result<(), Problem> {
+    Problem::each(key, texts, |text| check(text)).map(drop)
+}
+
+fn size(policy: &Policy) -> Checked {
     if policy.encoded_len() > POLICY_BYTES_MAX {
         return Err(format!(
             "the policy is larger than {POLICY_BYTES_MAX} bytes"
@@ -88,21 +101,19 @@ pub(super) fn size(policy: &Policy) -> Checked {
     Ok(())
 }
 
-pub(super) fn repositories(patterns: &[String]) -> Checked {
-    if patterns.is_empty() {
-        return Err("repositories is missing".to_owned());
-    }
-    patterns.iter().try_for_each(|it| repository_pattern(it))
+pub(super) fn repositories(patterns: &[String]) -> Result<(), Problem> {
+    Problem::unless(!patterns.is_empty(), "", "repositories is missing")?;
+    each("repositories", patterns, repository_pattern)
 }
 
-pub(super) fn repository_pattern(pattern: &str) -> Checked {
+fn repository_pattern(pattern: &str) -> Checked {
     pattern
         .parse::<RepositoryGlob>()
         .map(drop)
         .map_err(|error| error.to_string())
 }
 
-pub(super) fn tag_pattern(pattern: &str) -> Checked {
+fn tag_pattern(pattern: &str) -> Checked {
     let example = pattern.replace(['*', '?'], "a").parse::<Tag>();
     example.map(drop).map_err(|_| {
         format!(
@@ -112,7 +123,7 @@ pub(super) fn tag_pattern(pattern: &str) -> Checked {
     })
 }
 
-pub(super) fn keep(rule: &RetentionRule) -> Checked {
+fn keep(rule: &RetentionRule) -> Checked {
     let reason = match (keeps_tags(rule), rule.keep_nothing) {
         _ if rule.counts_images && rule.keep_last == 0 => "`count` applies only to `last`",
         (false, false)
@@ -147,10 +158,55 @@ pub(crate) fn prefix(prefix: &str) -> Checked {
     Ok(())
 }
 
-pub(super) fn quota_prefix(name: &str, seen: &mut BTreeSet<String>) -> Checked {
-    prefix(name)?;
-    if !seen.insert(name.to_owned()) {
-        return Err(format!("`{name}` already has a quota"));
+fn vulnerabilities(rule: &VulnerabilityRule) -> Result<(), Problem> {
+    repositories(&rule.repositories)?;
+    exemptions(&rule.exempt, &rule.in_use_sources, rule.allows_in_use)?;
+    if !SEVERITIES.contains(&rule.deny.as_str()) {
+        return Err(format!("deny must be one of {}", SEVERITIES.join(", ")).into());
+    }
+    for scoped in &rule.scoped_allow {
+        Problem::at("allow", repositories(&scoped.repositories))?;
+        Problem::at("allow", scoped.allowance.as_ref().ok_or("id is missing"))?;
+    }
+    rules("allow", &Vec::from_iter(exceptions(rule)), |(_, entry)| {
+        id(&entry.id)?;
+        show_expiry(entry.expires_at_unix_ms).ok_or("until is missing or out of range")?;
+        Ok(text(&entry.reason)?)
+    })
+}
+
+fn exemptions(accounts: &[String], sources: &[String], allows_in_use: bool) -> Result<(), Problem> {
+    let reason = "have no effect without `inuse: allow`";
+    Problem::unless(sources.is_empty() || allows_in_use, "sources", reason)?;
+    rules("exempt", accounts, |name| Ok(account(name)?))?;
+    rules("sources", sources, |name| {
+        let is_allowed = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+        if name.is_empty() || !name.chars().all(is_allowed) {
+            return Err("expected the name of an in-use source, without wildcards".into());
+        }
+        Ok(text(name)?)
+    })
+}
+
+pub(crate) fn account(name: &str) -> Checked {
+    if name.is_empty() || name.contains('*') {
+        return Err("expected a user name or robot+NAME, without wildcards".to_owned());
+    }
+    Ok(())
+}
+
+pub(super) fn id(id: &str) -> Checked {
+    if id.is_empty() || id.contains([' ', ',', '*']) {
+        return Err("expected one ID without wildcards, such as CVE-2099-0001".to_owned());
+    }
+    text(id)
+}
+
+pub(super) fn text(text: &str) -> Checked {
+    if text.chars().count() > POLICY_TEXT_CHARS_MAX || text.contains(char::is_control) {
+        return Err(format!(
+            "expected at most {POLICY_TEXT_CHARS_MAX} characters, without control characters"
+        ));
     }
     Ok(())
 }

@@ -1,7 +1,5 @@
 //! The documents of local users, groups and robots.
 
-use std::path::Path;
-
 use bcrypt::HashParts;
 use chrono::DateTime;
 use roadstead_cluster::metadata::imported::is_hash;
@@ -9,142 +7,147 @@ use roadstead_cluster::metadata::limits::{ROBOT_ACTIONS_MAX, ROBOT_GRANTS_MAX};
 use roadstead_cluster::resources::{PROJECT_SEPARATOR, project_of};
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{Group, Kind, Robot, User};
+use roadstead_proto::rpc::resources::{Group, Kind, Part, Robot, User};
 use roadstead_proto::rpc::state::Grant;
+use schemars::JsonSchema;
+use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::limits::{LOGIN_BYTES_MAX, MEMBER_BYTES_MAX, NAME_BYTES_MAX, PASSWORD_BYTES};
 use super::settings::secrets::STORED;
 use super::{
-    Checked, DESCRIPTION, Format, KIND, NAME, PART, VERSION, checked, description, is_unprintable,
-    part, part_name, present, project, validate_description,
+    Checked, Description, Format, Header, Keeper, Parts, is_unprintable, present, project,
+    read_fields, validate_description,
 };
-use crate::config::access::names;
+use crate::config::auth::access::Canonical;
 use crate::config::limits::BCRYPT_COSTS;
 use crate::config::pbkdf2::Pbkdf2;
-use crate::config::policy_document::invalid;
-use crate::config::reader::{Section, expected};
-use crate::config::schema::{Key, Shape};
+use crate::config::reading::{As, Problem, form, schema, text_form};
 use crate::config::sign_in::Namespace;
-use crate::config::tree::Value;
-use crate::config::{Action, ROBOT_PREFIX, policy_document};
+use crate::config::{Action, ROBOT_PREFIX};
+
+#[derive(Deserialize, JsonSchema)]
+struct UserKeys {
+    #[serde(with = "As::<Description>")]
+    description: String,
+    /// A bcrypt hash, or an imported PBKDF2 hash.
+    #[serde(with = "As::<Secret>")]
+    passwordhash: String,
+    /// A password, which is stored only as a hash.
+    #[serde(with = "As::<Secret>")]
+    password: String,
+    /// Refuse all credentials of the user.
+    disabled: bool,
+}
 
 pub(super) const USER: Format = Format {
-    keys: &[
-        KIND,
-        NAME,
-        VERSION,
-        DESCRIPTION,
-        Key::string("passwordhash", "A bcrypt hash, or an imported PBKDF2 hash."),
-        Key::string("password", "A password, which is stored only as a hash."),
-        Key::boolean("disabled", "Refuse all credentials of the user."),
-    ],
-    read: |section, _, _| {
-        Spec::User(User {
-            description: description(section),
-            password_hash: secret(section, "passwordhash"),
-            password: secret(section, "password"),
-            is_disabled: section.boolean("disabled", false),
+    keys: schema::of::<Header<UserKeys>>,
+    read: |at, _, _| {
+        let keys: UserKeys = read_fields(at)?;
+        Some(Spec::User(User {
+            description: keys.description,
+            password_hash: keys.passwordhash,
+            password: keys.password,
+            is_disabled: keys.disabled,
             ..User::default()
-        })
+        }))
     },
     render,
     validate,
 };
+
+#[derive(Deserialize, JsonSchema)]
+struct GroupKeys {
+    #[serde(with = "As::<Description>")]
+    description: String,
+    /// User names.
+    #[serde(with = "As::<Vec<Canonical>>")]
+    members: Vec<String>,
+}
 
 pub(super) const GROUP: Format = Format {
-    keys: &[
-        KIND,
-        NAME,
-        VERSION,
-        DESCRIPTION,
-        Key::strings("members", "User names."),
-    ],
-    read: |section, _, _| {
-        Spec::Group(Group {
-            description: description(section),
-            members: names(section, "members", expected("a list of users", "[alice]")),
-        })
+    keys: schema::of::<Header<GroupKeys>>,
+    read: |at, _, _| {
+        let GroupKeys {
+            description,
+            members,
+        } = read_fields(at)?;
+        Some(Spec::Group(Group {
+            description,
+            members,
+        }))
     },
     render,
     validate,
 };
 
+#[derive(Deserialize, JsonSchema)]
+struct RobotKeys {
+    #[serde(with = "As::<Description>")]
+    description: String,
+    /// Who keeps it in a delegated project: `platform` or `team`.
+    #[serde(with = "As::<Option<Keeper>>")]
+    part: Option<Part>,
+    #[serde(with = "As::<Vec<Granted>>")]
+    grants: Vec<Grant>,
+    /// Refuse the secrets and tokens of the robot.
+    disabled: bool,
+    /// A second user name. An empty one removes it.
+    #[schemars(extend("verbatim" = true))]
+    login: Option<String>,
+    /// The PBKDF2 hash of an imported secret.
+    #[serde(with = "As::<Secret>")]
+    secrethash: String,
+    /// When that secret expires: an RFC 3339 time, or `never`.
+    #[serde(with = "As::<Option<Expiry>>")]
+    expires: Option<u64>,
+}
+
 pub(super) const ROBOT: Format = Format {
-    keys: &[
-        KIND,
-        NAME,
-        VERSION,
-        DESCRIPTION,
-        PART,
-        Key::list("grants", &Shape::Section(GRANT)),
-        Key::boolean("disabled", "Refuse the secrets and tokens of the robot."),
-        Key::string("login", "A second user name. An empty one removes it."),
-        Key::string("secrethash", "The PBKDF2 hash of an imported secret."),
-        Key::string(
-            "expires",
-            "When that secret expires: an RFC 3339 time, or `never`.",
-        ),
-    ],
-    read: robot,
+    keys: schema::of::<Header<RobotKeys>>,
+    read: |at, _, _| {
+        let keys: RobotKeys = read_fields(at)?;
+        Some(Spec::Robot(Robot {
+            grants: keys.grants,
+            part: keys.part.unwrap_or_default().into(),
+            description: keys.description,
+            is_disabled: keys.disabled,
+            login: keys.login,
+            secret_hash: keys.secrethash,
+            expires_at_unix_ms: keys.expires,
+        }))
+    },
     render,
     validate,
 };
 
-const GRANT: &[Key] = &[
-    Key::string("repository", "A repository pattern."),
-    Key::strings("actions", "Any of `pull`, `push`, `delete` and `admin`."),
-];
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct GrantKeys {
+    /// A repository pattern.
+    repository: String,
+    /// Any of `pull`, `push`, `delete` and `admin`.
+    actions: Vec<String>,
+}
 
-/// Reads a value that error messages must not quote.
-fn secret(section: &mut Section<'_>, key: &'static str) -> String {
-    match section.entry(key).map(|entry| &entry.node.value) {
-        None => String::new(),
-        Some(Value::Scalar(scalar)) if !scalar.text.is_empty() => scalar.text.clone(),
-        Some(_) => {
-            invalid(section, key, "expected a quoted string");
-            String::new()
-        }
+form!(Granted: GrantKeys => Grant, |GrantKeys { repository, actions }| Ok(Grant { repository, actions }));
+
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("need" = "nonnull", "verbatim" = true))]
+pub(crate) struct SecretText(Option<String>);
+
+form!(Secret: SecretText => String, |text| match text.0 {
+    Some(text) if text.is_empty() => Err("has no value; set one or remove the key".to_owned()),
+    text => Ok(text.unwrap_or_default()),
+});
+
+text_form!(
+    /// Only `never` gives 0.
+    Expiry => u64, "a time or `never`, for example 2027-03-01T12:00:00Z", |text| {
+        let time = DateTime::parse_from_rfc3339(text).ok();
+        let unix_ms = time.and_then(|it| u64::try_from(it.timestamp_millis().max(1)).ok());
+        unix_ms.or((text == "never").then_some(0))
     }
-}
-
-fn robot(section: &mut Section<'_>, name: &str, _: Option<&Path>) -> Spec {
-    let grant = |section: &mut Section<'_>| {
-        policy_document::require(section, "repository", "\"shop/**\"");
-        let repository = section.string("repository", expected("a pattern", "\"shop/**\""));
-        Grant {
-            repository: repository.unwrap_or_default(),
-            actions: section.strings("actions", expected("a list of actions", "[pull, push]")),
-        }
-    };
-    let grants = section.sections("grants").into_iter();
-    let grants = grants.map(|mut it| checked(&mut it, grant, |it| validate_grant(name, it)));
-    Spec::Robot(Robot {
-        grants: grants.collect(),
-        part: part(section).into(),
-        description: description(section),
-        is_disabled: section.boolean("disabled", false),
-        login: match section.node("login").map(|node| &node.value) {
-            Some(Value::Scalar(scalar)) if scalar.text.is_empty() => Some(String::new()),
-            _ => section.string("login", expected("a user name", "robot$shop+ci")),
-        },
-        secret_hash: secret(section, "secrethash"),
-        expires_at_unix_ms: section.parsed(
-            "expires",
-            expected("a time or `never`", "2027-03-01T12:00:00Z"),
-            expiry,
-        ),
-    })
-}
-
-/// Parses `expires`. Only `never` gives 0.
-fn expiry(text: &str) -> Option<u64> {
-    if text == "never" {
-        return Some(0);
-    }
-    let unix_ms = DateTime::parse_from_rfc3339(text).ok()?.timestamp_millis();
-    u64::try_from(unix_ms.max(1)).ok()
-}
+);
 
 /// Leaves out passwords and their hashes.
 fn render(spec: &Spec) -> Json {
@@ -162,7 +165,7 @@ fn render(spec: &Spec) -> Json {
             json!({
                 "description": present(&robot.description),
                 "grants": grants,
-                "part": part_name(robot.part()),
+                "part": Parts::name(&robot.part()),
                 "login": robot.login.as_deref().and_then(present),
                 "disabled": robot.is_disabled.then_some(true),
             })
@@ -171,48 +174,41 @@ fn render(spec: &Spec) -> Json {
     }
 }
 
-fn validate(name: &str, spec: &Spec) -> Checked {
+fn validate(name: &str, spec: &Spec) -> Result<(), Problem> {
     match spec {
         Spec::User(user) => {
             validate_local_name(name)?;
             validate_description(&user.description)?;
             match (present(&user.password), present(&user.password_hash)) {
-                (Some(_), Some(_)) => Err("set either `password` or `passwordhash`".to_owned()),
-                (None, Some(STORED)) => Ok(()),
-                (Some(password), None) => validate_password(password),
-                (None, Some(hash)) => validate_hash(hash),
-                (None, None) => Ok(()),
+                (Some(_), Some(_)) => return Err("set either `password` or `passwordhash`".into()),
+                (None, None | Some(STORED)) => {}
+                (Some(password), None) => validate_password(password)?,
+                (None, Some(hash)) => validate_hash(hash)?,
             }
         }
         Spec::Group(group) => {
             validate_local_name(name)?;
             validate_description(&group.description)?;
-            group
-                .members
-                .iter()
-                .try_for_each(|it| validate_identity(it))
+            Problem::each("members", &group.members, |it| validate_identity(it))?;
         }
         Spec::Robot(robot) => {
             validate_owned_name("robot", name)?;
             validate_description(&robot.description)?;
             validate_imported(robot)?;
-            if !(1..=ROBOT_GRANTS_MAX).contains(&robot.grants.len())
-                || robot
-                    .grants
-                    .iter()
-                    .any(|it| it.actions.len() > ROBOT_ACTIONS_MAX)
-            {
-                return Err(format!(
-                    "a robot needs 1 to {ROBOT_GRANTS_MAX} grants of at most {ROBOT_ACTIONS_MAX} actions"
-                ));
-            }
-            robot
+            let is_large = robot
                 .grants
                 .iter()
-                .try_for_each(|it| validate_grant(name, it))
+                .any(|it| it.actions.len() > ROBOT_ACTIONS_MAX);
+            if is_large || !(1..=ROBOT_GRANTS_MAX).contains(&robot.grants.len()) {
+                let limits =
+                    format!("1 to {ROBOT_GRANTS_MAX} grants of at most {ROBOT_ACTIONS_MAX}");
+                return Err(format!("a robot needs {limits} actions").into());
+            }
+            Problem::each("grants", &robot.grants, |it| validate_grant(name, it))?;
         }
-        _ => Ok(()),
+        _ => {}
     }
+    Ok(())
 }
 
 fn validate_local_name(name: &str) -> Checked {

@@ -7,24 +7,27 @@ mod declared;
 mod json;
 pub(crate) mod secrets;
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use roadstead_cluster::resources::{is_within, project_of};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::resources::{Kind, Settings};
+use roadstead_proto::rpc::resources::{Kind, Part, Settings};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 pub(crate) use self::declared::Declared;
-use super::{Format, KIND, NAME, PART, VERSION, part, part_name, validate_owned_name};
-use crate::config::error::Report;
-use crate::config::reader::Section;
-use crate::config::remote::{invalid, is_set};
-use crate::config::schema::Key;
-use crate::config::tree::{self, Entry, Node, Origin, Scalar, Value};
-use crate::config::{
-    Direction, Proxy, ReplicationRule, Upstream, Webhook, ca, notifications, proxy, replication,
-    yaml,
-};
+use super::{Format, Header, Keeper, NoFields, Parts, read_fields, validate_owned_name};
+use crate::config::exchange::notifications::{self, Endpoint};
+use crate::config::exchange::proxy::UpstreamKeys;
+use crate::config::exchange::remote::is_set;
+use crate::config::reading::schema::{self, Key};
+use crate::config::reading::tree::{self, Node, Origin, Value};
+use crate::config::reading::{As, Place, Report, typed, yaml};
+use crate::config::values::ca;
+use crate::config::{Direction, Proxy, ReplicationRule, Upstream, Webhook};
 
 /// Bytes of the keys of one resource, including its secrets.
 const JSON_BYTES_MAX: usize = 16 << 10;
@@ -43,77 +46,76 @@ const RESERVED_HEADERS: [&str; 6] = [
     "upgrade",
 ];
 
+/// The key that names a command on the node, which a resource cannot have.
+const EXEC: &str = "exec";
+
 /// The file setting that a kind corresponds to.
 struct Setting {
-    keys: &'static [Key],
-    /// The key of the setting that holds the resource's name.
+    /// The keys in the configuration file.
+    in_file: &'static Key,
+    /// The key there that holds the resource's name.
     name_key: &'static str,
+    /// The keys that are stored.
+    stored: Key,
+    /// The keys of a document that are not.
+    header: &'static Key,
+    document: Key,
 }
 
-const ENDPOINT: Setting = Setting {
-    keys: notifications::ENDPOINT,
-    name_key: "name",
-};
+#[derive(Deserialize, JsonSchema)]
+struct Kept {
+    /// Who keeps it in a delegated project: `platform` or `team`.
+    #[serde(with = "As::<Option<Keeper>>")]
+    part: Option<Part>,
+}
 
-const PREFIXED: Setting = Setting {
-    keys: proxy::UPSTREAM,
-    name_key: "prefix",
-};
-
-const RULE: Setting = Setting {
-    keys: replication::RULE,
-    name_key: "name",
-};
+static ENDPOINT: LazyLock<Setting> = LazyLock::new(|| Setting::new::<Endpoint, Kept>("name"));
+static PREFIXED: LazyLock<Setting> =
+    LazyLock::new(|| Setting::new::<UpstreamKeys, NoFields>("prefix"));
+static RULE: LazyLock<Setting> =
+    LazyLock::new(|| Setting::new::<ReplicationRule, NoFields>("name"));
 
 pub(super) const WEBHOOK: Format = Format {
-    keys: &[KIND, NAME, VERSION, PART],
-    read: |section, name, _| {
-        let part = part(section).into();
-        let (json, _) = ENDPOINT.read(section, name, |it| read_webhook(it, name));
-        Spec::Webhook(Settings {
-            part,
-            ..settings(json)
-        })
+    keys: || &ENDPOINT.document,
+    read: |at, name, _| {
+        let header = at
+            .node?
+            .filtered(|key| ENDPOINT.header.keys().contains_key(key));
+        let Kept { part } = read_fields(&Place::root(&header, at.report))?;
+        let stored = ENDPOINT.read_document(at, name, read_webhook)?;
+        Some(Spec::Webhook(Settings {
+            part: part.unwrap_or_default().into(),
+            ..stored
+        }))
     },
     render,
-    validate: |name, spec| webhook(name, json_of(spec)).map(drop),
+    validate: |name, spec| Ok(webhook(name, json_of(spec)).map(drop)?),
 };
 
 pub(super) const UPSTREAM: Format = Format {
-    keys: &[KIND, NAME, VERSION],
-    read: |section, name, _| {
-        let (json, _) = PREFIXED.read(section, name, |it| read_upstream(it, name, None, &[]));
-        Spec::Upstream(settings(json))
+    keys: || &PREFIXED.document,
+    read: |at, name, _| {
+        PREFIXED
+            .read_document(at, name, check_upstream)
+            .map(Spec::Upstream)
     },
     render,
     validate: |name, spec| {
-        let read = |it: &mut Section<'_>| read_upstream(it, name, None, &[]);
-        PREFIXED.parse(name, json_of(spec), read).map(drop)
+        Ok(PREFIXED
+            .parse(name, json_of(spec), check_upstream)
+            .map(drop)?)
     },
 };
 
 pub(super) const REPLICATION_RULE: Format = Format {
-    keys: &[KIND, NAME, VERSION],
-    read: |section, name, _| Spec::ReplicationRule(settings(RULE.read(section, name, read_rule).0)),
+    keys: || &RULE.document,
+    read: |at, name, _| {
+        RULE.read_document(at, name, read_rule)
+            .map(Spec::ReplicationRule)
+    },
     render,
-    validate: |name, spec| rule(name, json_of(spec)).map(drop),
+    validate: |name, spec| Ok(rule(name, json_of(spec)).map(drop)?),
 };
-
-/// The key that names a command on the node, which a resource cannot have.
-const EXEC: &str = "exec";
-
-/// Returns the keys that a kind's documents have besides those of its `Format`.
-pub(super) fn keys(kind: Kind) -> Vec<&'static Key> {
-    let setting = match kind {
-        Kind::Webhook => &ENDPOINT,
-        Kind::Upstream => &PREFIXED,
-        Kind::ReplicationRule => &RULE,
-        _ => return Vec::new(),
-    };
-    let keys = setting.keys.iter();
-    keys.filter(|key| key.name != setting.name_key && key.name != EXEC)
-        .collect()
-}
 
 fn settings(json: String) -> Settings {
     Settings {
@@ -144,8 +146,8 @@ fn json_of(spec: &Spec) -> &str {
 
 fn render(spec: &Spec) -> serde_json::Value {
     let mut keys: serde_json::Map<_, _> = serde_json::from_str(json_of(spec)).unwrap_or_default();
-    if let Some(part) = of(spec).and_then(|settings| part_name(settings.part())) {
-        keys.insert(PART.name.to_owned(), part.into());
+    if let Some(part) = of(spec).and_then(|settings| Parts::name(&settings.part())) {
+        keys.insert("part".to_owned(), part.into());
     }
     keys.into()
 }
@@ -154,11 +156,8 @@ fn render(spec: &Spec) -> serde_json::Value {
 pub(crate) fn normalize(name: &str, spec: &Spec) -> Result<Settings, String> {
     let json = json_of(spec);
     Ok(match spec {
-        Spec::Webhook(_) => settings(ENDPOINT.parse(name, json, |it| read_webhook(it, name))?.0),
-        Spec::Upstream(_) => {
-            let read = |it: &mut Section<'_>| read_upstream(it, name, None, &[]);
-            settings(PREFIXED.parse(name, json, read)?.0)
-        }
+        Spec::Webhook(_) => settings(ENDPOINT.parse(name, json, read_webhook)?.0),
+        Spec::Upstream(_) => settings(PREFIXED.parse(name, json, check_upstream)?.0),
         _ => {
             let (json, rule) = RULE.parse(name, json, read_rule)?;
             Settings {
@@ -172,7 +171,7 @@ pub(crate) fn normalize(name: &str, spec: &Spec) -> Result<Settings, String> {
 
 /// Reads the keys of a webhook. Returns `None` if it is disabled.
 pub(crate) fn webhook(name: &str, json: &str) -> Result<Option<Webhook>, String> {
-    Ok(ENDPOINT.parse(name, json, |it| read_webhook(it, name))?.1)
+    Ok(ENDPOINT.parse(name, json, read_webhook)?.1)
 }
 
 /// Reads the keys of an upstream, and checks that it does not overlap the `others`.
@@ -182,7 +181,9 @@ pub(crate) fn upstream(
     defaults: &Proxy,
     others: &[Upstream],
 ) -> Result<Upstream, String> {
-    let read = |it: &mut Section<'_>| read_upstream(it, name, Some(defaults), others);
+    let read = |at: &Place<'_>, name: &str| {
+        Some(read_upstream(at, name)?.finish(at, Some(defaults), others))
+    };
     Ok(PREFIXED.parse(name, json, read)?.1)
 }
 
@@ -192,47 +193,32 @@ pub(crate) fn rule(name: &str, json: &str) -> Result<ReplicationRule, String> {
 }
 
 impl Setting {
-    /// Reads the rest of a document with `read`, and returns it as JSON too.
-    fn read<T>(
+    fn new<T: JsonSchema + 'static, H: JsonSchema + 'static>(name_key: &'static str) -> Self {
+        let (in_file, header) = (schema::of::<T>(), schema::of::<Header<H>>());
+        let mut keys = in_file.keys().clone();
+        keys.retain(|name, _| name != name_key && name != EXEC);
+        let stored = Key::section(keys.clone());
+        keys.extend(header.keys().clone());
+        Self {
+            in_file,
+            name_key,
+            stored,
+            header,
+            document: Key::section(keys),
+        }
+    }
+
+    /// Checks a document with `read`, and returns the keys that are stored.
+    fn read_document<T>(
         &self,
-        document: &mut Section<'_>,
+        at: &Place<'_>,
         name: &str,
-        read: impl FnOnce(&mut Section<'_>) -> Option<T>,
-    ) -> (String, Option<T>) {
-        let (mut node, report) = (document.take_rest(), document.report());
-        let origin = node.origin.clone();
-        let keys = json::of(&node, self.keys, self.name_key);
-        let names_file = keys["ca"].as_str().is_some_and(|text| !ca::is_inline(text));
-        let json = keys.to_string();
-        if json.len() > JSON_BYTES_MAX {
-            let message = format!("the keys have more than {JSON_BYTES_MAX} bytes");
-            report.error(&origin, message);
-        }
-        if let Value::Map(map) = &mut node.value {
-            if let Some(entry) = map.remove(EXEC) {
-                let message = "exec names a command, which only the configuration file may do";
-                report.error(&entry.origin, message);
-            }
-            if names_file && let Some(entry) = map.remove("ca") {
-                let message = "ca must be PEM text; only the configuration file may name a file";
-                report.error(&entry.origin, message);
-            }
-            let value = Value::Scalar(Scalar::string(name));
-            if let Some(entry) = map.remove(self.name_key)
-                && !matches!(&entry.node.value, Value::Scalar(it) if it.text == name)
-            {
-                let message = format!("{} differs from the name; remove it", self.name_key);
-                report.error(&entry.origin, message);
-            }
-            let node = Node {
-                value,
-                origin: origin.clone(),
-            };
-            map.put(self.name_key.to_owned(), Entry { origin, node });
-        }
-        let mut section = Section::document(&node, self.keys, report);
-        section.hide(EXEC);
-        (json, read(&mut section))
+        read: impl FnOnce(&Place<'_>, &str) -> Option<T>,
+    ) -> Option<Settings> {
+        let rest = at
+            .node?
+            .filtered(|key| !self.header.keys().contains_key(key));
+        Some(settings(self.read(&rest, name, at.report, read)?.0))
     }
 
     /// Like [`Self::read`], for keys that are stored or came in a request.
@@ -240,41 +226,80 @@ impl Setting {
         &self,
         name: &str,
         json: &str,
-        read: impl FnOnce(&mut Section<'_>) -> Option<T>,
+        read: impl FnOnce(&Place<'_>, &str) -> Option<T>,
     ) -> Result<(String, T), String> {
         let report = Report::new(Some(String::new()));
         let node = yaml::parse(json, &|_| Origin::Whole, &report);
-        let found = node.as_ref().and_then(|node| {
-            let (json, read) = self.read(&mut Section::root(node, &[], &report), name, read);
-            Some((json, read?))
-        });
-        let error = report.into_error();
-        let problems = error.problems().iter();
-        let problems = Vec::from_iter(problems.map(|it| it.trim_start_matches(": ")));
-        found
-            .filter(|_| problems.is_empty())
-            .ok_or_else(|| problems.join("; "))
+        let found = node.and_then(|node| self.read(&node, name, &report, read));
+        let (found, _) = report.close_with(found).map_err(|error| {
+            let problems = error.problems().iter();
+            Vec::from_iter(problems.map(|it| it.trim_start_matches(": "))).join("; ")
+        })?;
+        Ok(found)
+    }
+
+    /// Reads the keys with `read`, and returns them as JSON too.
+    fn read<T>(
+        &self,
+        node: &Node,
+        name: &str,
+        report: &Report,
+        read: impl FnOnce(&Place<'_>, &str) -> Option<T>,
+    ) -> Option<(String, T)> {
+        let (at, keys) = (Place::root(node, report), json::of(node, &self.stored));
+        let json = keys.to_string();
+        if json.len() > JSON_BYTES_MAX {
+            at.error(format!("the keys have more than {JSON_BYTES_MAX} bytes"));
+        }
+        if at.is_written(EXEC) {
+            at.refuse(
+                EXEC,
+                "names a command, which only the configuration file may do",
+            );
+        }
+        if keys["ca"].as_str().is_some_and(|text| !ca::is_inline(text)) {
+            at.refuse(
+                "ca",
+                "must be PEM text; only the configuration file may name a file",
+            );
+        }
+        if node
+            .get(self.name_key)
+            .is_some_and(|it| it.text() != Some(name))
+        {
+            at.refuse(self.name_key, "differs from the name; remove it");
+        }
+        Some((json, read(&at, name)?))
+    }
+
+    /// Reads the keys into the type of the file's setting.
+    fn decode<T: DeserializeOwned>(&self, at: &Place<'_>, name: &str) -> Option<T> {
+        let stored = at.node?.filtered(|key| key != self.name_key && key != EXEC);
+        let mut fields = typed::to_fields(&Place::root(&stored, at.report), &self.stored)?;
+        *typed::field(&mut fields, &self.in_file.keys()[self.name_key]) = name.into();
+        typed::decode(at, &fields)
     }
 }
 
 /// The inner value is `None` for a disabled webhook, whose keys must still be valid.
-fn read_webhook(section: &mut Section<'_>, name: &str) -> Option<Option<Webhook>> {
-    if let Err(reason) = validate_owned_name("webhook", name) {
-        section.report().error(section.origin(), reason);
-    }
-    let is_disabled = section.boolean("disabled", false);
-    let webhook = notifications::endpoint(section, &notifications::all_actions())?;
+fn read_webhook(at: &Place<'_>, name: &str) -> Option<Option<Webhook>> {
+    validate_owned_name("webhook", name)
+        .map_err(|reason| at.error(reason))
+        .ok()?;
+    let keys: Endpoint = ENDPOINT.decode(at, name)?;
+    let is_disabled = keys.disabled;
+    let webhook = keys.finish(at, &notifications::all_actions());
     if webhook.url.authority().contains('@') || webhook.url.fragment().is_some() {
         let problem = "must not contain credentials or a fragment; put credentials in `headers`";
-        invalid(section, "url", problem);
+        at.refuse("url", problem);
     }
     if let Some(project) = project_of(Kind::Webhook, name) {
-        check_project_webhook(section, project, &webhook);
+        check_project_webhook(at, project, &webhook);
     }
     Some((!is_disabled).then_some(webhook))
 }
 
-fn check_project_webhook(section: &mut Section<'_>, project: &str, webhook: &Webhook) {
+fn check_project_webhook(at: &Place<'_>, project: &str, webhook: &Webhook) {
     for (key, is_invalid, bound) in [
         ("timeout", webhook.timeout > TIMEOUT_MAX, "at most 30s"),
         ("backoff", webhook.backoff < BACKOFF_MIN, "at least 1s"),
@@ -285,13 +310,13 @@ fn check_project_webhook(section: &mut Section<'_>, project: &str, webhook: &Web
         ),
     ] {
         if is_invalid {
-            invalid(section, key, &format!("must be {bound} in a project"));
+            at.refuse(key, format!("must be {bound} in a project"));
         }
     }
     for header in &webhook.headers {
         if RESERVED_HEADERS.contains(&header.name.to_lowercase().as_str()) {
             let problem = format!("must not set {} in a project", header.name);
-            invalid(section, "headers", &problem);
+            at.refuse("headers", problem);
         }
     }
     let mut globs = webhook.repositories.iter().map(|it| it.as_str());
@@ -299,41 +324,39 @@ fn check_project_webhook(section: &mut Section<'_>, project: &str, webhook: &Web
         let problem = format!(
             "has {glob}, which is outside the project; use full names, such as {project}/{glob}"
         );
-        invalid(section, "repositories", &problem);
+        at.refuse("repositories", problem);
     }
 }
 
-fn read_upstream(
-    section: &mut Section<'_>,
-    name: &str,
-    defaults: Option<&Proxy>,
-    others: &[Upstream],
-) -> Option<Upstream> {
+fn read_upstream(at: &Place<'_>, name: &str) -> Option<UpstreamKeys> {
     if name.parse::<RepositoryName>().is_err() {
-        let message = "name must be a repository prefix without a final slash, such as docker.io";
-        section.report().error(section.origin(), message);
+        at.error("name must be a repository prefix without a final slash, such as docker.io");
+        return None;
     }
-    require_whole_login(section);
-    let ttls = defaults.map_or(proxy::TTLS, |it| it.ttls);
-    proxy::upstream(section, ttls, others)
+    require_whole_login(at);
+    PREFIXED.decode(at, name)
 }
 
-fn read_rule(section: &mut Section<'_>) -> Option<ReplicationRule> {
-    require_whole_login(section);
-    replication::rule(section)
+fn check_upstream(at: &Place<'_>, name: &str) -> Option<Upstream> {
+    Some(read_upstream(at, name)?.finish(at, None, &[]))
+}
+
+fn read_rule(at: &Place<'_>, name: &str) -> Option<ReplicationRule> {
+    require_whole_login(at);
+    RULE.decode(at, name)
+        .inspect(|rule: &ReplicationRule| rule.check(at))
 }
 
 /// The file only warns of half a login, as Distribution's templates contain such.
-fn require_whole_login(section: &mut Section<'_>) {
+fn require_whole_login(at: &Place<'_>) {
     for (key, other) in [("username", "password"), ("password", "username")] {
-        if is_set(section, key) && !is_set(section, other) {
-            invalid(section, key, &format!("needs {other}"));
+        if is_set(at, key) && !is_set(at, other) {
+            at.refuse(key, format!("needs {other}"));
         }
-        // The file's reader takes `no` and `off` for an unset value.
-        if section.node(key).is_some_and(
-            |it| matches!(&it.value, Value::Scalar(it) if it.kind == tree::Kind::Boolean(false)),
-        ) {
-            invalid(section, key, "is a boolean; put it in quotes");
+        // The file takes `no` and `off` for an unset value.
+        let value = at.at(key).node.map(|node| &node.value);
+        if matches!(value, Some(Value::Scalar(it)) if it.kind == tree::Kind::Boolean(false)) {
+            at.refuse(key, "is a boolean; put it in quotes");
         }
     }
 }

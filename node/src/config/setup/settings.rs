@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use crate::config::error::{ConfigError, Report};
-use crate::config::tree::{Kind, Map, Node, Origin, Scalar, Value};
-use crate::config::{
-    Defaults, KEYS, NodeConfig, environment, leniency, mistakes, parse_bytes, yaml,
-};
+use crate::config::reading::tree::{Kind, Map, Node, Origin, Scalar, Value, join};
+use crate::config::reading::{Report, yaml};
+use crate::config::{ConfigError, NodeConfig, UnknownKeys};
 
 #[derive(Clone)]
 pub(crate) struct Settings(pub(super) Node);
@@ -16,10 +14,8 @@ pub(crate) struct Settings(pub(super) Node);
 impl Settings {
     pub(crate) fn parse(file: &str, contents: &[u8]) -> Result<Self, ConfigError> {
         let report = Report::new(Some(file.to_owned()));
-        match parse_bytes(contents.to_vec(), &report) {
-            Some(tree) => report.close().map(|_| Self(tree)),
-            None => Err(report.into_error()),
-        }
+        let tree = yaml::parse_bytes(contents, &report);
+        report.close_with(tree).map(|(tree, _)| Self(tree))
     }
 
     /// Returns these settings on top of a generated configuration. Maps are merged, and any other
@@ -40,31 +36,27 @@ impl Settings {
         variables: &[(String, String)],
     ) -> Result<(NodeConfig, Vec<String>), ConfigError> {
         let report = Report::new(Some(super::FILE.to_owned()));
-        let mut tree = self.0.clone();
-        environment::expand_names(&mut tree);
-        environment::overlay(&mut tree, variables.iter().cloned(), &report);
-        let written = tree.clone();
-        leniency::normalize(&mut tree, &report);
-        let config = NodeConfig::read(&tree, Defaults::OfDistribution, &report);
-        mistakes::warn(&written, KEYS, &report);
-        Ok((config, report.close()?))
-    }
-
-    pub(super) fn node(&self, key: &str) -> Option<&Node> {
-        key.split('.').try_fold(&self.0, child)
+        let read = NodeConfig::read(
+            self.0.clone(),
+            true,
+            UnknownKeys::Refuse,
+            variables,
+            &report,
+        );
+        report
+            .close_with(read)
+            .map(|((config, _), warnings)| (config, warnings))
     }
 
     /// Returns the scalar at a key such as `http.addr`.
     pub(crate) fn text(&self, key: &str) -> Option<&str> {
-        self.node(key).and_then(text)
+        self.0.get(key)?.text()
     }
 
     /// Returns the scalars of the list at a key.
     pub(crate) fn texts(&self, key: &str) -> Vec<&str> {
-        match self.node(key).map(|node| &node.value) {
-            Some(Value::List(items)) => items.iter().filter_map(text).collect(),
-            _ => Vec::new(),
-        }
+        let items = self.0.get(key).into_iter().flat_map(Node::items);
+        items.filter_map(Node::text).collect()
     }
 
     /// Returns the settings that `generated` lacks or sets differently, except for derived keys.
@@ -83,31 +75,13 @@ impl Settings {
     }
 }
 
-pub(super) fn text(node: &Node) -> Option<&str> {
-    match &node.value {
-        Value::Scalar(scalar) => Some(&scalar.text),
-        _ => None,
-    }
-}
-
 /// Returns the node's map, unless that is empty.
 fn section(node: &Node) -> Option<&Map> {
-    match &node.value {
-        Value::Map(map) if map.iter().next().is_some() => Some(map),
-        _ => None,
-    }
+    node.map().filter(|map| !map.is_empty())
 }
 
 fn child<'a>(node: &'a Node, name: &str) -> Option<&'a Node> {
-    Some(&section(node)?.get(name)?.node)
-}
-
-fn join(path: &str, name: &str) -> String {
-    if path.is_empty() {
-        name.to_owned()
-    } else {
-        format!("{path}.{name}")
-    }
+    node.map()?.get(name)
 }
 
 fn merge(base: &mut Node, over: &Node) {
@@ -115,11 +89,11 @@ fn merge(base: &mut Node, over: &Node) {
         // A section whose keys are all commented out must not remove the generated ones.
         (_, Value::Null) => {}
         (Value::Map(base), Value::Map(over)) => {
-            for (name, entry) in over.iter() {
+            for (name, node) in over {
                 if let Some(existing) = base.get_mut(name) {
-                    merge(&mut existing.node, &entry.node);
+                    merge(existing, node);
                 } else {
-                    base.put(name.to_owned(), entry.clone());
+                    base.insert(name.clone(), node.clone());
                 }
             }
         }
@@ -132,10 +106,10 @@ fn subtract(path: &str, node: &mut Node, generated: &Node) -> bool {
     let Value::Map(map) = &mut node.value else {
         return flow(node) != flow(generated);
     };
-    map.retain(|name, entry| {
+    map.retain(|name, node| {
         let path = join(path, name);
         let is_derived = super::DERIVED.iter().any(|(key, _)| *key == path);
-        !is_derived && child(generated, name).is_none_or(|it| subtract(&path, &mut entry.node, it))
+        !is_derived && child(generated, name).is_none_or(|it| subtract(&path, node, it))
     });
     section(node).is_some()
 }
@@ -145,7 +119,7 @@ fn differences(path: &str, left: Option<&Node>, right: Option<&Node>) -> Vec<Str
         return Vec::new();
     }
     let sections = [left, right].into_iter().flatten().filter_map(section);
-    let names = BTreeSet::from_iter(sections.flat_map(Map::iter).map(|(name, _)| name));
+    let names = BTreeSet::from_iter(sections.flat_map(Map::keys).map(String::as_str));
     if names.is_empty() {
         return vec![path.to_owned()];
     }
@@ -161,12 +135,12 @@ fn block(node: &Node) -> Vec<String> {
     let mut lines = Vec::new();
     match &node.value {
         Value::Map(map) if is_nested(node) => {
-            for (name, entry) in map.iter() {
-                if is_nested(&entry.node) {
+            for (name, node) in map {
+                if is_nested(node) {
                     lines.push(format!("{}:", string(name)));
-                    lines.extend(block(&entry.node).iter().map(|line| format!("  {line}")));
+                    lines.extend(block(node).iter().map(|line| format!("  {line}")));
                 } else {
-                    lines.push(format!("{}: {}", string(name), flow(&entry.node)));
+                    lines.push(format!("{}: {}", string(name), flow(node)));
                 }
             }
         }
@@ -200,7 +174,7 @@ fn flow(node: &Node) -> String {
         Value::Map(map) => {
             let entries = map
                 .iter()
-                .map(|(name, entry)| format!("{}: {}", string(name), flow(&entry.node)));
+                .map(|(name, node)| format!("{}: {}", string(name), flow(node)));
             format!("{{{}}}", Vec::from_iter(entries).join(", "))
         }
     }

@@ -53,8 +53,9 @@ fn variables_set_keys_with_several_underscores() {
 #[test]
 fn mistakes_name_the_setting() {
     let middleware = |entry| format!("s3: {{bucket: b}}\nmiddleware: {{storage: [{entry}]}}");
+    let swift = |url| format!("swift: {{authurl: {url}, username: u, password: p, container: c}}");
     for (storage, message) in [
-        ("gcs: {}", "storage.gcs.bucket is required"),
+        ("gcs: {}", "storage.gcs.bucket is missing"),
         ("gcs: {bucket: 'gs://b'}", "without slashes"),
         ("gcs: {bucket: b, credentials: hunter2}", "must be a map"),
         (
@@ -63,25 +64,25 @@ fn mistakes_name_the_setting() {
         ),
         ("azure: {accountname: a/b, container: c}", "valid host name"),
         (
-            "azure: {credentials: {type: shared_key}}",
-            "accountkey is required",
+            "azure: {accountname: a, container: c, credentials: {type: shared_key}}",
+            "accountkey is missing",
         ),
         (
-            "azure: {credentials: {secret: hunter2}}",
-            "tenantid is required",
+            "azure: {accountname: a, container: c, credentials: {secret: hunter2}}",
+            "tenantid is missing",
         ),
-        ("swift: {password: hunter2}", "authurl is required"),
-        ("swift: {authurl: h/v2.0}", "Keystone v2 is not supported"),
-        ("swift: {authurl: h}", "storage.swift.authversion"),
-        (&middleware("{name: alicdn}"), "must be redirect, rewrite"),
-        (&middleware("{name: redirect}"), "baseurl is required"),
+        ("swift: {password: hunter2}", "authurl is missing"),
+        (&swift("h/v2.0"), "Keystone v2 is not supported"),
+        (&swift("h"), "storage.swift.authversion"),
+        (&middleware("{name: alicdn}"), "expected redirect, rewrite"),
+        (&middleware("{name: redirect}"), "baseurl is missing"),
         (
             &middleware("{name: rewrite, options: {host: a/b}}"),
             "a host name",
         ),
         (
             &middleware("{name: cloudfront, options: {ipfilteredby: awsregion}}"),
-            "awsregion is required",
+            "awsregion is missing",
         ),
     ] {
         let shown = show_file(&file(storage));

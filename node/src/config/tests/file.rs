@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use expect_test::expect_file;
 
-use super::super::validation::Platform;
+use super::super::serving::validation::Platform;
 use super::super::{DataDirectory, Driver, Level, NodeConfig, Platforms, Untagged};
 use super::{SMALLEST, config, show_file, with_file};
 

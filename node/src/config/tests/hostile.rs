@@ -6,8 +6,6 @@ use std::fs;
 
 use expect_test::{expect, expect_file};
 
-use super::super::ROOT;
-use super::super::schema::Shape;
 use super::{SMALLEST, TestDirectory, show, show_file, with_file, without_file};
 
 /// Inputs that are not valid YAML or not a valid configuration.
@@ -198,42 +196,5 @@ fn garbage_never_panics() {
             found.push_str(&show(&directory.load(&variables)));
         }
         assert!(!found.contains('\u{1b}'), "seed {SEED:#x}, round {round}");
-    }
-}
-
-/// Variables are resolved through the schema and keys are consumed by the reader, so both must know
-/// the same keys.
-#[test]
-fn every_key_of_the_schema_is_read() {
-    let mut paths = Vec::new();
-    collect(&ROOT, &mut Vec::new(), &mut paths);
-    assert!(paths.len() > 80, "{}", paths.len());
-    for path in paths {
-        let name = format!("REGISTRY_{}", path.join("_").to_uppercase());
-        let found = show(&without_file(&[
-            (&name, "[]"),
-            ("REGISTRY_CLUSTER_DATADIR", "/m"),
-        ]));
-        assert!(!found.contains("not a known"), "{name}: {found}");
-    }
-}
-
-fn collect(shape: &'static Shape, path: &mut Vec<String>, paths: &mut Vec<Vec<String>>) {
-    let mut below = |step: &str, shape: &'static Shape| {
-        path.push(step.to_owned());
-        paths.push(path.clone());
-        collect(shape, path, paths);
-        path.pop();
-    };
-    match shape {
-        Shape::Value(_) | Shape::Any => {}
-        Shape::Section(keys) => keys.iter().for_each(|key| {
-            below(key.name, &key.shape);
-            if key.field != key.name {
-                below(key.field, &key.shape);
-            }
-        }),
-        Shape::List(shape) => below("0", shape),
-        Shape::Names(shape) | Shape::NamesAsGiven(shape) => below("x", shape),
     }
 }

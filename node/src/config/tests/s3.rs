@@ -201,7 +201,7 @@ fn rejects_invalid_values_and_names_the_key() {
         ("rootdirectory: a//b", "empty or dot segments"),
         ("storageclass: GLACIER", "non-archive"),
         ("storageclass: deep_archive", "non-archive"),
-        ("objectacl: everybody", "canned ACLs"),
+        ("objectacl: everybody", "expected private, public-read"),
         ("loglevel: info", "off or debug"),
         ("secure: maybe", "true or false"),
         ("forcepathstyle: 1", "true or false"),

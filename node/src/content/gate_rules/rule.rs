@@ -190,7 +190,8 @@ pub(crate) fn parse(policy: &Policy, project: Option<&str>) -> Result<Rules, Reg
         ));
     }
     for rule in &policy.signatures {
-        let signers = signatures::Rule::try_from(rule).map_err(RegistryError::internal)?;
+        let signers = signatures::Rule::parse(rule)
+            .map_err(|it| RegistryError::internal(String::from(it)))?;
         let condition = Condition::Signatures(Arc::new(signers));
         let effect = words::signatures(rule);
         let parsed = Rule::new(&rule.repositories, rule.audit, condition, effect);

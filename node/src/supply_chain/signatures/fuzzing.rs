@@ -58,7 +58,7 @@ static SIGNER: LazyLock<Signer> = LazyLock::new(|| {
     Signer {
         key: private_key(2),
         certificate: leaf.expect("a certificate").der().to_vec(),
-        rule: Rule::try_from(&stored).expect("a valid rule"),
+        rule: Rule::parse(&stored).expect("a valid rule"),
         stored,
     }
 });
@@ -261,7 +261,7 @@ pub(crate) const TRUST: Parser = Parser {
             _ if contains(input, b"CERTIFICATE") => stored.notation_trust_store = texts,
             _ => stored.notation_identities = texts,
         }
-        accepted(Rule::try_from(&stored))
+        accepted(Rule::parse(&stored).map_err(String::from))
             .inspect(|rule| assert!(!rule.keys.is_empty() && !rule.trust_store.is_empty()))
             .is_some()
     },

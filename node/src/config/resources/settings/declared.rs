@@ -8,7 +8,7 @@ use roadstead_proto::rpc::resources::{Kind, Resource, Settings};
 use url::Url;
 
 use super::{ENDPOINT, PREFIXED, RULE, Setting, json, secrets, settings};
-use crate::config::tree::{Node, Value};
+use crate::config::reading::tree::Node;
 
 /// The name of the upstream without a prefix.
 const FALLBACK: &str = "*";
@@ -17,26 +17,14 @@ const FALLBACK: &str = "*";
 #[derive(Clone, Default)]
 pub(crate) struct Declared(Vec<(Resource, String)>);
 
-fn child<'a>(node: &'a Node, key: &str) -> Option<&'a Node> {
-    match &node.value {
-        Value::Map(map) => Some(&map.get(key)?.node),
-        _ => None,
-    }
-}
-
 impl Declared {
     pub(in crate::config) fn of(root: &Node) -> Self {
         let mut declared = Self::default();
-        declared.add_list(
-            root,
-            ("notifications", "endpoints"),
-            &ENDPOINT,
-            Spec::Webhook,
-        );
-        declared.add_list(root, ("proxy", "upstreams"), &PREFIXED, Spec::Upstream);
-        declared.add_list(root, ("replication", "rules"), &RULE, Spec::ReplicationRule);
-        if let Some(proxy) = child(root, "proxy")
-            && child(proxy, "remoteurl").is_some_and(Node::takes_effect)
+        declared.add_list(root, "notifications.endpoints", &ENDPOINT, Spec::Webhook);
+        declared.add_list(root, "proxy.upstreams", &PREFIXED, Spec::Upstream);
+        declared.add_list(root, "replication.rules", &RULE, Spec::ReplicationRule);
+        if let Some(proxy) = root.get("proxy")
+            && proxy.get("remoteurl").is_some_and(Node::takes_effect)
         {
             let spec = Spec::Upstream(visible(proxy, &PREFIXED));
             declared.add(FALLBACK, spec, "proxy.remoteurl".to_owned());
@@ -44,24 +32,12 @@ impl Declared {
         declared
     }
 
-    fn add_list(
-        &mut self,
-        root: &Node,
-        (section, key): (&str, &str),
-        setting: &Setting,
-        spec: fn(Settings) -> Spec,
-    ) {
-        let list = child(root, section).and_then(|it| child(it, key));
-        let Some(Value::List(items)) = list.map(|it| &it.value) else {
-            return;
-        };
-        for (index, item) in items.iter().enumerate().filter(|it| it.1.takes_effect()) {
-            if let Some(Value::Scalar(name)) = child(item, setting.name_key).map(|it| &it.value) {
-                let (spec, source) = (
-                    spec(visible(item, setting)),
-                    format!("{section}.{key}[{index}]"),
-                );
-                self.add(name.text.trim_end_matches('/'), spec, source);
+    fn add_list(&mut self, root: &Node, path: &str, setting: &Setting, spec: fn(Settings) -> Spec) {
+        let items = root.get(path).into_iter().flat_map(Node::items);
+        for (index, item) in items.enumerate().filter(|it| it.1.takes_effect()) {
+            if let Some(name) = item.get(setting.name_key).and_then(Node::text) {
+                let spec = spec(visible(item, setting));
+                self.add(name.trim_end_matches('/'), spec, format!("{path}[{index}]"));
             }
         }
     }
@@ -83,7 +59,10 @@ impl Declared {
 
 /// Returns the keys that the API may show. The file promises to keep a webhook's whole URL secret.
 fn visible(node: &Node, setting: &Setting) -> Settings {
-    let mut keys = json::of(node, setting.keys, setting.name_key);
+    let mut keys = json::of(
+        &node.filtered(|key| key != setting.name_key),
+        setting.in_file,
+    );
     secrets::take(&mut keys, secrets::Paths::OfChats);
     let is_webhook = keys.get("direction").is_none();
     if let Some(url) = keys.get_mut("url").filter(|_| is_webhook) {

@@ -1,47 +1,36 @@
 //! Converts the keys of a setting to JSON, so that equal settings have equal text.
 
-use serde_json::{Map, Value as Json};
+use serde_json::Value as Json;
 
-use crate::config::duration;
-use crate::config::schema::{Key, Shape};
-use crate::config::tree::{Kind, Node, Value};
+use crate::config::reading::schema::{Key, Shape, Type};
+use crate::config::reading::tree::{Kind, Node, Value};
+use crate::config::values::duration;
 
 /// The only key whose empty list differs from its default.
 const NAMESPACES: &str = "namespaces";
 
-/// Returns the declared keys of a map, except `omitted` and those that have no effect.
-pub(super) fn of(node: &Node, keys: &[Key], omitted: &str) -> Json {
-    let mut object = Map::new();
-    if let Value::Map(map) = &node.value {
-        for key in keys.iter().filter(|key| key.name != omitted) {
-            let Some(entry) = map.get(key.name) else {
-                continue;
-            };
-            let value = convert(&entry.node, &key.shape);
-            if !is_empty(&value) || key.name == NAMESPACES && value.is_array() {
-                object.insert(key.name.to_owned(), value);
-            }
+/// Returns the declared keys of a value, except those that have no effect.
+pub(super) fn of(node: &Node, key: &Key) -> Json {
+    match (&node.value, &key.shape) {
+        (_, Shape::Section(keys)) => {
+            let entries = keys
+                .iter()
+                .filter_map(|(name, key)| Some((name, of(node.get(name)?, key))));
+            entries
+                .filter(|(name, it)| !is_empty(it) || *name == NAMESPACES && it.is_array())
+                .collect()
         }
-    }
-    object.into()
-}
-
-fn convert(node: &Node, shape: &Shape) -> Json {
-    match (&node.value, shape) {
-        (_, Shape::Section(keys)) => of(node, keys, ""),
-        (Value::List(items), Shape::List(item)) => {
-            items.iter().map(|it| convert(it, item)).collect()
-        }
-        (Value::Map(map), Shape::NamesAsGiven(item)) => {
-            let entries = map.iter().map(|(name, it)| (name, convert(&it.node, item)));
+        (Value::List(items), Shape::List(item)) => items.iter().map(|it| of(it, item)).collect(),
+        (Value::Map(map), Shape::Names(item)) => {
+            let entries = map.iter().map(|(name, it)| (name, of(it, item)));
             entries.filter(|(_, it)| !is_empty(it)).collect()
         }
-        (Value::Scalar(scalar), Shape::Value(kind)) => match (*kind, node.unquoted()) {
-            ("boolean", Some(Kind::Boolean(value))) => value.into(),
-            ("integer", Some(Kind::Integer(value))) => value.into(),
-            ("duration", Some(Kind::Integer(value))) if value != 0 => value.into(),
+        (Value::Scalar(scalar), Shape::Value(kind)) => match (kind, node.unquoted()) {
+            (Type::Boolean, Some(Kind::Boolean(value))) => value.into(),
+            (Type::Integer, Some(Kind::Integer(value))) => value.into(),
+            (Type::Duration, Some(Kind::Integer(value))) if value != 0 => value.into(),
             // Earlier releases read what is stored, and have no unit for days.
-            ("duration", _) if scalar.text.contains('d') => {
+            (Type::Duration, _) if scalar.text.contains('d') => {
                 let hours = duration::parse(&scalar.text).map(duration::show);
                 hours.unwrap_or_else(|| scalar.text.clone()).into()
             }
