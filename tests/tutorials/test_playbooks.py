@@ -11,7 +11,7 @@ from pathlib import Path
 
 from client import Client, traffic
 from engine import docker
-from harness import code_blocks, packages, tool
+from harness import DEPLOY, REPOSITORY, code_blocks, directory, packages, run, tool
 from kit.waiting import wait_for
 from machines import NODES, PROXIES, SPARE_NODES, Workstation, boot_servers, start_s3
 
@@ -20,6 +20,8 @@ NODE1, NODE2, NODE3 = NODES
 NODE4, NODE5 = SPARE_NODES
 PROXY1, PROXY2 = PROXIES
 SITE = "ansible-playbook $playbooks/site.yml"
+ADOPT = "ansible-playbook $playbooks/adopt.yml"
+OLDER = "is an older copy of the setup"
 PASSWORD = "changed-on-the-hosts"
 # Ansible keeps its connections open between runs.
 DISCONNECT = "systemctl kill ssh; systemctl stop ssh"
@@ -51,6 +53,12 @@ def guide(heading: str) -> list[str]:
     return list(code_blocks("ansible.md", f"## {heading}"))
 
 
+def previous_playbooks() -> Path:
+    path, commit = directory(), (REPOSITORY / "tests/upgrade/previous-release").read_text().strip()
+    run("sh", "-ec", 'git -C "$0" archive "$1:deploy/ansible" | tar -x', REPOSITORY, commit, cwd=path)
+    return path
+
+
 class Deployment(unittest.TestCase):
     """A workstation with the packages of this release and of the previous one."""
 
@@ -58,6 +66,7 @@ class Deployment(unittest.TestCase):
         self.servers = boot_servers(self.addCleanup, servers)
         mounts = {
             packages(Path(os.environ["ROADSTEAD_PREVIOUS_RELEASE"])): "/opt/previous:ro",
+            previous_playbooks(): "/opt/previous-playbooks:ro",
             Path(tool("ansible-lint")).parents[1]: "/opt/ansible:ro",
         }
         self.shell = Workstation(self.addCleanup, mounts)
@@ -96,24 +105,76 @@ class Deployment(unittest.TestCase):
 
 
 class SingleNode(Deployment):
+    def unpack(self, package: str) -> None:
+        self.sh(f"sudo tar -xf {package} -C /usr/local --strip-components=1; playbooks=/usr/local/share/roadstead/ansible")
+
+    def connect(self, user: str = "") -> Client:
+        return Client(f"{NODE1}:5000", self.sh("cat setup/ca/https-ca.pem"), user or "admin:" + self.sh("cat setup/admin-password"))
+
     def test_tarball(self) -> None:
         self.start({NODE1: NODES[NODE1]}, newest_ansible=True)
-        self.sh("sudo tar -xf roadstead.tar.gz -C /usr/local --strip-components=1; playbooks=/usr/local/share/roadstead/ansible")
+        self.unpack("roadstead.tar.gz")
         self.sh(f"roadstead init setup --host {NODE1}")
+        self.on(NODE1, "systemctl start firewalld; firewall-cmd --state")
         self.sh(SITE, fails_with="Pass -e roadstead_package=FILE")
         self.sh(f"{SITE} -e roadstead_package=previous.tar.gz --check --diff")
         self.on(NODE1, "test ! -e /etc/roadstead")
         self.sh(f"{SITE} -e roadstead_package=previous.tar.gz")
-        client = Client(f"{NODE1}:5000", self.sh("cat setup/ca/https-ca.pem"), "admin:" + self.sh("cat setup/admin-password"))
+        self.assertEqual(self.on(NODE1, "firewall-cmd --list-ports; firewall-cmd --permanent --list-ports").split(), ["5000/tcp", "5056/tcp"] * 2)
+        client = self.connect()
         layer = client.push()
         self.sh(f"{SITE} -e roadstead_package=roadstead.deb", fails_with="would hide the binary")
         self.sh(f"{SITE} -e roadstead_package=roadstead.tar.gz")
         self.assertEqual(self.versions(NODE1), {self.sh("roadstead version")})
         self.assertEqual(client.pull(), layer)
         self.assert_nothing_to_do()
+
+        self.on(NODE1, "systemctl is-active roadstead-backup.timer; systemctl start roadstead-backup")
+        self.sh(f"""ssh {NODE1} "sudo sh -c 'cat /var/backups/roadstead/daily-*'" >daily-Mon.backup""")
+        client.push()
+        self.sh("ansible-playbook $playbooks/restore.yml", fails_with="Pass -e roadstead_from")
+        self.sh("ansible-playbook $playbooks/restore.yml -e roadstead_from=previous.deb", fails_with="No service was changed")
+        self.sh(guide("Restore the registry")[0].splitlines()[1])
+        self.assertEqual(client.pull(), layer)
+        self.on(NODE1, "test -d /var/lib/roadstead/metadata.replaced-*; roadstead verify --address 127.0.0.1:5055 || [ $? = 8 ]")
+
         self.sh(f"""sed -i s/48h/72/ setup/setup.yml; roadstead cluster certs --days 2 {NODE1}
             cat certs/{NODE1}.* certs/ca.pem >setup/haproxy/registry.pem""")
-        self.assertRegex(self.sh(SITE), r"WARNING: haproxy/registry.pem .*\n.*WARNING: .*backupretention")
+        self.assertRegex(self.sh(SITE), r"(?s)WARNING: haproxy/registry.pem .*WARNING: setup.yml:.*backupretention.*Install the staged files")
+
+    def test_team(self) -> None:
+        """Two people have copies of a directory from the previous release."""
+        self.start({NODE1: NODES[NODE1]}, newest_ansible=False)
+        self.unpack("previous.tar.gz")
+        previous = "ansible-playbook /opt/previous-playbooks/site.yml"
+        other = f"ANSIBLE_INVENTORY=other/inventory.yml {SITE}"
+        self.sh(f"""roadstead init setup --host {NODE1}; echo for-bob | roadstead htpasswd bob >>setup/shared/htpasswd
+            {previous} -e roadstead_package=previous.tar.gz && cp -a setup other && sed -i /^bob:/d setup/shared/htpasswd && {previous}""")
+        admin, bob = self.connect(), self.connect("bob:for-bob")
+        self.unpack("roadstead.tar.gz")
+        self.sh(other, fails_with=OLDER)
+        self.sh(f"rm -r other; cp -a setup other; {SITE} -e roadstead_package=roadstead.tar.gz")
+        self.sh(other, fails_with="last got reader@workstation:/srv/reader/registry/setup at ")
+        self.sh(f"ANSIBLE_INVENTORY=other/inventory.yml {ADOPT} && {other}")
+        self.assertEqual(self.versions(NODE1), {self.sh("roadstead version")})
+        bob.request("GET", "/v2/", 401)
+
+        self.sh(f"echo for-eve | roadstead htpasswd eve >>setup/shared/htpasswd; setsid {SITE} >first.log 2>&1 &")
+        wait_for("the first run", lambda: "install htpasswd" in self.sh("cat first.log"))
+        self.sh("kill -STOP -- -$!")
+        self.sh(other, fails_with="Another run is in progress")
+        self.sh(f"kill -KILL -- -$!; sed -i s/48h/72h/ setup/setup.yml; {SITE}")
+        self.on(NODE1, "grep 48h /var/lib/roadstead-ansible/node.previous/config.yml")
+        self.sh(f"ANSIBLE_INVENTORY=other/inventory.yml {ADOPT}", fails_with="config.yml (gc.backupretention)")
+        self.sh(other, fails_with=OLDER)
+
+        installed = self.on(NODE1, "sha256sum /etc/roadstead/*.key /etc/roadstead/htpasswd")
+        self.sh(f"rm -r setup; roadstead init setup --host {NODE1}")
+        self.sh(SITE, fails_with=OLDER)
+        self.assertIn("the key of the HTTPS CA cannot be recovered", self.sh(ADOPT))
+        self.sh(SITE)
+        self.assertEqual(self.on(NODE1, "grep -q 72h /etc/roadstead/config.yml; sha256sum /etc/roadstead/*.key /etc/roadstead/htpasswd"), installed)
+        admin.request("GET", "/v2/")
 
 
 class Cluster(Deployment):
@@ -130,7 +191,7 @@ class Cluster(Deployment):
             (self.assert_nothing_to_do, []),
             (self.change_settings_without_restart, []),
             (self.make_mistakes, []),
-            (self.break_the_first_node, [NODE1]),
+            (self.skip_a_dead_node, [NODE3]),
             (self.interrupt_a_change_of_s3_keys, NODES),
             (self.renew_certificates, []),
             (self.renew_expired_certificates, []),
@@ -140,6 +201,7 @@ class Cluster(Deployment):
             (self.replace_nodes, [NODE2, NODE4]),
             (self.replace_peer_ca, [NODE2, NODE3, NODE4]),
             (self.rotate_secrets_key, []),
+            (self.rebuild_the_directory, []),
             (self.assert_nothing_to_do, []),
         ]:
             began, before = time.monotonic(), self.processes()
@@ -149,6 +211,7 @@ class Cluster(Deployment):
             self.assertTrue(layers)
             self.assertCountEqual([node for node, process in self.processes().items() if process != before[node]], restarted)
         self.assertEqual([secret for secret in self.secrets if secret in self.transcript], [])
+        self.restore_onto_a_reinstalled_machine()
         self.lose_a_proxy()
         self.assertEqual(self.client.pull("first"), first)
 
@@ -165,6 +228,7 @@ class Cluster(Deployment):
             self.assertEqual(set(re.findall(r"(\S+):5000", self.on(proxy, "cat /etc/haproxy/haproxy.cfg"))), set(nodes))
         targets = json.loads(self.on(PROXY1, "cat /etc/prometheus/roadstead.json"))
         self.assertEqual(targets, [{"targets": [f"{node}:5002" for node in nodes]}])
+        self.assertEqual(self.on(PROXY1, "cat /etc/prometheus/roadstead-alerts.yml"), (DEPLOY / "monitoring/alerts.yml").read_text().strip())
 
     def set_s3_keys(self, file: str, access_key: str, secret_key: str) -> None:
         self.sh(f"printf 'REGISTRY_STORAGE_S3_%s\\n' ACCESSKEY={access_key} SECRETKEY={secret_key} >{file}")
@@ -210,7 +274,7 @@ class Cluster(Deployment):
         for command, versions in [(first, current), (upgrade.replace("=roadstead", "=previous"), previous), (upgrade, current)]:
             self.sh(command)
             self.assertEqual(self.versions(NODE1), versions)
-        backups = [self.on(node, "find /var/backups -name '*.backup' -size +0").split() for node in NODES]
+        backups = [self.on(node, "find /var/backups -name '2*.backup' -size +0").split() for node in NODES]
         self.assertEqual(sum(map(len, backups)), 3)
         self.assertEqual(self.status(NODE1)["feature_level"], level)
         self.assert_members(*NODES)
@@ -234,25 +298,29 @@ class Cluster(Deployment):
         for edit, message in [
             ("s/maxtags/maxtag/", "did you mean tags.maxtags?"),
             ("$a\\  policy: {file: /etc/roadstead/absent.yml}", "fail `roadstead config check`"),
+            ("s/^host: registry/host: regsitry/", f"-e roadstead_drop_name={REGISTRY}"),
             (f"/- {NODE3}/d", f"lacks the member {NODE3}"),
             ("s/registry: 5000/registry: 5100/", "of a running node cannot change"),
         ]:
             self.sh(f"sed '{edit}' good.yml >setup/setup.yml; {SITE}", fails_with=message)
-        self.on(NODE3, DISCONNECT)
-        self.sh(f"sed s/72h/96h/ good.yml >setup/setup.yml; {SITE}", fails_with="UNREACHABLE")
-        self.sh(f"cp good.yml setup/setup.yml; {SITE} --limit '!{NODE3}'")
-        self.on(NODE3, "systemctl start ssh; sed -i /^bob:/d /etc/roadstead/htpasswd")
+        self.set_s3_keys("setup/shared/environment", self.store.access_key, "mistyped")
+        self.sh(f"cp good.yml setup/setup.yml; {SITE}", fails_with="The store cannot be used")
+        self.sh("cp environment setup/shared")
+        self.on(NODE3, "sed -i /^bob:/d /etc/roadstead/htpasswd")
         self.sh(SITE, fails_with="its own version of htpasswd")
         self.sh(f"{SITE} -e roadstead_overwrite=htpasswd")
         self.assertIn("bob:", self.on(NODE3, "cat /etc/roadstead/htpasswd"))
         self.sh(guide("Replace a failed node")[0], fails_with="This node is healthy")
         self.assertEqual(self.on(NODE1, "sha256sum /etc/roadstead/*"), installed)
 
-    def break_the_first_node(self) -> None:
-        self.set_s3_keys("setup/shared/environment", self.store.access_key, "mistyped")
-        self.sh(f"{SITE} -e roadstead_timeout=20", fails_with=f"{NODE1} did not become healthy")
-        self.sh(f"cp environment setup/shared; {SITE}")
-        self.on(NODE2, "! grep -r mistyped /etc/roadstead*")
+    def skip_a_dead_node(self) -> None:
+        self.on(NODE3, f"systemctl stop roadstead; {DISCONNECT}")
+        self.sh(f"echo for-eve | roadstead htpasswd eve >>setup/shared/htpasswd; {SITE}", fails_with="UNREACHABLE")
+        output = self.sh(f"{SITE} --limit '!{NODE3}'")
+        self.assertIn(f"WARNING: a skipped host keeps its old files: {NODE3}", output)
+        self.assertLess(len(output.splitlines()), 100)
+        self.on(NODE3, "systemctl start ssh")
+        self.sh(SITE)
 
     def interrupt_a_change_of_s3_keys(self) -> None:
         access_key, secret_key = "GK" + secrets.token_hex(12), secrets.token_hex(32)
@@ -353,6 +421,20 @@ class Cluster(Deployment):
         self.sh(drop)
         self.assertNotIn(self.sh("cat old.key"), self.on(NODE3, "cat /etc/roadstead/secrets.key"))
         self.assertRegex(self.sh("roadstead doctor"), r"ok +drift")
+
+    def rebuild_the_directory(self) -> None:
+        nodes, proxies = ",".join([NODE2, NODE3, NODE4]), ",".join(PROXIES.values())
+        self.sh(f"mv setup lost; roadstead init setup --host {REGISTRY} --node {nodes} --proxy {proxies} --shared-directory /wrong")
+        self.sh(SITE, fails_with=OLDER)
+        self.assertEqual(self.sh(ADOPT).count("cannot be recovered"), 3)
+        self.sh(f"{SITE} && cmp lost/shared/secrets.key setup/shared/secrets.key")
+
+    def restore_onto_a_reinstalled_machine(self) -> None:
+        self.on(NODE2, f"systemctl stop roadstead; {DISCONNECT}")
+        self.servers |= boot_servers(self.addCleanup, {NODE2: "10.0.0.42"})
+        self.sh(guide("Restore the registry")[0].splitlines()[0] + " -e roadstead_package=roadstead.deb")
+        self.on(NODE3, "test -d /var/lib/roadstead/metadata.replaced-*")
+        self.assertEqual([member["is_voter"] for member in self.status(NODE3)["members"]], [True] * 3)
 
     def lose_a_proxy(self) -> None:
         (active,) = [proxy for proxy in PROXIES if "10.0.0.10/" in self.on(proxy, "ip address")]

@@ -13,7 +13,7 @@ holds() {
 
 # A package's unchanged example is nobody's edit, so it counts as absent.
 is_example() {
-    case $examples in *" $1 $(md5sum <"$1" | cut -c -32)"*) ;; *) return 1 ;; esac
+    case $examples in *" $1 $(md5sum <"$1" | cut -c -32)"* | *" $1 $(sha256sum <"$1" | cut -c -64)"*) ;; *) return 1 ;; esac
 }
 
 checksums() {
@@ -28,7 +28,8 @@ checksums() {
     done
 }
 
-examples=$(dpkg-query --show --showformat "\${Conffiles}" "$service" 2>/dev/null || true)
+examples=$(dpkg-query --show --showformat "\${Conffiles}" "$service" 2>/dev/null ||
+    rpm --query --queryformat '[ %{FILENAMES} %{FILEDIGESTS}]' "$service" 2>/dev/null || true)
 set -- "$directory"/*
 [ "$service" != roadstead ] || set -- "$@" "$unit"
 cat <<END

@@ -1,5 +1,5 @@
 - name: Require the lock
-  ansible.legacy.roadstead_lock:
+  roadstead_lock:
     owner: "{{ roadstead_run }}"
     held: true
 

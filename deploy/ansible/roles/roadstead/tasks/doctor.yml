@@ -14,8 +14,8 @@
         roadstead_skipped: "{{ roadstead_listed | difference(ansible_play_hosts) }}"
         roadstead_errors: "{{ roadstead_doctor.stdout_lines | select('match', 'error ') | reject('search', roadstead_expected) | list }}"
         roadstead_expected: >-
-          at \[?({{ roadstead_skipped | map('regex_escape') | join('|') }})]?:[0-9]
-          {{- '|roadstead verify|review-restore' if roadstead_restored is defined else '' }}
+          {{ 'at [^0-9a-z]?(' ~ roadstead_skipped | map('regex_escape') | join('|') ~ ')]?:[0-9]'
+             ~ ('|roadstead verify|review-restore' if roadstead_restored is defined else '') }}
       ansible.builtin.debug:
         msg: >-
           {{ roadstead_doctor.stdout_lines | reject('match', 'ok |$') | list + roadstead_doctor.stderr_lines

@@ -1,12 +1,12 @@
 # A host that already serves may have narrower rules. Metrics have no authentication.
-- name: Open the ports in firewalld
+- name: Open the ports in firewalld  # noqa: risky-shell-pipe
   when: roadstead_host.has_firewalld
   vars:
     roadstead_ports: >-
       {{ ((['registry'] + (['peer'] if roadstead_setup.is_cluster else []) if roadstead_is_node else ['proxy']) + ['admin'])
          | map('extract', roadstead_setup.ports) | list if not roadstead_host.record and not roadstead_host.is_active else [] }}
     roadstead_scrapers: "{{ groups.roadstead_prometheus | default([]) if roadstead_is_node else [] }}"
-  ansible.builtin.shell: |  # noqa: risky-shell-pipe
+  ansible.builtin.shell: |
     set -e
     open() {
       firewall-cmd --quiet --permanent "--query-$1" && return

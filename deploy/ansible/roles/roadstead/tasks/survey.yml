@@ -1,7 +1,7 @@
 # Two runs that start together meet at the first host, and one of them gets all.
 - name: Keep other runs off the host
   when: not ansible_check_mode
-  ansible.legacy.roadstead_lock:
+  roadstead_lock:
     owner: "{{ roadstead_run }}"
   throttle: 1
 

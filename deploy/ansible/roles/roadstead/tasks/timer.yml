@@ -1,5 +1,5 @@
 # An older package has no timer, and an operator may have masked it.
-- name: Look for the backup timer
+- name: Look for the backup timer  # noqa: command-instead-of-module
   ansible.builtin.command: systemctl show --value --property=LoadState roadstead-backup.timer
   register: roadstead_timer
   check_mode: false
