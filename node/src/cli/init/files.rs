@@ -138,7 +138,7 @@ impl Files {
             Some(format!("other users can read {}", named(&path, &error)))
         };
         private
-            .chain(["hosts", "replaced"])
+            .chain(["hosts", "nodes", "replaced"])
             .filter_map(restrict)
             .collect()
     }

@@ -29,7 +29,7 @@ flock 9
 owner=$(cat $file)
 [ "$owner" = "$1" ] || [ -n "$(find $file -newermt '{EXPIRY_SECONDS} seconds ago')" ] || owner=
 [ "$owner" != "$1" ] || printf %s "$2" >$file
-echo "$owner"
+echo "owner=$owner"
 """
 
 
@@ -38,6 +38,9 @@ def is_alive(process: int) -> bool:
         os.kill(process, 0)
     except OSError:
         return False
+    # In a container, nobody may collect a process that has ended.
+    with contextlib.suppress(OSError), open(f"/proc/{process}/status") as status:
+        return "(zombie)" not in status.read()
     return True
 
 
@@ -62,7 +65,8 @@ class ActionModule(ActionBase):  # type: ignore[misc]
         result = self._low_level_execute_command(shlex.join(["sh", "-c", SWAP, "sh", expected, new]))
         if result["rc"] != 0:
             raise OSError(f"cannot lock the host: {result['stdout']}{result['stderr']}")
-        return str(result["stdout"]).strip()
+        # A login script or sudo may have printed something first.
+        return str(result["stdout"]).rpartition("owner=")[2].strip()
 
     def hold(self, owner: str) -> None:
         playbook = os.getppid()
