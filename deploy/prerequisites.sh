@@ -1,358 +1,94 @@
 # shellcheck shell=bash
-# The prerequisites of each Makefile target. deploy/setup sources this file.
+# The prerequisites of each Makefile target. deploy/setup sources this file. A list has these words:
 #
-# A target NAME is a function needs_NAME (with _ for -) that declares its prerequisites:
-#
-#   need CHECK DESCRIPTION DEBIAN [FEDORA [ARCH]]   a system package, installed if CHECK fails
-#   need_tool NAME                                  a conda-forge package; see deploy/tool
-#   afterwards FUNCTION                             a step to run once the packages are installed
+#   +LIST                     everything in another list
+#   PACKAGE                   a Debian package, installed if no program has its name
+#   PACKAGE=CHECK,...         the same, if a check fails: a program, a path, or a has_ function of deploy/setup
+#   require_NAME              a function of deploy/setup that runs before anything is installed
+#   install_NAME[:ARG,...]    a function that runs after the packages are installed, as does probe_NAME
 
-need_python() { need has_python "Python 3.9 or later" python3 python3 python; }
-need_go() { need "$1" "Python's venv module, to install Go" python3-venv python3 python; }
-need_faketime() { need has_faketime "libfaketime, to simulate clock jumps" libfaketime; }
-need_distribution() {
-    need has_distribution "Distribution, the reference registry" docker-registry docker-distribution distribution
-}
-need_network() {
-    need "has unshare nsenter" "unshare and nsenter, for network namespaces" util-linux
-    need "has ip" "ip, to create test networks" iproute2 iproute iproute2
-    need "has iptables" "iptables, to partition test networks" iptables
-    afterwards probe_network
-}
-# A Docker daemon in its own namespaces, and the servers that tests/deploy runs beside it.
-need_private_docker() {
-    probe_mount
-    needs_test
-    needs_dist
-    need_python
-    need "has dockerd" "Docker Engine, to run the image" docker.io moby-engine docker
-    need "has iptables" "iptables, required by dockerd" iptables
-    need "has ip" "ip, to create test networks" iproute2 iproute iproute2
-    need "has debootstrap" "debootstrap, to create a base image" debootstrap
-    afterwards install_docker_client
-    afterwards probe_network
-    need_tool garage
-}
-# The node of tests/deploy/kube-node.
-need_kubernetes() {
-    need_network
-    need "has containerd ctr" "containerd, the kubelet's runtime" containerd
-    need "has runc" "runc, to run containers" runc
-    need has_cni_plugins "the CNI plugins, to connect pods" containernetworking-plugins containernetworking-plugins cni-plugins
-    need "has conntrack" "conntrack, required by kube-proxy" conntrack conntrack-tools
-    need "has pgrep" "pgrep, to find the node's process" procps procps-ng
-    afterwards probe_user_namespace
-    local name
-    for name in coredns etcd kubernetes-client kubernetes-node kubernetes-server; do need_tool $name; done
-}
+declare -A needs=(
+    # Lists that several targets share.
+    [compiler]="g++=cc,c++ ca-certificates=has_certificates"
+    [python]="python3=has_python"
+    # The suites use venv to install Python packages, and Go if the machine has no recent one.
+    [venv]="+python python3-venv=has_venv"
+    [faketime]="libfaketime=has_faketime"
+    [distribution]="docker-registry=${DISTRIBUTION:-docker-registry}"
+    [maven]="maven=mvn,java"
+    [network]="util-linux=unshare,nsenter iproute2=ip iptables probe_network"
+    [docker]="docker.io=dockerd iptables install_docker_client"
+    [private-docker]="require_mount +test +dist +docker +network debootstrap install_tools:garage"
+    [kubernetes]="+network containerd=containerd,ctr runc containernetworking-plugins=has_cni_plugins conntrack
+        procps=pgrep probe_user_namespace
+        install_tools:coredns,etcd,kubernetes-client,kubernetes-node,kubernetes-server"
+    [ceph]="ceph-mon ceph-osd radosgw"
 
-needs_build() {
-    need has_c "a C compiler and linker" g++ gcc
-    need has_cxx "a C++20 compiler, for RocksDB" g++ gcc-c++ gcc
-    need "has make" "GNU Make" make
-    need has_libclang "libclang and its headers, to generate RocksDB bindings" libclang-dev clang-devel clang
-    need has_certificates "CA certificates, to download dependencies" ca-certificates
-    afterwards "install_rust has_rust"
-    afterwards install_rocksdb
-}
-needs_test() {
-    needs_build
-    need "has git" "Git, to list source files" git
-    need "has curl" "curl, a test client" curl
-    need "has openssl" "OpenSSL, to create test certificates" openssl
-    need "has pebble pebble-challtestsrv" "Pebble, an ACME test server" pebble
-    need "has haproxy" "HAProxy, the load balancer for cluster tests" haproxy
-    need_faketime
-    need_python
-}
-needs_lint() {
-    need "has git" "Git, to list source files" git
-}
-needs_verify() {
-    needs_test
-    afterwards "install_rust has_rust_checkers"
-    afterwards install_cargo_deny
-}
-needs_crash() {
-    probe_crash
-    needs_test
-    need has_fuse "fusermount3, to mount FUSE file systems without root" fuse3
-}
-needs_pressure() {
-    probe_pressure
-    needs_test
-    need "has mount fsfreeze" "mount and fsfreeze, to simulate disk faults" mount util-linux
-    need "has mkfs.ext4" "mkfs.ext4, to create test file systems" e2fsprogs
-}
-needs_chaos() {
-    needs_pressure
-    need_network
-}
-needs_sick() {
-    probe_mount
-    need_network
-    need_python
-    need_faketime
-    need has_c "a C compiler and linker" g++ gcc
-    need "has mount" "mount, to create small disks" mount util-linux
-    need "has haproxy" "HAProxy, the load balancer for cluster tests" haproxy
-    need "has skopeo" "skopeo, a test client" skopeo
-    need "has promtool" "promtool, to test the alerts" prometheus
-    need_tool crane
-}
-needs_sites() {
-    probe_mount
-    need_network
-    need_python
-    need "has mount" "mount, to give each node its files" mount util-linux
-    need "has haproxy" "HAProxy, the load balancer for cluster tests" haproxy
-    need "has curl" "curl, a test client" curl
-    need "has jq" "jq, to follow the guide" jq
-    need "has openssl" "OpenSSL, to follow the guide" openssl
-    need_tool cosign
-    need_tool crane
-}
-needs_collect() {
-    needs_test
-}
-needs_stores() {
-    needs_crash
-    needs_drivers_short
-    need_faketime
-    if [[ " ${STORES:-rgw} " == *" rgw "* ]]; then
-        need "has ceph-mon" "Ceph's monitor" ceph-mon
-        need "has ceph-osd" "Ceph's storage daemon" ceph-osd
-        need "has radosgw" "Ceph's object gateway" radosgw ceph-radosgw ceph-rgw
-    fi
-}
-needs_drivers_short() {
-    needs_stores_short
-    need_go has_go_for_stores_or_venv
-    need "has npm" "npm, to install Azurite" npm
-    need "has memcached" "memcached, for Swift's tokens" memcached
-    need "has swift-ring-builder" "OpenStack Swift" swift openstack-swift
-    local server
-    for server in proxy account container object; do
-        need "has swift-$server-server" "Swift's $server server" "swift-$server" "openstack-swift-$server"
-    done
-}
-needs_stores_short() {
-    needs_test
-    need_distribution
-    need_python
-    need "has openssl" "OpenSSL, to create test certificates" openssl
-}
-needs_moves() {
-    probe_mount
-    needs_stores_short
-}
-needs_soak() {
-    needs_build
-    need_python
-    need_distribution
-}
-needs_harbor() { need_python; }
-needs_conformance() {
-    needs_test
-    need_python
-    need_go has_go_or_venv
-}
-needs_browser() {
-    needs_demo
-    need_go has_go_for_clients_or_venv
-    need "has chromedriver" "Chromium and ChromeDriver, to test the web UI" chromium-driver chromedriver chromium
-    need has_venv "Python's venv module, to install Schemathesis" python3-venv python3 python
-    afterwards install_schemathesis
-}
-needs_supply_chain() {
-    need "has runc" "runc, which BuildKit requires" runc
-    need "has jq" "jq, to follow the recipe for GitHub Actions" jq
-    need "has curl" "curl, a test client" curl
-    need "has skopeo" "skopeo, a test client" skopeo
-    need "has npm" "npm, to install Sigstore's mock services" npm
-    afterwards "install_npm sigstore-mock @sigstore/mock 0.13.0"
-    need "has openssl" "OpenSSL, to create test certificates" openssl
-    needs_build
-    need_python
-    need_go has_go_for_clients_or_venv
-}
-# Not part of supply-chain: the one test that needs this large download requests it.
-needs_renovate() { afterwards install_renovate; }
-needs_bundles() {
-    need_python
-    need_go has_go_for_clients_or_venv
-    need "has openssl" "OpenSSL, to create test certificates" openssl
-    need "has skopeo" "skopeo, a test client" skopeo
-    need "has zstd" "zstd, to compress a test archive" zstd
-}
-needs_clients() {
-    need "has openssl" "OpenSSL, to create test certificates" openssl
-    needs_build
-    need_python
-    need_go has_go_for_clients_or_venv
-    need "has dockerd" "Docker Engine, a test client" docker.io moby-engine docker
-    need "has iptables" "iptables, required by dockerd" iptables
-    need "has podman" "Podman, a test client" podman
-    need "has crun" "crun, required by Podman" crun
-    need "has runc" "runc, to run containers" runc
-    need "has skopeo" "skopeo, a test client" skopeo
-    need "has buildah" "Buildah, a test client" buildah
-    need "has containerd ctr" "containerd, a test client" containerd
-    need "has busybox" "a static BusyBox, for test images" busybox-static busybox
-    need "has mvn java" "Maven and Java, to run Jib" maven
-    afterwards install_docker_client
-}
-needs_api_clients() {
-    need_python
-    need_go has_go_for_clients_or_venv
-    need "has curl" "curl, a test client" curl
-    need "has openssl" "OpenSSL, to create test certificates" openssl
-    need "has mvn java" "Maven and Java, to install and run OpenAPI Generator" maven
-    need "has npm" "npm, to install TypeScript" npm
-    need has_venv "Python's venv module, to install gRPC and ORAS" python3-venv python3 python
-    afterwards install_openapi_generator
-    afterwards install_python_clients
-    afterwards "install_npm typescript typescript 5.9.3"
-}
-needs_mirror() {
-    needs_clients
-    need_distribution
-    need "has unshare" "unshare, for network namespaces" util-linux
-    need "has ip" "ip, to create test networks" iproute2 iproute iproute2
-}
-needs_demo() {
-    needs_build
-    need_python
-    need "has openssl" "OpenSSL, to sign the sample images" openssl
-}
-needs_cluster() {
-    needs_build
-    need "has haproxy" "HAProxy, the load balancer" haproxy
-}
-needs_manual() {
-    need_python
-    if ! has micromamba; then
-        need has_c "a C compiler and linker, to compile mdBook" g++ gcc
-        need has_certificates "CA certificates, to download dependencies" ca-certificates
-    fi
-    afterwards install_mdbook
-}
-# shellcheck disable=SC2154 # deploy/setup sets the directories.
-install_mdbook() {
-    local version
-    version=$(sed -n 's/^mdbook=//p' "$repository/deploy/tools.txt")
-    [ "$("$tools/bin/mdbook" --version 2>/dev/null)" = "mdbook v$version" ] && return
-    install_tool mdbook && return
-    install_rust has_rust
-    say "compiling mdBook $version into $tools instead; this takes several minutes"
-    (cd "$repository" && env -u CARGO_TARGET_DIR -u CARGO_BUILD_BUILD_DIR \
-        cargo install --locked --quiet --debug --no-default-features --features search \
-        --version "$version" --root "$tools" mdbook) >&2 ||
-        lacks "failed to compile mdBook $version" "see the output above"
-}
-needs_dist() {
-    needs_manual
-    need "has g++ objdump strip" "g++ and binutils, to inspect and strip the binary" g++ gcc-c++ gcc
-    need "has dpkg-deb" "dpkg-deb, to build the Debian package" dpkg
-    need "has patchelf" "patchelf, to bundle shared libraries" patchelf
-}
-needs_release_push() {
-    need "has jq" "jq, to read image manifests" jq
-    afterwards "install_rust has_rust"
-    afterwards fetch_crates
-    local name
-    for name in cosign crane kubernetes-helm syft; do need_tool $name; done
-}
-needs_deploy_check() {
-    needs_manual
-    need "has promtool" "promtool, to test the alerts" prometheus
-    need "has systemd-analyze" "systemd-analyze, to check the units" systemd
-    need_tool kubernetes-helm
-}
-needs_deploy_test() {
-    need_private_docker
-    need_kubernetes
-    needs_deploy_check
-    need "has prometheus" "Prometheus, to run the dashboard queries" prometheus
-    need_distribution
-    need "has npm" "npm, to install Azurite" npm
-    need "has rsync" "rsync, to follow the backup guide" rsync
-    need "has nginx" "nginx, a proxy under test" nginx-light nginx
-    needs_release_push
-    local name
-    for name in docker-compose gh traefik; do need_tool $name; done
-}
-needs_tutorials() {
-    need_tool ansible-lint
-    need_private_docker
-    need_kubernetes
-}
-needs_deploy_test_install() {
-    needs_test
-    need_python
-}
-needs_integrations() {
-    needs_test
-    need_distribution
-    need has_venv "Python's venv module, to install an OpenTelemetry collector" python3-venv python3 python
-    afterwards install_rotel
-    need "has slapd" "the OpenLDAP server" slapd openldap-servers openldap
-    need "has ldapdelete" "the OpenLDAP clients" ldap-utils openldap-clients openldap
-    need "has ns-slapd" "389 Directory Server" 389-ds-base 389-ds-base 389-ds-base
-    need "test -x /usr/bin/docker" "the Docker client" docker.io moby-engine docker
-    need "has npm" "npm, to install an OpenID Connect provider" npm
-    afterwards "install_npm oidc-provider oidc-provider 9.16.1"
-}
-needs_active_directory() {
-    probe_mount
-    need_network
-    need_python
-    need "has samba samba-tool winbindd" "Samba, an Active Directory domain controller" samba-ad-dc samba-dc samba
-    need "test -d /usr/share/samba/setup/ad-schema" "Samba's directory schema" samba-ad-provision samba-dc-provision samba
-    need "has ldapmodify" "the OpenLDAP clients" ldap-utils openldap-clients openldap
-}
-needs_keycloak() {
-    needs_test
-    need "has mvn java" "Maven and Java, to install and run Keycloak" maven
-    afterwards install_keycloak
-}
-needs_bench_gc() {
-    needs_build
-    need_python
-    need_go has_go_for_stores_or_venv
-}
-needs_bench() {
-    needs_cluster
-    needs_bench_gc
-    need "has nginx" "nginx, a benchmark baseline" nginx-light nginx
-    need "has wrk" "wrk, an HTTP load generator" wrk
-    need "has curl" "curl, a test client" curl
-    need "has openssl" "OpenSSL, to create test certificates" openssl
-    need "has strace" "strace, to count fsync calls" strace
-    need has_etcd "etcd, the baseline for replicated writes" etcd-server etcd
-    need "has h2load" "h2load, a gRPC load generator" nghttp2-client nghttp2
-    need_go has_go_for_zot_or_venv
-}
-needs_bench_events() {
-    needs_build
-    need_python
-    need "has nginx" "nginx, a webhook receiver" nginx-light nginx
-}
-needs_bench_features() {
-    needs_bench
-    need "has skopeo" "skopeo, the baseline for bundles" skopeo
-}
-needs_profile() {
-    needs_bench_features
-    need "has perf" "perf, the Linux profiler" linux-perf perf
-}
-needs_bench_store() {
-    needs_stores_short
-    need_go has_go_for_stores_or_venv
-}
-needs_bench_cluster() {
-    needs_bench_gc
-    need has_etcd "etcd, the baseline for replicated writes" etcd-server etcd
-    need "has wrk" "wrk, an HTTP load generator" wrk
-    need "has h2load" "h2load, a gRPC load generator" nghttp2-client nghttp2
-}
+    # Building and releasing.
+    [build]="+compiler make libclang-dev=has_libclang install_rust install_rocksdb"
+    [demo]="+build +python openssl"
+    [cluster]="+build haproxy"
+    [manual]="+python install_crate:mdbook,--no-default-features,--features=search"
+    [dist]="+manual g++=g++,objdump,strip dpkg=dpkg-deb patchelf"
+    [release-push]="jq install_rust install_crate_sources install_tools:cosign,crane,kubernetes-helm,syft"
+
+    # Checks and the Rust suites.
+    [lint]="git"
+    [test]="+build +python +faketime git curl openssl haproxy pebble=pebble,pebble-challtestsrv"
+    [verify]="+test install_rust:fmt,clippy install_crate:cargo-deny"
+    [collect]="+test"
+    [crash]="require_fuse +test fuse3=has_fuse"
+    [pressure]="require_loop_devices +test mount=mount,fsfreeze e2fsprogs=mkfs.ext4"
+    [chaos]="+pressure +network"
+
+    # Clusters and object stores.
+    [soak]="+build +python +distribution"
+    [sick]="require_mount +network +python +faketime g++=cc,c++ mount haproxy skopeo prometheus=promtool
+        install_tools:crane"
+    [sites]="require_mount +network +python mount haproxy curl jq openssl install_tools:cosign,crane"
+    [stores-short]="+test +distribution"
+    [moves]="require_mount +stores-short"
+    [drivers-short]="+stores-short +venv npm memcached swift=swift-ring-builder swift-proxy=swift-proxy-server
+        swift-account=swift-account-server swift-container=swift-container-server swift-object=swift-object-server"
+    [stores]="+crash +drivers-short +ceph"
+
+    # Clients and other products.
+    [conformance]="+test +venv"
+    [harbor]="+python"
+    [browser]="+demo +venv chromium-driver=chromedriver install_schemathesis:4.32.5"
+    [bundles]="+venv openssl skopeo zstd"
+    [supply-chain]="+build +venv runc jq curl skopeo openssl npm install_npm:sigstore-mock,@sigstore/mock,0.13.0"
+    # The one test that needs this large download requests it.
+    [renovate]="install_renovate:44.121.2,nodejs=24.16.0"
+    [clients]="+build +venv +docker +maven openssl podman crun runc skopeo buildah containerd=containerd,ctr
+        busybox-static=busybox"
+    [mirror]="+clients +distribution util-linux=unshare iproute2=ip"
+    [api-clients]="+venv +maven curl openssl npm
+        install_maven:openapi-generator,org.openapitools,openapi-generator-cli,7.27.0,jar
+        install_python_clients install_npm:typescript,typescript,5.9.3"
+    [integrations]="+test +distribution +venv slapd ldap-utils=ldapdelete 389-ds-base=ns-slapd
+        docker.io=/usr/bin/docker npm install_rotel:0.0.1a15 install_npm:oidc-provider,oidc-provider,9.16.1"
+    [keycloak]="+test +maven install_maven:keycloak,org.keycloak,keycloak-quarkus-dist,26.7.3,tar.gz"
+    [active-directory]="require_mount +network +python samba-ad-dc=samba,samba-tool,winbindd
+        samba-ad-provision=/usr/share/samba/setup/ad-schema ldap-utils=ldapmodify"
+
+    # Deployments.
+    [deploy-check]="+manual prometheus=promtool systemd=systemd-analyze install_tools:kubernetes-helm"
+    [deploy-test]="+private-docker +kubernetes +deploy-check +release-push +distribution prometheus npm rsync
+        nginx-light=nginx install_tools:docker-compose,gh,traefik"
+    [deploy-test-install]="+test"
+    [tutorials]="install_tools:ansible-lint +private-docker +kubernetes"
+
+    # Benchmarks.
+    [bench-gc]="+build +venv"
+    [bench-cluster]="+bench-gc etcd-server=${ETCD:-etcd} wrk nghttp2-client=h2load"
+    [bench]="+cluster +bench-cluster nginx-light=nginx curl openssl strace"
+    [bench-features]="+bench skopeo"
+    [bench-events]="+build +python nginx-light=nginx"
+    [bench-store]="+stores-short +venv"
+    [profile]="+bench-features linux-perf=perf"
+)
+
+[[ " ${STORES:-rgw} " == *" rgw "* ]] || needs["ceph"]=
+# Without micromamba, mdBook is compiled.
+command -v micromamba >/dev/null || needs["manual"]+=" +compiler"
