@@ -11,7 +11,8 @@ from pathlib import Path
 import credentials
 import gotools
 from kit.images import CONFIG, LAYER, MANIFEST, descriptor, manifest_of, sha256
-from kit.nodes import Node, free_address
+from kit.nodes import Node
+from kit.ports import free_address
 from kit.processes import BINARY, execute
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -1,6 +1,7 @@
 """The admin port of a measured node."""
 
-from servers import free_port, ran, roadstead
+from kit.ports import free_port
+from servers import ran, roadstead
 
 
 class Admin:

@@ -13,7 +13,9 @@ import subprocess
 import time
 
 from gotools import Problem
-from servers import fetched, free_ports, ran, roadstead, running
+from kit.ports import free_ports
+from kit.probes import fetched
+from servers import ran, roadstead, running
 from wire import Batches, request
 
 GRACE = 5

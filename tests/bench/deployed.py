@@ -4,7 +4,6 @@ import contextlib
 import gzip
 import json
 import os
-import socket
 import statistics
 import subprocess
 import tempfile
@@ -17,9 +16,10 @@ import condatools
 import credentials
 import storeconfig
 from gotools import Problem
-from nodes import COUNT, Cluster, Node
+from kit.ports import is_listening
+from nodes import COUNT, Cluster
 from scale import SCALE
-from servers import Server, command_of, free_port, program, ran, roadstead, say
+from servers import Measured, command_of, free_port, program, ran, roadstead, say
 from wire import LAYER, MANIFEST, Connection, Image, digest_of, manifest, request
 
 PULLERS = max(int(100 * SCALE), 2)
@@ -63,13 +63,13 @@ class Registries(Cluster):
             }
         config = (own / "config").read_text().replace("\nhttp:\n", "\nhttp:\n  secret: shared\n")
         (own / "config").write_text(config + "".join(f"{key}: {json.dumps(it)}\n" for key, it in sections.items()))
-        return Node(self.name, own, port, command, "/readyz" if self.name == "roadstead" else "/")
+        return Measured(self.name, own, port, command, "/readyz" if self.name == "roadstead" else "/")
 
     def leads(self, _number):
         return False
 
 
-class Proxy(Server):
+class Proxy(Measured):
     """HAProxy with the Compose configuration, logging the status and duration of every request."""
 
     def __init__(self, nodes):
@@ -88,19 +88,15 @@ class Proxy(Server):
         if nodes.name != "roadstead":
             config = config.replace("/readyz", "/").replace("/livez", "/")
         (directory / "haproxy.cfg").write_text(config)
-        self.spawn("haproxy", directory, port, [program("haproxy"), "-db", "-f", "haproxy.cfg"])
+        super().__init__("haproxy", directory, port, [program("haproxy"), "-db", "-f", "haproxy.cfg"])
         self.become_ready()
 
-    def wait_until_ready(self, began):
-        while time.monotonic() - began < 30:
-            with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.port)):
-                return
-            time.sleep(0.02)
-        raise Problem(f"HAProxy did not start: {self.log.read_text()}")
+    def is_ready(self):
+        return is_listening(self.port)
 
     def requests(self):
         """The status and milliseconds of each request so far."""
-        lines = (line.split() for line in self.log.read_text().splitlines() if line.startswith("request "))
+        lines = (line.split() for line in self.output().splitlines() if line.startswith("request "))
         return [(int(status), int(milliseconds)) for _, status, milliseconds in lines]
 
 

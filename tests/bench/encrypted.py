@@ -10,7 +10,7 @@ from pathlib import Path
 from gotools import Problem
 from report import Report
 from scale import SCALE
-from servers import Server, apart, command_of, free_port, program, ran, running
+from servers import Measured, apart, command_of, free_port, program, ran, running
 from wire import Connection, digest_of
 
 MIB = 1 << 20
@@ -19,7 +19,7 @@ GETS = max(int(10 * SCALE), 1)
 ROUNDS = 5
 
 
-class TlsServer(Server):
+class TlsServer(Measured):
     """Roadstead or nginx with a self-signed certificate."""
 
     def __init__(self, name: str, directory: Path) -> None:
@@ -33,7 +33,7 @@ class TlsServer(Server):
             config = directory / "config"
             tls = f"ssl_protocols TLSv1.3; ssl_certificate {self.certificate}; ssl_certificate_key {key};"
             config.write_text(config.read_text().replace(f":{port};", f":{port} ssl http2; {tls}"))
-        self.spawn(name, directory, port, command)
+        super().__init__(name, directory, port, command)
         self.become_ready()
 
     def get(self, path: str, count: int, *options: str) -> list[str]:
@@ -42,8 +42,8 @@ class TlsServer(Server):
         command += ["--tls13-ciphers", "TLS_AES_128_GCM_SHA256", "-w", "%{http_version} %{size_download}\n"]
         return ran(command + ["-o", os.devnull, f"https://127.0.0.1:{self.port}{path}"] * count).splitlines()
 
-    def wait_until_ready(self, _began: float) -> None:
-        self.get(self.ready_path, 1, "--retry", "5", "--retry-connrefused")
+    def is_ready(self) -> bool:
+        return bool(self.get(self.ready_path, 1, "--retry", "5", "--retry-connrefused"))
 
 
 def measure(server: TlsServer, path: str, version: str) -> tuple[float, float]:

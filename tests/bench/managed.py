@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import os
 import re
 import shutil
 import signal
@@ -11,8 +10,9 @@ from pathlib import Path
 from typing import Any, Optional
 
 import credentials
-from nodes import LEADS, Cluster, Node
-from servers import fetched, ran, roadstead
+from kit.probes import LEADS, fetched
+from nodes import Cluster
+from servers import Measured, ran, roadstead
 from wire import Answer, Connection, request
 
 Settings = dict[str, Any]
@@ -70,15 +70,15 @@ class Managed(Cluster):
         (own / "config").write_text(json.dumps(config, indent=2))
         return own / "config"
 
-    def spawn(self, number: int) -> Node:
+    def spawn(self, number: int) -> Measured:
         config = self.configure(number)
-        return Node(self.name, config.parent, self.ports[number][0], [roadstead(), "serve", str(config)], "/readyz")
+        return Measured(self.name, config.parent, self.ports[number][0], [roadstead(), "serve", str(config)], "/readyz")
 
     def reload(self) -> None:
         """Makes every node read the current `settings`."""
         for number, node in self.nodes.items():
             self.configure(number)
-            os.kill(node.pid, signal.SIGHUP)
+            node.send_signal(signal.SIGHUP)
 
     def metrics(self, number: int) -> str:
         return fetched(self.ports[number][1], "/metrics")

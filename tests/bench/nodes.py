@@ -5,41 +5,16 @@ Each node is a process of its own with a folder of its own, on loopback, with th
 
 import abc
 import contextlib
-import http.client
 import json
-import os
 import shutil
-import signal
 import time
 
-from gotools import Problem
-from servers import Server, command_of, fetched, free_ports, program
+from kit.configuration import filesystem, member_settings
+from kit.ports import free_ports
+from kit.probes import LEADS, fetched, leader
+from servers import PORTS, Measured, command_of, program
 
 COUNT = 3
-LEADS_WITHIN = 60
-
-# They go on with the section `http`. Administration is by default at one port for all.
-SETTINGS = """  debug:
-    addr: 127.0.0.1:{debug}
-    prometheus:
-      enabled: true
-cluster:
-  name: bench
-  datadir: {datadir}
-  listen: {address}
-  members: [{members}]
-  admin:
-    addr: 127.0.0.1:0
-"""
-LEADS = "\nroadstead_raft_is_leader 1\n"
-
-
-class Node(Server):
-    """A node of a cluster. It is ready only with others, so that nobody waits for it at its start."""
-
-    def __init__(self, name, folder, port, command, ready_path):
-        self.ready_path = ready_path
-        self.spawn(name, folder, port, command)
 
 
 class Cluster(abc.ABC):
@@ -51,7 +26,7 @@ class Cluster(abc.ABC):
 
     def __init__(self, folder):
         self.folder = folder
-        chosen = free_ports(COUNT * self.ports_each)
+        chosen = free_ports(COUNT * self.ports_each, PORTS)
         self.ports = [chosen[number :: COUNT] for number in range(COUNT)]
         self.nodes = {}
 
@@ -72,10 +47,9 @@ class Cluster(abc.ABC):
 
     def kill(self, number):
         """Ends a node's process by SIGKILL; returns when that was."""
-        node = self.nodes[number]
         at = time.monotonic()
-        os.kill(node.pid, signal.SIGKILL)
-        node.process.wait()
+        # A wait with a deadline polls, which would add to the measured time.
+        self.nodes[number].end(seconds=None)
         del self.nodes[number]
         return at
 
@@ -87,8 +61,7 @@ class Cluster(abc.ABC):
     def cut_off(self):
         """Ends the processes that are left, and waits for nothing that they might want to do before."""
         for node in self.nodes.values():
-            node.process.kill()
-            node.process.wait()
+            node.end()
         self.nodes.clear()
 
     def cpu(self):
@@ -96,14 +69,7 @@ class Cluster(abc.ABC):
 
     def leader(self):
         """Which node leads, once one does."""
-        deadline = time.monotonic() + LEADS_WITHIN
-        while time.monotonic() < deadline:
-            for number in self.nodes:
-                with contextlib.suppress(OSError, http.client.HTTPException, Problem):
-                    if self.leads(number):
-                        return number
-            time.sleep(0.02)
-        raise Problem(f"no node of {self.name} leads within {LEADS_WITHIN} s")
+        return leader(self.nodes, self.leads)
 
     def clients_at(self):
         """The ports that clients ask."""
@@ -117,15 +83,12 @@ class Roadsteads(Cluster):
     settings = ""
 
     def spawn(self, number):
-        port, debug, _ = self.ports[number]
+        port, debug, peer = self.ports[number]
         own = self.folder / str(number)
-        addresses = [f"127.0.0.1:{ports[2]}" for ports in self.ports]
-        settings = SETTINGS.format(
-            debug=debug, datadir=own / "metadata", address=addresses[number], members=", ".join(addresses)
-        )
-        settings += self.settings
-        driver = f"  filesystem:\n    rootdirectory: {self.folder / 'blobs'}"
-        return Node(self.name, own, port, command_of(self.name, own, port, settings, driver), "/readyz")
+        peers = [ports[2] for ports in self.ports]
+        settings = member_settings("bench", own / "metadata", debug, peer, peers) + self.settings
+        driver = filesystem(self.folder / "blobs")
+        return Measured(self.name, own, port, command_of(self.name, own, port, settings, driver), "/readyz")
 
     def leads(self, number):
         return LEADS in fetched(self.ports[number][1], "/metrics")
@@ -149,7 +112,7 @@ class Etcds(Cluster):
             f"--initial-advertise-peer-urls=http://127.0.0.1:{peer}",
             f"--initial-cluster={members}",
         ]
-        return Node(self.name, own, port, command, "/health")
+        return Measured(self.name, own, port, command, "/health")
 
     def status(self, number):
         return json.loads(fetched(self.ports[number][0], "/v3/maintenance/status", "{}"))

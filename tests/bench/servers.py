@@ -6,12 +6,10 @@ is ended by its process id.
 
 import atexit
 import contextlib
-import http.client
 import json
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -19,6 +17,10 @@ from pathlib import Path
 
 import gotools
 from gotools import Problem, cache
+from kit import ports, servers
+from kit.configuration import configuration, filesystem
+from kit.probes import responds
+from kit.processes import execute
 
 OLAREG = gotools.GoTool("github.com/olareg/olareg", "v0.1.2", "cmd/olareg", (1, 24))
 DISTRIBUTION3 = gotools.GoTool("github.com/distribution/distribution/v3", "v3.1.4", "cmd/registry", (1, 25))
@@ -51,10 +53,7 @@ def program(name, variable=None):
 
 def ran(command):
     """What a command prints, which has to succeed."""
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise Problem(f"{' '.join(map(str, command))} failed: {done.stderr}{done.stdout}")
-    return done.stdout
+    return execute(*command, timeout=None).stdout
 
 
 def roadstead():
@@ -78,47 +77,11 @@ def olareg():
     return str(gotools.installed(OLAREG, say))
 
 
-def free_ports(count, ports=PORTS):
-    """So many different ports that nobody listens on."""
-    found = []
-    for port in ports:
-        with socket.socket() as probe:
-            # As the servers bind it: what is only waiting for late packets does not count.
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            with contextlib.suppress(OSError):
-                probe.bind(("127.0.0.1", port))
-                found.append(port)
-        if len(found) == count:
-            return found
-    raise Problem(f"fewer than {count} free ports on 127.0.0.1 from {ports.start} to {ports.stop - 1}")
-
-
-def free_port(ports=PORTS):
-    return free_ports(1, ports)[0]
-
-
-def fetched(port, path, body=None):
-    """The text of an answer to GET, or to POST with a body."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=30)
-    with contextlib.closing(connection):
-        connection.request("GET" if body is None else "POST", path, body)
-        answer = connection.getresponse()
-        text = answer.read().decode()
-        if answer.status != 200:
-            raise Problem(f"{answer.status} for {path} on port {port}: {text[:300]}")
-        return text
+def free_port():
+    return ports.free_port(PORTS)
 
 
 # --- What each is told ---------------------------------------------------------------------------
-
-ROADSTEAD_CONFIG = """version: 0.1
-storage:
-{driver}
-  delete:
-    enabled: true
-http:
-  addr: 127.0.0.1:{port}
-"""
 
 # What Debian's package ships, without its password file.
 DISTRIBUTION_CONFIG = """version: 0.1
@@ -171,9 +134,9 @@ def command_of(name, folder, port, settings, driver=None):
     data = folder / "data"
     data.mkdir(parents=True, exist_ok=True)
     config = folder / "config"
-    driver = driver or f"  filesystem:\n    rootdirectory: {data}"
+    driver = driver or filesystem(data)
     if name == "roadstead":
-        config.write_text(ROADSTEAD_CONFIG.format(driver=driver, port=port) + settings)
+        config.write_text(configuration(port, driver, settings))
         return [roadstead(), "serve", str(config)]
     if name == "distribution3":
         config.write_text(DISTRIBUTION_CONFIG.format(driver=driver, port=port) + settings)
@@ -193,24 +156,17 @@ def command_of(name, folder, port, settings, driver=None):
 # --- A running server ----------------------------------------------------------------------------
 
 
-class Server:
-    """A started server, and what the kernel knows of it."""
+class Measured(servers.Server):
+    """A started server, and what the kernel knows of it. Call `become_ready` before measuring."""
 
     # Answered with 200 as soon as requests are.
     ready_path = "/v2/"
 
-    def __init__(self, name, folder, traced=False, settings="", driver=None):
-        """`settings` are further lines of the configuration, `driver` those of another store."""
-        folder = Path(folder)
-        port = free_port()
-        self.spawn(name, folder, port, command_of(name, folder, port, settings, driver), traced)
-        self.become_ready()
-
-    def spawn(self, name, folder, port, command, traced=False):
-        self.name = name
+    def __init__(self, name, folder, port, command, ready_path=None, traced=False):
+        super().__init__(name, folder / "log")
         self.folder = folder
         self.port = port
-        self.log = folder / "log"
+        self.ready_path = ready_path or self.ready_path
         self.trace = folder / "trace"
         self.traced = traced
         if traced:
@@ -219,18 +175,14 @@ class Server:
                 tracer += ["-e", "inject=fsync,fdatasync:delay_exit=5ms"]
             command = [*tracer, "-e", "signal=none", "-o", str(self.trace), *command]
         kept = {key: value for key, value in os.environ.items() if not key.startswith(NOT_INHERITED)}
-        with open(self.log, "ab") as out:
-            self.began = time.monotonic()
-            # In a session of its own, so that Ctrl-C reaches only us and we end it in order.
-            self.process = subprocess.Popen(
-                command, env=kept, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=out, stderr=out,
-                start_new_session=True,
-            )  # fmt: skip
+        self.began = time.monotonic()
+        # In a session of its own, so that Ctrl-C reaches only us and we end it in order.
+        self.launch(command, env=kept, cwd=folder, start_new_session=True)
 
     def become_ready(self):
         """Waits for it; ends the process when that is in vain."""
         try:
-            self.wait_until_ready(self.began)
+            self.wait_until_ready(self.is_ready, READY_WITHIN, max_delay=0.002)
             self.ready_after = time.monotonic() - self.began
             own = children(self.process.pid)
             self.pid = own[0] if self.traced else self.process.pid
@@ -238,22 +190,11 @@ class Server:
             if self.name == "roadstead" and os.environ.get("BENCH_PERF"):
                 profile(self.pid, self.folder.name)
         except BaseException:
-            self.process.kill()
-            self.process.wait()
+            self.end()
             raise
 
-    def wait_until_ready(self, began):
-        while True:
-            connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=5)
-            with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
-                connection.request("GET", self.ready_path)
-                if connection.getresponse().status == 200:
-                    return
-            if self.process.poll() is not None:
-                raise Problem(f"{self.name} ended with status {self.process.returncode} at start:\n{tail(self.log)}")
-            if time.monotonic() - began > READY_WITHIN:
-                raise Problem(f"{self.name} did not answer within {READY_WITHIN} s:\n{tail(self.log)}")
-            time.sleep(0.002)
+    def is_ready(self):
+        return responds(self.port, self.ready_path)
 
     def cpu(self):
         """Seconds of processor time, user and system, since the start."""
@@ -278,16 +219,24 @@ class Server:
         lines = self.trace.read_text(errors="replace").splitlines()
         return sum("resumed" not in line and "(" in line for line in lines)
 
+    def send_signal(self, number):
+        """Signals the server, and not its tracer."""
+        os.kill(self.pid, number)
+
     def stop(self, how=signal.SIGTERM):
-        if self.process.poll() is not None:
-            raise Problem(f"{self.name} ended with status {self.process.returncode} by itself:\n{tail(self.log)}")
-        os.kill(self.pid, how)
-        try:
-            self.process.wait(STOPPED_WITHIN)
-        except subprocess.TimeoutExpired:
+        self.must_run()
+        if self.shut_down(STOPPED_WITHIN, how) is None:
             say(f"{self.name} did not stop within {STOPPED_WITHIN} s and was killed")
-            os.kill(self.pid, signal.SIGKILL)
-            self.process.wait()
+
+
+class Server(Measured):
+    """A server that is ready, on a free port."""
+
+    def __init__(self, name, folder, traced=False, settings="", driver=None):
+        """`settings` are further lines of the configuration, `driver` those of another store."""
+        folder, port = Path(folder), free_port()
+        super().__init__(name, folder, port, command_of(name, folder, port, settings, driver), traced=traced)
+        self.become_ready()
 
 
 def profile(pid, name):
@@ -306,11 +255,6 @@ def children(parent):
             if int(fields[1]) == parent:
                 found.append(int(stat.parent.name))
     return found
-
-
-def tail(path, lines=20):
-    text = path.read_text(errors="replace").splitlines()[-lines:]
-    return "\n".join(f"    {line}" for line in text)
 
 
 @contextlib.contextmanager

@@ -9,7 +9,7 @@ import shutil
 import subprocess
 
 from kit import waiting
-from registry import free_port
+from kit.ports import free_port
 
 TAB, ENTER, SPACE = "\ue004", "\ue007", " "
 TIMEOUT = 60

@@ -7,10 +7,9 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from kit.nodes import is_listening
+from kit.ports import free_port, is_listening
 from kit.processes import BINARY, Daemon, execute
 from kit.waiting import until
-from registry import free_port
 
 DEMO = Path(__file__).resolve().parents[2] / "deploy/demo/run.py"
 

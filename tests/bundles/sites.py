@@ -10,7 +10,7 @@ from typing import Optional
 
 import content
 import credentials
-from kit.nodes import free_address
+from kit.ports import free_address
 from kit.processes import BINARY
 from logins import SecureRegistry
 from registry import MANIFEST_TYPES

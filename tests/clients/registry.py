@@ -9,16 +9,15 @@ import hashlib
 import http.client
 import json
 import os
-import random
 import re
-import signal
-import socket
-import subprocess
 import time
 from dataclasses import dataclass
 
 from content import sha256
 from gotools import Problem
+from kit.configuration import configuration, filesystem
+from kit.ports import free_port
+from kit.servers import Server
 
 # Seconds. Far above what is normal: reaching one means that something hangs.
 READY_WITHIN = 60
@@ -73,18 +72,7 @@ class Manifest:
         return json.loads(self.body)
 
 
-def free_port():
-    # Below the range from which the kernel gives ports to outgoing connections, so that none takes
-    # it between this look and the registry's own bind.
-    for _ in range(100):
-        port = random.randrange(20000, 32000)
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            probe.bind(("127.0.0.1", port))
-            return port
-    raise Problem("no free port on 127.0.0.1 between 20000 and 32000")
-
-
-class Registry:
+class Registry(Server):
     """One registry with a folder of its own, running from the start of the block to its end."""
 
     def __init__(self, binary, folder):
@@ -93,6 +81,7 @@ class Registry:
         self.address = f"127.0.0.1:{self.port}"
         self.log = folder / "access.log"
         self.errors = folder / "registry.log"
+        super().__init__("the registry", self.errors)
         self.settings = ""
         self.headers = {"User-Agent": OURS}
         self.client_variables = {}
@@ -101,47 +90,25 @@ class Registry:
 
     def __enter__(self):
         config = self._folder / "config.yml"
-        config.write_text(
-            "version: 0.1\n"
-            f"storage:\n  filesystem:\n    rootdirectory: {self._folder / 'data'}\n"
-            "  delete:\n    enabled: true\n"
-            f"http:\n  addr: {self.address}\n{self.settings}"
-        )
-        with open(self.log, "wb") as out, open(self.errors, "wb") as errors:
-            self._process = subprocess.Popen(
-                [self.binary, "serve", config],
-                stdin=subprocess.DEVNULL,
-                stdout=out,
-                stderr=errors,
-                cwd=self._folder,
-                # Ctrl-C reaches only us, and we end it in order.
-                start_new_session=True,
-            )
-        deadline = time.monotonic() + READY_WITHIN
-        while not self._is_ready():
-            if self._process.poll() is not None:
-                raise Problem(f"the registry ended at start: {self.errors.read_text()[-2000:]}")
-            if time.monotonic() > deadline:
-                self._process.kill()
-                raise Problem(f"the registry was not ready within {READY_WITHIN} s")
-            time.sleep(0.05)
+        config.write_text(configuration(self.port, filesystem(self._folder / "data"), self.settings))
+        self.errors.write_text("")
+        with open(self.log, "wb") as out:
+            # Ctrl-C reaches only us, and we end it in order.
+            self.launch([self.binary, "serve", config], stdout=out, cwd=self._folder, start_new_session=True)
+        try:
+            self.wait_until_ready(self._is_ready, READY_WITHIN, max_delay=0.05)
+        except BaseException:
+            self.end()
+            raise
         return self
 
     def __exit__(self, *_):
-        if self._process.poll() is None:
-            self._process.terminate()
-        try:
-            self._process.wait(STOPPED_WITHIN)
-        except subprocess.TimeoutExpired:
-            self._process.kill()
-            self._process.wait()
+        if self.is_started:
+            self.shut_down(STOPPED_WITHIN)
 
     def stop(self):
         """Ends it as an operator would, and returns what was wrong with how it ended or ran."""
-        self._process.send_signal(signal.SIGTERM)
-        try:
-            status = self._process.wait(STOPPED_WITHIN)
-        except subprocess.TimeoutExpired:
+        if (status := self.shut_down(STOPPED_WITHIN)) is None:
             return [f"the registry did not stop within {STOPPED_WITHIN} s of SIGTERM"]
         faults = [] if status == 0 else [f"the registry ended with status {status}"]
         broken = [f"{r.method} {r.target} {r.status}" for r in self.requests() if r.status >= 500]

@@ -13,7 +13,8 @@ import content
 import credentials
 import hub
 import programs
-from kit.nodes import Node, is_listening
+from kit.nodes import Node
+from kit.ports import is_listening
 from kit.waiting import until
 from registry import Registry
 from scenarios import containerd, docker

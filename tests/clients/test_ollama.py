@@ -5,10 +5,10 @@ from pathlib import Path
 
 import condatools
 import content
-from kit.nodes import Node, is_listening
+from kit.nodes import Node
+from kit.ports import free_port, is_listening
 from policy_case import PolicyCase
 from proxies import PrefixProxy
-from registry import free_port
 from tokens import Signer
 
 # Ollama downloads a larger blob in several ranges.

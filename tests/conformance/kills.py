@@ -6,7 +6,8 @@ It is not a judge: what the killing must not change is looked at by who calls it
 import threading
 
 from gotools import Problem
-from registry import leader
+from kit.probes import leader
+from registry import Member
 
 # Requests that are answered between two kills; without them nearly all would be during failovers.
 BETWEEN = 60
@@ -47,10 +48,10 @@ class Kills:
             self._problem = problem
 
     def _kill_once(self):
-        killed = leader(self._nodes)
-        killed.kill()
+        killed = leader(self._nodes, Member.leads)
+        killed.end()
         self.count += 1
-        leader([node for node in self._nodes if node is not killed])
+        leader([node for node in self._nodes if node is not killed], Member.leads)
         killed.start()
         for node in self._nodes:
             node.become_ready()

@@ -4,27 +4,18 @@ from __future__ import annotations
 
 import json
 import os
-import socket
 import subprocess
 from pathlib import Path
 from typing import Any, Callable
 
 from kit.images import sha256
+from kit.ports import free_address
 from kit.processes import BINARY, Result, execute
-from registry import Registry, free_port
+from registry import Registry
 from stage import ENDED_WITHIN
 
 # This user has not logged in, but is on the node and trusts its certificate.
 NOBODY = "nobody"
-
-
-def free_address() -> str:
-    return f"127.0.0.1:{free_port()}"
-
-
-def is_listening(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 class Node(Registry):

@@ -26,7 +26,11 @@ class Result(subprocess.CompletedProcess[str]):
 
 
 def execute(
-    *command: object, statuses: Container[int] | None = (0,), stdin: str = "", timeout: float = DEADLINE, **options: Any
+    *command: object,
+    statuses: Container[int] | None = (0,),
+    stdin: str = "",
+    timeout: float | None = DEADLINE,
+    **options: Any,
 ) -> Result:
     """Runs a command, which must exit with one of `statuses` unless that is None. `options` are those of `Popen`."""
     words = [str(word) for word in command]
@@ -45,13 +49,14 @@ class Daemon(subprocess.Popen[bytes]):
         words = [str(word) for word in command]
         with open(log, "ab") as file:
             self._log_start = file.tell()
-            super().__init__(words, stdin=subprocess.DEVNULL, stdout=file, stderr=file, **options)
+            options.setdefault("stdout", file)
+            super().__init__(words, stdin=subprocess.DEVNULL, stderr=file, **options)
 
     def log(self) -> str:
         """Returns what this process has logged."""
         return self._log.read_bytes()[self._log_start :].decode(errors="replace")
 
-    def end(self, number: int = signal.SIGKILL, seconds: float = DEADLINE) -> int:
+    def end(self, number: int = signal.SIGKILL, seconds: float | None = DEADLINE) -> int:
         """Sends a signal, and returns the exit status."""
         self.send_signal(number)
         try:

@@ -25,7 +25,7 @@ def until(
 ) -> Value:
     """Returns the first true result of `probe`. An exception ends the wait unless it is in `ignoring`."""
     deadline = time.monotonic() + seconds
-    delay = 0.05
+    delay = min(0.05, max_delay)
     while True:
         try:
             if result := probe():

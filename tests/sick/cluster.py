@@ -27,8 +27,8 @@ PROBLEMS_FOUND = 8
 USE_RENO = ("sh", "-c", "echo reno > /proc/sys/net/ipv4/tcp_congestion_control")
 
 
-class Node:
-    """A machine with its own network, disk and clock."""
+class Machine:
+    """The host of a node, with its own network, disk and clock."""
 
     def __init__(self, cleanup, cluster, name, host):
         self.name, self.host, self.peer = name, host, f"{host}:{PEER_PORT}"
@@ -137,7 +137,7 @@ class Site:
         run(BINARY, "init", self.setup, f"--config-dir={self.home}/etc", f"--data-dir={self.home}/data", *options)
         self.password = (self.setup / "admin-password").read_text().strip()
         self.user = f"admin:{self.password}"
-        self.nodes = [Node(cleanup, self, f"node{number}", host) for number, host in enumerate(hosts, 1)]
+        self.nodes = [Machine(cleanup, self, f"node{number}", host) for number, host in enumerate(hosts, 1)]
 
 
 class SingleNode(Site):

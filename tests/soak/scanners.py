@@ -9,7 +9,6 @@ from pathlib import Path
 
 from failure import require
 from images import BASE_LAYERS, Image, sha256
-from kit.processes import Daemon
 from servers import ISOLATED, Process, Site
 from world import World
 
@@ -160,7 +159,7 @@ class Worker(Process):
         options += ["--scanner", self.database.scanner]
         environment = {**ISOLATED, "TMPDIR": str(directory), "DATABASE": str(self.database.directory)}
         command = [self._world.binary, "scanner", "--offline", "--lease=4s", *options]
-        self._process = Daemon(command, self.log, env=environment)
+        self.launch(command, env=environment)
 
     def has_logged(self, message: str) -> bool:
         self.must_run()

@@ -12,7 +12,9 @@ from pathlib import Path
 
 from client import Client
 from failure import DEADLINE, Failure, require, until
-from kit.processes import Daemon, execute
+from kit.probes import LEADS
+from kit.processes import execute
+from kit.servers import Server
 from kit.sockets import peer_inode
 from relay import Relay
 
@@ -28,14 +30,11 @@ ISOLATED = {"PATH": os.environ["PATH"], "AWS_EC2_METADATA_DISABLED": "true", "OT
 NOT_FOUND, UNREACHABLE, REFUSED, PROBLEMS_FOUND = 5, 6, 7, 8
 
 
-class Process:
+class Process(Server):
     def __init__(self, world, name):
-        self.name = name
+        super().__init__(name, world.directory / f"{name}.log")
         self.address = world.new_address()
         self.config = world.directory / f"{name}.yml"
-        self.log = world.directory / f"{name}.log"
-        self.is_paused = False
-        self._process, self._may_exit = None, False
         world.processes.append(self)
 
     def configure(self, config):
@@ -43,43 +42,7 @@ class Process:
 
     def spawn(self, program, config, environment):
         self.configure(config)
-        self._process = Daemon([program, "serve", self.config], self.log, env=environment)
-
-    @property
-    def is_started(self):
-        return self._process is not None
-
-    @property
-    def has_exited(self):
-        return self.is_started and self._process.poll() is not None
-
-    def output(self):
-        """What the process has logged since its last start."""
-        return self._process.log()
-
-    @contextlib.contextmanager
-    def exiting(self):
-        """Within the block, the process may exit by itself. Afterwards, it counts as stopped."""
-        self._may_exit = True
-        yield
-        self.end()
-        self._may_exit = False
-
-    def must_run(self):
-        if self.has_exited and not self._may_exit:
-            raise Failure(f"{self.name} exited with {self._process.returncode}: {self.output().strip()[-600:]}")
-
-    def send_signal(self, number):
-        self._process.send_signal(number)
-
-    def pause(self, is_paused):
-        self.is_paused = is_paused
-        self._process.send_signal(signal.SIGSTOP if is_paused else signal.SIGCONT)
-
-    def end(self, number=signal.SIGKILL):
-        if self._process:
-            self._process.end(number)
-            self._process, self.is_paused = None, False
+        self.launch([program, "serve", self.config], env=environment)
 
 
 class Registry:
@@ -131,7 +94,7 @@ class Distribution(Registry):
             "storage": self._storage,
         }
         node.spawn(os.environ.get("DISTRIBUTION") or "docker-registry", config, ISOLATED)
-        until(f"{self.name} listens", lambda: node.must_run() or self.client.send(node.address, "GET", "/v2/").ok)
+        node.wait_until_ready(lambda: self.client.send(node.address, "GET", "/v2/").ok)
 
 
 class Node(Process):
@@ -150,7 +113,7 @@ class Node(Process):
         """Whether this node has the other end of a local TCP connection."""
         with contextlib.suppress(OSError):
             wanted = f"socket:[{peer_inode(connection)}]"
-            for descriptor in Path(f"/proc/{self._process.pid}/fd").iterdir():
+            for descriptor in Path(f"/proc/{self.process.pid}/fd").iterdir():
                 with contextlib.suppress(FileNotFoundError):
                     if os.readlink(descriptor) == wanted:
                         return True
@@ -222,7 +185,7 @@ class Site(Registry):
             if not node.is_started:
                 self.spawn(node)
         for node in self.nodes:
-            until(f"{node.name} is ready", lambda node=node: node.must_run() or self.is_ready(node))
+            node.wait_until_ready(lambda node=node: self.is_ready(node))
 
     def is_ready(self, node):
         return self.client.send(node.address, "GET", "/readyz").ok
@@ -292,10 +255,7 @@ class Site(Registry):
         def find():
             for node in self.running():
                 node.must_run()
-                if (
-                    not self.is_cluster
-                    or b"\nroadstead_raft_is_leader 1\n" in self.client.send(node.debug, "GET", "/metrics").body
-                ):
+                if not self.is_cluster or LEADS.encode() in self.client.send(node.debug, "GET", "/metrics").body:
                     return node
             return None
 
