@@ -35,7 +35,7 @@ pub(crate) const VARIABLES: Parser = Parser {
             "REGISTRY_STORAGE_S3={region: a, bucket: b}",
             "REGISTRY_NOTIFICATIONS_ENDPOINTS_0={name: a, url: 'https://a.test/b'}",
             "REGISTRY_PROXY_REMOTEURL=https://a.test",
-            "0=0.1",
+            "REGISTRY_ACCESS_RULES=[]\n0=true",
         ])
     },
     check: |input| {

@@ -96,7 +96,7 @@ fn mistakes_are_reported_with_their_line() {
         (
             "blocklist",
             format!("digest: '{digest}', repositories: []").as_str(),
-            "repositories is missing",
+            "repositories has no value",
         ),
         (
             "blocklist",

@@ -124,7 +124,7 @@ fn an_invalid_file_is_rejected_whole_with_its_line() {
         ("kind: User\nname: u\npasswordhash: hunter2hunter2", ":4:", "bcrypt"),
         ("kind: User\nname: u\npassword: hunter2", ":4:", "8 to 72"),
         ("kind: Project\nname: good", ":4:", "defined twice"),
-        ("kind: Project\nname: [", ":6:", "not valid YAML"),
+        ("kind: Project\nname: [", ":5:", "not valid YAML"),
     ];
     for (text, line, reason) in cases {
         let output = apply(

@@ -20,7 +20,11 @@ fn invalid_documents_are_refused_with_their_line() {
     for (start, line, problem) in [
         (&hook, "ca: ca.pem", "must be PEM text"),
         (&hub, "exec: {command: helper}", "names a command"),
-        (&rule, "ca: '-----BEGIN CERTIFICATE-----'", "truncated"),
+        (
+            &rule,
+            "ca: '-----BEGIN CERTIFICATE-----'\ndirection: push\nrepositories: [a]",
+            "truncated",
+        ),
         (&hub, "ca: '-----BEGIN PRIVATE KEY-----'", "a private key"),
         (
             &hub,
@@ -30,7 +34,7 @@ fn invalid_documents_are_refused_with_their_line() {
         (&hook, "timout: 5s", "did you mean timeout"),
         (&hook, "actions: [pushed]", "quota.exceeded"),
         (&hook, "actions: []", "lists no action"),
-        (&hook, "secret:", "is empty"),
+        (&hook, "secret:", "has no value"),
         (&hook, "backoff: 1ms", "at least 1s"),
         (&hook, "headers: {Host: [other]}", "must not set Host"),
         (&hub, "password: alone", "needs username"),

@@ -51,7 +51,7 @@ fn invalid_settings_name_their_key() {
     assert!(it.node.stop().success());
     for (next, words) in [
         ("s3: {}", "storage.next.s3.bucket is missing"),
-        ("bucket: b", "storage.next has no driver"),
+        ("bucket: b", "storage.next.bucket is not a known key"),
         ("inmemory: {}", "storage.next.inmemory"),
     ] {
         configure(&it.node, &directory(&it.old), Some(next));

@@ -137,7 +137,7 @@ fn bad_settings_fail_the_configuration_check() {
         ("key: k", "http.tls.certificate is missing"),
         (
             "certificate: c, key: '-----BEGIN secret'",
-            "http.tls.key contains PEM data",
+            "http.tls.key is PEM data",
         ),
         ("clientcas: [ca]", "http.tls.certificate is missing"),
         (

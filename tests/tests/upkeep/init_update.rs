@@ -159,9 +159,9 @@ fn a_mistake_is_named_and_changes_nothing() {
     let good = setup.read("setup.yml");
     for (old, new, words) in [
         ("nodes:", "node:", "did you mean nodes?"),
-        ("- c.test", "- A.test", "different host names"),
+        ("- c.test", "- A.test", "differs from those before"),
         ("- c.test", "- ../c", "nodes[2]"),
-        ("- 10.0.0.9", "- proxy.test", "IP addresses"),
+        ("- 10.0.0.9", "- proxy.test", "an IP address"),
         ("peer: 7400", "peer: 5000", "must differ"),
         (
             "backupretention",
