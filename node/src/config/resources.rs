@@ -139,7 +139,7 @@ pub(super) fn schema_for_editors() -> Json {
         "definitions": { "document": {
             "type": ["object", "null"],
             "required": ["kind"],
-            "properties": { "kind": { "type": "string", "examples": names } },
+            "properties": { "kind": { "enum": names } },
             "allOf": Vec::from_iter(cases),
         } },
         "if": { "type": "array" },
@@ -257,6 +257,10 @@ fn read(node: &Node, directory: Option<&Path>, report: &Report) -> Option<Docume
         at.at("kind").error(message);
         return None;
     };
+    if !at.has("name") {
+        // This also reports the key that may be its misspelling.
+        typed::to_fields(&at, (format.keys)())?;
+    }
     let keys = schema::of::<Header<NoFields>>().keys();
     let header = node.filtered(|key| keys.contains_key(key));
     let Header::<NoFields> { name, version, .. } = typed::read(&Place::root(&header, report))?;

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::Window;
 use super::validate::{self, SEVERITIES};
 use crate::config::reading::form::message_form;
-use crate::config::reading::{As, choice, form};
+use crate::config::reading::{As, choice, form, text_form};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -63,6 +63,7 @@ pub(crate) struct ExceptionKeys {
     /// The ID of a vulnerability or an advisory.
     id: String,
     /// The last day on which it is ignored, or a time.
+    #[serde(with = "As::<Until>")]
     until: String,
     /// Where it is ignored; by default, in the whole rule.
     #[schemars(extend("need" = "nonempty"))]
@@ -71,6 +72,10 @@ pub(crate) struct ExceptionKeys {
     #[schemars(extend("default" = ""))]
     reason: String,
 }
+
+text_form!(Until => String, "a date or an RFC 3339 time, for example 2027-03-01", |text| {
+    expiry(text).map(|_| text.to_owned())
+});
 
 form!(
     Exception: ExceptionKeys => ScopedAllowance,

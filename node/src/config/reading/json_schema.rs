@@ -68,6 +68,24 @@ pub(crate) fn for_editors(key: &Key) -> Value {
         types.extend(is_accepted.then_some(name));
     }
     let (choices, default) = (key.choices(), key.fixed_default().and(key.default.clone()));
+    let in_any_case = |words: &[&str]| {
+        let either = |it: char| format!("[{it}{}]", it.to_ascii_uppercase());
+        Vec::from_iter(
+            words
+                .iter()
+                .map(|it| String::from_iter(it.chars().map(either))),
+        )
+        .join("|")
+    };
+    let pattern = match key.shape {
+        Shape::Value(Type::Boolean) => in_any_case(&["true", "false", "yes", "no", "on", "off"]),
+        Shape::Value(Type::Integer) => "[0-9]+".to_owned(),
+        Shape::Value(Type::Duration) => "0|[+]?([0-9.]+([num\u{b5}\u{3bc}]?s|m|h|d))+".to_owned(),
+        Shape::Value(Type::Size) => "[0-9.]+ *(%|B?|[KMGT](B|iB?))".to_owned(),
+        _ if key.ignores_case => in_any_case(&choices),
+        _ => String::new(),
+    };
+    let pattern = (!pattern.is_empty()).then(|| format!("^(|{pattern})$"));
     let unset = accepts_null.then_some([Value::Null, json!("")]).into_iter();
     let accepted = choices.iter().map(|it| json!(it)).chain(unset.flatten());
     let required = key.read_keys().filter(|(_, key)| key.is_required());
@@ -77,6 +95,7 @@ pub(crate) fn for_editors(key: &Key) -> Value {
     for (name, value) in [
         ("type", Some(json!(types))),
         ("default", default),
+        ("pattern", pattern.map(Value::from)),
         (
             "minimum",
             key.minimum.filter(|_| key.unset.is_none()).map(Value::from),

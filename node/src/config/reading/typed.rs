@@ -89,6 +89,7 @@ fn convert(at: &Place<'_>, key: &Key) -> Json {
         }
         (Shape::Value(kind), _) => scalar(at, node, *kind, key),
         // These do not quote the value, which may be a secret.
+        (Shape::List(_), Value::Map(_)) => Err("must be a list; begin each item with `- `".into()),
         (Shape::List(_), _) => Err("must be a list; put the value in brackets".to_owned()),
         (Shape::Section(_) | Shape::Names(_), _) => {
             Err("must be a map of keys and values".to_owned())
@@ -118,8 +119,10 @@ fn is_unset(node: &Node, key: &Key) -> bool {
 fn absent(at: &Place<'_>, key: &Key) -> Json {
     let is_written = at.node.is_some();
     if key.is_required() {
-        let colon = if key.description.is_empty() { "" } else { ": " };
-        at.refuse("", format!("is missing{colon}{}", key.description));
+        match key.description.trim_end_matches('.') {
+            "" => at.refuse("", "is missing"),
+            description => at.refuse("", format!("is missing ({description})")),
+        }
     } else if is_written && matches!(key.need, Some(Need::NonNull | Need::NonEmpty)) {
         at.refuse("", "has no value; set one or remove the key");
     }

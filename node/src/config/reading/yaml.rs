@@ -9,7 +9,9 @@ use std::path::Path;
 use serde::Deserialize;
 use serde::de::{self, Deserializer, MapAccess, SeqAccess};
 use serde_saphyr::budget::BudgetBreach;
-use serde_saphyr::{DuplicateKeyPolicy, NonFiniteFloatPolicy, Spanned, UserMessageFormatter};
+use serde_saphyr::{
+    DuplicateKeyPolicy, Error, NonFiniteFloatPolicy, Spanned, UserMessageFormatter,
+};
 
 use super::tree::{Map, Node, Origin, Scalar, Value, join};
 use super::{Report, text};
@@ -72,8 +74,24 @@ pub(crate) fn parse(text: &str, origin: Locate<'_>, report: &Report) -> Option<N
 
 /// Parses any number of documents. They may have as many values as `text` has bytes.
 pub(crate) fn parse_all(text: &str, origin: Locate<'_>, report: &Report) -> Option<Vec<Node>> {
-    let values_max = text.len().clamp(CONFIG_VALUES_MAX, STREAM_VALUES_MAX);
-    documents(text, values_max, origin, report)
+    let limit = text.len().clamp(CONFIG_VALUES_MAX, STREAM_VALUES_MAX);
+    // YAML ends the scope of an anchor with its document, but resources may share one. They can as
+    // the items of one list.
+    let shares_anchors = text.contains('&')
+        && serde_saphyr::from_multiple_with_options::<de::IgnoredAny>(text, options(limit))
+            .is_err_and(|it| matches!(it, Error::UnknownAnchor { .. }));
+    if !shares_anchors {
+        return documents(text, limit, origin, report);
+    }
+    let list = text
+        .lines()
+        .fold("-".to_owned(), |list, line| match line.split(' ').next() {
+            Some("---") => list + "\n" + &line[2..],
+            Some("...") => list + "\n",
+            _ => list + "\n " + line,
+        });
+    let list = documents(&list, limit, &|line| origin(line - 1), report)?;
+    Some(list.first()?.items().to_vec())
 }
 
 fn documents(text: &str, limit: usize, origin: Locate<'_>, report: &Report) -> Option<Vec<Node>> {
@@ -85,26 +103,7 @@ fn documents(text: &str, limit: usize, origin: Locate<'_>, report: &Report) -> O
         return None;
     }
     note_lookalike_spaces(text, origin, report);
-    let options = serde_saphyr::options! {
-        duplicate_keys: DuplicateKeyPolicy::PassThrough,
-        non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
-        ignore_binary_tag_for_string: true,
-        bom_inside_document_as_content: true,
-        skip_null_documents: false,
-        with_snippet: false,
-        budget: serde_saphyr::budget! {
-            max_depth: CONFIG_DEPTH_MAX,
-            max_nodes: limit,
-            max_events: 4 * limit,
-            max_documents: limit,
-            max_aliases: limit,
-            max_anchors: limit,
-            max_merge_keys: limit,
-            max_total_scalar_bytes: limit * CONFIG_BYTES_PER_VALUE,
-            enforce_alias_anchor_ratio: false,
-        },
-    };
-    match serde_saphyr::from_multiple_with_options(text, options) {
+    match serde_saphyr::from_multiple_with_options(text, options(limit)) {
         Ok(documents) => {
             let builder = Builder {
                 text,
@@ -122,8 +121,12 @@ fn documents(text: &str, limit: usize, origin: Locate<'_>, report: &Report) -> O
                     format!("is nested more than {CONFIG_DEPTH_MAX} levels deep")
                 }
                 Some(_) => format!("contains more than {limit} values"),
+                None if matches!(error, Error::UnknownAnchor { .. }) => {
+                    "has an unknown anchor; a value that begins with `*` needs quotes".to_owned()
+                }
                 None => {
                     let reason = error.render_with_formatter(&UserMessageFormatter);
+                    let reason = reason.split(" at line ").next().unwrap_or_default();
                     format!("is not valid YAML: {reason:.300}")
                 }
             };
@@ -135,6 +138,28 @@ fn documents(text: &str, limit: usize, origin: Locate<'_>, report: &Report) -> O
             report.error(&origin, message + hint);
             None
         }
+    }
+}
+
+fn options(limit: usize) -> serde_saphyr::Options {
+    serde_saphyr::options! {
+        duplicate_keys: DuplicateKeyPolicy::PassThrough,
+        non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
+        ignore_binary_tag_for_string: true,
+        bom_inside_document_as_content: true,
+        skip_null_documents: false,
+        with_snippet: false,
+        budget: serde_saphyr::budget! {
+            max_depth: CONFIG_DEPTH_MAX,
+            max_nodes: limit,
+            max_events: 4 * limit,
+            max_documents: limit,
+            max_aliases: limit,
+            max_anchors: limit,
+            max_merge_keys: limit,
+            max_total_scalar_bytes: limit * CONFIG_BYTES_PER_VALUE,
+            enforce_alias_anchor_ratio: false,
+        },
     }
 }
 

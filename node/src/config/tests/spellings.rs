@@ -105,3 +105,38 @@ fn settings_are_stored_in_a_stable_encoding() {
         .unwrap();
     expect![[r#"{"backoff":5000000000,"headers":{"B":["010"]},"threshold":3,"timeout":"24h","url":"http://h"}"#]].assert_eq(&resources::settings::of(spec).unwrap().json);
 }
+
+#[test]
+fn resources_share_anchors_across_documents() {
+    let text = "kind: Group\nname: a\nmembers: &team [u]\n---\n# The same people\n\
+        kind: Group\nname: b\nmembers: *team\n";
+    let documents = resources::parse("input", text.as_bytes(), None)
+        .unwrap()
+        .documents;
+    let [first, second] = [0, 1].map(|it| documents[it].resource.clone().unwrap());
+    assert_eq!(
+        (first.spec, documents[1].origin.as_str()),
+        (second.spec, "input:6")
+    );
+    let error = resources::parse("input", text.replace("*team", "*tema").as_bytes(), None);
+    assert!(
+        error
+            .unwrap_err()
+            .to_string()
+            .starts_with("input:8: has an unknown anchor")
+    );
+}
+
+#[test]
+fn a_misspelled_name_gets_a_suggestion() {
+    for kind in ["Project", "Webhook"] {
+        let text = format!("kind: {kind}\nnmae: a");
+        let error = resources::parse("input", text.as_bytes(), None)
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("input:2: nmae is not a known key; did you mean name?"),
+            "{error}"
+        );
+    }
+}
