@@ -137,7 +137,7 @@ impl TestServer {
             tools.guard.clone(),
         );
         let health = Health::start(&config.health, shared_store, runtime.handle());
-        let access_log = AccessLog::start(&config.log).expect("it is off");
+        let access_log = AccessLog::start(&config.log);
         let shared = Shared::new(
             registry,
             health,

@@ -216,8 +216,7 @@ impl Serving {
         let resources = super::resources::start(environment, &metadata, &http_guard, &policies);
         let pulls = Arc::clone(registry.pulls());
         runtime.spawn_boxed(Arc::clone(&pulls).run(metadata.clone()));
-        let access_log =
-            AccessLog::start(&config.log).map_err(system_error("write the access log"))?;
+        let access_log = AccessLog::start(&config.log);
         metrics.show_dropped("access", access_log.dropped());
         metrics.show_dropped("main", logs.dropped());
         let shared = Shared::new(

@@ -50,20 +50,17 @@ pub(crate) struct AccessLog {
 
 impl AccessLog {
     /// Starts writing to standard output, unless the configuration disables the access log.
-    ///
-    /// # Errors
-    /// Fails if the writer thread cannot be spawned.
-    pub(crate) fn start(config: &Log) -> io::Result<Self> {
+    pub(crate) fn start(config: &Log) -> Self {
         if config.is_access_log_disabled {
-            return Ok(Self { spool: None });
+            return Self { spool: None };
         }
         Self::to(Box::new(io::stdout()))
     }
 
-    fn to(stream: Box<dyn Write + Send>) -> io::Result<Self> {
+    fn to(stream: Box<dyn Write + Send>) -> Self {
         // A notice of dropped lines would break the format, so only a metric counts them.
-        let spool = Arc::new(Spool::start("access-log", stream, None)?);
-        Ok(Self { spool: Some(spool) })
+        let spool = Arc::new(Spool::start("access-log", stream, None));
+        Self { spool: Some(spool) }
     }
 
     /// Returns whether the log is enabled, so that a caller can skip building an entry.
@@ -86,7 +83,7 @@ impl AccessLog {
     /// Returns the counter of dropped lines.
     pub(crate) fn dropped(&self) -> Dropped {
         let spool = self.spool.as_ref();
-        spool.map(|spool| spool.dropped()).unwrap_or_default()
+        spool.map(|spool| spool.dropped.clone()).unwrap_or_default()
     }
 }
 
@@ -191,7 +188,7 @@ mod tests {
     #[test]
     fn a_request_is_a_line_of_the_combined_format() {
         let memory = Memory::default();
-        let log = AccessLog::to(Box::new(memory.clone())).unwrap();
+        let log = AccessLog::to(Box::new(memory.clone()));
         log.record(&entry());
         log.record(&Entry {
             remote: Some("::ffff:192.0.2.7".parse().unwrap()),

@@ -2,18 +2,16 @@
 
 use std::time::Duration;
 
-/// Maximum bytes buffered for one log stream, which is a few thousand lines. The same amount again
-/// may be in the process of being written. Further lines are dropped and counted.
-pub(crate) const LOG_PENDING_BYTES_MAX: usize = 1024 * 1024;
+/// Maximum bytes waiting for one log stream. Further lines are dropped and counted.
+pub(crate) const LOG_PENDING_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// A shorter line counts as this many bytes, which bounds the number of waiting lines.
+pub(crate) const LOG_LINE_BYTES_MIN: usize = 128;
 
 /// How long lines are batched after a write. Under load, the writer thread then wakes fifty times a
 /// second instead of once per line. No test reaches it, because it is an optimization and not an
 /// externally visible limit.
 pub(crate) const LOG_BATCH_DELAY: Duration = Duration::from_millis(20);
-
-/// Buffered bytes that end the batching early: half of the buffer, so that no line is dropped
-/// meanwhile.
-pub(crate) const LOG_BATCH_BYTES: usize = LOG_PENDING_BYTES_MAX / 2;
 
 /// The delay before the writer retries a non-blocking stream that is full.
 pub(crate) const LOG_STREAM_PAUSE: Duration = Duration::from_millis(10);

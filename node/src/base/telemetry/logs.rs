@@ -54,9 +54,6 @@ pub(crate) enum Error {
     /// The subscriber that uses the filter has been dropped.
     #[error("logging has shut down")]
     Gone(#[source] reload::Error),
-    /// The writer thread cannot be spawned.
-    #[error("cannot start the log writer thread")]
-    Thread(#[source] io::Error),
     /// A global subscriber is already installed.
     #[error("logging is already initialized")]
     Installed(#[source] SetGlobalDefaultError),
@@ -97,13 +94,12 @@ impl Filter {
 /// process.
 ///
 /// # Errors
-/// Fails if `RUST_LOG` is invalid, the writer thread cannot be spawned, or a subscriber is already
-/// installed.
+/// Fails if `RUST_LOG` is invalid, or a subscriber is already installed.
 pub(crate) fn install(config: &config::Log) -> Result<Logs, Error> {
     let refinement = std::env::var_os(FILTER_VARIABLE).unwrap_or_default();
     let filter = filter(config.level, &refinement.to_string_lossy())?;
     let style = Arc::new(Style::new(config));
-    let spool = spool(&style, Box::new(io::stderr())).map_err(Error::Thread)?;
+    let spool = spool(&style, Box::new(io::stderr()));
     let lines = Lines::new(Arc::clone(&spool), Arc::clone(&style), SystemTime::now);
     let (layer, handle) = reload::Layer::new(filter);
     let subscriber = tracing_subscriber::registry().with(layer).with(lines);
@@ -127,7 +123,7 @@ impl Logs {
 
     /// Returns the counter of dropped lines.
     pub(crate) fn dropped(&self) -> Dropped {
-        self.spool.dropped()
+        self.spool.dropped.clone()
     }
 }
 
@@ -157,7 +153,7 @@ fn parse(directives: &str, text: &str) -> Result<EnvFilter, Error> {
     })
 }
 
-fn spool(style: &Arc<Style>, stream: Box<dyn Write + Send>) -> io::Result<Arc<Spool>> {
+fn spool(style: &Arc<Style>, stream: Box<dyn Write + Send>) -> Arc<Spool> {
     let style = Arc::clone(style);
     let notice: Notice = Box::new(move |dropped| {
         let mut fields = Fields::default();
@@ -171,7 +167,7 @@ fn spool(style: &Arc<Style>, stream: Box<dyn Write + Send>) -> io::Result<Arc<Sp
             location: None,
         })
     });
-    Ok(Arc::new(Spool::start("log", stream, Some(notice))?))
+    Arc::new(Spool::start("log", stream, Some(notice)))
 }
 
 /// Logs a panic and aborts the process, because only a restart can repair a broken invariant.

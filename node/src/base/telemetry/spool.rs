@@ -1,16 +1,18 @@
-//! A bounded buffer of log lines, with one thread that writes them to a stream.
+//! A bounded queue of log lines, which a thread of `tracing-appender` writes to a stream.
 //!
-//! Lines are opaque bytes. Invariant: pushing a line never blocks on the stream. If the buffer is
-//! full because the stream is slow or stalled, lines are dropped and counted.
+//! Invariant: pushing a line never blocks on the stream. If the queue is full because the stream is
+//! slow or stalled, lines are dropped and counted. The library bounds only the number of lines and
+//! cannot wait for them, so this module counts their bytes.
 
-use std::fmt;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread;
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
+use std::{mem, thread};
 
-use super::limits::{LOG_BATCH_BYTES, LOG_BATCH_DELAY, LOG_PENDING_BYTES_MAX, LOG_STREAM_PAUSE};
+use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder};
+
+use super::limits::{LOG_BATCH_DELAY, LOG_LINE_BYTES_MIN, LOG_PENDING_BYTES_MAX, LOG_STREAM_PAUSE};
 use crate::base::mutex::lock;
 
 #[cfg(test)]
@@ -28,183 +30,105 @@ impl Dropped {
     pub(crate) fn count(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
-
-    fn increment(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
 }
 
-/// The buffer for one stream. When it is dropped, the thread writes the remaining lines and exits.
+/// The queue for one stream.
+#[derive(Debug)]
 pub(super) struct Spool {
-    shared: Arc<Shared>,
+    queue: NonBlocking,
+    progress: Arc<(Mutex<Progress>, Condvar)>,
+    pub(super) dropped: Dropped,
 }
 
-struct Shared {
-    state: Mutex<State>,
-    /// Notified when the writer thread has work.
-    filled: Condvar,
-    /// Notified when all lines have been written.
-    emptied: Condvar,
-    dropped: Dropped,
-}
-
-#[derive(Default)]
-struct State {
-    // Invariant: at most LOG_PENDING_BYTES_MAX bytes, and whole lines.
-    pending: Vec<u8>,
-    dropped_unreported: u64,
-    /// The number of callers waiting in `flush`.
-    flushes: usize,
-    phase: Phase,
-    is_closed: bool,
-}
-
-/// The state of the writer thread.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Phase {
-    /// Waiting for a line.
-    #[default]
-    Idle,
-    /// Writing a batch.
-    Writing,
-    /// Waiting for more lines to fill the next batch.
-    Batching,
+/// Running totals of bytes.
+#[derive(Debug, Default)]
+struct Progress {
+    queued: usize,
+    written: usize,
 }
 
 impl Spool {
-    /// Starts the thread that writes to the stream.
-    ///
-    /// # Errors
-    /// Fails if the thread cannot be spawned.
-    pub(super) fn start(
-        name: &str,
-        mut stream: Box<dyn Write + Send>,
-        notice: Option<Notice>,
-    ) -> io::Result<Self> {
-        let shared = Arc::new(Shared {
-            state: Mutex::default(),
-            filled: Condvar::new(),
-            emptied: Condvar::new(),
-            dropped: Dropped::default(),
-        });
-        let spool = Self {
-            shared: Arc::clone(&shared),
+    /// Starts the thread that writes to the stream until the process exits.
+    pub(super) fn start(name: &str, stream: Box<dyn Write + Send>, notice: Option<Notice>) -> Self {
+        let (progress, dropped) = (Arc::default(), Dropped::default());
+        let batch = Batch {
+            stream,
+            lines: Vec::new(),
+            cost: 0,
+            progress: Arc::clone(&progress),
+            notice,
+            dropped: dropped.clone(),
+            reported: 0,
         };
-        thread::Builder::new()
-            .name(name.to_owned())
-            .spawn(move || shared.write_to(stream.as_mut(), notice.as_ref()))?;
-        Ok(spool)
+        let (queue, guard) = NonBlockingBuilder::default()
+            .buffered_lines_limit(LOG_PENDING_BYTES_MAX / LOG_LINE_BYTES_MIN)
+            .thread_name(name)
+            .finish(batch);
+        // Dropping the guard of a full queue prints to standard output, which may be stalled too.
+        mem::forget(guard);
+        Self {
+            queue,
+            progress,
+            dropped,
+        }
     }
 
-    /// Queues a newline-terminated line, or drops it if the buffer is full.
+    /// Queues a newline-terminated line, or drops it if the queue is full.
     pub(super) fn push(&self, line: &[u8]) {
-        let mut state = self.shared.lock();
-        if state.pending.len() + line.len() > LOG_PENDING_BYTES_MAX {
-            state.dropped_unreported += 1;
-            self.shared.dropped.increment();
+        let mut progress = lock(&self.progress.0);
+        if progress.queued - progress.written + cost(line) > LOG_PENDING_BYTES_MAX {
+            self.dropped.0.fetch_add(1, Ordering::Relaxed);
             return;
         }
-        let before = state.pending.len();
-        state.pending.extend_from_slice(line);
-        let must_wake = match state.phase {
-            Phase::Idle => before == 0,
-            // The thread checks for more lines when it finishes writing.
-            Phase::Writing => false,
-            Phase::Batching => before < LOG_BATCH_BYTES && state.is_worth_writing(),
-        };
-        if must_wake {
-            self.shared.filled.notify_one();
-        }
+        progress.queued += cost(line);
+        drop(progress);
+        let _ = self.queue.clone().write(line);
     }
 
-    /// Waits until every line has been written to the stream. Returns false on timeout.
+    /// Waits until the lines queued so far have been written. Returns false on timeout.
     pub(super) fn flush(&self, within: Duration) -> bool {
-        let waits = |state: &mut State| state.phase == Phase::Writing || !state.pending.is_empty();
-        let mut state = self.shared.lock();
-        state.flushes += 1;
-        self.shared.filled.notify_one();
-        let (mut state, waited) = self
-            .shared
-            .emptied
-            .wait_timeout_while(state, within, waits)
-            .unwrap_or_else(PoisonError::into_inner);
-        state.flushes -= 1;
-        !waited.timed_out()
-    }
-
-    /// Returns the counter of dropped lines.
-    pub(super) fn dropped(&self) -> Dropped {
-        self.shared.dropped.clone()
+        let (progress, changed) = &*self.progress;
+        let progress = lock(progress);
+        let queued = progress.queued;
+        let waited = changed.wait_timeout_while(progress, within, |now| now.written < queued);
+        waited.is_ok_and(|(_progress, wait)| !wait.timed_out())
     }
 }
 
-impl Drop for Spool {
-    fn drop(&mut self) {
-        self.shared.lock().is_closed = true;
-        self.shared.filled.notify_one();
-    }
+fn cost(line: &[u8]) -> usize {
+    line.len().max(LOG_LINE_BYTES_MIN)
 }
 
-impl fmt::Debug for Spool {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter
-            .debug_struct("Spool")
-            .field("dropped", &self.shared.dropped)
-            .finish_non_exhaustive()
-    }
+/// Gathers lines until the thread has emptied the queue, and then writes them together.
+struct Batch {
+    stream: Box<dyn Write + Send>,
+    lines: Vec<u8>,
+    cost: usize,
+    progress: Arc<(Mutex<Progress>, Condvar)>,
+    notice: Option<Notice>,
+    dropped: Dropped,
+    reported: u64,
 }
 
-impl State {
-    fn is_worth_writing(&self) -> bool {
-        self.pending.len() >= LOG_BATCH_BYTES || self.flushes > 0 || self.is_closed
-    }
-}
-
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+impl Write for Batch {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.cost += cost(line);
+        self.lines.write(line)
     }
 
-    /// Runs the writer thread's loop.
-    fn write_to(&self, stream: &mut dyn Write, notice: Option<&Notice>) {
-        let mut batch = Vec::new();
-        while let Some(dropped) = self.take(&mut batch) {
-            if dropped > 0
-                && let Some(notice) = notice
-            {
-                batch.extend(notice(dropped));
-            }
-            // There is nowhere to report a failure to write the log.
-            let _ = write(stream, &batch);
-            batch.clear();
+    fn flush(&mut self) -> io::Result<()> {
+        let unreported = self.dropped.count() - self.reported;
+        if let Some(notice) = self.notice.as_ref().filter(|_| unreported > 0) {
+            self.lines.extend(notice(unreported));
+            self.reported += unreported;
         }
-    }
-
-    /// Waits for lines and moves them into `batch`, which must be empty. Returns the number of
-    /// lines dropped since the last call, or `None` once the spool is closed and drained.
-    fn take(&self, batch: &mut Vec<u8>) -> Option<u64> {
-        let mut state = self.lock();
-        if state.phase == Phase::Writing {
-            if state.pending.is_empty() {
-                self.emptied.notify_all();
-            }
-            state.phase = Phase::Batching;
-            let waits = |state: &mut State| !state.is_worth_writing();
-            let gathered = self
-                .filled
-                .wait_timeout_while(state, LOG_BATCH_DELAY, waits);
-            state = gathered.unwrap_or_else(PoisonError::into_inner).0;
-            state.phase = Phase::Idle;
-        }
-        let waits = |state: &mut State| state.pending.is_empty() && !state.is_closed;
-        let waited = self.filled.wait_while(state, waits);
-        state = waited.unwrap_or_else(PoisonError::into_inner);
-        if state.pending.is_empty() {
-            return None;
-        }
-        std::mem::swap(&mut state.pending, batch);
-        state.phase = Phase::Writing;
-        Some(std::mem::take(&mut state.dropped_unreported))
+        // There is nowhere to report a failure to write the log.
+        let _ = write(&mut self.stream, &self.lines);
+        self.lines.clear();
+        lock(&self.progress.0).written += mem::take(&mut self.cost);
+        self.progress.1.notify_all();
+        thread::sleep(LOG_BATCH_DELAY);
+        Ok(())
     }
 }
 

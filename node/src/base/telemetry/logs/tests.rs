@@ -27,7 +27,7 @@ fn config(formatter: Formatter) -> Log {
 fn logged(config: &Log, events: impl FnOnce()) -> String {
     let now = || SystemTime::UNIX_EPOCH + Duration::from_micros(971_186_136_123_456);
     let (memory, style) = (Memory::default(), Arc::new(Style::new(config)));
-    let spool = spool(&style, Box::new(memory.clone())).unwrap();
+    let spool = spool(&style, Box::new(memory.clone()));
     let lines = Lines::new(Arc::clone(&spool), style, now);
     let filter = filter(config.level, "").unwrap();
     let subscriber = tracing_subscriber::registry().with(filter).with(lines);

@@ -67,7 +67,7 @@ impl Write for Flaky {
 #[test]
 fn lines_arrive_whole_and_in_order() {
     let memory = Memory::default();
-    let spool = Spool::start("test", Box::new(memory.clone()), None).unwrap();
+    let spool = Spool::start("test", Box::new(memory.clone()), None);
     let mut expected = String::new();
     for number in 0..1_000 {
         let line = format!("line {number}\n");
@@ -76,7 +76,7 @@ fn lines_arrive_whole_and_in_order() {
     }
     assert!(spool.flush(DEADLINE));
     assert_eq!(memory.text(), expected);
-    assert_eq!(spool.dropped().count(), 0);
+    assert_eq!(spool.dropped.count(), 0);
 }
 
 #[test]
@@ -89,39 +89,23 @@ fn stalled_stream_drops_lines_without_blocking() {
         memory: memory.clone(),
     };
     let notice: Notice = Box::new(|dropped| format!("{dropped} dropped\n").into_bytes());
-    let spool = Spool::start("test", Box::new(gate), Some(notice)).unwrap();
+    let spool = Spool::start("test", Box::new(gate), Some(notice));
     spool.push(b"first\n");
     has_entered.recv_timeout(DEADLINE).unwrap();
     let line = [vec![b'x'; LOG_PENDING_BYTES_MAX / 4 - 1], vec![b'\n']].concat();
     for _ in 0..7 {
         spool.push(&line);
     }
-    assert_eq!(spool.dropped().count(), 3);
+    assert_eq!(spool.dropped.count(), 4);
+    // Short lines must not overflow the library's queue, which would drop them uncounted.
+    let fitting = LOG_PENDING_BYTES_MAX / 4 / LOG_LINE_BYTES_MIN - 1;
+    (0..20_000).for_each(|_| spool.push(b"\n"));
     assert!(!spool.flush(Duration::from_millis(1)));
     drop(open);
     assert!(spool.flush(DEADLINE));
-    let text = memory.text();
-    assert_eq!(text.len(), 6 + LOG_PENDING_BYTES_MAX + 10);
-    assert!(text.ends_with("\n3 dropped\n"));
-}
-
-#[test]
-fn dropping_the_spool_writes_the_remaining_lines() {
-    let (memory, (entered, has_entered), (open, opened)) =
-        (Memory::default(), mpsc::channel(), mpsc::channel());
-    let gate = Gate {
-        entered,
-        opened,
-        memory: memory.clone(),
-    };
-    let spool = Spool::start("test", Box::new(gate), None).unwrap();
-    spool.push(b"first\n");
-    has_entered.recv_timeout(DEADLINE).unwrap();
-    spool.push(b"second\n");
-    drop((spool, open));
-    // The thread drops the stream, and so the sender, when it ends.
-    while has_entered.recv_timeout(DEADLINE).is_ok() {}
-    assert_eq!(memory.text(), "first\nsecond\n");
+    let (text, notice) = (memory.text(), format!("{} dropped\n", 20_004 - fitting));
+    assert_eq!(text.len(), 6 + 3 * line.len() + fitting + notice.len());
+    assert!(text.ends_with(&notice));
 }
 
 #[test]
@@ -134,7 +118,7 @@ fn retries_partial_writes_and_survives_write_errors() {
         Ok(1),
     ];
     let flaky = Flaky(results, memory.clone());
-    let spool = Spool::start("test", Box::new(flaky), None).unwrap();
+    let spool = Spool::start("test", Box::new(flaky), None);
     spool.push(b"line\n");
     assert!(spool.flush(DEADLINE));
     assert_eq!(memory.text(), "line\n");
@@ -144,7 +128,7 @@ fn retries_partial_writes_and_survives_write_errors() {
         vec![Ok(0), Err(io::ErrorKind::BrokenPipe.into())],
         memory.clone(),
     );
-    let spool = Spool::start("test", Box::new(flaky), None).unwrap();
+    let spool = Spool::start("test", Box::new(flaky), None);
     for line in ["lost\n", "lost, too\n", "kept\n"] {
         spool.push(line.as_bytes());
         assert!(spool.flush(DEADLINE));
