@@ -2,52 +2,49 @@
 
 use std::fmt;
 
+use tabled::builder::Builder;
+use tabled::settings::object::Columns;
+use tabled::settings::{Alignment, Padding, Style};
+
 /// Rows under a header; columns are as wide as their widest cell.
 #[derive(Debug)]
 pub(super) struct Table {
     columns: Vec<Column>,
-    rows: Vec<Vec<String>>,
+    rows: Builder,
 }
 
 /// A column's title and alignment.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Column {
-    title: &'static str,
-    is_right: bool,
-}
+pub(super) type Column = (&'static str, Alignment);
 
 /// Returns a left-aligned column, for text.
 pub(super) fn left(title: &'static str) -> Column {
-    let is_right = false;
-    Column { title, is_right }
+    (title, Alignment::left())
 }
 
 /// Returns a right-aligned column, for numbers.
 pub(super) fn right(title: &'static str) -> Column {
-    let is_right = true;
-    Column { title, is_right }
+    (title, Alignment::right())
 }
-
-const GAP: &str = "  ";
 
 impl Table {
     /// Creates an empty table with these columns.
     pub(super) fn new(columns: &[Column]) -> Self {
-        Self {
-            columns: columns.to_vec(),
-            rows: Vec::new(),
+        let (columns, mut rows) = (columns.to_vec(), Builder::new());
+        if columns.iter().any(|(title, _)| !title.is_empty()) {
+            rows.push_record(columns.iter().map(|(title, _)| *title));
         }
+        Self { columns, rows }
     }
 
     /// Creates a table of names and values, without a header.
     pub(super) fn of_fields() -> Self {
-        Self::new(&[left(""), left("")])
+        Self::new(&[])
     }
 
     /// Adds a row, with a cell for each column.
     pub(super) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         self.rows
-            .push(cells.into_iter().map(|cell| escape(&cell)).collect());
+            .push_record(cells.into_iter().map(|cell| escape(&cell)));
     }
 
     /// Adds a name and its value.
@@ -70,30 +67,14 @@ fn escape(cell: &str) -> String {
 
 impl fmt::Display for Table {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let titles: Vec<_> = self.columns.iter().map(|it| it.title.to_owned()).collect();
-        let has_titles = titles.iter().any(|title| !title.is_empty());
-        let width = |index: usize| {
-            let cells = self.rows.iter().filter_map(|row| row.get(index));
-            let cells = cells.chain(titles.get(index));
-            cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
-        };
-        let widths: Vec<_> = (0..self.columns.len()).map(width).collect();
-        for row in has_titles.then_some(&titles).into_iter().chain(&self.rows) {
-            let mut line = String::new();
-            for ((cell, column), width) in row.iter().zip(&self.columns).zip(&widths) {
-                let cell = if column.is_right {
-                    format!("{cell:>width$}")
-                } else {
-                    format!("{cell:<width$}")
-                };
-                if !line.is_empty() {
-                    line.push_str(GAP);
-                }
-                line.push_str(&cell);
-            }
-            writeln!(formatter, "{}", line.trim_end())?;
+        let mut table = self.rows.clone().build();
+        table.with(Style::empty()).with(Padding::new(0, 2, 0, 0));
+        for (index, (_, alignment)) in self.columns.iter().enumerate() {
+            table.modify(Columns::one(index), *alignment);
         }
-        Ok(())
+        let text = table.to_string();
+        text.lines()
+            .try_for_each(|line| writeln!(formatter, "{}", line.trim_end()))
     }
 }
 
@@ -135,9 +116,10 @@ mod tests {
     }
 
     #[test]
-    fn width_counts_characters_not_bytes() {
+    fn width_counts_terminal_columns() {
         let mut table = Table::new(&[left("A"), left("B")]);
         table.row(["\u{e9}\u{e9}".into(), "x".into()]);
-        assert_eq!(table.to_string(), "A   B\n\u{e9}\u{e9}  x\n");
+        table.row(["\u{6f22}".into(), " y".into()]);
+        assert_eq!(table.to_string(), "A   B\n\u{e9}\u{e9}  x\n\u{6f22}   y\n");
     }
 }
