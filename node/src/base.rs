@@ -2,6 +2,7 @@
 //! and the guards that protect it.
 
 pub(crate) mod agent;
+pub(crate) mod byte_rate;
 pub(crate) mod compression;
 pub(crate) mod conditions;
 pub(crate) mod download_spool;

@@ -15,8 +15,6 @@ pub(crate) mod scrub;
 mod metrics;
 mod report;
 
-use std::time::Duration;
-
 use futures::{StreamExt, stream};
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{garbage, read};
@@ -26,13 +24,13 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ConfirmVerified, MarkDamaged};
 use roadstead_proto::rpc::state::{Blob, Settings};
 use roadstead_storage::{Error as StoreError, ObjectInfo, ObjectKey, path};
-use tokio::sync::{Mutex, mpsc};
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::mpsc;
 
 use self::limits::{
     RESTORE_CHECK_CONCURRENCY, VERIFIED_PER_STEP, VERIFY_BYTES_PER_SECOND,
     VERIFY_REPOSITORIES_NAMED,
 };
+use crate::base::byte_rate::RateLimiter;
 use crate::base::error::{outcome, with_causes};
 use crate::base::integrity::divergence;
 use crate::base::integrity::marker::{GuardError, StoreGuard, marker_of};
@@ -551,49 +549,4 @@ fn problem(error: &StoreError) -> (Kind, String) {
 async fn emit(events: &mpsc::Sender<Event>, event: Event) -> Result<(), VerifyError> {
     let sent = events.send(event).await;
     sent.map_err(|_closed| VerifyError::Abandoned)
-}
-
-/// A rate limiter, in bytes per second, that all readers share.
-pub(crate) struct RateLimiter {
-    per_second: u64,
-    free_at: Mutex<Instant>,
-}
-
-impl RateLimiter {
-    pub(crate) fn new(per_second: u64) -> Self {
-        Self {
-            per_second: per_second.max(1),
-            free_at: Mutex::new(Instant::now()),
-        }
-    }
-
-    pub(crate) async fn take(&self, bytes: usize) {
-        let cost = Duration::from_secs_f64(bytes as f64 / self.per_second as f64);
-        let mut free_at = self.free_at.lock().await;
-        *free_at = (*free_at).max(Instant::now()) + cost;
-        let until = *free_at;
-        drop(free_at);
-        sleep_until(until).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn rate_limit_is_shared_by_all_readers() {
-        let limiter = RateLimiter::new(1_000);
-        let began = Instant::now();
-        for _ in 0..10 {
-            tokio::join!(limiter.take(300), limiter.take(200));
-        }
-        assert_eq!(began.elapsed().as_secs(), 5);
-        // Unused allowance does not accumulate.
-        tokio::time::advance(Duration::from_secs(60)).await;
-        let began = Instant::now();
-        limiter.take(1_000).await;
-        limiter.take(1_000).await;
-        assert_eq!(began.elapsed().as_secs(), 2);
-    }
 }

@@ -12,9 +12,6 @@ pub(super) const LOCATIONS_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("
 /// Bytes that pass the bandwidth limit together.
 pub(super) const PACED_BYTES: usize = 64 << 10;
 
-/// Unused bandwidth is saved for this long, to make up for timer resolution.
-pub(super) const BURST: Duration = Duration::from_millis(50);
-
 /// Rows in one read of a local list.
 pub(super) const PAGE_ROWS: usize = 1_000;
 

@@ -18,8 +18,8 @@ use super::Error;
 use super::label::Side;
 use super::limits::{LARGE_COPIES_CONCURRENT, SMALL_BYTES_MAX};
 use super::pair::Pair;
+use crate::base::byte_rate::RateLimiter;
 use crate::content::registry::object;
-use crate::maintenance::verify::RateLimiter;
 
 /// What an object must contain.
 #[derive(Clone, Debug)]
