@@ -26,6 +26,7 @@ class Packages(unittest.TestCase):
     def assert_unit_command_serves(self, prefix):
         self.shell(f"source {prefix}/share/bash-completion/completions/roadstead; complete -p roadstead")
         self.assertIn("service Administration", self.shell(f"cat {prefix}/share/roadstead/proto/admin.proto"))
+        self.shell(f"cd {prefix}/share/roadstead/schemas; ls {{config,policy,resources,setup}}.schema.json")
         unit = dict(re.findall(r"^(\w+)=(.*)", self.shell(f"cat {prefix}/lib/systemd/system/roadstead.service"), re.M))
         self.shell(f"install -d -o nobody /var/lib/{unit['StateDirectory']}")
         docker("exec", "--detach", "--user=nobody", self.container, *unit["ExecStart"].split())

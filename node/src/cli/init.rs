@@ -254,6 +254,7 @@ fn generate(arguments: &Arguments, users: &str, files: &mut Files) -> Fallible<(
     }
     let derived = derive::derive(files, SystemTime::now())?;
     files.extend(&derived.all_files());
+    files.extend(&derive::schema(files));
     files.add(CHECKSUMS, plan::record(&derived.files));
     Ok(())
 }

@@ -22,6 +22,7 @@ const CONFIGURATION: &str = "\
 
 An editor with a YAML language server can complete and check keys. Save the output of `roadstead config schema` beside the file, and
 begin the file with `# yaml-language-server: $schema=config.schema.json`. The command also prints the schemas of `policy`, `resources` and `setup`.
+The .deb has all four in `/usr/share/roadstead/schemas`, and the tarball below `/usr/local`.
 
 - Environment variables override the file. Their values are YAML, except that a string without quotes is literal. `N` is a list index from 0.
   Append a name to set one entry of a map. Unknown variables cause a warning.

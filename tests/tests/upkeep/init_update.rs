@@ -123,6 +123,46 @@ fn nodes_come_and_go_and_the_keys_stay() {
 }
 
 #[test]
+fn files_refer_to_their_schemas_and_an_older_setup_stays_as_it_is() {
+    const MODELINE: &str = "# yaml-language-server: $schema=";
+    let setup = Setup::new();
+    let schema = |kind: &str| {
+        setup
+            .run(&format!("config schema {kind}"))
+            .expect_exit(0)
+            .stdout
+    };
+    let reference = |name: &str| {
+        let text = setup.read(name);
+        let path = text.lines().find_map(|line| line.strip_prefix(MODELINE));
+        path.expect(name).to_owned()
+    };
+    for kind in ["config", "policy", "resources", "setup"] {
+        assert!(serde_json::from_str::<Value>(&schema(kind)).unwrap()["$schema"].is_string());
+    }
+    setup.run("init local --local").expect_exit(0);
+    let local = format!("local/{}", reference("local/config.yml"));
+    assert_eq!(setup.read(&local), schema("config"));
+    let packaged = "/usr/share/roadstead/schemas/config.schema.json";
+    assert_eq!(reference("nodes/a.test/config.yml"), packaged);
+
+    let saved = reference("setup.yml");
+    assert_eq!(setup.read(&saved), schema("setup"));
+    setup.write(&saved, "{}");
+    assert_eq!(setup.update(), format!("update  {saved}\n"));
+    assert_eq!(setup.read(&saved), schema("setup"));
+
+    fs::remove_file(setup.path(&saved)).unwrap();
+    setup.edit("setup.yml", &format!("{MODELINE}{saved}\n"), "");
+    setup.edit(
+        "nodes/a.test/config.yml",
+        &format!("{MODELINE}{packaged}\n"),
+        "",
+    );
+    assert_eq!(setup.update(), "The setup is up to date.\n");
+}
+
+#[test]
 fn only_what_a_node_reads_at_startup_asks_for_a_restart() {
     let setup = Setup::new();
     let startup = || {
@@ -389,7 +429,7 @@ fn a_directory_of_release_0_6_gets_a_history_and_keeps_its_secrets_from_git_and_
         String::from_utf8(output.stdout).unwrap()
     };
     let staged = "git init -q; git add -A; git ls-files; rm -rf .git";
-    let public = ".gitignore\nREADME.txt\ninventory.yml\nprometheus/roadstead.json\nsetup.yml\n";
+    let public = ".gitignore\nREADME.txt\ninventory.yml\nprometheus/roadstead.json\nsetup.schema.json\nsetup.yml\n";
     assert_eq!(sh(staged), public);
 
     let installed = sh("sha256sum <shared/htpasswd | cut -c -64");

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use super::certificates::{self, Certificates};
-use super::files::{Files, HISTORY, README, TARGETS, checksum, file_name};
+use super::files::{Files, HISTORY, README, SCHEMA, TARGETS, checksum, file_name};
 use super::{Fallible, environment, haproxy, templates};
 use crate::config::setup::{self, Layout, Settings};
+use crate::config::{FileKind, text};
 
 /// What a setup should contain.
 pub(super) struct Derived {
@@ -95,7 +96,7 @@ impl Derived {
         let is_same = |contents: &&[u8]| {
             Settings::parse("", contents).is_ok_and(|old| old.differences(&settings).is_empty())
         };
-        let rendered = format!("{}{yaml}", templates::GENERATED);
+        let rendered = format!("{}{}{yaml}", templates::GENERATED, templates::NODE_SCHEMA);
         let existing = current.get(&path("config.yml")).filter(is_same);
         self.files
             .add(path("config.yml"), existing.unwrap_or(rendered.as_bytes()));
@@ -116,6 +117,18 @@ impl Derived {
         self.local_admin = config.cluster.administration.addr.to_string();
         Ok(())
     }
+}
+
+/// Returns the schema of `setup.yml`, if that file refers to it and it is missing or outdated.
+pub(super) fn schema(current: &Files) -> Files {
+    let description = text::decode(current.get(setup::FILE).unwrap_or_default());
+    let schema = format!("{:#}\n", FileKind::Setup.json_schema());
+    let mut files = Files::default();
+    if description.contains(&format!("={SCHEMA}")) && current.get(SCHEMA) != Some(schema.as_bytes())
+    {
+        files.add(SCHEMA, schema);
+    }
+    files
 }
 
 /// Returns whether a node's file of this name comes from elsewhere than `shared/`.

@@ -18,6 +18,7 @@ pub(super) const HISTORY: &str = "shared/.history";
 pub(super) const PASSWORD: &str = "admin-password";
 pub(super) const INVENTORY: &str = "inventory.yml";
 pub(super) const README: &str = "README.txt";
+pub(super) const SCHEMA: &str = "setup.schema.json";
 pub(super) const TARGETS: &str = "prometheus/roadstead.json";
 
 /// Contents by path below the directory.
@@ -87,6 +88,7 @@ impl Files {
                 INVENTORY,
                 PASSWORD,
                 README,
+                SCHEMA,
                 TARGETS,
             ]
             .map(String::from),
@@ -163,7 +165,7 @@ pub(super) fn remove(root: &Path, name: &str) -> Fallible<()> {
 /// Returns the permissions of a file in the setup of a server.
 pub(super) fn mode(path: &str) -> u32 {
     match file_name(path) {
-        README | GITIGNORE | "config.yml" | "roadstead.service" | "roadstead.json"
+        README | SCHEMA | GITIGNORE | "config.yml" | "roadstead.service" | "roadstead.json"
         | "haproxy.cfg" | "https-ca.pem" | "cluster-ca.pem" | "operator.pem" | "https.pem"
         | "peer.pem" => 0o644,
         _ => 0o600,

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{Arguments, Files};
 use crate::auth::secret;
 use crate::cli::remote::CliError;
-use crate::config::{ADMIN_GROUP, ADMINISTRATION_PORT, REMOTE_ADMIN_PORT};
+use crate::config::{ADMIN_GROUP, ADMINISTRATION_PORT, FileKind, REMOTE_ADMIN_PORT};
 
 /// Adds the files, and returns the steps that follow.
 pub(super) fn generate(
@@ -31,6 +31,10 @@ pub(super) fn generate(
         chosen => chosen,
     };
     files.add("config.yml", config(&directory, admin, [port, admin_port]));
+    files.add(
+        "config.schema.json",
+        format!("{:#}\n", FileKind::Config.json_schema()),
+    );
     let file = |name: &str| quoted(&arguments.directory.join(name).to_string_lossy());
     let (config, saved, user) = (file("config.yml"), file("admin-password"), quoted(admin));
     let scanner_secret = file("scanner.secret");
@@ -73,6 +77,7 @@ fn config(directory: &Path, admin: &str, [port, admin_port]: [u16; 2]) -> String
     let file = |name: &str| json!(directory.join(name).to_string_lossy());
     format!(
         "\
+# yaml-language-server: $schema=config.schema.json
 version: 0.1
 storage:
   filesystem:

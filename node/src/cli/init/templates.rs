@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use serde_json::json;
 
 use super::Arguments;
+use super::files::SCHEMA;
 use crate::cli::limits::{CERTIFICATE_DAYS, RENEWAL_DAYS};
 use crate::config::ADMIN_GROUP;
 use crate::config::setup::{self, DEBUG_PORT, Layout, Ports, Settings};
@@ -15,6 +16,10 @@ pub(super) const BLOBS: &str = "storage.filesystem.rootdirectory";
 pub(super) const LOOPBACK: &str = "127.0.0.0/8";
 
 pub(super) const GENERATED: &str = "# Generated from setup.yml by `roadstead init`. Do not edit.\n";
+
+/// It names the package's copy, because one among a node's files would change with each release.
+pub(super) const NODE_SCHEMA: &str =
+    "# yaml-language-server: $schema=/usr/share/roadstead/schemas/config.schema.json\n";
 
 pub(super) const INVENTORY: &str = "\
 # How Ansible reaches the hosts. The playbooks add the nodes and proxies of setup.yml.
@@ -105,7 +110,7 @@ pub(super) fn config(layout: &Layout, host: &str, shared: &str) -> String {
     }
     format!(
         "\
-# Validate changes with: roadstead config check {config_dir}/config.yml
+{NODE_SCHEMA}# Validate changes with: roadstead config check {config_dir}/config.yml
 version: 0.1
 {shared}\
 http:
@@ -202,6 +207,7 @@ pub(super) fn description(layout: &Layout, shared: &str) -> String {
         .map(|network| item(&setup::machine(network).unwrap_or_else(|| network.to_string())));
     format!(
         "\
+# yaml-language-server: $schema={SCHEMA}
 # After a change, run the playbook site.yml or `roadstead init --update` (docs/reference/setup.md).
 
 # The name at which clients reach the registry.

@@ -8,7 +8,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::certificates::OF_NODE;
-use super::derive::derive;
+use super::derive::{derive, schema};
 use super::files::{self, CHECKSUMS, Files, GITIGNORE, HISTORY, INVENTORY, PASSWORD};
 use super::plan::{self, Plan};
 use super::{Fallible, adopt, failure, report, templates};
@@ -104,6 +104,7 @@ fn describe(current: &Files) -> Fallible<Outcome> {
     }
     described.extend(&plan.record);
     plan.written.extend(&additions(&described)?);
+    plan.written.extend(&schema(&described));
     let changes = report::changes(current, &plan);
     Ok(Outcome {
         text: format!(
@@ -163,6 +164,7 @@ fn update(current: &Files, hosts: Option<&Files>, dropped: &[String]) -> Fallibl
         .into());
     }
     let mut plan = plan::plan(current, &sources, &derived)?;
+    plan.written.extend(&schema(&input));
     if adopted.is_rebuilt
         && let Some(password) = current.get(PASSWORD)
     {

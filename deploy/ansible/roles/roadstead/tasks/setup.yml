@@ -21,7 +21,7 @@
     cmd: |
       set -e
       mkdir -m 700 .check
-      for name in setup.yml inventory.yml README.txt .gitignore .checksums.json ca shared nodes haproxy prometheus; do
+      for name in setup.yml setup.schema.json inventory.yml README.txt .gitignore .checksums.json ca shared nodes haproxy prometheus; do
         [ ! -e "$name" ] || cp -RLp "$name" .check
       done
   check_mode: false
