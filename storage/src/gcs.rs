@@ -101,10 +101,9 @@ fn load_credentials(
 ) -> Result<GoogleCloudStorage, Cause> {
     let builder = match credentials {
         Credentials::KeyFile(path) => {
-            let text =
-                fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+            let bytes = fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
             // Checked here because the library's error for a JSON string would quote the key.
-            let key: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
+            let key: Value = serde_json::from_str(&roadstead_tls::normalize(&bytes))?;
             if !key.is_object() {
                 return Err("expected a JSON object".into());
             }

@@ -12,6 +12,7 @@ use tempfile::NamedTempFile;
 
 use super::remote::CliError;
 use crate::client::connection::{Target, unusable};
+use crate::config::text::decode;
 
 /// The saved connections by name.
 #[derive(Default, Serialize, Deserialize)]
@@ -44,8 +45,8 @@ impl Contexts {
         let Some(path) = location().filter(|path| path.exists()) else {
             return Ok(Self::default());
         };
-        let text = fs::read_to_string(&path).map_err(unusable(&path))?;
-        match text.trim_start_matches('\u{feff}').trim() {
+        let bytes = fs::read(&path).map_err(unusable(&path))?;
+        match decode(&bytes).trim() {
             "" => Ok(Self::default()),
             // The parser's own message could quote a secret.
             text => serde_json::from_str(text).map_err(|error| {

@@ -16,6 +16,7 @@ use super::registry::Location;
 use super::remote::{CliError, Node, Options};
 use crate::base::net::outbound;
 use crate::client::harbor::api::{Account, Harbor};
+use crate::config::text::secret_line;
 
 const EXIT_CODES: &str = "\
 Exit codes: 0 success; 1 failure; 2 invalid usage; 3 invalid export of hashes; 6 Harbor or the node
@@ -115,10 +116,7 @@ impl Arguments {
         };
         let text =
             read.map_err(|it| CliError::general(format!("failed to read the password: {it}")))?;
-        match text
-            .trim_start_matches('\u{feff}')
-            .trim_end_matches(['\r', '\n'])
-        {
+        match secret_line(&text) {
             "" => Err(CliError::usage("the password is empty")),
             password => Ok(password.to_owned()),
         }

@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal, Read};
 
 use super::remote::{CliError, print};
+use crate::config::text::secret_line;
 
 const COST: u32 = 10;
 /// bcrypt ignores any further bytes.
@@ -38,8 +39,7 @@ pub(super) fn entry(user: &str, input: &str) -> Result<String, CliError> {
 
 /// Returns the password in what was read from standard input.
 pub(super) fn password(input: &str) -> Result<&str, CliError> {
-    let password = input.trim_start_matches('\u{feff}');
-    let password = password.trim_end_matches(['\r', '\n']);
+    let password = secret_line(input);
     if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) || password.contains(char::is_control) {
         return Err(CliError::usage(format!(
             "the password on standard input must be one line of 1 to {PASSWORD_BYTES_MAX} bytes"

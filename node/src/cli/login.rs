@@ -21,6 +21,7 @@ use super::remote::{CliError, EXIT_CODES, Node, Options, print, print_either};
 use super::table::{Table, left};
 use super::{print_error, prompt};
 use crate::client::connection::{Target, unusable};
+use crate::config::text::secret_line;
 use crate::config::{ADMINISTRATION_PORT, Address, REMOTE_ADMIN_PORT};
 
 const RECOVERY_HINT: &str = "\nA cluster's peer port needs no login and no quorum: pass --address \
@@ -139,9 +140,7 @@ impl Login {
                 "cannot prompt for a password without a terminal; pass --password-stdin",
             ));
         };
-        let secret = secret
-            .trim_start_matches('\u{feff}')
-            .trim_end_matches(['\r', '\n']);
+        let secret = secret_line(&secret);
         if secret.is_empty() {
             return Err(CliError::usage("the password is empty"));
         }

@@ -26,6 +26,7 @@ use super::robots;
 use super::table::{Table, left};
 use crate::base::task::spawn_blocking;
 use crate::config::sign_in::Namespace;
+use crate::config::text::secret_line;
 
 const OMITTED: &str =
     "Local users who have never signed in are omitted; `roadstead user list --all` includes them.";
@@ -225,7 +226,7 @@ fn read_passwords() -> Result<ChangePasswordRequest, CliError> {
         } else {
             std::io::stdin().lines().next().unwrap_or(Ok(String::new()))
         };
-        line.map(|it| it.trim_start_matches('\u{feff}').to_owned())
+        line.map(|it| secret_line(&it).to_owned())
             .map_err(|error| CliError::general(format!("cannot read the password: {error}")))
     };
     let request = ChangePasswordRequest {

@@ -15,6 +15,7 @@ pub(crate) use self::markdown::to_html;
 use crate::auth::Principal;
 use crate::base::error::{OperationError, RegistryError};
 use crate::config::Action;
+use crate::config::text::decode;
 use crate::content::registry::WriteAccess;
 use crate::content::registry::repositories::confirm_overview;
 use crate::manage::resources::ResourceError;
@@ -75,7 +76,7 @@ pub(crate) async fn set(
 
 /// Removes a byte order mark, and the carriage returns that browsers and Windows editors add.
 pub(crate) fn normalize(text: &str) -> Result<String, ResourceError> {
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let text = decode(text.as_bytes());
     if text.len() > DESCRIPTION_BYTES_MAX {
         return Err(ResourceError::Invalid(format!(
             "the description has {} bytes; the limit is {DESCRIPTION_BYTES_MAX}",

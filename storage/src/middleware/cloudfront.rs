@@ -95,13 +95,8 @@ impl Signer {
 }
 
 fn load_key(path: &Path) -> Result<RsaKeyPair, Cause> {
-    let pem = fs::read_to_string(path)?;
-    let lines: Vec<_> = pem
-        .trim_start_matches('\u{feff}')
-        .lines()
-        .map(str::trim)
-        .collect();
-    let key = match PrivateKeyDer::from_pem_slice(lines.join("\n").as_bytes()) {
+    let pem = roadstead_tls::normalize(&fs::read(path)?);
+    let key = match PrivateKeyDer::from_pem_slice(pem.as_bytes()) {
         Ok(PrivateKeyDer::Pkcs1(key)) => RsaKeyPair::from_der(key.secret_pkcs1_der()).ok(),
         Ok(PrivateKeyDer::Pkcs8(key)) => RsaKeyPair::from_pkcs8(key.secret_pkcs8_der()).ok(),
         _ => None,

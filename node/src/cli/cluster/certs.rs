@@ -22,6 +22,7 @@ use x509_parser::parse_x509_certificate;
 use crate::cli::limits::{CA_DAYS, CERTIFICATE_DAYS};
 use crate::cli::remote::{CliError, print};
 use crate::cli::{print_warning, write_line};
+use crate::config::text::decode;
 
 const DAY: Duration = Duration::from_secs(86_400);
 const REPLACE_CA: &str = "replace the CA (docs/guides/operations.md)";
@@ -161,8 +162,8 @@ impl Authority {
         let (name, key_name) = (path.display(), key_path.display());
         let certificates = roadstead_tls::read_certificates(path);
         let certificates = certificates.map_err(|error| format!("{name}: {error}"))?;
-        let key = fs::read_to_string(key_path).map_err(|error| format!("{key_name}: {error}"))?;
-        let key = KeyPair::from_pem(key.trim_start_matches('\u{feff}'));
+        let key = fs::read(key_path).map_err(|error| format!("{key_name}: {error}"))?;
+        let key = KeyPair::from_pem(&decode(&key));
         let key = key.map_err(|error| format!("{key_name}: {error}"))?;
         let (certificate, expires) = signing_certificate(&certificates, &key)
             .ok_or_else(|| format!("{name} has no CA certificate for the key {key_name}"))?;

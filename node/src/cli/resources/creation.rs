@@ -15,6 +15,7 @@ use crate::cli::remote::{CliError, Node, Output, print_either};
 use crate::cli::{htpasswd, print_warning};
 use crate::config::ADMIN_GROUP;
 use crate::config::resources::from_json;
+use crate::config::text::secret_line;
 
 /// A flag that sets the key of the same name.
 pub(super) fn text(key: &'static str, value_name: &'static str, help: &'static str) -> Arg {
@@ -149,8 +150,7 @@ async fn read_input() -> Result<String, CliError> {
 
 /// Returns the secret in what was read from standard input.
 fn one_line(input: &str) -> Result<&str, CliError> {
-    let line = input.trim_start_matches('\u{feff}');
-    let line = line.trim_end_matches(['\r', '\n']);
+    let line = secret_line(input);
     if line.is_empty() || line.contains(char::is_control) {
         return Err(CliError::usage(
             "the secret on standard input must be one line that is not empty",

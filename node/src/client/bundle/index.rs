@@ -12,6 +12,7 @@ use super::contents::Entry;
 use super::images::Manifests;
 use super::limits::ENTRIES_MAX;
 use super::{Error, Row};
+use crate::config::text::unmarked_bytes;
 
 pub(super) const INDEX: &str = "index.json";
 
@@ -115,7 +116,7 @@ fn split(name: &str, has_host: bool) -> Result<(Option<RepositoryName>, Option<T
 /// `fallback` is the repository of entries that have only a tag.
 pub(super) fn read(bytes: &[u8], fallback: Option<&RepositoryName>) -> Result<Names, Error> {
     let invalid = |reason: String| Error::Bundle(format!("{INDEX} is invalid: {reason}"));
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    let bytes = unmarked_bytes(bytes);
     let index: Index = serde_json::from_slice(bytes).map_err(|error| invalid(error.to_string()))?;
     let listed = index.manifests.unwrap_or_default();
     if listed.len() > ENTRIES_MAX {

@@ -95,7 +95,7 @@ pub(crate) fn parse_all(text: &str, origin: Locate<'_>, report: &Report) -> Opti
 }
 
 fn documents(text: &str, limit: usize, origin: Locate<'_>, report: &Report) -> Option<Vec<Node>> {
-    let text = text.trim_start_matches('\u{feff}');
+    let text = text::unmarked(text);
     // The parser treats NUL as the end of the input and would drop the rest.
     if let Some(line) = line_with(text, is_unwanted) {
         let message = "contains a control character; expected plain UTF-8 text";

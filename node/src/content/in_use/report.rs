@@ -32,7 +32,7 @@ pub(crate) fn parse(input: impl Read) -> Result<ReportInUseRequest, String> {
         .take(4_096)
         .read_to_end(&mut start)
         .map_err(unreadable)?;
-    let body = start.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&start);
+    let body = text::unmarked_bytes(&start);
     let found = if body.trim_ascii_start().starts_with(b"{") {
         objects(BufReader::new(Cursor::new(body.to_vec()).chain(input)))?
     } else {

@@ -15,6 +15,7 @@ use super::limits::LINK_BYTES_MAX;
 use super::record::StoredTag;
 use crate::base::error::limits::MANIFEST_BYTES_MAX;
 use crate::base::error::with_causes;
+use crate::config::text::decode;
 
 pub(super) type Names<'a> = BoxStream<'a, Result<String, Error>>;
 
@@ -115,8 +116,7 @@ impl<'a> Tree<'a> {
         let Some((content, modified_unix_ms)) = self.file(key, LINK_BYTES_MAX).await? else {
             return Ok(None);
         };
-        let text = String::from_utf8_lossy(&content);
-        let reason = match text.trim_start_matches('\u{feff}').trim().parse::<Digest>() {
+        let reason = match decode(&content).trim().parse::<Digest>() {
             Ok(digest) if kind == Kind::Tag || digest.as_str() == name => {
                 return Ok(Some(Link {
                     digest,

@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::operations::json;
+use crate::config::text::unmarked_bytes;
 use crate::http::web::WebError;
 
 pub(super) struct Reply {
@@ -66,7 +67,7 @@ impl From<Reply> for HttpResponse {
 
 /// Parses a request body, which may start with a byte order mark.
 pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, WebError> {
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    let body = unmarked_bytes(body);
     let invalid = |reason: &str| WebError::BadRequest(format!("invalid JSON body: {reason:.512}"));
     // Serde would also read a struct from an array.
     if !body.trim_ascii_start().starts_with(b"{") {

@@ -11,7 +11,7 @@ use quick_xml::events::Event;
 use serde::de::IgnoredAny;
 
 use super::limits::{CBOR_DEPTH_MAX, ENVELOPE_BYTES_MAX};
-use crate::config::text::decode;
+use crate::config::text::{decode, unmarked_bytes};
 
 pub(crate) const TAR_HEADER_BYTES: usize = 512;
 const TAR_CHECKSUM: Range<usize> = 148..156;
@@ -32,11 +32,7 @@ pub(super) fn is_document(content: &[u8]) -> bool {
     let is_parsed = match content {
         _ if content.starts_with(COSE_PREFIX) => is_cose(content),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => is_text(decode(content).as_bytes()),
-        _ => is_text(
-            content
-                .strip_prefix("\u{feff}".as_bytes())
-                .unwrap_or(content),
-        ),
+        _ => is_text(unmarked_bytes(content)),
     };
     is_parsed && !is_tar(&content[..content.len().min(TAR_HEADER_BYTES)])
 }
