@@ -6,6 +6,7 @@ mod derive;
 mod environment;
 mod files;
 mod haproxy;
+mod installed;
 mod local;
 mod plan;
 mod report;
@@ -256,5 +257,7 @@ fn generate(arguments: &Arguments, users: &str, files: &mut Files) -> Fallible<(
     files.extend(&derived.all_files());
     files.extend(&derive::schema(files));
     files.add(CHECKSUMS, plan::record(&derived.files));
+    let record = installed::record(files, &[]);
+    files.extend(&record);
     Ok(())
 }

@@ -339,6 +339,76 @@ fn a_directory_without_a_description_adopts_what_the_hosts_agree_on() {
 }
 
 #[test]
+fn adopting_replaces_an_outdated_file_but_no_edit_that_was_never_installed() {
+    const ADOPT: &str = "init . --update --adopt hosts";
+    let setup = Setup(tempfile::tempdir().unwrap());
+    setup.run("init . --host a.test").expect_exit(0);
+    for name in ["config.yml", "htpasswd", "secrets.key", "https.pem"] {
+        let path = format!("nodes/a.test/{name}");
+        setup.write(&format!("hosts/{path}"), &setup.read(&path));
+    }
+    let (ours, theirs) = ("shared/htpasswd", "hosts/nodes/a.test/htpasswd");
+    let first = setup.read(ours);
+    let adopts = |user: &str| {
+        setup.write(theirs, &(first.clone() + &first.replace("admin", user)));
+        setup.run(ADOPT).expect_exit(0);
+        assert_eq!(setup.read(ours), setup.read(theirs));
+    };
+    let refuses = |command: &str| {
+        setup.update();
+        let before = contents(setup.0.path());
+        setup.run(ADOPT).expect_failure(1, &[command]);
+        assert!(contents(setup.0.path()) == before);
+    };
+    // One edit is installed by hand, and the next returns to the first contents.
+    setup.edit(ours, "admin", "leaver");
+    setup.update();
+    setup.write(theirs, &setup.read(ours));
+    setup.write(ours, &first);
+    refuses(&format!("cp -b {theirs} {ours}"));
+    setup.write(ours, &setup.read(theirs));
+    setup.run(ADOPT).expect_exit(0);
+    adopts("bob");
+
+    // A playbook installs the edit, and appends to the record.
+    setup.write(ours, &first);
+    let sum = roadstead_tests::fixture::digest(first.as_bytes())
+        .to_string()
+        .replace("sha256:", "");
+    let record = setup.read("shared/.installed");
+    let line = format!("nodes/a.test/config.yml=0 nodes/a.test/htpasswd={sum}\n");
+    setup.write("shared/.installed", &(record + &line));
+    adopts("eve");
+
+    setup.run("cluster certs a.test").expect_exit(0);
+    setup.write("nodes/a.test/https.pem", &setup.read("certs/a.test.pem"));
+    refuses("https.pem nodes/a.test/https.pem");
+}
+
+#[test]
+fn a_single_node_changes_its_name_with_a_confirmation() {
+    let setup = Setup(tempfile::tempdir().unwrap());
+    setup.run("init . --host a.test").expect_exit(0);
+    setup.edit("setup.yml", "host: a.test", "host: b.test");
+    setup.refuses(1, &["--drop-name a.test,"]);
+    setup
+        .run("init . --update --drop-name a.test")
+        .expect_exit(0);
+    assert!(setup.path("nodes/b.test/https.pem").exists() && !setup.path("nodes/a.test").exists());
+}
+
+#[test]
+fn only_the_owner_of_a_directory_updates_it() {
+    let setup = Setup::new();
+    // Only root can give a directory away. To anyone else, root's is foreign.
+    let given = std::os::unix::fs::chown(setup.path(""), Some(54_321), None);
+    let directory = if given.is_ok() { "." } else { "/" };
+    setup
+        .run(&format!("init {directory} --update"))
+        .expect_failure(1, &["belongs to another user", "sudo -iu"]);
+}
+
+#[test]
 fn a_single_node_grows_only_with_a_shared_store() {
     let setup = Setup(tempfile::tempdir().unwrap());
     setup.run("init . --host a.test").expect_exit(0);
@@ -429,13 +499,19 @@ fn a_directory_of_release_0_6_gets_a_history_and_keeps_its_secrets_from_git_and_
         String::from_utf8(output.stdout).unwrap()
     };
     let staged = "git init -q; git add -A; git ls-files; rm -rf .git";
-    let public = ".gitignore\nREADME.txt\ninventory.yml\nprometheus/roadstead.json\nsetup.schema.json\nsetup.yml\n";
+    let public = ".gitignore\nREADME.txt\nprometheus/roadstead.json\nsetup.schema.json\n";
     assert_eq!(sh(staged), public);
 
     let installed = sh("sha256sum <shared/htpasswd | cut -c -64");
-    sh("rm shared/.history; printf own >.gitignore; touch own package; chmod -R go+rX .");
+    sh(
+        "rm shared/.history shared/.installed; printf own >.gitignore; touch own package; chmod -R go+rX .",
+    );
     setup.edit("shared/htpasswd", "admin", "root");
     setup.update();
+    assert_eq!(
+        sh("stat -c %a setup.yml nodes/*/config.yml | uniq"),
+        "600\n"
+    );
     assert_eq!(sh(staged), public);
     assert!(setup.read("shared/.history").contains(&installed));
     assert!(!setup.path("nodes/a.test/.history").exists());
@@ -450,18 +526,21 @@ fn a_new_directory_is_rebuilt_from_the_hosts_of_a_lost_one() {
         setup.run("init . --host a.test").expect_exit(0);
         setup
     };
-    for (lost, new, losses) in [(Setup::new(), Setup::new(), 3), (single(), single(), 2)] {
+    for (lost, new, has_proxy) in [
+        (Setup::new(), Setup::new(), true),
+        (single(), single(), false),
+    ] {
         lost.edit("setup.yml", "48h", "72h");
         lost.update();
         let mut copies = vec![("nodes", "hosts/nodes")];
-        copies.extend((losses == 3).then_some(("haproxy", "hosts/proxies/10.0.0.9")));
+        copies.extend(has_proxy.then_some(("haproxy", "hosts/proxies/10.0.0.9")));
         for (from, to) in copies {
             for (path, bytes) in contents(&lost.path(from)) {
                 let name = path.strip_prefix(lost.path(from)).unwrap().display();
                 new.write(&format!("{to}/{name}"), &String::from_utf8(bytes).unwrap());
             }
         }
-        if losses == 3 {
+        if has_proxy {
             fs::remove_dir_all(new.path("hosts/nodes/b.test")).unwrap();
         }
         let warnings = new
@@ -470,9 +549,10 @@ fn a_new_directory_is_rebuilt_from_the_hosts_of_a_lost_one() {
             .stderr;
         assert_eq!(
             warnings.matches("cannot be recovered").count(),
-            losses,
+            3,
             "{warnings}"
         );
+        assert_eq!(warnings.contains("from any client"), !has_proxy);
         assert_eq!(new.update(), "The setup is up to date.\n");
         for name in ["htpasswd", "secrets.key", "https.pem", "https.key"] {
             let path = format!("nodes/a.test/{name}");

@@ -19,6 +19,9 @@ const LOST_PASSWORD: &str = "admin-password cannot be recovered; the hosts' pass
 const LOST_HTTPS_CA: &str = "the key of the HTTPS CA cannot be recovered, so ca/https-ca.pem has a \
     new CA; the hosts keep their certificates. Before those expire, make clients trust the new CA \
     too, and delete haproxy/registry.pem and nodes/*/https.pem";
+const LOST_HTTPS_TRUST: &str = "the certificate of the old HTTPS CA cannot be recovered from the \
+    hosts, so ca/https-ca.pem does not verify the running registry. Append it to that file from any \
+    client, such as Docker's /etc/docker/certs.d/HOST/ca.crt";
 const LOST_CLUSTER_CA: &str = "the key of the peer CA cannot be recovered, so ca/cluster-ca.pem has a \
     new CA, to which site.yml moves the nodes. If a stranger may have the old key, then replace the \
     peer CA (docs/guides/ansible.md)";
@@ -180,6 +183,7 @@ pub(super) fn take(current: &Files, hosts: &Files) -> Fallible<Adopted> {
         adopted.losses.push(LOST_PASSWORD.to_owned());
         if layout.proxies.is_empty() {
             adopted.losses.push(LOST_HTTPS_CA.to_owned());
+            adopted.losses.push(LOST_HTTPS_TRUST.to_owned());
         }
     }
     if let Some(trusted) = unanimous(hosts, "proxies/", "https-ca.pem")

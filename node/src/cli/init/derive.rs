@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use super::certificates::{self, Certificates};
-use super::files::{Files, HISTORY, README, SCHEMA, TARGETS, checksum, file_name};
+use super::files::{Files, README, SCHEMA, TARGETS, checksum};
 use super::{Fallible, environment, haproxy, templates};
 use crate::config::setup::{self, Layout, Settings};
 use crate::config::{FileKind, text};
@@ -80,7 +80,7 @@ impl Derived {
             }
         }
         for (name, contents) in current.below("shared/") {
-            if name == file_name(HISTORY) {
+            if name.starts_with('.') {
                 continue;
             }
             if is_generated(name) || setup::directory(&format!("/{name}")).is_err() {
@@ -138,9 +138,12 @@ pub(super) fn is_generated(name: &str) -> bool {
 }
 
 /// New nodes bootstrap a cluster only if all of `cluster.members` are new, so one must remain.
+/// A single node has no members, and may change its name.
 fn check_nodes(layout: &Layout, current: &Files) -> Result<(), String> {
     let before = current.nodes();
+    let had_peers = current.get("ca/cluster-ca.pem").is_some();
     if before.is_empty()
+        || !(had_peers || layout.is_cluster())
         || layout
             .hosts()
             .iter()

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use roadstead_proto::Algorithm;
@@ -15,6 +15,8 @@ pub(super) const CHECKSUMS: &str = ".checksums.json";
 pub(super) const GITIGNORE: &str = ".gitignore";
 /// It is in `shared/`, so that no copy gets it without the passwords that it vouches for.
 pub(super) const HISTORY: &str = "shared/.history";
+/// `PATH=CHECKSUM` of what `init` wrote. The playbooks append what they install.
+pub(super) const INSTALLED: &str = "shared/.installed";
 pub(super) const PASSWORD: &str = "admin-password";
 pub(super) const INVENTORY: &str = "inventory.yml";
 pub(super) const README: &str = "README.txt";
@@ -85,6 +87,7 @@ impl Files {
                 CHECKSUMS,
                 GITIGNORE,
                 HISTORY,
+                INSTALLED,
                 INVENTORY,
                 PASSWORD,
                 README,
@@ -101,10 +104,9 @@ impl Files {
         }
         let mut files = Self::default();
         for path in paths {
-            let is_shared = path.starts_with("shared/") && path != HISTORY;
             match fs::read(root.join(&path)) {
                 Ok(contents) => files.add(path, contents),
-                Err(error) if is_absent(&error) && !is_shared => {}
+                Err(error) if is_absent(&error) && !is_shared(&path) => {}
                 Err(error) => return Err(named(&root.join(path), &error).into()),
             }
         }
@@ -146,6 +148,19 @@ impl Files {
     }
 }
 
+/// Refuses every user but the directory's owner, who could not read their private files.
+pub(super) fn check_owner(root: &Path) -> Fallible<()> {
+    match root.metadata().map(|found| found.uid()) {
+        Ok(owner) if owner != rustix::process::geteuid().as_raw() => Err(format!(
+            "{} belongs to another user, who could not read the files that you write; \
+             continue as that user, with `sudo -iu '#{owner}'`",
+            root.display()
+        )
+        .into()),
+        _ => Ok(()),
+    }
+}
+
 /// Removes a file, and its subdirectory if that is then empty.
 pub(super) fn remove(root: &Path, name: &str) -> Fallible<()> {
     let path = &root.join(name);
@@ -165,11 +180,15 @@ pub(super) fn remove(root: &Path, name: &str) -> Fallible<()> {
 /// Returns the permissions of a file in the setup of a server.
 pub(super) fn mode(path: &str) -> u32 {
     match file_name(path) {
-        README | SCHEMA | GITIGNORE | "config.yml" | "roadstead.service" | "roadstead.json"
-        | "haproxy.cfg" | "https-ca.pem" | "cluster-ca.pem" | "operator.pem" | "https.pem"
-        | "peer.pem" => 0o644,
+        README | SCHEMA | GITIGNORE | "roadstead.service" | "roadstead.json" | "haproxy.cfg"
+        | "https-ca.pem" | "cluster-ca.pem" | "operator.pem" | "https.pem" | "peer.pem" => 0o644,
         _ => 0o600,
     }
+}
+
+/// Returns whether every node gets a copy of this file.
+pub(super) fn is_shared(path: &str) -> bool {
+    path.starts_with("shared/") && !path.starts_with("shared/.")
 }
 
 pub(super) fn file_name(path: &str) -> &str {

@@ -55,9 +55,11 @@ pub(super) const IGNORED: &str = "\
 /ca/
 /haproxy/
 /hosts/
+/inventory.yml*
 /nodes/
 /package
 /replaced/
+/setup.yml*
 /shared/
 ";
 

@@ -11,7 +11,7 @@ use super::certificates::OF_NODE;
 use super::derive::{derive, schema};
 use super::files::{self, CHECKSUMS, Files, GITIGNORE, HISTORY, INVENTORY, PASSWORD};
 use super::plan::{self, Plan};
-use super::{Fallible, adopt, failure, report, templates};
+use super::{Fallible, adopt, failure, installed, report, templates};
 use crate::cli::remote::{CliError, Output, print_either};
 use crate::cli::{print_note, print_warning};
 use crate::config::setup;
@@ -47,12 +47,15 @@ impl Options {
 }
 
 pub(super) fn run(directory: &Path, options: &Options) -> Result<(), CliError> {
+    if !options.dry_run {
+        files::check_owner(directory).map_err(failure)?;
+    }
     let current = Files::load(directory).map_err(failure)?;
     let outcome = if current.get(setup::FILE).is_none() && options.adopt.is_none() {
         describe(&current)
     } else {
         let hosts = options.adopt.as_deref().map(Files::load).transpose();
-        hosts.and_then(|hosts| update(&current, hosts.as_ref(), &options.drop_name))
+        hosts.and_then(|hosts| update(&current, hosts.as_ref(), options))
     };
     let mut outcome = outcome.map_err(failure)?;
     if options.dry_run {
@@ -102,6 +105,8 @@ fn describe(current: &Files) -> Fallible<Outcome> {
         }
         plan.record.add(CHECKSUMS, plan::record(&unedited));
     }
+    plan.record
+        .extend(&installed::record(current, &[&plan.written]));
     described.extend(&plan.record);
     plan.written.extend(&additions(&described)?);
     plan.written.extend(&schema(&described));
@@ -143,9 +148,12 @@ fn additions(current: &Files) -> Fallible<Files> {
     Ok(added)
 }
 
-fn update(current: &Files, hosts: Option<&Files>, dropped: &[String]) -> Fallible<Outcome> {
+fn update(current: &Files, hosts: Option<&Files>, options: &Options) -> Fallible<Outcome> {
     let adopted = hosts.map(|hosts| adopt::take(current, hosts)).transpose()?;
     let adopted = adopted.unwrap_or_default();
+    if let Some(hosts) = options.adopt.as_deref().zip(hosts) {
+        installed::check(current, &adopted.files, hosts)?;
+    }
     let mut sources = additions(current)?;
     sources.extend(&adopted.files);
     let mut input = current.clone();
@@ -154,7 +162,10 @@ fn update(current: &Files, hosts: Option<&Files>, dropped: &[String]) -> Fallibl
     input.extend(&sources);
     let derived = derive(&input, SystemTime::now())?;
     let lost_names = &derived.certificates.lost_names;
-    if !lost_names.iter().all(|name| dropped.contains(name)) {
+    if !lost_names
+        .iter()
+        .all(|name| options.drop_name.contains(name))
+    {
         let names = Vec::from_iter(lost_names.iter().cloned()).join(",");
         return Err(format!(
             "nothing was changed, because clients that use {names} would no longer accept the \
@@ -171,6 +182,8 @@ fn update(current: &Files, hosts: Option<&Files>, dropped: &[String]) -> Fallibl
         plan.preserved.add(format!("replaced/{PASSWORD}"), password);
         plan.removed.push(PASSWORD.to_owned());
     }
+    let record = installed::record(current, &[&adopted.files, &plan.written]);
+    plan.record.extend(&record);
     if !plan.edited.is_empty() {
         return Err(format!(
             "nothing was changed, because these generated files were edited:\n  {}\nMake each \
