@@ -71,10 +71,10 @@ def released_chart(commit):
 
 
 @functools.cache
-def packages(binary=BINARY):
-    """Returns a directory with what `make dist` writes, by default from the binary under test."""
+def packages():
+    """Returns a directory with what `make dist` writes for the binary under test."""
     dist = directory()
-    run(DEPLOY / "package/build", binary, dist)
+    run(DEPLOY / "package/build", BINARY, dist)
     return dist
 
 

@@ -1,5 +1,6 @@
 """Runs the chores of docs/guides/ansible.md with the packaged playbooks."""
 
+import functools
 import json
 import os
 import re
@@ -11,7 +12,7 @@ from pathlib import Path
 
 from client import Client, traffic
 from engine import docker
-from harness import DEPLOY, REPOSITORY, code_blocks, directory, packages, run, tool
+from harness import DEPLOY, REPOSITORY, code_blocks, directory, run, tool
 from kit.waiting import wait_for
 from machines import NODES, PROXIES, SPARE_NODES, Workstation, boot_servers, start_s3
 
@@ -53,9 +54,12 @@ def guide(heading: str) -> list[str]:
     return list(code_blocks("ansible.md", f"## {heading}"))
 
 
-def previous_playbooks() -> Path:
+@functools.cache
+def previous_release() -> Path:
+    """Returns the files of the previous release, with the packages that its script builds in `dist`."""
     path, commit = directory(), (REPOSITORY / "tests/upgrade/previous-release").read_text().strip()
-    run("sh", "-ec", 'git -C "$0" archive "$1:deploy/ansible" | tar -x', REPOSITORY, commit, cwd=path)
+    run("sh", "-ec", 'git -C "$0" archive "$1" | tar -x', REPOSITORY, commit, cwd=path)
+    run(path / "deploy/package/build", os.environ["ROADSTEAD_PREVIOUS_RELEASE"], path / "dist")
     return path
 
 
@@ -65,8 +69,8 @@ class Deployment(unittest.TestCase):
     def start(self, servers: dict[str, str], newest_ansible: bool) -> None:
         self.servers = boot_servers(self.addCleanup, servers)
         mounts = {
-            packages(Path(os.environ["ROADSTEAD_PREVIOUS_RELEASE"])): "/opt/previous:ro",
-            previous_playbooks(): "/opt/previous-playbooks:ro",
+            previous_release() / "dist": "/opt/previous:ro",
+            previous_release() / "deploy/ansible": "/opt/previous-playbooks:ro",
             Path(tool("ansible-lint")).parents[1]: "/opt/ansible:ro",
         }
         self.shell = Workstation(self.addCleanup, mounts)

@@ -188,6 +188,10 @@ fn only_the_pull_rule_that_copied_a_tag_deletes_it() {
         app.delete_manifest("old").expect(202);
         let mut registry = release.unpack();
         registry.run();
+        // Removal would wait for these sources, which have been silent since the release.
+        for source in ["production", "staging", "edge"] {
+            run_cli(&registry, &["in-use", "delete", source]).expect_exit(0);
+        }
         let copy = registry.repository("mill/app");
         for (rule, status) in [("unrelated", 200), ("origin", 404)] {
             release::apply_pull_rule(&registry, rule, &source.address());
