@@ -193,21 +193,22 @@ fn a_delivery_error_contains_no_secret() {
 #[test]
 fn invalid_endpoints_are_reported_without_their_secrets() {
     let receiver = Receiver::start(200);
-    let mut registry = Registry::prepare(setup(json!([
-        { "url": "hunter2", "headers": { "Authorization": "hunter2" } },
-        { "name": "ci", "url": receiver.url(), "ignore": { "actions": ["pul"] } },
-        { "name": "ci", "url": receiver.url(), "repositories": ["a["], "headers": "hunter2" },
-    ])));
-    let ended = registry.run_until_exit();
-    ended.expect_failure(&[
-        "[0].name",
-        "[0].url",
-        "Authorization",
-        "\"pul\"",
-        "already used",
-        "[2].repositories",
-    ]);
-    assert!(!ended.stderr.contains("hunter2"), "{}", ended.stderr);
+    let valid = json!({ "name": "ci", "url": receiver.url() });
+    for (key, value, words) in [
+        ("name", json!(null), "[1].name"),
+        ("name", json!("ci"), "already used"),
+        ("url", json!("hunter2"), "[1].url"),
+        ("headers", json!("hunter2"), "[1].headers"),
+        ("headers", json!({ "Secret": "hunter2" }), "headers.Secret"),
+        ("ignore", json!({ "actions": ["pul"] }), "\"pul\""),
+        ("repositories", json!(["a["]), "[1].repositories"),
+    ] {
+        let mut invalid = valid.clone();
+        invalid[key] = value;
+        let ended = Registry::prepare(setup(json!([valid, invalid]))).run_until_exit();
+        ended.expect_failure(&[words]);
+        assert!(!ended.stderr.contains("hunter2"), "{}", ended.stderr);
+    }
 }
 
 #[test]
@@ -238,7 +239,7 @@ fn an_empty_secret_does_not_turn_signing_off() {
     for secret in ["", "null"] {
         registry.variable("REGISTRY_NOTIFICATIONS_ENDPOINTS_0_SECRET", secret);
         let ended = registry.run_until_exit();
-        ended.expect_failure(&["[0].secret is empty"]);
+        ended.expect_failure(&["[0].secret has no value"]);
     }
 }
 
