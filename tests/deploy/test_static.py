@@ -269,7 +269,8 @@ class Chart(unittest.TestCase):
 
     def test_schema_accepts_whatever_the_binary_does(self):
         source = (REPOSITORY / "node/src/config/policy_document.rs").read_text()
-        sections = re.findall(r'Key::\w+\(\s*"(\w+)"', re.search(r"const KEYS: .*?^\];", source, re.M | re.S)[0])
+        fields = re.findall(r"^    (\w+): ", re.search(r"struct Sections \{.*?^\}", source, re.M | re.S)[0], re.M)
+        sections = [field.replace("_", "") for field in fields]
         self.assertIn("blocklist", sections)
         policy = {"kind": "Policy", "name": "main", **{section: [{"key": "value"}] for section in sections}}
         values = {"policy": policy, "autoReplace": "1.5h", "blobCache": {"size": "1.5Gi"}}

@@ -189,7 +189,7 @@ fn the_trusted_root_is_stored_in_the_policy() {
         (
             "identities",
             json!([{"issuer": ISSUER}]),
-            "needs an issuer and a subject",
+            "subject is missing",
         ),
         ("identities", identity("*", SUBJECT), "must be an exact URL"),
         (
