@@ -225,6 +225,7 @@ mod tests {
             repository: "r".to_owned(),
             tag: "t".to_owned(),
             cause: 0,
+            forwarded: None,
         };
         let command = Command {
             now_ms: 7,

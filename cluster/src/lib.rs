@@ -41,7 +41,9 @@ pub use handle::{Cluster, MemberStatus, Members, Metadata, Options, Passed, Seen
 pub use identity::Identity;
 pub use metadata::resources;
 pub use metadata::scans;
-pub use metadata::{FEATURE_LEVEL, activity, events, garbage, in_use, policy, read, trash, usage};
+pub use metadata::{
+    FEATURE_LEVEL, activity, changes, deleted, events, garbage, in_use, policy, read, trash, usage,
+};
 pub use network::{Connection, Connector, Tls, TlsError, TlsFiles};
 #[doc(hidden)]
 pub use opaque::Opaque;

@@ -40,6 +40,8 @@ mod upload;
 pub mod accounts;
 pub mod activity;
 pub mod carry;
+pub mod changes;
+pub mod deleted;
 pub mod deliveries;
 pub mod description;
 pub mod digests;

@@ -267,6 +267,7 @@ async fn a_request_from_an_earlier_boot_is_refused() {
         repository: "r".to_owned(),
         tag: "a".to_owned(),
         cause: 0,
+        forwarded: None,
     };
     let outcome = propose(&metadata, Action::DeleteTag(delete)).await;
     assert!(matches!(outcome, Outcome::Refusal(_)), "{outcome:?}");
@@ -486,6 +487,7 @@ async fn execute_distinguishes_outcomes_refusals_and_failures() {
         repository: "r".to_owned(),
         tag: "a".to_owned(),
         cause: 0,
+        forwarded: None,
     });
     metadata.execute::<Done>(put_manifest("a")).await.unwrap();
     metadata.execute::<()>(delete.clone()).await.unwrap();

@@ -1,7 +1,6 @@
 //! Tags and references, which identify a manifest within a repository.
 //!
-//! A tag is mutable and a digest is not, so functions take one or the other. Only the HTTP layer
-//! handles a `Reference`.
+//! A tag is mutable and a digest is not, so most functions take one or the other.
 
 use std::fmt;
 use std::str::FromStr;
@@ -57,7 +56,7 @@ impl fmt::Debug for Tag {
 }
 
 /// The `<reference>` of the specification: a tag or a digest.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reference {
     /// A reference by tag.
     Tag(Tag),
@@ -94,6 +93,19 @@ impl fmt::Display for Reference {
             Self::Tag(tag) => tag.fmt(f),
             Self::Digest(digest) => digest.fmt(f),
         }
+    }
+}
+
+impl serde::Serialize for Reference {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> serde::Deserialize<'de> for Reference {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        text.parse().map_err(serde::de::Error::custom)
     }
 }
 

@@ -62,6 +62,9 @@ pub(super) fn record_pulls<V: View + ?Sized>(
     if pulls.is_incomplete {
         restart(transaction, moment);
     }
+    if !pulls.manifests.is_empty() {
+        super::changes::count(transaction, super::changes::PULLS)?;
+    }
     for name in &pulls.manifests {
         let (repository, digest) = (&name.repository, &name.digest);
         if transaction.has(&keys::manifest(repository, digest))? {

@@ -34,6 +34,7 @@ pub fn apply<V: View + ?Sized>(
     let moment = advance_clock(transaction, command)?;
     let user = command.caller.as_ref().map(|caller| caller.user.clone());
     (transaction.user, transaction.removal) = (user.unwrap_or_default(), None);
+    (transaction.cause, transaction.forwarded) = (None, None);
     transaction.pull_rule = command.caller.as_ref().and_then(|caller| {
         let name = caller
             .credential

@@ -134,6 +134,7 @@ pub(super) fn mark_damaged<V: View + ?Sized>(
             blob.damaged = !mark.sound;
             transaction.put(&key, &blob);
             store_move::revise(transaction)?;
+            super::changes::count(transaction, super::changes::DAMAGE)?;
             Ok(done())
         }
         _ => Ok(refuse_with_details(

@@ -24,7 +24,7 @@ use super::view::{Fault, View, ViewExt};
 use super::{events, import, imported, keys, membership, read, scans, store_move, upload, usage};
 
 /// The user who makes the changes of a restore.
-const USER: &str = "system:restore";
+pub(super) const USER: &str = "system:restore";
 
 /// The method of the audit entry that a restore leaves.
 const RESTORE: &str = "RestoreCluster";

@@ -15,6 +15,7 @@ pub(crate) fn required_by(action: &Action) -> u64 {
             Some(Change::SignIn(it)) if it.standing.is_some() => level::PROVIDER_CHECKS,
             _ => level::BASE,
         },
+        Action::AdvanceCursor(it) if it.forwarding.is_some() => level::DELETED_ROWS,
         Action::RecordRefusal(_) => level::UPSTREAM_REFUSALS,
         _ => level::BASE,
     }

@@ -8,6 +8,7 @@ use roadstead_proto::rpc::metadata::{ContinueDeletion, DeleteManifest, Response}
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{Deletion, Manifest};
 
+use super::deleted::{self, Subject};
 use super::events::event;
 use super::limits::{REFERRERS_PER_DELETION_STEP, TAGS_PER_DELETION_STEP};
 use super::manifest::{remove, remove_tag, renew_unheld};
@@ -36,6 +37,10 @@ pub(super) fn delete_manifest<V: View + ?Sized>(
     if let Some(refusal) = immutability::check_manifest_deletion(transaction, repository, digest)? {
         return Ok(refusal);
     }
+    let subject = (repository.as_str(), Subject::Manifest(digest, &row));
+    if !deleted::forward(transaction, subject, delete.forwarded.as_ref())? {
+        return Ok(refuse(Reason::Protected));
+    }
     if let Some(refusal) =
         trash::begin_deletion(transaction, moment, delete.cause(), repository, digest)?
     {
@@ -60,18 +65,28 @@ pub(super) fn begin<V: View + ?Sized>(
     mut row: Manifest,
 ) -> Result<Response, Fault> {
     transaction.emit(event(Kind::ManifestDelete, repository, digest));
+    deleted::record(
+        transaction,
+        moment,
+        repository,
+        Subject::Manifest(digest, &row),
+    )?;
     row.deleting = true;
     transaction.put(&keys::manifest(repository, digest), &row);
-    let progress = new_progress(transaction);
+    let progress = new_progress(transaction)?;
     step(transaction, moment, repository, digest, progress)
 }
 
 /// Returns the row of a deletion that begins in this command.
-pub(super) fn new_progress<V: View + ?Sized>(transaction: &Transaction<'_, V>) -> Deletion {
-    Deletion {
+pub(super) fn new_progress<V: View + ?Sized>(
+    transaction: &Transaction<'_, V>,
+) -> Result<Deletion, Fault> {
+    let is_recorded = deleted::is_recorded(transaction)?;
+    Ok(Deletion {
         record: transaction.removal.clone(),
+        cause: transaction.cause.filter(|_| is_recorded).map(i32::from),
         ..Deletion::default()
-    }
+    })
 }
 
 /// Runs the next step of a deletion. Reports the deletion as finished if it is not in progress.
@@ -85,6 +100,7 @@ pub(super) fn resume<V: View + ?Sized>(
         return Ok(deletion(true));
     };
     trash::resume(transaction, row.record.as_ref())?;
+    transaction.cause = Some(row.cause());
     if digest.is_empty() {
         repository::step(transaction, moment, repository, row)
     } else {

@@ -12,6 +12,7 @@ use roadstead_proto::rpc::metadata::{
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{AdminCall, Caller, Counter, Cursor, Event, Presence};
 
+use super::deleted;
 use super::keys::{self, Prefix, Table};
 use super::level;
 use super::limits::{CURSORS_MAX, EVENTS_PER_TRIM};
@@ -260,7 +261,9 @@ pub(super) fn advance_cursor<V: View + ?Sized>(
         return Ok(refuse(Reason::Invalid));
     }
     if let Some(mut row) = cursor(transaction, &advance.name)? {
-        if advance.reconciliation.is_some() {
+        if advance.forwarding.is_some() {
+            row.forwarding.clone_from(&advance.forwarding);
+        } else if advance.reconciliation.is_some() {
             row.reconciliation.clone_from(&advance.reconciliation);
         } else if row.position <= advance.position {
             row.position = advance.position;
@@ -313,8 +316,14 @@ pub(super) fn trim<V: View + ?Sized>(
     let Some(trimmed) = events.last().map(|event| event.sequence) else {
         return Ok(done());
     };
+    // A cursor holds back the rows too, and the size limit does not let them expire.
+    let newest_ms = events.last().map_or(0, |event| event.at_ms);
+    deleted::expire(transaction, trim.before_ms.min(newest_ms.saturating_add(1)))?;
     for event in &events {
         remove(transaction, event)?;
+        if matches!(event.kind(), Kind::TagDelete | Kind::ManifestDelete) {
+            deleted::shorten(transaction, &event.repository)?;
+        }
     }
     let passed_gaps = trimmed - bounds(transaction)?.trimmed - events.len() as u64;
     if passed_gaps > 0 {

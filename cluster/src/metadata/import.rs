@@ -141,6 +141,7 @@ fn import_entry<V: View + ?Sized>(
                 repository,
                 tag,
                 cause: Cause::Import.into(),
+                forwarded: None,
             },
         )?) {
             transaction.delete(&key);

@@ -6,6 +6,7 @@
 //! column family that they share. Numbers are big-endian, so that they sort numerically.
 
 pub mod accounts;
+pub(crate) mod deleted;
 pub(crate) mod deliveries;
 pub(crate) mod description;
 pub mod import;

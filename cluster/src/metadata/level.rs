@@ -75,6 +75,8 @@ pub(super) const STEP_BYTES: u64 = 5;
 /// The proposer chooses the size of every step of a long operation.
 pub(super) const CHOSEN_STEPS: u64 = 6;
 
+/// Deletions have rows, manifests the time of their last push, and damage and pulls are counted.
+pub const DELETED_ROWS: u64 = 7;
 /// A verdict has a grace period for the end of life of its operating system.
 pub const END_OF_LIFE_GRACE: u64 = 7;
 /// An account stores what its OpenID Connect provider last said, and an encrypted refresh token.

@@ -215,3 +215,18 @@ pub(crate) const PENDING_QUOTA_FACTOR: u64 = 2;
 /// least this fraction of it.
 pub(crate) const QUOTA_MANIFEST_BYTES: (u64, u64) = (1 << 20, 1 << 30);
 pub(crate) const QUOTA_MANIFEST_DIVISOR: u64 = 1_000;
+
+/// Deletions that are recorded for the repositories with the same first component.
+pub const DELETED_PER_PROJECT: u64 = 1_000_000;
+
+/// Records of deletions that are removed together.
+pub(super) const DELETED_PER_EXPIRY: u64 = 16;
+
+/// Events at the end of the audit log whose deletions become rows when the feature level is raised.
+pub(super) const EVENTS_SEEDED_MAX: u64 = 10_000;
+
+/// How far the clock of another site is believed to be ahead.
+pub(super) const CLOCK_AHEAD_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// Events that are searched for the changes since a position. After more, everything is compared.
+pub(super) const EVENTS_SINCE_POSITION_MAX: u64 = 10_000;

@@ -11,6 +11,7 @@ use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Contents, Event, Manifest, ManifestBody, Presence, Tag};
 
+use super::deleted::{self, Subject};
 use super::events::event;
 use super::hold::{renew, repository_or_new, retain};
 use super::level;
@@ -76,8 +77,16 @@ pub(super) fn put<V: View + ?Sized>(
     {
         return notices::report_quota(transaction, repository, digest, refusal);
     }
+    let is_dated = deleted::is_recorded(transaction)?;
+    let is_pushed_again = is_dated && !has_origin;
     let row = match stored {
-        Some(mut row) if !put.is_cached && (row.is_cached || row.is_replica && !has_origin) => {
+        Some(mut row)
+            if !put.is_cached
+                && (row.is_cached || row.is_replica && !has_origin || is_pushed_again) =>
+        {
+            if is_pushed_again {
+                row.dated_unix_ms = row.dated_unix_ms.max(Some(moment.unix_ms));
+            }
             row.is_cached = false;
             row.is_replica &= has_origin;
             transaction.put(&keys::manifest(repository, digest), &row);
@@ -102,6 +111,10 @@ pub(super) fn put<V: View + ?Sized>(
         arrived_unix_ms: if has_origin { moment.unix_ms } else { 0 },
         has_pull_rules,
         pull_rules: Vec::from_iter(transaction.pull_rule.clone().filter(|_| has_pull_rules)),
+        dated_unix_ms: match tag_time(put, moment) {
+            Some(unix_ms) if is_dated && unix_ms > moment.unix_ms => unix_ms,
+            _ => 0,
+        },
     };
     if put.tags.is_empty() {
         transaction.emit(pushed(repository, &pointer));
@@ -128,6 +141,12 @@ pub(super) fn put<V: View + ?Sized>(
         scans::notice::pushed(transaction, put)?;
     }
     Ok(done())
+}
+
+/// Returns the time of a replicated tag, unless the copy is forced.
+fn tag_time(put: &PutManifest, moment: Moment) -> Option<u64> {
+    let unix_ms = put.replica_unix_ms.filter(|it| *it != u64::MAX)?;
+    Some(deleted::plausible(unix_ms, moment))
 }
 
 /// Returns whether a replicated push contains nothing newer. Such a push emits no event, which ends
@@ -343,6 +362,9 @@ pub(super) fn store<V: View + ?Sized>(
         pull_rules: Vec::from_iter(transaction.pull_rule.clone().filter(|_| has_pull_rules)),
         is_first_copy: has_pull_rules && !undoes_revocation(transaction, put)?,
         upstream_refusal: None,
+        dated_unix_ms: (is_replica && deleted::is_recorded(transaction)?).then(|| {
+            tag_time(put, moment).unwrap_or(deleted::plausible(put.origin_unix_ms, moment))
+        }),
     };
     usage::count_manifest(transaction, repository, &row, u64::saturating_add)?;
     transaction.put(&keys::manifest(repository, digest), &row);
@@ -430,8 +452,11 @@ pub(super) fn remove_tag<V: View + ?Sized>(
     digest: &str,
 ) -> Result<(), Fault> {
     trash::rows::add_tag(transaction, repository, tag)?;
-    transaction.delete(&keys::tag(repository, tag));
+    let key = keys::tag(repository, tag);
+    let row = transaction.row(&key)?.unwrap_or_default();
+    transaction.delete(&key);
     transaction.emit(tag_deleted(repository, tag, digest));
+    deleted::record(transaction, moment, repository, Subject::Tag(tag, &row))?;
     let mut counters = repository_or_new(transaction, moment, repository)?;
     counters.tags = counters.tags.checked_sub(1).ok_or_else(|| {
         Fault::Corrupt(format!(
@@ -524,6 +549,10 @@ pub(super) fn delete_tag<V: View + ?Sized>(
     };
     if let Some(refusal) = immutability::check_tag_deletion(transaction, repository, tag)? {
         return Ok(refusal);
+    }
+    let subject = (repository.as_str(), Subject::Tag(tag, &row));
+    if !deleted::forward(transaction, subject, delete.forwarded.as_ref())? {
+        return Ok(refuse(Reason::Protected));
     }
     if let Some(refusal) =
         trash::begin_deletion(transaction, moment, delete.cause(), repository, &row.digest)?

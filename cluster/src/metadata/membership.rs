@@ -276,6 +276,9 @@ pub(super) fn set_feature_level<V: View + ?Sized>(
     if is_reached(level::SHARED_SCANS) || is_reached(level::INVENTORIES) {
         super::scans::queue::raised(transaction, moment)?;
     }
+    if is_reached(level::DELETED_ROWS) {
+        super::deleted::raised(transaction)?;
+    }
     if is_reached(level::PROVIDER_CHECKS) {
         super::accounts::restart_grace(transaction, moment)?;
     }

@@ -6,6 +6,7 @@ use roadstead_proto::rpc::state::Deletion;
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::trash_record::Cause;
 
+use super::deleted::{self, Subject};
 use super::deletion::new_progress;
 use super::events::event;
 use super::hold::unlink;
@@ -49,7 +50,7 @@ pub(super) fn delete<V: View + ?Sized>(
     description::remove(transaction, &delete.repository)?;
     row.deleting = true;
     transaction.put(&key, &row);
-    let progress = new_progress(transaction);
+    let progress = new_progress(transaction)?;
     step(transaction, moment, &delete.repository, progress)
 }
 
@@ -114,7 +115,7 @@ fn remove_manifests<V: View + ?Sized>(
         // The manifest's own deletion may have begun before that of the repository.
         transaction.delete(&keys::deletion(repository, last));
         removed::note(transaction, moment, repository, last)?;
-        announce_untagged(transaction, moment, repository, last)?;
+        announce(transaction, moment, repository, last)?;
         contents += remove(transaction, moment, repository, last)?;
         if contents >= contents_max {
             break;
@@ -123,9 +124,9 @@ fn remove_manifests<V: View + ?Sized>(
     transaction.any_behind(&manifests, last)
 }
 
-/// From feature level 3, emits a deletion event for an untagged image, because replication cannot
-/// find it through a tag event.
-fn announce_untagged<V: View + ?Sized>(
+/// Records the deletion of a manifest. From feature level 3, an untagged image also gets an event,
+/// because no event of a tag leads to it.
+fn announce<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
     repository: &str,
@@ -140,7 +141,15 @@ fn announce_untagged<V: View + ?Sized>(
     {
         transaction.emit(event(Kind::ManifestDelete, repository, digest));
     }
-    Ok(())
+    if row.deleting {
+        return Ok(());
+    }
+    deleted::record(
+        transaction,
+        moment,
+        repository,
+        Subject::Manifest(digest, &row),
+    )
 }
 
 /// Removes a batch of the links after `last`, all of which are unreferenced by now. Returns whether

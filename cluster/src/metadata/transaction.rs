@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
-use roadstead_proto::rpc::state::{Event, TrashRecord};
+use roadstead_proto::rpc::state::trash_record::Cause;
+use roadstead_proto::rpc::state::{Event, Forwarded, TrashRecord};
 
 use super::keys::{Key, Prefix, Table, after};
 use super::view::{Fault, Row, View, ViewExt};
@@ -29,6 +30,10 @@ pub struct Transaction<'a, V: View + ?Sized> {
     pub(super) is_repair: bool,
     /// Describes what the current command removes. Without it, nothing enters the trash.
     pub(super) removal: Option<TrashRecord>,
+    /// Why the current command removes something, with or without a trash.
+    pub(super) cause: Option<Cause>,
+    /// The deletion at another site that the current command repeats.
+    pub(super) forwarded: Option<Forwarded>,
     /// The size of the current command's step, as its proposer chose it.
     pub(super) step_items: u32,
 }
@@ -45,6 +50,8 @@ impl<'a, V: View + ?Sized> Transaction<'a, V> {
             pull_rule: None,
             is_repair: false,
             removal: None,
+            cause: None,
+            forwarded: None,
             step_items: 0,
         }
     }
@@ -88,6 +95,10 @@ impl<'a, V: View + ?Sized> Transaction<'a, V> {
     /// Reports a change. `apply` appends it to the event log when the command ends.
     pub(super) fn emit(&mut self, event: Event) {
         self.emitted.push(event);
+    }
+
+    pub(super) fn emitted_count(&self) -> u64 {
+        self.emitted.len() as u64
     }
 
     /// Returns the events emitted since the previous call.

@@ -24,8 +24,8 @@ pub use self::plan::{Cursor, Purge, Selection, digests_beginning, next_items, pl
 pub(crate) use self::read::pinned_since_ms;
 pub use self::read::{
     TOGETHER_MS, attachments, entries, entry, has_deletion, has_expired_entries, holders_of,
-    indexes_of, is_part, is_pinned_by, pins, removal_of, removed_manifest, returns_with, size,
-    tagged_images, unlinked_blobs,
+    indexes_of, is_part, is_pinned_by, pins, referrers_of, removal_of, removed_manifest,
+    returns_with, size, tagged_images, unlinked_blobs,
 };
 pub use self::used::{Use, may_be_used, removed_tag, tagged_repositories, use_of};
 pub use self::walk::{Next, entries_within, walk};
@@ -75,6 +75,7 @@ pub(super) fn begin<V: View + ?Sized>(
     run: u64,
     is_final: bool,
 ) -> Result<(), Fault> {
+    transaction.cause = Some(cause);
     let settings = super::read::settings(transaction)?.unwrap_or_default();
     if settings.feature_level >= level::TRASH
         && (period_ms(&settings) > 0 || has_entries(transaction)?)

@@ -83,6 +83,7 @@ fn event_action(name: &str, words: &mut Words) -> Option<Action> {
             position: words.number(),
             error: String::new(),
             reconciliation: None,
+            forwarding: None,
         }),
         "delete-cursor" => Action::DeleteCursor(rpc::DeleteCursor { name: words.text() }),
         "trim" => Action::TrimEvents(rpc::TrimEvents {
@@ -290,6 +291,7 @@ fn content_action(name: &str, words: &mut Words) -> Option<Action> {
             digest: words.text(),
             repository: words.text(),
             cause: 0,
+            forwarded: None,
         }),
         "continue" => Action::ContinueDeletion(rpc::ContinueDeletion {
             digest: words.text(),
@@ -299,6 +301,7 @@ fn content_action(name: &str, words: &mut Words) -> Option<Action> {
             tag: words.text(),
             repository: words.text(),
             cause: 0,
+            forwarded: None,
         }),
         "delete-repository" => Action::DeleteRepository(rpc::DeleteRepository {
             repository: words.text(),

@@ -106,6 +106,7 @@ fn eviction_spares_a_manifest_that_was_pushed_since_it_was_selected() {
                 repository: "r".into(),
                 digest: digest.into(),
                 cause: Cause::CacheEviction.into(),
+                forwarded: None,
             })),
             ..Command::default()
         });

@@ -163,6 +163,7 @@ fn a_tag_describes_its_manifest_until_deletion_begins() {
         arrived_unix_ms: 0,
         has_pull_rules: false,
         pull_rules: Vec::new(),
+        dated_unix_ms: 0,
     };
     let key = keys::tag("a", "t256");
     let found = read::tag(&machine.state, "a", "t256").unwrap();

@@ -216,6 +216,7 @@ fn manifest_actions() -> Vec<Action> {
             repository: text("a/b"),
             digest: text("sha256:m"),
             cause: 0,
+            forwarded: None,
         }),
         Action::ContinueDeletion(rpc::ContinueDeletion {
             repository: text("a/b"),
@@ -225,6 +226,7 @@ fn manifest_actions() -> Vec<Action> {
             repository: text("a/b"),
             tag: text("latest"),
             cause: 0,
+            forwarded: None,
         }),
         Action::Condemn(rpc::Condemn {
             links: vec![LinkName {
@@ -321,6 +323,7 @@ fn event_actions() -> Vec<Action> {
             position: 300,
             error: text("e"),
             reconciliation: None,
+            forwarding: None,
         }),
         Action::DeleteCursor(rpc::DeleteCursor { name: text("c") }),
         Action::TrimEvents(rpc::TrimEvents {

@@ -91,6 +91,7 @@ fn samples(table: Table) -> String {
                 error: text("e"),
                 reconciliation: None,
                 comparison: None,
+                forwarding: None,
             };
             line(&keys::cursor("c"), &row)
         }
@@ -291,6 +292,7 @@ fn tags(repository: &str) -> String {
         arrived_unix_ms: 0,
         has_pull_rules: false,
         pull_rules: Vec::new(),
+        dated_unix_ms: 0,
     };
     line(&keys::tag(repository, "latest"), &row)
 }

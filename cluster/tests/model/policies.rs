@@ -120,11 +120,13 @@ impl History {
                 repository,
                 digest: manifest,
                 cause: 0,
+                forwarded: None,
             }),
             10 => Action::DeleteTag(rpc::DeleteTag {
                 repository,
                 tag,
                 cause: 0,
+                forwarded: None,
             }),
             11 if item < 100 => Action::DeleteRepository(rpc::DeleteRepository {
                 repository,

@@ -239,6 +239,7 @@ impl Scenario {
                     repository: at.0,
                     digest: at.1,
                     cause: 0,
+                    forwarded: None,
                 })
             }
             Kind::Continue {
@@ -434,6 +435,7 @@ fn fixed(kind: &Kind) -> Action {
             repository: repository_name(*repository),
             tag: pick(&TAGS, *tag).to_owned(),
             cause: 0,
+            forwarded: None,
         }),
         Kind::Condemn { links } => condemn(*links),
         Kind::Admit { number, level_max } => admit(*number, *level_max),

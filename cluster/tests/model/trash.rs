@@ -266,6 +266,7 @@ impl History {
                 repository: name.clone(),
                 digest: target.clone(),
                 cause: cause.into(),
+                forwarded: None,
             })
         };
         match kind % 25 {
@@ -277,6 +278,7 @@ impl History {
                     repository: name,
                     tag,
                     cause,
+                    forwarded: None,
                 }));
             }
             5 => drop(self.apply(Action::DeleteRepository(rpc::DeleteRepository {
@@ -582,6 +584,7 @@ fn delete_tag(tag: &str) -> Action {
         repository: "a".into(),
         tag: tag.into(),
         cause: 0,
+        forwarded: None,
     })
 }
 
@@ -590,6 +593,7 @@ fn delete_manifest(manifest: char) -> Action {
         repository: "a".into(),
         digest: digest(manifest),
         cause: 0,
+        forwarded: None,
     })
 }
 

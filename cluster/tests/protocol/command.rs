@@ -129,6 +129,7 @@ impl Command {
                     repository: name(&REPOSITORIES, repository),
                     digest: digest.to_owned(),
                     cause: 0,
+                    forwarded: None,
                 })
             }
             Self::Condemn { links } | Self::CondemnUnchecked { links } => {

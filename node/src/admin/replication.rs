@@ -202,10 +202,7 @@ async fn preview(rule: &Rule, client: &EventSender<Change>) {
             }
         }
     };
-    let compare = async move {
-        rule.reconcile(true, Some(listener.clone())).await?;
-        rule.preview_deletions(&listener).await
-    };
+    let compare = rule.reconcile(true, Some(listener));
     if let (Err(error), ()) = tokio::join!(Box::pin(compare), forward) {
         let status = Status::unavailable(with_causes(&*error));
         let _ = client.send(Err(status)).await;

@@ -112,12 +112,7 @@ impl Agent {
     }
 }
 
-/// Returns whether a recorded user agent is that of a replication rule.
-pub(crate) fn is_rule(text: &str) -> bool {
-    Agent::parse(text).product == Product::Rule
-}
-
-/// Returns how a node names itself in an event. Since 0.6, the release follows its instance ID.
+/// Returns how a node names itself in an event. The release follows its instance ID.
 pub(crate) fn instance_of(metadata: &Metadata) -> String {
     let release = env!("CARGO_PKG_VERSION");
     format!("{}/{release}", metadata.identity().instance)
@@ -126,9 +121,4 @@ pub(crate) fn instance_of(metadata: &Metadata) -> String {
 /// Returns the instance ID in such a name.
 pub(crate) fn instance_id(instance: &str) -> &str {
     instance.split_once('/').map_or(instance, |(id, _)| id)
-}
-
-/// Returns whether such a name is from a node that ran an earlier release.
-pub(crate) fn is_before_0_6(instance: &str) -> bool {
-    !instance.is_empty() && !instance.contains('/')
 }

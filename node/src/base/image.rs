@@ -2,7 +2,7 @@
 //! registry accepts them, and its signatures.
 
 pub(crate) mod attachments;
-mod limits;
+pub(crate) mod limits;
 mod signatures;
 mod walk;
 

@@ -11,6 +11,7 @@ mod diagnosis;
 mod fallbacks;
 pub(crate) mod history;
 mod limits;
+pub(crate) mod listing;
 mod lists;
 mod manifests;
 pub(crate) mod mirror;
@@ -18,10 +19,13 @@ mod referrers;
 mod response;
 pub(crate) mod retention;
 pub(crate) mod sites;
+pub(crate) mod sync;
 mod tokens;
 mod transport;
 mod uploads;
+mod window;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -37,6 +41,8 @@ use self::limits::{INTERRUPTED_UPLOADS_MAX, RESOLVED_TAGS_MAX};
 pub(crate) use self::manifests::{Blob, Document, Head, declared_sizes};
 pub(crate) use self::response::retry_after;
 pub(crate) use self::retention::Retention;
+pub(crate) use self::transport::patiently;
+use self::window::Window;
 use crate::base::conditions::Dependency;
 use crate::base::error::with_causes;
 use crate::base::net::outbound;
@@ -164,6 +170,10 @@ struct Memory {
     resolved_tags: Mutex<LruCache<(RepositoryName, Digest), Tag>>,
     /// The chunk size for the next attempt at each blob whose upload was interrupted.
     chunk_sizes: Mutex<LruCache<Digest, usize>>,
+    has_sync: AtomicBool,
+    window: Window,
+    /// Held while a tag that lists referrers is read and written back.
+    fallback_turn: tokio::sync::Mutex<()>,
 }
 
 impl Client {
@@ -224,6 +234,9 @@ impl Client {
                 recognized_at: Mutex::default(),
                 resolved_tags: Mutex::new(LruCache::sparse(RESOLVED_TAGS_MAX)),
                 chunk_sizes: Mutex::new(LruCache::sparse(INTERRUPTED_UPLOADS_MAX)),
+                has_sync: AtomicBool::new(false),
+                window: Window::new(),
+                fallback_turn: tokio::sync::Mutex::new(()),
             }),
         })
     }

@@ -9,6 +9,7 @@ mod blobs;
 pub(crate) mod damage;
 mod download;
 pub(crate) mod limits;
+pub(crate) mod listing;
 mod lists;
 mod manifests;
 pub(crate) mod object;
@@ -134,7 +135,10 @@ impl Registry {
     }
 
     /// Waits until nothing that was read from `repository` can be lost.
-    async fn confirm_listing(&self, repository: &RepositoryName) -> Result<(), RegistryError> {
+    pub(crate) async fn confirm_listing(
+        &self,
+        repository: &RepositoryName,
+    ) -> Result<(), RegistryError> {
         let confirmed = self.metadata.confirm_repository(repository.as_str());
         confirmed.await.map_err(RegistryError::metadata)
     }
@@ -164,6 +168,16 @@ impl Registry {
     ) -> Result<T, RegistryError> {
         let found = self.metadata.read_local(query);
         found.map_err(RegistryError::metadata)
+    }
+
+    /// Like [`Self::read_local`], for a query that takes too long for an async worker thread.
+    pub(crate) async fn read_at_length<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&dyn View) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, RegistryError> {
+        let registry = self.clone();
+        let read = crate::base::task::spawn_blocking(move || registry.read_local(query)).await;
+        read.map_err(|error| RegistryError::Internal(error.into()))?
     }
 
     /// Like [`Self::read_local`], for rows that need not be consistent with each other.

@@ -294,7 +294,7 @@ impl Notifier {
                 name: cursor_name(name),
                 position,
                 error: String::new(),
-                reconciliation: None,
+                ..AdvanceCursor::default()
             })
         };
         self.metadata.propose(action).await?;

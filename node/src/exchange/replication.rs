@@ -1,18 +1,22 @@
 //! Replication to and from other registries.
 //!
-//! The leader reconciles each rule periodically, and follows the event log for push rules. Both
-//! compare the current state of two sites, so repeating any step is harmless.
+//! A pass obtains the [`listings`] of both sites, lets [`compare`] decide, and has [`execute`] carry that
+//! out. Events only say which names to compare first, so repeating or missing a step is harmless.
 
 mod bandwidth;
 pub(crate) mod check;
+mod compare;
 pub(crate) mod copier;
 mod copy;
 mod coverage;
 mod delete;
 mod differences;
+mod execute;
 mod follow;
-mod inventory;
+pub(crate) mod forwarding;
 mod limits;
+mod listed;
+mod listings;
 mod local;
 pub(crate) mod metrics;
 mod pass;
@@ -24,16 +28,18 @@ mod rule;
 #[cfg(test)]
 mod simulation;
 mod site;
+mod turns;
 mod usage;
 mod workers;
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::resources::cursors::RULE_PREFIX;
 use roadstead_cluster::{Metadata, events, milliseconds, unix_ms};
+use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{DeleteCursor, OpenCursor};
 use roadstead_proto::rpc::replication::RuleStatus;
@@ -42,10 +48,11 @@ use tokio::runtime::Handle;
 
 use self::local::{AskGate, Local};
 pub(crate) use self::rule::Rule;
-use crate::base::agent::{REPLICATION_AGENT, is_rule};
+use crate::base::agent::REPLICATION_AGENT;
 use crate::base::error::{RegistryError, with_causes};
 use crate::base::image::TooDeep;
 use crate::base::live_settings::{Live, Source};
+use crate::base::remote_registry::listing::Deletion;
 use crate::base::remote_registry::{self, Client};
 use crate::base::task::SpawnBoxed;
 use crate::config::resources::settings;
@@ -72,6 +79,10 @@ pub(crate) enum Error {
          the other site's prefix to `exclude.repositories`"
     )]
     Loop,
+    #[error(
+        "the rule would copy the repository onto itself; correct its `url`, or give it a `targetprefix`"
+    )]
+    Itself,
     #[error("the rule has been changed or deleted")]
     Retired,
     #[error("the target's signatures changed while they were merged; repeat the copy")]
@@ -117,9 +128,12 @@ impl Error {
                     | E::Draining
             ),
             Self::Retired => true,
-            Self::TooDeep(_) | Self::Loop | Self::ListChanged | Self::Restored | Self::Other(_) => {
-                false
-            }
+            Self::TooDeep(_)
+            | Self::Loop
+            | Self::Itself
+            | Self::ListChanged
+            | Self::Restored
+            | Self::Other(_) => false,
         }
     }
 }
@@ -153,41 +167,12 @@ pub(crate) async fn register(
     Ok(())
 }
 
-/// Returns whether a tag was deleted with this digest, and a rule has yet to send that deletion.
-/// Until then, the other site's copy must not bring the tag back.
-fn is_deleting(
-    view: &dyn View,
-    rules: &[&ReplicationRule],
-    repository: &str,
-    tag: &str,
-    digest: &str,
-) -> Result<bool, Fault> {
-    let last = events::tag_history(view, repository, tag, u64::MAX, 1)?.pop();
-    let Some(event) = last.filter(|it| it.digest.is_empty() && it.previous_digest == digest) else {
-        return Ok(false);
-    };
-    for config in rules {
-        if config.deletes
-            && config.follows_events()
-            && config.target_of(repository).is_some()
-            && event
-                .caller
-                .as_ref()
-                .is_none_or(|it| !is_rule(&it.user_agent))
-            && events::cursor(view, &cursor_name(&config.name))?
-                .is_some_and(|it| it.position < event.sequence)
-        {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
 /// The handle to this node's replication rules.
 #[derive(Clone)]
 pub(crate) struct Replicator {
     metadata: Metadata,
-    rules: Live<Rule>,
+    /// Each rule can reach the others through a weak reference to this.
+    rules: Arc<Live<Rule>>,
 }
 
 impl fmt::Debug for Replicator {
@@ -201,7 +186,7 @@ impl Replicator {
     pub(crate) fn idle(metadata: Metadata) -> Self {
         Self {
             metadata,
-            rules: Live::empty(),
+            rules: Arc::new(Live::empty()),
         }
     }
 
@@ -215,7 +200,9 @@ impl Replicator {
         runtime: &Handle,
     ) -> Self {
         let metadata = transfers.metadata().clone();
+        let all = Arc::new(OnceLock::new());
         let local = Local {
+            rules: Arc::clone(&all),
             transfers,
             cache,
             ask_gate,
@@ -236,20 +223,34 @@ impl Replicator {
         });
         let feed = Feed::start(&metadata, runtime);
         let work = move |rule| workers::run(rule, feed.clone());
-        runtime.spawn_boxed(rules.clone().supervise(work));
+        let rules = Arc::new(rules);
+        all.get_or_init(|| Arc::downgrade(&rules));
+        runtime.spawn_boxed(Live::clone(&rules).supervise(work));
         Self { metadata, rules }
     }
 
-    /// See [`is_deleting`].
-    pub(crate) fn is_deleting(
+    pub(crate) fn configs(&self) -> Vec<ReplicationRule> {
+        Vec::from_iter(self.rules.get().iter().map(|rule| rule.config.clone()))
+    }
+
+    /// Returns whether a rule has yet to process a deletion.
+    pub(crate) fn is_pending(
         &self,
-        repository: &str,
-        tag: &str,
-        digest: &str,
-    ) -> Result<bool, roadstead_cluster::Error> {
-        let rules = self.rules.get();
-        let configs = Vec::from_iter(rules.iter().map(|rule| &rule.config));
-        (self.metadata).read_local(|view| is_deleting(view, &configs, repository, tag, digest))
+        name: &RepositoryName,
+        deletion: &Deletion,
+    ) -> Result<bool, RegistryError> {
+        for rule in forwarding::senders(&self.configs(), name.as_str()) {
+            let cursor = self
+                .metadata
+                .read_local(|view| events::cursor(view, &cursor_name(&rule.name)));
+            if cursor
+                .map_err(RegistryError::metadata)?
+                .is_some_and(|it| it.position < deletion.sequence)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Describes the other sites that may have copies of a repository, one sentence for each rule.

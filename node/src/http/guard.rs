@@ -198,7 +198,8 @@ fn requirement<'a>(
         (E::Base, "GET" | "HEAD") | (E::InUse(_), "PUT") => Requirement::Login,
         // Scanners have a secret of their own, which the handler checks.
         (E::Scanner(_), "GET" | "POST" | "PUT") => return Ok(None),
-        (E::Catalog, "GET" | "HEAD") => Requirement::Catalog,
+        (E::Catalog, "GET" | "HEAD") | (E::Changes, "GET") => Requirement::Catalog,
+        (E::Sync(name, _), "GET") => Repository(name, Action::Pull),
         (
             E::Blob(name, _) | E::Manifest(name, _) | E::Tags(name) | E::Referrers(name, _),
             "GET" | "HEAD",

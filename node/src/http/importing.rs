@@ -11,6 +11,7 @@ use roadstead_proto::{Reference, RepositoryName};
 use super::Shared;
 use super::routes::Endpoint;
 use crate::base::error::RegistryError;
+use crate::base::remote_registry::sync::Topic;
 use crate::exchange::import::{Importer, Tree};
 
 /// An import that was unfinished when a request arrived.
@@ -65,8 +66,11 @@ impl<'a> Importing<'a> {
     ) -> Result<(), RegistryError> {
         let repository = match (endpoint, method) {
             _ if !self.lacks_images() => return Ok(()),
-            (Endpoint::Catalog, "GET" | "HEAD") => return Err(RegistryError::Importing),
+            (Endpoint::Catalog | Endpoint::Changes, "GET" | "HEAD") => {
+                return Err(RegistryError::Importing);
+            }
             (Endpoint::Tags(name) | Endpoint::Referrers(name, _), "GET" | "HEAD")
+            | (Endpoint::Sync(name, Topic::Listing), "GET")
             | (Endpoint::Blob(name, _) | Endpoint::Manifest(name, _), "DELETE") => name,
             _ => return Ok(()),
         };

@@ -224,6 +224,3 @@ pub(super) const METRICS_CONNECTIONS_MAX: usize = 128;
 /// How long a connection that reached a sick node takes new requests. Its client then reconnects,
 /// and is routed again.
 pub(super) const DETOUR_TIME: Duration = Duration::from_secs(2);
-
-/// Former values of cosign's tag that a site of release 0.5 can ask for. They must fit in a header.
-pub(super) const FORMER_LISTS_MAX: usize = 16;

@@ -28,7 +28,9 @@ use super::routes::Endpoint;
 use super::transport::idle::Requests;
 use super::transport::lane::{Lane, Sent};
 use super::transport::streams::Streams;
-use super::v2::{base, blobs, cache, lists, manifests, negotiation, ollama, questions, uploads};
+use super::v2::{
+    base, blobs, cache, lists, manifests, negotiation, ollama, questions, sync, uploads,
+};
 use super::{Shared, api, events, guard, scanner, token, trace, ui};
 use crate::base::error::RegistryError;
 use crate::base::error::policy::conceal_quota;
@@ -199,6 +201,10 @@ pub(super) async fn serve(
     let headers = response.headers_mut();
     let (name, value) = API_VERSION;
     headers.insert(name, value);
+    if handler == Handler::Base && super::agent::of(&request).is_copier() {
+        let name = header::HeaderName::from_static(crate::base::remote_registry::sync::HEADER);
+        headers.insert(name, HeaderValue::from_static("1"));
+    }
     for (name, value) in &shared.headers {
         headers.append(name.clone(), value.clone());
     }
@@ -397,6 +403,10 @@ async fn dispatch_local(
         }
         (Endpoint::Referrers(name, digest), "GET" | "HEAD") => {
             Box::pin(lists::referrers(shared, request, name, digest)).await?
+        }
+        (Endpoint::Changes, "GET") => Box::pin(sync::changes(shared, request)).await?,
+        (Endpoint::Sync(name, topic), "GET") => {
+            Box::pin(sync::answer(shared, request, name, *topic)).await?
         }
         (Endpoint::Blob(name, digest), "HEAD") => {
             blobs::head(shared, request, name, digest).await?

@@ -5,6 +5,7 @@ use roadstead_proto::{Digest, Reference, RepositoryName, UploadId};
 use super::api::Route;
 use super::limits::QUOTED_MAX;
 use crate::base::error::RegistryError;
+use crate::base::remote_registry::sync::{self, Topic};
 use crate::base::telemetry::metrics::Handler;
 use crate::content::registry::limits::QUOTED_PATH_MAX;
 
@@ -35,6 +36,10 @@ pub(super) enum Endpoint {
     Tags(RepositoryName),
     /// end-12.
     Referrers(RepositoryName, Digest),
+    /// The names that have changed, for replication.
+    Changes,
+    /// A question of replication about a repository.
+    Sync(RepositoryName, Topic),
     /// The web UI, with the path after `ui`.
     Ui(String),
     /// The JSON API, with the path after `api/v1/`.
@@ -97,6 +102,16 @@ impl Endpoint {
         if rest.ends_with('/') {
             return Err(unknown());
         }
+        if head == sync::PATH && last == "changes" {
+            return Ok(Self::Changes);
+        }
+        if let Some(name) = head
+            .strip_suffix(sync::PATH)
+            .and_then(|it| it.strip_suffix('/'))
+        {
+            let topic = Topic::ALL.into_iter().find(|it| it.as_str() == last);
+            return Ok(Self::Sync(name.parse()?, topic.ok_or_else(unknown)?));
+        }
         if last == "list" && head == "tags" || last == "uploads" && head == "blobs" {
             return Ok(Self::Tags("".parse()?));
         }
@@ -124,6 +139,7 @@ impl Endpoint {
         match self {
             Self::Alive | Self::Live | Self::Ready | Self::Base => "GET, HEAD",
             Self::Catalog | Self::Tags(_) | Self::Referrers(..) => "GET, HEAD",
+            Self::Changes | Self::Sync(..) => "GET",
             Self::Blob(..) => "GET, HEAD, DELETE",
             Self::Manifest(..) => "GET, HEAD, PUT, DELETE",
             Self::Uploads(_) => "POST",
@@ -161,7 +177,7 @@ impl Endpoint {
         match self {
             Self::Alive | Self::Live | Self::Ready | Self::Token => Handler::Other,
             Self::Ui(_) | Self::Api(_) | Self::InUse(_) => Handler::Other,
-            Self::Scanner(_) => Handler::Other,
+            Self::Scanner(_) | Self::Changes | Self::Sync(..) => Handler::Other,
             Self::Base => Handler::Base,
             Self::Catalog => Handler::Catalog,
             Self::Blob(..) => Handler::Blob,

@@ -3,8 +3,10 @@
 use roadstead_proto::Reference;
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::trash_record::Cause;
+use roadstead_proto::rpc::state::{Manifest, Tag};
 
 use super::Amendment;
+use crate::metadata::deleted::{self, Subject};
 use crate::metadata::view::{Fault, ViewExt};
 use crate::metadata::{deletion, events, keys, manifest, read, trash};
 
@@ -57,17 +59,30 @@ impl Amendment<'_> {
         trash::rows::drop_manifest(state, self.moment, repository, digest).map(drop)
     }
 
-    /// Adds the event for the deletion of a signature that the state lacks. Replication forwards it.
+    /// Records the deletion of a signature that the state lacks. Replication forwards it.
     pub fn repeat_deletion(
         &mut self,
         repository: &str,
         reference: &Reference,
         digest: &str,
     ) -> Result<(), Fault> {
-        self.state.emit(match reference {
-            Reference::Tag(tag) => manifest::tag_deleted(repository, tag.as_str(), digest),
-            Reference::Digest(_) => events::event(Kind::ManifestDelete, repository, digest),
-        });
+        let tag = Tag {
+            digest: digest.to_owned(),
+            ..Tag::default()
+        };
+        let (event, subject) = match reference {
+            Reference::Tag(name) => (
+                manifest::tag_deleted(repository, name.as_str(), digest),
+                Subject::Tag(name.as_str(), &tag),
+            ),
+            Reference::Digest(_) => (
+                events::event(Kind::ManifestDelete, repository, digest),
+                Subject::Manifest(digest, &Manifest::default()),
+            ),
+        };
+        self.state.emit(event);
+        self.state.cause = Some(Cause::Request);
+        deleted::record(&mut self.state, self.moment, repository, subject)?;
         self.append_events()
     }
 }

@@ -115,6 +115,16 @@ pub fn attachments(
     Ok(found)
 }
 
+/// Returns the removed referrers of a manifest.
+pub fn referrers_of(
+    view: &dyn View,
+    repository: &str,
+    subject: &str,
+) -> Result<Vec<String>, Fault> {
+    let found = view.keys(&keys::referrers(repository, subject), &[], usize::MAX)?;
+    Ok(found.iter().map(|key| live::last_part(key)).collect())
+}
+
 /// Returns the digests of the tags in the trash of a repository, other than cosign's.
 pub fn tagged_images(view: &dyn View, repository: &str) -> Result<BTreeSet<String>, Fault> {
     let mut digests = BTreeSet::new();

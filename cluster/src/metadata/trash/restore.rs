@@ -19,7 +19,7 @@ use crate::metadata::refusal::{refuse, refuse_with_details, respond};
 use crate::metadata::step_bytes::{StepBytes, step_limit};
 use crate::metadata::view::ViewExt;
 use crate::metadata::{
-    Fault, Transaction, View, activity, description, hold, level, manifest, read, usage,
+    Fault, Transaction, View, activity, deleted, description, hold, level, manifest, read, usage,
 };
 use crate::retention::push_time;
 
@@ -181,6 +181,7 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
                 true => moment.unix_ms,
                 false => former.pushed_at_unix_ms,
             },
+            dated_unix_ms: deleted::is_recorded(transaction)?.then_some(moment.unix_ms),
             is_first_copy: former.is_first_copy && is_part,
             has_pull_rules: former.has_pull_rules,
             pull_rules: former.pull_rules,

@@ -85,14 +85,16 @@ impl Client {
         }
     }
 
-    /// Whether a push can omit the blob.
+    /// Whether a push can omit the blob. In doubt, it cannot.
     pub(crate) async fn has_intact_blob(
         &self,
         name: &RepositoryName,
         digest: &Digest,
     ) -> Result<bool, Error> {
-        let found = self.blob_size(name, digest).await;
-        self.is_intact(name, digest, found).await
+        match self.head_size(name, digest).await {
+            Err(error) if error.is_transient() => Err(error),
+            found => Ok(found.is_ok()),
+        }
     }
 
     /// Whether the first byte of a blob can be downloaded, and the blob is no shorter than `declared`.
@@ -104,17 +106,6 @@ impl Client {
     ) -> Result<bool, Error> {
         match self.size_by_first_byte(name, digest).await {
             Ok(Some(size)) => Ok(size >= declared),
-            found => self.is_intact(name, digest, found).await,
-        }
-    }
-
-    async fn is_intact(
-        &self,
-        name: &RepositoryName,
-        digest: &Digest,
-        found: Result<Option<u64>, Error>,
-    ) -> Result<bool, Error> {
-        match found {
             // Roadstead reports a damaged blob as absent to `HEAD`, and as an error to `GET`.
             Err(error) if error.has_status(&[500]) => match self.head_size(name, digest).await {
                 Err(absence) if absence.is_not_found() => Ok(false),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::LIST_BYTES_MAX;
 use super::response::{body, header};
-use super::sites::{HISTORY, REVOKED};
+use super::sites::HISTORY;
 use super::{Client, Error};
 
 /// A referrer, or one of cosign's tags.
@@ -107,107 +107,24 @@ pub(crate) struct History {
     /// When it was dropped, even if it is in use; 0 if that time is unknown.
     pub(crate) dropped_at: Option<u64>,
     pub(crate) is_dropped_by_client: bool,
-    /// False for other products, and for releases that report less.
+    /// False for other products.
     pub(crate) is_complete: bool,
 }
 
-/// [`Trace::Deleted`], as release 0.5 writes it.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Revocation {
-    Local,
-    Replicated(u64),
-}
-
-/// A [`Trace`], as release 0.5 writes it.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum SignatureChange {
-    Added { unix_ms: u64, is_copy: bool },
-    Revoked(Revocation),
-    Overwritten,
-    Removed,
-}
-
-impl From<Trace> for SignatureChange {
-    fn from(trace: Trace) -> Self {
-        match trace {
-            Trace::Present { since, is_copy } => Self::Added {
-                unix_ms: since.unwrap_or(0),
-                is_copy,
-            },
-            Trace::Deleted {
-                at, by_rule: true, ..
-            } => Self::Revoked(Revocation::Replicated(at)),
-            Trace::Deleted { .. } => Self::Revoked(Revocation::Local),
-            Trace::Removed { .. } => Self::Removed,
-            Trace::Omitted => Self::Overwritten,
-        }
-    }
-}
-
-impl From<SignatureChange> for Trace {
-    fn from(change: SignatureChange) -> Self {
-        let deleted = |at, by_rule| Self::Deleted {
-            at,
-            by_rule,
-            is_replaced: true,
-            since: None,
-        };
-        match change {
-            SignatureChange::Added { unix_ms, is_copy } => Self::Present {
-                since: Some(unix_ms),
-                is_copy,
-            },
-            SignatureChange::Revoked(Revocation::Replicated(at)) => deleted(at, true),
-            SignatureChange::Revoked(Revocation::Local) => deleted(u64::MAX, false),
-            SignatureChange::Removed => Self::Removed {
-                at: u64::MAX,
-                is_clean_up: false,
-            },
-            SignatureChange::Overwritten => Self::Omitted,
-        }
-    }
-}
-
 impl Client {
-    /// `value` is the manifest that the other site has under the attachment's name.
     pub(crate) async fn history(
         &self,
         name: &RepositoryName,
         attachment: &Attachment,
-        value: Option<&Digest>,
     ) -> Result<History, Error> {
         let mut call = self.manifest_call(Method::GET, name, &attachment.reference);
         call.headers.push((HISTORY, attachment.subject.to_string()));
-        let mut history = History::default();
-        if let Some(response) = self.ask(&call).await?
-            && let Some(format) = header(&response, HISTORY)
-        {
-            let is_complete = format == attachment.subject.as_str();
-            let document = body(response, LIST_BYTES_MAX).await?;
-            if is_complete {
-                return serde_json::from_slice(&document).map_err(Error::invalid);
+        match self.ask(&call).await? {
+            Some(response) if header(&response, HISTORY) == Some(attachment.subject.as_str()) => {
+                let document = body(response, LIST_BYTES_MAX).await?;
+                serde_json::from_slice(&document).map_err(Error::invalid)
             }
-            let changes: BTreeMap<String, SignatureChange> =
-                serde_json::from_slice(&document).map_err(Error::invalid)?;
-            history.traces = changes.into_iter().map(|it| (it.0, it.1.into())).collect();
+            _ => Ok(History::default()),
         }
-        // Release 0.5 has another question for a whole manifest.
-        let (asked, key) = match &attachment.reference {
-            Reference::Tag(_) => (value, value),
-            Reference::Digest(digest) => (Some(&attachment.subject), Some(digest)),
-        };
-        if let (Some(asked), Some(key), true) = (asked, key, history.traces.is_empty()) {
-            let mut call = self.manifest_call(Method::HEAD, name, &attachment.reference);
-            call.headers.push((REVOKED, asked.to_string()));
-            let response = self.ask(&call).await?;
-            let answer = response.as_ref().and_then(|it| header(it, REVOKED));
-            if let Some(revocation) = answer.and_then(|it| serde_json::from_str(it).ok()) {
-                let trace = SignatureChange::Revoked(revocation).into();
-                history.traces.insert(key.to_string(), trace);
-            }
-        }
-        Ok(history)
     }
 }

@@ -90,3 +90,7 @@ pub(super) const RESOLVED_TAGS_MAX: NonZeroUsize = NonZeroUsize::new(1_024).expe
 
 /// How long after a registry's own response a bare 404 is taken to come from it, too.
 pub(super) const RECOGNIZED_FOR: Duration = Duration::from_secs(10);
+
+/// Requests that a replication rule has in flight.
+pub(super) const REQUESTS_TO_ROADSTEAD_MAX: usize = 64;
+pub(super) const REQUESTS_TO_OTHERS_MAX: usize = 8;

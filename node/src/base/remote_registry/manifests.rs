@@ -6,14 +6,15 @@ use roadstead_proto::manifest::Content;
 use roadstead_proto::media_type::{
     DOCKER_MANIFEST, MANIFESTS, OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST,
 };
+use roadstead_proto::rpc::state::Forwarded;
 use roadstead_proto::{Algorithm, Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::response::{body, header};
 use super::sites::{
-    EXPIRED, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, REPLACED, STATE, State, TAG_TIME,
-    TagTimes,
+    DELETED, EXPIRED, GATE, OFFER, Offer, PULLED, PUSH_TIME, Question, REPLACED, STATE, State,
+    TAG_TIME, TagTimes,
 };
 use super::transport::Call;
 use super::{Client, Error, optional};
@@ -375,42 +376,52 @@ impl Client {
         self.send(&call).await.map(drop)
     }
 
-    async fn delete(&self, name: &RepositoryName, reference: &Reference) -> Result<(), Error> {
-        optional(self.delete_existing(name, reference).await).map(drop)
-    }
-
-    pub(crate) async fn delete_manifest(
+    async fn delete(
         &self,
         name: &RepositoryName,
-        digest: &Digest,
+        reference: &Reference,
+        forwarded: Option<&Forwarded>,
     ) -> Result<(), Error> {
-        let reference = Reference::Digest(digest.clone());
-        let subject = match self.manifest(name, &reference).await {
-            Ok(document) => document.manifest.subject.map(|subject| subject.digest),
-            Err(error) if error.is_not_found() || error.is_denied() => None,
-            Err(error) => return Err(error),
-        };
-        if let Some(subject) = subject {
-            self.unlist_referrer(name, &subject, digest).await?;
-        }
-        self.delete(name, &reference).await
+        let mut call = self.manifest_call(Method::DELETE, name, reference);
+        let value = |it: &Forwarded| (DELETED, format!("{} {}", it.dated_unix_ms, it.origin));
+        call.headers.extend(forwarded.map(value));
+        optional(self.send(&call).await).map(drop)
     }
 
-    /// Deletes a tag, but neither its manifest nor other tags.
-    pub(crate) async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
-        let tag = Reference::Tag(tag.clone());
-        match self.delete(name, &tag).await {
-            Err(error) if error.has_status(&[400, 405]) => {}
-            result => return result,
+    /// Deletes a manifest, or a tag without its manifest.
+    pub(crate) async fn delete_copy(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        forwarded: Option<&Forwarded>,
+    ) -> Result<(), Error> {
+        let Reference::Digest(digest) = reference else {
+            return match self.delete(name, reference, forwarded).await {
+                Err(error) if error.has_status(&[400, 405]) => self.displace(name, reference).await,
+                result => result,
+            };
+        };
+        if !self.has_sync() {
+            let subject = match self.manifest(name, reference).await {
+                Ok(document) => document.manifest.subject.map(|subject| subject.digest),
+                Err(error) if error.is_not_found() || error.is_denied() => None,
+                Err(error) => return Err(error),
+            };
+            if let Some(subject) = subject {
+                self.unlist_referrer(name, &subject, digest).await?;
+            }
         }
-        // Distribution 2 deletes only by digest, so move the tag to a unique placeholder.
+        self.delete(name, reference, forwarded).await
+    }
+
+    /// Distribution 2 deletes only by digest, so this moves a tag to a unique placeholder.
+    async fn displace(&self, name: &RepositoryName, tag: &Reference) -> Result<(), Error> {
         let annotations = json!({ "roadstead.deleted-tag": Uuid::new_v4().to_string() });
         let placeholder = Document::index(json!({ "manifests": [], "annotations": annotations }))?;
         let digest = Reference::Digest(placeholder.digest.clone());
         // If deletion is disabled, this fails before the tag is moved.
-        self.delete(name, &digest).await?;
-        self.put_manifest(name, &tag, &placeholder, u64::MAX)
-            .await?;
-        self.delete(name, &digest).await
+        self.delete(name, &digest, None).await?;
+        self.put_manifest(name, tag, &placeholder, u64::MAX).await?;
+        self.delete(name, &digest, None).await
     }
 }

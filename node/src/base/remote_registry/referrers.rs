@@ -1,5 +1,7 @@
 //! Referrers: through the API, the OCI fallback tag, or cosign's tags.
 
+use std::collections::HashSet;
+
 use reqwest::Method;
 use roadstead_cluster::scans;
 use roadstead_proto::digest_tag::{referrers_subject, referrers_tag};
@@ -19,6 +21,21 @@ impl Head {
     pub(crate) fn is_fallback_index(&self, tag: &Tag) -> bool {
         !self.is_image
             && referrers_subject(tag.as_str()).is_some_and(|subject| subject != self.digest)
+    }
+}
+
+impl Document {
+    /// Returns its entry in a list of referrers.
+    pub(crate) fn descriptor(&self) -> Descriptor {
+        Descriptor {
+            media_type: self.manifest.media_type.clone(),
+            digest: self.digest.clone(),
+            size: self.body.len() as u64,
+            urls: Vec::new(),
+            annotations: self.manifest.annotations.clone(),
+            platform: None,
+            artifact_type: self.manifest.artifact_type.clone(),
+        }
     }
 }
 
@@ -105,40 +122,28 @@ impl Client {
             .await
     }
 
-    /// Makes a stored referrer discoverable on a registry that has no referrers API.
-    pub(crate) async fn list_referrer(
+    /// Makes stored referrers discoverable on a registry that has no referrers API.
+    pub(crate) async fn list_referrers(
         &self,
         name: &RepositoryName,
-        referrer: &Document,
+        subject: &Digest,
+        mut referrers: Vec<Descriptor>,
     ) -> Result<(), Error> {
-        let Some(Descriptor {
-            digest: subject, ..
-        }) = &referrer.manifest.subject
-        else {
-            return Ok(());
-        };
         if self.referrers_api(name, subject).await?.is_some() {
             return Ok(());
         }
+        let _turn = self.memory.fallback_turn.lock().await;
         let entries = self.fallback_entries(name, subject).await?;
         let mut entries = entries.ok_or_else(|| {
             Error::invalid(format!("the referrers tag of {subject} names an image"))
         })?;
-        if entries
-            .iter()
-            .any(|it| it["digest"] == referrer.digest.as_str())
-        {
+        let listed =
+            HashSet::<&str>::from_iter(entries.iter().flat_map(|it| it["digest"].as_str()));
+        referrers.retain(|it| !listed.contains(it.digest.as_str()));
+        if referrers.is_empty() {
             return Ok(());
         }
-        entries.push(json!(Descriptor {
-            media_type: referrer.manifest.media_type.clone(),
-            digest: referrer.digest.clone(),
-            size: referrer.body.len() as u64,
-            urls: Vec::new(),
-            annotations: referrer.manifest.annotations.clone(),
-            platform: None,
-            artifact_type: referrer.manifest.artifact_type.clone(),
-        }));
+        entries.extend(referrers.into_iter().map(|it| json!(it)));
         self.put_fallback(name, subject, entries).await
     }
 
@@ -148,6 +153,7 @@ impl Client {
         subject: &Digest,
         referrer: &Digest,
     ) -> Result<(), Error> {
+        let _turn = self.memory.fallback_turn.lock().await;
         let mut entries = self
             .fallback_entries(name, subject)
             .await?

@@ -22,15 +22,12 @@ pub(crate) const PULLED: &str = "roadstead-pulled";
 pub(crate) const EXPIRED: &str = "roadstead-expired";
 
 /// In a `GET` for an attachment, names its subject and asks for its [`super::history::History`]
-/// instead. Release 0.5 sends and returns the value `true`, with a document in its own format.
+/// instead.
 pub(crate) const HISTORY: &str = "roadstead-signature-history";
 
-/// In a `HEAD`, asks release 0.5's question whether an attachment was deleted without its image. The
-/// value is the digest of a tag, or the subject of a referrer.
-pub(crate) const REVOKED: &str = "roadstead-revoked";
-
-/// In a `HEAD` for cosign's tag, release 0.5 asks for the digests that it has recently lost.
-pub(crate) const FORMER: &str = "roadstead-former";
+/// In a rule's `DELETE`, the time of the original deletion and the registry at which it began, with a
+/// space between them.
+pub(crate) const DELETED: &str = "roadstead-deleted";
 
 /// In a pusher's `HEAD`, asks whether the site itself has moved the tag away from this digest. The
 /// response has the header [`GATE`] if it has.

@@ -8,6 +8,7 @@ use futures::FutureExt;
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use roadstead_proto::RepositoryName;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use url::Url;
 
@@ -47,6 +48,18 @@ impl Call {
             body: Bytes::new(),
         }
     }
+}
+
+tokio::task_local! {
+    static LIMITS: watch::Sender<String>;
+}
+
+/// Lets the requests of `work` wait for the end of each rate limit, and describes it in `limits`.
+pub(crate) async fn patiently<T>(
+    limits: watch::Sender<String>,
+    work: impl Future<Output = T>,
+) -> T {
+    LIMITS.scope(limits, work).await
 }
 
 impl Client {
@@ -93,6 +106,14 @@ impl Client {
                 error => !error.is_transient(),
             };
             if is_final || retries == RETRIES {
+                if let Error::Throttled(pause) = error
+                    && LIMITS
+                        .try_with(|it| it.send_replace(error.to_string()))
+                        .is_ok()
+                {
+                    sleep(pause.max(PAUSE_AWAITED)).await;
+                    continue;
+                }
                 return Err(error);
             }
             let delay = match &error {
@@ -106,6 +127,11 @@ impl Client {
 
     /// As [`Self::send`], but repeats the request only to authenticate.
     pub(super) async fn send_once(&self, call: &Call, limit: Duration) -> Result<Response, Error> {
+        let attempt = Box::pin(self.attempt(call, limit));
+        self.memory.window.admit(attempt).await
+    }
+
+    async fn attempt(&self, call: &Call, limit: Duration) -> Result<Response, Error> {
         let pause = lock(self.resume(call)).saturating_duration_since(Instant::now());
         if pause > PAUSE_AWAITED {
             return Err(Error::Throttled(pause));

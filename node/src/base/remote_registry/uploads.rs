@@ -59,6 +59,24 @@ impl Client {
             .transpose()
     }
 
+    /// Stores a blob with a single request, which few registries besides Roadstead accept.
+    pub(crate) async fn post_blob(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        content: Bytes,
+    ) -> Result<(), Error> {
+        let mut call = self.call(Method::POST, name, "blobs/uploads/");
+        let query = [("digest", digest.as_str())];
+        call.url.query_pairs_mut().extend_pairs(query);
+        call.headers.push(("content-type", BINARY.to_owned()));
+        call.body = content;
+        match self.send(&call).await?.status() {
+            StatusCode::CREATED => Ok(()),
+            _ => Err(Error::invalid("it did not store the blob")),
+        }
+    }
+
     fn upload_url(&self, response: &Response) -> Result<Url, Error> {
         Ok(self.authorizer.own(location(response)?))
     }
@@ -85,7 +103,10 @@ impl Client {
         let chunk_size = lock(&self.memory.chunk_sizes).pop(digest);
         let mut request_size = chunk_size.unwrap_or(usize::try_from(size).unwrap_or(usize::MAX));
         let result = match chunk_size {
-            None => Box::pin(self.upload_whole(call, digest, size, chunks)).await,
+            None => {
+                let upload = Box::pin(self.upload_whole(call, digest, size, chunks));
+                self.memory.window.admit(upload).await
+            }
             Some(_) => Box::pin(self.upload_chunks(call, digest, &mut request_size, chunks)).await,
         };
         let error = match result {

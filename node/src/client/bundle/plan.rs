@@ -107,7 +107,7 @@ impl<'a> Importer<'a> {
             list = Some(unthrottled(|| client.manifest(name, &attachment.reference)).await?);
         }
         let value = offered.map(|it| &it.digest);
-        let history = unthrottled(|| client.history(name, attachment, value)).await?;
+        let history = unthrottled(|| client.history(name, attachment)).await?;
         let target = Side::new(head, list.as_ref(), history);
         // A bundle can be of any age, so it undoes no deletion.
         let old = value.map(|digest| Head::new(digest.clone(), "", Some(0)));

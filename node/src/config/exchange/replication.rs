@@ -135,6 +135,19 @@ impl ReplicationRule {
             .collect()
     }
 
+    /// Describes which deletions the rule passes on, and where to.
+    pub(crate) fn deletion_scope(&self) -> String {
+        let globs = [&self.repositories, &self.excluded_repositories];
+        let globs = globs.map(|it| Vec::from_iter(it.iter().map(RepositoryGlob::as_str)));
+        let tags = [&self.tags, &self.excluded_tags];
+        let names = [
+            self.remote.url.as_str(),
+            &self.source_prefix,
+            &self.target_prefix,
+        ];
+        serde_json::json!([self.deletes, globs, tags, names]).to_string()
+    }
+
     pub(crate) fn follows_events(&self) -> bool {
         self.direction == Direction::Push && !self.is_manual
     }

@@ -1,4 +1,4 @@
-//! Reads the history of an attachment from the tag history, the audit log and the trash.
+//! Reads the history of an attachment from the tag history and the record of deletions.
 
 mod drops;
 mod removals;
@@ -10,14 +10,14 @@ use std::collections::{BTreeSet, HashMap};
 use bytes::Bytes;
 use roadstead_cluster::in_use::Awaited;
 use roadstead_cluster::metadata::{Fault, View, trash};
-use roadstead_cluster::{activity, events, image, read, unix_ms};
+use roadstead_cluster::{activity, deleted, events, image, read, unix_ms};
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{Event, Manifest};
 use roadstead_proto::{Digest, Reference};
 
 use self::removals::Actor;
 pub(crate) use self::removals::Removal;
-pub(super) use self::removals::last_removal;
+use self::removals::last_removal;
 use super::limits::{ATTACHMENT_HISTORY_MAX, COMPARED_LIST_BYTES_MAX};
 use crate::base::agent::Agent;
 use crate::base::image::attachments::keys_of;
@@ -29,6 +29,12 @@ pub(crate) fn history(
     repository: &str,
     attachment: &Attachment,
 ) -> Result<History, Fault> {
+    deleted::with_rows(view, Some(repository), |view| {
+        recorded(view, repository, attachment)
+    })
+}
+
+fn recorded(view: &dyn View, repository: &str, attachment: &Attachment) -> Result<History, Fault> {
     let subject = attachment.subject.as_str();
     let mut history = History {
         is_complete: true,
@@ -74,7 +80,7 @@ pub(crate) fn trace(
     removal: &Removal,
 ) -> Result<Option<Trace>, Fault> {
     let dropped = drops::since(view, repository, subject, removal)?;
-    removal.trace(view, repository, subject, dropped)
+    Ok(removal.trace(dropped))
 }
 
 /// Returns a manifest with its body, also from the trash.
@@ -110,8 +116,7 @@ fn referrer(
     subject: &str,
     digest: &str,
 ) -> Result<Option<Trace>, Fault> {
-    let image = read::manifest(view, repository, subject)?.unwrap_or_default();
-    let last_removal = || last_removal(view, repository, digest, image.pushed_at_unix_ms);
+    let last_removal = || last_removal(view, repository, digest);
     let present = |row: &Manifest, is_first_copy: bool| {
         let is_restored = activity::of(view, repository, digest)?.restored_at_ms > 0;
         Ok::<_, Fault>(Trace::Present {
@@ -227,7 +232,7 @@ fn replay(
         if dropped.is_some() {
             dropped = drops::since(view, repository, subject, &removal)?;
         }
-        let mut trace = removal.trace(view, repository, subject, dropped)?;
+        let mut trace = removal.trace(dropped);
         // Replacing an SBOM deletes nothing.
         trace = trace.filter(|_| is_deletion || attachment.is_list());
         match &mut trace {
@@ -238,8 +243,7 @@ fn replay(
             }
             _ => {}
         }
-        let spares_copies =
-            !is_deletion && removal.actor == Actor::Client && !removal.predates_rules(view)?;
+        let spares_copies = !is_deletion && removal.actor == Actor::Client;
         for key in before.keys.difference(&after.keys) {
             let Some(past) = pasts.get_mut(key) else {
                 continue;

@@ -106,9 +106,6 @@ pub(super) const REPEATED_LINKS_MAX: usize = 5_000;
 /// Changes of cosign's tag that are searched for a deleted signature.
 pub(super) const ATTACHMENT_HISTORY_MAX: usize = 256;
 
-/// Events in one read of the search for a deleted manifest.
-pub(super) const EVENTS_PER_SEARCH_STEP: u64 = 64;
-
 /// The size of the former lists after which that search ends.
 pub(super) const COMPARED_LIST_BYTES_MAX: usize = 4 << 20;
 
@@ -124,5 +121,11 @@ pub(super) const WRONG_OBJECT_RETRY: Duration = Duration::from_hours(24);
 /// Maximum number of such objects that a node remembers.
 pub(super) const WRONG_OBJECTS_MAX: usize = 4_096;
 
-/// The latest events that are searched for the removals of an attachment.
-pub(super) const EVENTS_SEARCHED_MAX: u64 = 10_000;
+/// Tags, manifests and deletions in one page of a listing.
+pub(super) const LISTING_PAGE: usize = 4_000;
+
+/// Changes of a tag that are searched for the digests that it has had.
+pub(super) const TAG_VALUES_MAX: usize = 256;
+
+/// Blobs whose first byte one request of a replication check reads concurrently.
+pub(super) const BLOBS_EXAMINED_AT_ONCE: usize = 16;

@@ -6,6 +6,7 @@ use roadstead_cluster::{CommandError, Seen, expect_outcome, read};
 use roadstead_proto::digest_tag::is_attachment_tag;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Content, DeleteManifest, DeleteTag, PutManifest};
+use roadstead_proto::rpc::state::Forwarded;
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{Algorithm, Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
 
@@ -199,7 +200,7 @@ impl Registry {
         reference: &Reference,
     ) -> Result<(), RegistryError> {
         self.policy.check_delete()?;
-        self.delete_copy(repository, reference, Cause::Request)
+        self.delete_copy(repository, reference, Cause::Request, None)
             .await
     }
 
@@ -210,6 +211,7 @@ impl Registry {
         repository: &RepositoryName,
         reference: &Reference,
         cause: Cause,
+        forwarded: Option<Forwarded>,
     ) -> Result<(), RegistryError> {
         self.policy.check_write()?;
         if matches!(cause, Cause::Request | Cause::Replication) {
@@ -224,6 +226,7 @@ impl Registry {
                     repository: name,
                     tag: tag.to_string(),
                     cause,
+                    forwarded,
                 };
                 self.repositories.delete_tag(repository, delete).await?
             }
@@ -232,6 +235,7 @@ impl Registry {
                     repository: name,
                     digest: digest.to_string(),
                     cause,
+                    forwarded,
                 };
                 self.repositories
                     .delete_manifest(repository, delete)

@@ -1,16 +1,25 @@
 //! The queries that replication makes about this site's images.
 
+use std::collections::BTreeSet;
+
+use futures::future::join_all;
+use futures::{StreamExt, TryStreamExt, stream};
 use roadstead_cluster::in_use::Awaited;
-use roadstead_cluster::metadata::{Fault, View};
-use roadstead_cluster::{activity, events, image, policy, read, retention, scans, unix_ms};
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::{
+    activity, changes, image, policy, read, resources, retention, scans, unix_ms,
+};
 use roadstead_proto::digest_tag::is_attachment_tag;
-use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::{Algorithm, Digest, Reference, RepositoryName, Tag};
 
+use super::Registry;
 use super::damage::damaged_blobs;
-use super::{Registry, attachments};
+use super::limits::BLOBS_EXAMINED_AT_ONCE;
+use super::listing::is_image;
 use crate::base::error::RegistryError;
 use crate::base::remote_registry::Head;
+use crate::base::remote_registry::listing::Changes;
 use crate::base::remote_registry::sites::State;
 
 /// Resolves a reference, with everything that replication compares.
@@ -83,27 +92,6 @@ pub(crate) fn head(
     Ok(Some(head))
 }
 
-/// Returns whether this registry has a record that it deleted an absent tag or manifest after the time
-/// of another site's copy. Without one it may have lost it, or never have had it.
-pub(crate) fn confirms_absence(
-    view: &dyn View,
-    repository: &str,
-    reference: &Reference,
-    copy_unix_ms: u64,
-) -> Result<bool, Fault> {
-    let deleted_unix_ms = match reference {
-        Reference::Tag(tag) => events::tag_history(view, repository, tag.as_str(), u64::MAX, 1)?
-            .pop()
-            .filter(|event| event.kind() == Kind::TagDelete)
-            .map(|event| event.at_unix_ms),
-        Reference::Digest(digest) => {
-            attachments::last_removal(view, repository, digest.as_str(), copy_unix_ms)?
-                .map(|removal| removal.at_unix_ms)
-        }
-    };
-    Ok(deleted_unix_ms >= Some(copy_unix_ms))
-}
-
 impl Registry {
     /// See [`retention::has_expired`].
     pub(crate) async fn has_expired(
@@ -118,5 +106,118 @@ impl Registry {
             .read(|view| retention::has_expired(view, name, tag, digest, push_time))
             .await
             .map_err(RegistryError::metadata)
+    }
+
+    /// Returns the present position, and what has changed since another.
+    pub(crate) async fn changes(&self, since: &str) -> Result<Changes, RegistryError> {
+        self.check_metadata().await?;
+        let since = since.to_owned();
+        let read =
+            move |view: &dyn View| Ok((changes::position(view)?, changes::since(view, &since)?));
+        let (position, names) = self.read_at_length(read).await?;
+        self.metadata
+            .confirm_registry()
+            .await
+            .map_err(RegistryError::metadata)?;
+        Ok(Changes { position, names })
+    }
+
+    /// Returns the manifests that are absent, or have a blob that cannot be read.
+    pub(crate) async fn incomplete(
+        &self,
+        repository: &RepositoryName,
+        digests: &[Digest],
+    ) -> Result<Vec<Digest>, RegistryError> {
+        self.check_metadata().await?;
+        let (name, mut blobs) = (repository.as_str(), Vec::new());
+        for digest in digests.iter().map(Digest::as_str) {
+            blobs.push(self.read_local(|view| {
+                let contents = view.row(&keys::contents(name, digest))?.unwrap_or_default();
+                let row = read::manifest(view, name, digest)?;
+                Ok(row.map(|it| {
+                    if is_image(&it.media_type) {
+                        contents.digests
+                    } else {
+                        Vec::new()
+                    }
+                }))
+            })?);
+        }
+        let read = |blob: String| async move {
+            match self.serves_blob(repository, &blob.parse()?).await {
+                Err(RegistryError::Denied(_)) => Ok(Some(blob)),
+                is_served => Ok::<_, RegistryError>((!is_served?).then_some(blob)),
+            }
+        };
+        let distinct = BTreeSet::from_iter(blobs.iter().flatten().flatten().cloned());
+        let reads = stream::iter(distinct)
+            .map(read)
+            .buffer_unordered(BLOBS_EXAMINED_AT_ONCE);
+        let lost: Vec<_> = reads.try_collect().await?;
+        let lost = BTreeSet::from_iter(lost.into_iter().flatten());
+        let is_incomplete = |blobs: &Option<Vec<String>>| {
+            blobs
+                .as_ref()
+                .is_none_or(|it| it.iter().any(|it| lost.contains(it)))
+        };
+        Ok(digests
+            .iter()
+            .zip(&blobs)
+            .filter(|it| is_incomplete(it.1))
+            .map(|it| it.0.clone())
+            .collect())
+    }
+
+    /// Returns the tags and manifests that retention would remove now.
+    pub(crate) async fn expiring(
+        &self,
+        repository: &RepositoryName,
+    ) -> Result<BTreeSet<Reference>, RegistryError> {
+        let cluster_ms = self.metadata.cluster_time().await;
+        let now = retention::Now {
+            cluster_ms: cluster_ms.map_err(RegistryError::metadata)?,
+            unix_ms: unix_ms(),
+        };
+        let name = repository.to_string();
+        let plan = self.read_at_length(move |view| {
+            let mut document = policy::current(view)?.policy.unwrap_or_default();
+            resources::policies(view, &name)?.add_to(&mut document);
+            retention::plan(view, &document, &name, now)
+        });
+        let removals = plan.await?.into_iter().flat_map(|it| it.removals);
+        let names = removals.map(|it| if it.tag.is_empty() { it.digest } else { it.tag });
+        Ok(names.flat_map(|it| it.parse()).collect())
+    }
+
+    /// Returns the blobs that a push must upload. Like a `HEAD`, it renews the holds of the others.
+    pub(crate) async fn missing_blobs(
+        &self,
+        repository: &RepositoryName,
+        digests: &[Digest],
+    ) -> Result<Vec<Digest>, RegistryError> {
+        let found = join_all(digests.iter().map(|it| self.stat_blob(repository, it))).await;
+        let mut missing = Vec::new();
+        for (digest, found) in digests.iter().zip(found) {
+            match found {
+                Err(RegistryError::NameUnknown(_) | RegistryError::BlobUnknown(_)) => {
+                    missing.push(digest.clone());
+                }
+                found => drop(found?),
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Returns whether the first byte of a blob can be read. Unlike a `HEAD`, this reaches the store.
+    pub(crate) async fn serves_blob(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<bool, RegistryError> {
+        use RegistryError as E;
+        match self.read_blob(repository, digest, 1).await {
+            Err(E::BlobDamaged { .. } | E::BlobUnknown(_) | E::NameUnknown(_)) => Ok(false),
+            read => read.map(|_| true),
+        }
     }
 }

@@ -220,7 +220,7 @@ impl LeaderWorker for LogDelivery {
                 name,
                 position,
                 error,
-                reconciliation: None,
+                ..AdvanceCursor::default()
             };
             record(&self.metadata, &self.endpoint, sent, Some(advance)).await?;
         }

@@ -64,7 +64,7 @@ impl CachedRepository {
         if is_cached && !is_needed && client.confirms_absence(&name, reference, None).await? {
             match self
                 .registry()
-                .delete_copy(&self.name, reference, Cause::CacheEviction)
+                .delete_copy(&self.name, reference, Cause::CacheEviction, None)
                 .await
             {
                 // An image that is in use or immutable outlives its upstream.

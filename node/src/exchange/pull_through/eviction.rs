@@ -282,7 +282,7 @@ impl LeaderWorker for Evictor {
             );
             match transfers
                 .registry
-                .delete_copy(&name, &reference, Cause::CacheEviction)
+                .delete_copy(&name, &reference, Cause::CacheEviction, None)
                 .await
             {
                 Ok(()) | Err(RegistryError::ManifestUnknown(_)) => {

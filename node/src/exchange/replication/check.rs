@@ -1,27 +1,33 @@
 //! Checks that the target of a rule can serve all that the rule selects.
 //!
 //! A dry run lists what the rule would do, which omits what the target has removed, kept or lost. A
-//! check asks for each part as a client would, and uses nothing that earlier passes remember.
+//! check compares whole listings, has the target examine its store, and asks for each part of an image
+//! that is in doubt. It uses nothing that earlier passes remember.
 
 mod image;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
-use futures::FutureExt;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use roadstead_cluster::unix_ms;
-use roadstead_proto::Reference;
 use roadstead_proto::rpc::metadata::RecordComparison;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::replication::Finding;
 use roadstead_proto::rpc::state::Comparison;
+use roadstead_proto::{Digest, Reference};
 use tokio::sync::mpsc;
 
 use self::image::{Examiner, Verdict};
+use super::compare::{Action as Planned, Cause, Step, compare};
 use super::copier::Pair;
-use super::limits::EXAMPLES_MAX;
+use super::limits::{EXAMPLES_MAX, QUESTIONS_AT_ONCE, REPOSITORIES_AT_ONCE};
+use super::listed::Listed;
+use super::listings::{self, Focus};
 use super::route::Route;
-use super::{Error, Rule, cursor_name, inventory};
+use super::{Error, Rule, cursor_name};
 use crate::base::format::count;
+use crate::base::remote_registry::listing::Deleter;
+use crate::base::remote_registry::sync::NAMES_MAX;
 use crate::base::remote_registry::without_quotations;
 use crate::content::audit::field;
 
@@ -82,6 +88,114 @@ impl Rule {
     }
 }
 
+const DELETED_AT_SOURCE: &str =
+    "the source has deleted it, but the target still has it; run the rule, which says why it stays";
+const DELETED_AT_TARGET: &str = "the target has deleted it, and the source has yet to follow; see `roadstead \
+    replication status` there, or restore it from the target's trash";
+
+/// Returns the manifests of the source that clients of the target may be unable to pull.
+async fn suspects(rule: &Route, pair: &Pair, listed: &Listed) -> Result<HashSet<Reference>, Error> {
+    let shared = listed.source.entries.iter().filter(|(name, _)| {
+        listed.is_complete()
+            && matches!(name, Reference::Digest(_))
+            && listed.target.entries.contains_key(name)
+    });
+    let digests = Vec::<Digest>::from_iter(shared.map(|it| it.1.digest.clone()));
+    let asked = Vec::from_iter(
+        digests
+            .chunks(NAMES_MAX)
+            .map(|it| rule.target().suspects(&pair.target, it)),
+    );
+    let found: Vec<_> = stream::iter(asked)
+        .buffer_unordered(QUESTIONS_AT_ONCE)
+        .boxed()
+        .try_collect()
+        .await?;
+    Ok(found.into_iter().flatten().map(Reference::Digest).collect())
+}
+
+/// Returns the number of images that are beyond doubt, and the verdicts on the others.
+async fn repository(
+    rule: &Route,
+    name: &str,
+) -> Result<(u64, Vec<(String, Result<Verdict, Error>)>), Error> {
+    rule.local.check_current()?;
+    let Some(mut pair) = rule.pair(name)? else {
+        return Ok(Default::default());
+    };
+    let focus = Focus::new();
+    let (listed, failures) = listings::read(rule, &mut pair, &focus).await?;
+    let actions = compare(&listed, &rule.terms(&pair, &listed, &focus, true)?);
+    let mut in_doubt = suspects(rule, &pair, &listed).await?;
+    in_doubt.extend(
+        listed
+            .source
+            .entries
+            .keys()
+            .filter(|it| listed.agrees(it, None) == Some(false))
+            .cloned(),
+    );
+    // The source's own rule is about to remove what the target's has.
+    let is_expired = |name: &Reference| {
+        listed
+            .target
+            .deletions
+            .get(name)
+            .is_some_and(|it| it.by == Deleter::Retention)
+    };
+    let expiring = match listed.source.entries.keys().any(is_expired) {
+        true => rule.source().expiring(&pair.source).await?,
+        false => BTreeSet::new(),
+    };
+    let (mut same, mut verdicts, mut doubted) = (0, Vec::new(), Vec::new());
+    verdicts.extend(failures.into_iter().map(|(name, error)| (name, Err(error))));
+    let differs = |reason: &str| Ok(Verdict::Differs(reason.to_owned()));
+    for action in actions {
+        match action {
+            Planned::Leave(_, digest)
+                if listed.is_complete() && listed.members(&digest).is_disjoint(&in_doubt) =>
+            {
+                same += 1
+            }
+            Planned::Copy(work) if is_expired(&work.name) && expiring.contains(&work.name) => {
+                same += 1
+            }
+            Planned::Copy(work) if work.step == Step::Attachments => {}
+            Planned::Copy(work) => doubted.push((work.name, work.need)),
+            Planned::Leave(name, _) | Planned::Keep(name, _)
+                if listed.source.entries.contains_key(&name) =>
+            {
+                doubted.push((name, None));
+            }
+            Planned::Withhold(name) => verdicts.push((name, differs(DELETED_AT_TARGET))),
+            Planned::Delete(item) if item.cause == Cause::Requested && item.digest.is_some() => {
+                verdicts.push((item.name, differs(DELETED_AT_SOURCE)));
+            }
+            _ => {}
+        }
+    }
+    let examiner = &Examiner::new(rule, &pair);
+    let examine = |(name, need)| async move {
+        match examiner.examine(&name, need).boxed().await {
+            Err(error) if rule.is_outage(&error).await => Err(error),
+            verdict => Ok((name, verdict)),
+        }
+    };
+    let examined: Vec<_> = stream::iter(doubted)
+        .map(examine)
+        .buffered(QUESTIONS_AT_ONCE)
+        .boxed()
+        .try_collect()
+        .await?;
+    let verdicts = examined.into_iter().chain(verdicts);
+    Ok((
+        same,
+        verdicts
+            .map(|(name, it)| (pair.describe(&name), it))
+            .collect(),
+    ))
+}
+
 struct Check<'a> {
     rule: &'a Route,
     listener: mpsc::Sender<Finding>,
@@ -91,78 +205,54 @@ struct Check<'a> {
 impl Check<'_> {
     async fn repositories(&mut self) -> Result<(), Error> {
         let rule = self.rule;
-        let globs = rule.config.repositories.iter();
-        let (patterns, named): (Vec<_>, Vec<_>) =
-            globs.partition(|it| it.as_str().contains(['*', '?']));
-        let named = BTreeSet::from_iter(named.iter().map(|it| it.as_str().to_owned()));
-        let mut listed = BTreeSet::new();
-        if !patterns.is_empty() {
-            listed.extend(rule.source().repositories().await?);
-        }
-        for pattern in patterns {
+        rule.remote.recognize().await?;
+        let (named, listed) = (rule.named(), rule.catalog().await?);
+        for pattern in rule
+            .config
+            .repositories
+            .iter()
+            .filter(|it| !named.contains(it.as_str()))
+        {
             // A catalog omits what the account may not read.
             if !rule.is_push() && !listed.iter().any(|name| pattern.matches(name)) {
                 let reason = "the source lists no such repository; check the account's access";
                 self.unchecked(pattern.as_str(), reason.to_owned()).await;
             }
         }
-        for name in named.union(&listed) {
-            match self.repository(name).await {
-                Ok(()) => {}
+        let names = Vec::from_iter(named.union(&listed).cloned());
+        let examine = |name: String| async move { (repository(rule, &name).boxed().await, name) };
+        let results: Vec<_> = stream::iter(names)
+            .map(examine)
+            .buffered(REPOSITORIES_AT_ONCE)
+            .boxed()
+            .collect()
+            .await;
+        for (result, name) in results {
+            match result {
+                Ok((same, others)) => {
+                    self.result.images += same;
+                    for (name, verdict) in others {
+                        self.image(&name, verdict).await?;
+                    }
+                }
                 // Distribution's catalog includes repositories that have no tag list.
-                Err(Error::Remote(error)) if error.is_not_found() && listed.contains(name) => {}
-                Err(error) => self.failed(name, error).await?,
+                Err(Error::Remote(error)) if error.is_not_found() && listed.contains(&name) => {}
+                Err(error) => self.failed(&name, error).await?,
             }
         }
         Ok(())
     }
 
-    async fn repository(&mut self, name: &str) -> Result<(), Error> {
-        let rule = self.rule;
-        let Some(mut pair) = rule.pair(name)? else {
-            return Ok(());
-        };
-        pair.tags = Some(rule.source().tags(&pair.source).await?);
-        let mut examiner = Examiner::new(rule, &pair);
-        let mut pinned = BTreeSet::new();
-        for tag in pair.tags.iter().flatten() {
-            if rule.config.selects(tag) {
-                self.image(&mut examiner, &pair, Reference::Tag(tag.clone()))
-                    .await?;
-                pinned.extend(rule.earlier_digests(&pair, tag)?);
-            }
-        }
-        let mut last = (rule.is_push() && !rule.config.filters_tags()).then(String::new);
-        while let Some(after) = last {
-            let digests;
-            (digests, last) = inventory::untagged(rule, &pair, &after, 0)?;
-            pinned.extend(digests);
-            tokio::task::yield_now().await;
-        }
-        for digest in pinned {
-            self.image(&mut examiner, &pair, Reference::Digest(digest))
-                .await?;
-        }
-        Ok(())
-    }
-
-    async fn image(
-        &mut self,
-        examiner: &mut Examiner<'_>,
-        pair: &Pair,
-        reference: Reference,
-    ) -> Result<(), Error> {
-        self.rule.local.check_current()?;
-        let name = pair.describe(&reference);
-        match examiner.examine(&reference).boxed().await {
+    async fn image(&mut self, name: &str, verdict: Result<Verdict, Error>) -> Result<(), Error> {
+        match verdict {
             Ok(Verdict::NotAnImage) => {}
             Ok(Verdict::Same) => self.result.images += 1,
             Ok(Verdict::Differs(reason)) => {
                 self.result.images += 1;
                 self.result.differences += 1;
-                self.report("differs", &name, reason).await;
+                self.report("differs", name, reason).await;
             }
-            Err(error) => self.failed(&name, error).await?,
+            Err(error) => self.failed(name, error).await?,
         }
         Ok(())
     }

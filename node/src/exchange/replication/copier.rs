@@ -6,14 +6,19 @@ use std::sync::{Arc, Mutex};
 use futures::FutureExt;
 use lru::LruCache;
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
+use tokio::sync::Semaphore;
 
 pub(crate) use super::Error;
-use super::copy::{ImageCopy, Request};
-use super::limits::LOCATIONS_MAX;
+use super::copy::ImageCopy;
+use super::limits::{
+    IMAGES_AT_ONCE, LARGE_BLOBS_AT_ONCE, LOCATIONS_MAX, SLOWER_FOR_OTHERS, SMALL_BLOBS_AT_ONCE,
+};
 use super::route::Route;
 use super::site::absent_if_denied;
 pub(crate) use super::site::{Chunks, LazyBlob, Site};
-use crate::config::Direction;
+use super::turns::Turns;
+use crate::base::remote_registry::listing::Entry;
+use crate::config::{Direction, ReplicationRule};
 
 /// A source repository and its counterpart.
 #[derive(Clone)]
@@ -68,12 +73,64 @@ pub(crate) enum Conflict {
     KeepPushed,
 }
 
+impl Conflict {
+    pub(super) fn of(rule: &ReplicationRule) -> Self {
+        if rule.forces {
+            Self::Replace
+        } else {
+            Self::Newest
+        }
+    }
+
+    /// Returns whether the target's tag stays.
+    pub(super) fn keeps(self, target: &Entry, source: &Entry) -> bool {
+        let time = source
+            .time
+            .filter(|_| self != Self::Replace)
+            .unwrap_or(u64::MAX);
+        (target.time, &target.digest) > (Some(time), &source.digest)
+            || self == Self::KeepPushed && target.is_copy != Some(true)
+    }
+}
+
+/// Limits the concurrent copies of one pass. Another pass does not wait for them.
+pub(super) struct Traffic {
+    pub(super) images: Semaphore,
+    pub(super) small_blobs: Semaphore,
+    pub(super) large_blobs: Semaphore,
+    /// For each blob and manifest, so that it is sent once.
+    pub(super) turns: Turns,
+}
+
+impl Traffic {
+    pub(super) fn new(is_to_roadstead: bool) -> Arc<Self> {
+        let lanes = |count: usize| {
+            Semaphore::new(
+                count
+                    / if is_to_roadstead {
+                        1
+                    } else {
+                        SLOWER_FOR_OTHERS
+                    },
+            )
+        };
+        Arc::new(Self {
+            images: lanes(IMAGES_AT_ONCE),
+            small_blobs: lanes(SMALL_BLOBS_AT_ONCE),
+            large_blobs: lanes(LARGE_BLOBS_AT_ONCE),
+            turns: Turns::default(),
+        })
+    }
+}
+
 /// What earlier copies revealed about the target.
 pub(super) struct Memory {
     /// A repository that has each blob.
     pub(super) locations: Mutex<LruCache<Digest, RepositoryName>>,
     /// The source's referrer indexes whose entries are in each repository.
     pub(super) fallback_indexes: Mutex<LruCache<(String, Digest), ()>>,
+    /// Held from reading a tag to writing it, so that an older value cannot overtake a newer one.
+    pub(super) names: Turns,
 }
 
 impl Default for Memory {
@@ -81,6 +138,7 @@ impl Default for Memory {
         Self {
             locations: Mutex::new(LruCache::sparse(LOCATIONS_MAX)),
             fallback_indexes: Mutex::new(LruCache::sparse(LOCATIONS_MAX)),
+            names: Turns::default(),
         }
     }
 }
@@ -95,6 +153,7 @@ pub(crate) struct Copier<'a> {
     /// Whether to check the blobs of manifests that the target already has.
     pub(super) checks_blobs: bool,
     pub(super) memory: Arc<Memory>,
+    pub(super) traffic: Arc<Traffic>,
     /// Adds what only a rule does: filters, deletion, repair of the source, limits and metrics.
     pub(super) rule: Option<&'a Route>,
 }
@@ -108,21 +167,17 @@ impl<'a> Copier<'a> {
             is_dry_run: false,
             checks_blobs: false,
             memory: Arc::default(),
+            traffic: Traffic::new(false),
             rule: None,
         }
     }
 
     pub(super) fn of_rule(rule: &'a Route, is_dry_run: bool) -> Self {
-        let conflict = if rule.config.forces {
-            Conflict::Replace
-        } else {
-            Conflict::Newest
-        };
         Self {
             is_dry_run,
             memory: Arc::clone(&rule.memory),
             rule: Some(rule),
-            ..Self::new(rule.source(), rule.target(), conflict)
+            ..Self::new(rule.source(), rule.target(), Conflict::of(&rule.config))
         }
     }
 
@@ -145,9 +200,10 @@ impl<'a> Copier<'a> {
     /// Copies a tag or manifest with its children and attachments. Nothing changes if the source
     /// lacks it.
     pub(crate) async fn copy(&self, pair: &Pair, reference: &Reference) -> Result<Outcome, Error> {
-        let request = Request::new(reference);
-        let mut copy = ImageCopy::new(self, pair, request.is_thorough);
-        copy.run(&request).boxed().await
+        ImageCopy::new(self, pair)
+            .reference(reference)
+            .boxed()
+            .await
     }
 
     /// The rule, if it copies in this direction.

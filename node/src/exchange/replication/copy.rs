@@ -3,177 +3,159 @@
 //! The tag is written last, so it never names an image that is incomplete or not yet signed.
 
 mod attachments;
+mod blobs;
 mod content;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex};
 
 use futures::FutureExt;
-use roadstead_proto::digest_tag::{cosign_subject, is_attachment_tag, referrers_subject};
+use roadstead_cluster::read;
 use roadstead_proto::{Digest, Reference, Tag};
 
 use super::Error;
+use super::compare::{Need, Step, Work};
 use super::copier::{Conflict, Copier, Outcome, Pair, site_has};
-use super::delete::Item;
-use super::pass::Pass;
+use super::listed::Listed;
 use super::site::absent_if_denied;
+use super::turns::Place;
 use crate::base::error::RegistryError;
-use crate::base::image::Walk;
 use crate::base::mutex::lock;
 use crate::base::remote_registry::history::Attachment;
+use crate::base::remote_registry::listing::Entry;
 use crate::base::remote_registry::sites::{Question, TagTimes};
 use crate::base::remote_registry::{Document, Head};
 use crate::config::Direction;
 
-/// What to copy.
-pub(super) struct Request<'a> {
-    pub(super) reference: &'a Reference,
-    /// Digests that the tag has had. They are copied even if it has moved on.
-    pub(super) earlier: &'a [Digest],
-    /// Whether to look for new referrers of an unchanged tag where that takes more requests.
-    pub(super) is_thorough: bool,
+/// What the copies into one repository have brought there.
+#[derive(Default)]
+pub(super) struct Arrived {
+    /// With their children.
+    manifests: Mutex<HashMap<Digest, Vec<Digest>>>,
+    lists: Mutex<HashSet<Tag>>,
+    blobs: Mutex<HashSet<Digest>>,
 }
 
-impl<'a> Request<'a> {
-    pub(super) fn new(reference: &'a Reference) -> Self {
-        Self {
-            reference,
-            earlier: &[],
-            is_thorough: true,
-        }
-    }
-}
-
-impl Pass<'_> {
-    /// Copies a tag or an untagged manifest, if the rule selects it. Returns the image of a tag that
-    /// both sites have, if it was compared.
-    pub(super) async fn copy(
-        &mut self,
-        pair: &Pair,
-        request: Request<'_>,
-    ) -> Result<Option<Digest>, Error> {
-        let image = pair.describe(request.reference);
-        let copier = Copier::of_rule(self.rule, self.is_dry_run);
-        let (result, stale, left_out, compared) = loop {
-            self.rule.local.check_current()?;
-            let mut copy = ImageCopy::new(&copier, pair, request.is_thorough);
-            // One image can take more requests than a rate limit allows at a time.
-            let partial = lock(&self.rule.partial).take_if(|(name, _)| *name == image);
-            if let Some((_, completed)) = partial.filter(|_| !self.is_dry_run) {
-                copy.visited.clone_from(&completed);
-                copy.completed = completed;
-            }
-            let turn = self.rule.turn.lock().await;
-            let result = copy.run(&request).boxed().await;
-            drop(turn);
-            if result.as_ref().is_err_and(|it| it.retry_after().is_some()) && !self.is_dry_run {
-                *lock(&self.rule.partial) = Some((image.clone(), copy.completed));
-            }
-            if !self.repeats(&result).await {
-                break (result, copy.stale, copy.left_out, copy.compared);
-            }
-        };
-        self.note(image, result).await?;
-        for attachment in left_out {
-            self.note_left_out(pair, attachment).await?;
-        }
-        self.delete(pair, stale.into_iter().map(Item::manifest).collect())
-            .await?;
-        Ok(compared)
-    }
+/// What the copy of an image has done and found.
+#[derive(Default)]
+pub(super) struct Findings {
+    bytes: u64,
+    has_changes: bool,
+    has_conflict: bool,
+    /// Whether a damaged blob was replaced, at either site.
+    has_repairs: bool,
+    /// The referrers at the target that the source does not list.
+    pub(super) stale: Vec<Attachment>,
+    /// The attachments that the target has deleted, as a whole or in part.
+    pub(super) left_out: Vec<Attachment>,
+    /// Whether the target does not want the image at present.
+    pub(super) is_unwanted: bool,
 }
 
 pub(super) struct ImageCopy<'a> {
     copier: &'a Copier<'a>,
     pair: &'a Pair,
-    is_dry_run: bool,
-    is_thorough: bool,
-    visited: HashSet<Digest>,
-    /// The manifests that are at the target with all their attachments.
-    completed: HashSet<Digest>,
-    /// Referrers at the target that the source does not list.
-    stale: Vec<Digest>,
-    /// The image of the requested tag, once both sites have it with the source's attachments.
-    compared: Option<Digest>,
-    bytes: u64,
-    has_changes: bool,
-    has_conflict: bool,
-    /// The attachments that the target has deleted, as a whole or in part.
-    left_out: Vec<Attachment>,
-    /// Whether a damaged blob was replaced, at either site.
-    has_repairs: bool,
+    /// Without listings, both sites are asked about each part.
+    listed: Option<&'a Listed>,
+    arrived: Arc<Arrived>,
+    pub(super) findings: Mutex<Findings>,
 }
 
 impl<'a> ImageCopy<'a> {
-    pub(super) fn new(copier: &'a Copier<'a>, pair: &'a Pair, is_thorough: bool) -> Self {
+    pub(super) fn new(copier: &'a Copier<'a>, pair: &'a Pair) -> Self {
         Self {
             copier,
             pair,
-            is_dry_run: copier.is_dry_run,
-            is_thorough,
-            visited: HashSet::new(),
-            completed: HashSet::new(),
-            stale: Vec::new(),
-            compared: None,
-            bytes: 0,
-            has_changes: false,
-            has_conflict: false,
-            left_out: Vec::new(),
-            has_repairs: false,
+            listed: None,
+            arrived: Arc::default(),
+            findings: Mutex::default(),
         }
     }
 
-    pub(super) async fn run(&mut self, request: &Request<'_>) -> Result<Outcome, Error> {
-        let is_selected = self.is_selected(request.reference).await?;
-        match request.reference {
-            Reference::Digest(digest) if is_selected && !self.is_withdrawn(digest).await? => {
-                drop(self.manifest(digest, 0).await?)
-            }
-            Reference::Tag(tag) if is_attachment_tag(tag.as_str()) => {
-                let is_index = self.fallback_index(tag).await?;
-                if is_selected && !is_index {
-                    self.tag(tag, 0).await?;
-                }
-            }
-            Reference::Tag(tag) if is_selected => {
-                self.tag(tag, 0).await?;
-                for digest in request.earlier {
-                    if !self.visited.contains(digest) {
-                        self.manifest(digest, 0).await?;
-                    }
-                }
-            }
-            _ => {}
+    /// Returns one of the concurrent copies that a comparison has led to.
+    pub(super) fn among(self, listed: &'a Listed, arrived: &Arc<Arrived>) -> Self {
+        Self {
+            listed: Some(listed),
+            arrived: Arc::clone(arrived),
+            ..self
         }
-        Ok(match (self.has_changes, self.has_conflict) {
-            (true, _) => Outcome::Copied { bytes: self.bytes },
-            _ if self.has_repairs => Outcome::Repaired { bytes: self.bytes },
-            (false, true) => Outcome::Kept(""),
-            (false, false) => Outcome::Unchanged,
+    }
+
+    /// Compares one name and copies it.
+    pub(super) async fn reference(&self, name: &Reference) -> Result<Outcome, Error> {
+        let Some(source) = self.at_source(name).await? else {
+            return Ok(Outcome::Unchanged);
+        };
+        let target = self.at_target(name).await?.map(|it| Entry::of(name, &it));
+        let mut work = Work::new(
+            name,
+            &Entry::of(name, &source),
+            target.as_ref(),
+            self.copier.conflict,
+        );
+        work.may_be_gone &= work.step == Step::Tag;
+        self.run(&work, &Place::default()).await
+    }
+
+    /// A tag is written only after those before `place`.
+    pub(super) async fn run(&self, work: &Work, place: &Place) -> Result<Outcome, Error> {
+        match (work.step, &work.name) {
+            _ if self.is_unwanted(work).boxed().await? => lock(&self.findings).is_unwanted = true,
+            (Step::Tag, Reference::Tag(tag)) => self.tag(tag, work, place).boxed().await?,
+            (Step::List, Reference::Tag(tag)) => {
+                let list = self.list(tag, 0).boxed().await?;
+                self.attach(Vec::from_iter(list), 1).await?;
+            }
+            (Step::Attachments, _) => self.only_attachments(work).boxed().await?,
+            _ => drop(self.image(&work.digest, work.times).await?),
+        }
+        let found = lock(&self.findings);
+        Ok(match found.bytes {
+            bytes if found.has_changes => Outcome::Copied { bytes },
+            bytes if found.has_repairs => Outcome::Repaired { bytes },
+            _ if found.has_conflict || work.step == Step::LosingImage => Outcome::Kept(""),
+            _ => Outcome::Unchanged,
         })
     }
 
-    /// Under a tag filter, an attachment is selected if its subject is at the target.
-    async fn is_selected(&self, reference: &Reference) -> Result<bool, Error> {
-        let Some(rule) = self.copier.rule.filter(|it| it.config.filters_tags()) else {
+    /// Whether the target lacks the image that this is attached to, or has removed it on purpose.
+    async fn is_unwanted(&self, work: &Work) -> Result<bool, Error> {
+        let (Work { digest, times, .. }, name) = (work, &self.pair.target);
+        let is_detached = match &work.need {
+            None => false,
+            Some(Need::Subject(subject)) => !self.target_has(subject).await?,
+            Some(Need::SubjectOfSource(subject)) => {
+                !self.target_has(subject).await?
+                    && self
+                        .at_source(&Reference::Digest(subject.clone()))
+                        .await?
+                        .is_some()
+            }
+        };
+        if is_detached || work.is_new && self.is_withdrawn(digest).await? {
             return Ok(true);
-        };
-        let subject = match reference {
-            Reference::Tag(tag) => match cosign_subject(tag.as_str()) {
-                None => return Ok(rule.config.selects(tag)),
-                subject => subject,
-            },
-            Reference::Digest(digest) => self
-                .document(digest)
-                .await?
-                .and_then(|it| Some(it.manifest.subject?.digest)),
-        };
-        match subject {
-            Some(subject) => self.target_has(&subject).await,
-            None => Ok(false),
         }
+        Ok(match (&work.name, self.copier.rule) {
+            _ if !work.may_be_gone => false,
+            (Reference::Tag(tag), _) => {
+                self.copier
+                    .target
+                    .has_expired(name, tag, digest, times.push)
+                    .await?
+            }
+            // A site of release 0.6 lists no deletions.
+            (_, Some(rule)) if !self.target_has(digest).await? => {
+                let history = rule
+                    .target()
+                    .history(name, &Attachment::referrer(digest, digest))
+                    .await?;
+                history.is_dropped_by_client && history.dropped_at >= times.push
+            }
+            _ => false,
+        })
     }
 
-    /// Whether both sites of a push rule have blocked an image. It then seems to be absent at the target.
+    /// Whether both sites of a push rule have blocked an image.
     async fn is_withdrawn(&self, digest: &Digest) -> Result<bool, Error> {
         let Some(rule) = self.copier.rule_that(Direction::Push) else {
             return Ok(false);
@@ -190,7 +172,11 @@ impl<'a> ImageCopy<'a> {
     }
 
     async fn target_has(&self, digest: &Digest) -> Result<bool, Error> {
-        site_has(self.copier.target, &self.pair.target, digest).await
+        match self.listed.map(|it| &it.target) {
+            _ if lock(&self.arrived.manifests).contains_key(digest) => Ok(true),
+            Some(target) if target.is_complete() => Ok(target.manifest(digest).is_some()),
+            _ => site_has(self.copier.target, &self.pair.target, digest).await,
+        }
     }
 
     async fn at_source(&self, reference: &Reference) -> Result<Option<Head>, Error> {
@@ -203,89 +189,140 @@ impl<'a> ImageCopy<'a> {
         absent_if_denied(target.resolve(&self.pair.target, reference).await)
     }
 
-    async fn tag(&mut self, tag: &Tag, depth: usize) -> Result<(), Error> {
-        let reference = Reference::Tag(tag.clone());
-        let source = self.at_source(&reference).await?;
-        let Some(source) = source.filter(|it| !it.is_fallback_index(tag)) else {
-            return Ok(());
-        };
-        let conflict = self.copier.conflict;
-        let time = source.tag_time.filter(|_| conflict != Conflict::Replace);
-        let times = TagTimes {
-            tag: time.unwrap_or(TagTimes::FORCED.tag),
-            push: source.state.as_ref().and_then(|it| it.push_time),
-        };
-        match self.at_target(&reference).await? {
-            Some(target) if target.digest == source.digest => {
-                self.repair_source(&source).await?;
-                let is_outdated = self.refresh(tag, &source, &target, depth).await?;
-                if depth == 0 {
-                    self.compared = Some(source.digest.clone());
-                }
-                if !is_outdated {
-                    return self.record_rule(&reference, &target.digest, times).await;
-                }
-            }
-            None if depth == 0 && self.is_unwanted(tag, &source, times).await? => {
-                self.visited.insert(source.digest);
-                return Ok(());
-            }
-            None if self.is_copy_of_deleted(tag, &source)? => {
-                self.has_conflict = true;
-                return Ok(());
-            }
-            target => {
-                let is_newer = target.as_ref().is_some_and(|target| {
-                    (target.tag_time, &target.digest) > (Some(times.tag), &source.digest)
-                        || conflict == Conflict::KeepPushed && !target.is_replica()
-                });
-                // A forced copy, and an import over its own earlier copy, replace cosign's tags too.
-                let replaces =
-                    conflict == Conflict::Replace || conflict == Conflict::KeepPushed && !is_newer;
-                if let Some(attachment) = Attachment::tag(tag).filter(|_| !replaces) {
-                    let merged = self.merge(
-                        attachment,
-                        &source,
-                        target.as_ref(),
-                        (times, is_newer),
-                        depth,
-                    );
-                    if merged.boxed().await? {
-                        return Ok(());
-                    }
-                }
-                if is_newer {
-                    self.has_conflict = true;
-                    // Deployments may pin the digest that lost.
-                    if self.copier.rule_that(Direction::Pull).is_none() {
-                        self.manifest(&source.digest, depth).await?;
-                    }
-                    return Ok(());
-                }
-            }
-        }
-        let document = self.required(&source.digest, depth).await?;
-        if depth == 0 {
-            self.compared = Some(source.digest);
-        }
-        self.put(&reference, &document, times).await
+    /// The name of a pull rule.
+    fn puller(&self) -> Option<&str> {
+        let rule = self.copier.rule_that(Direction::Pull);
+        rule.map(|it| it.config.name.as_str())
     }
 
-    /// Returns whether the source of a pull rule that deletes has only a copy of a tag that was pushed
-    /// and then deleted here. In two-way replication, that deletion has yet to reach the source.
-    fn is_copy_of_deleted(&self, tag: &Tag, source: &Head) -> Result<bool, Error> {
-        match self.copier.rule_that(Direction::Pull) {
-            Some(rule)
-                if rule.config.deletes
-                    && !rule.config.forces
-                    && source.is_replica()
-                    && cosign_subject(tag.as_str()).is_none() =>
-            {
-                let deleted = rule.own_deletion_unix_ms(&self.pair.target, tag, &source.digest)?;
-                Ok(deleted.is_some_and(|unix_ms| source.tag_time <= Some(unix_ms)))
-            }
-            _ => Ok(false),
+    /// Returns a manifest that a tag of the source points to, unless `known` is that.
+    async fn required(&self, digest: &Digest, known: Option<Document>) -> Result<Document, Error> {
+        let document = match known {
+            None => self.document(digest).await?,
+            known => known,
+        };
+        Ok(document.ok_or_else(|| RegistryError::ManifestUnknown(digest.to_string()))?)
+    }
+
+    async fn tag(&self, tag: &Tag, work: &Work, place: &Place) -> Result<(), Error> {
+        let (digest, name) = (&work.digest, &work.name);
+        // One request then stores both the manifest and its tag.
+        let is_plain = work.is_new
+            && self.listed.is_some_and(|it| {
+                let is_image = it
+                    .source
+                    .manifest(digest)
+                    .is_some_and(|it| it.details.subject.is_none());
+                is_image && it.target.manifest(digest).is_none() && it.members(digest).len() == 1
+            });
+        let document = match is_plain {
+            true => self.document(digest).await?,
+            false => self.image(digest, work.times).await?,
+        };
+        if let Some(document) = document.as_ref().filter(|_| is_plain) {
+            self.blobs(document).await?;
         }
+        place.wait().await;
+        let _turn = self
+            .copier
+            .memory
+            .names
+            .take(self.pair.describe(name))
+            .await;
+        // An older value must not overtake a newer one. The change has its own comparison.
+        if let Some(rule) = self.copier.rule_that(Direction::Push) {
+            let source = self.pair.source.as_str();
+            let row = rule
+                .local
+                .read(|view| read::tag(view, source, tag.as_str()))?;
+            if row.is_none_or(|it| it.digest != digest.as_str()) {
+                return self.image(digest, work.times).await.map(drop);
+            }
+        }
+        let document = self.required(digest, document).await?;
+        match self
+            .listed
+            .and_then(|it| Some((it.source.entries.get(name)?, it.target.entries.get(name)?)))
+        {
+            Some((ours, theirs)) if theirs.digest == *digest && !theirs.is_outdated_by(ours) => {
+                self.record_rule(name, digest, work.times).await
+            }
+            _ => {
+                self.put(name, &document, work.times).await?;
+                let children = document.children().cloned().collect();
+                lock(&self.arrived.manifests).insert(digest.clone(), children);
+                Ok(())
+            }
+        }
+    }
+
+    /// Copies one of cosign's tags. Returns its manifest, unless that does not go to the target.
+    async fn list(&self, tag: &Tag, depth: usize) -> Result<Option<Digest>, Error> {
+        let (name, conflict) = (Reference::Tag(tag.clone()), self.copier.conflict);
+        if let Some(listed) = self.listed
+            && let Some(Entry { digest, .. }) = listed.source.entries.get(&name)
+            && listed.agrees(&name, self.puller()) == Some(true)
+        {
+            self.store(digest, depth, None).await?;
+            return Ok(Some(digest.clone()));
+        }
+        let _turn = self
+            .copier
+            .memory
+            .names
+            .take(self.pair.describe(&name))
+            .await;
+        if lock(&self.arrived.lists).contains(tag) {
+            return Ok(None);
+        }
+        let (Some(source), Some(attachment)) = (self.at_source(&name).await?, Attachment::tag(tag))
+        else {
+            return Ok(None);
+        };
+        let (target, digest) = (self.at_target(&name).await?, &source.digest);
+        let (ours, theirs) = (
+            Entry::of(&name, &source),
+            target.as_ref().map(|it| Entry::of(&name, it)),
+        );
+        let times = Work::new(&name, &ours, theirs.as_ref(), conflict).times;
+        let is_newer = theirs.as_ref().is_some_and(|it| conflict.keeps(it, &ours));
+        // A forced copy, and an import over its own earlier copy, replace cosign's tags too.
+        let replaces =
+            conflict == Conflict::Replace || conflict == Conflict::KeepPushed && !is_newer;
+        let same = theirs.as_ref().filter(|it| it.digest == *digest);
+        let is_merged = same.is_none()
+            && !replaces
+            && self
+                .merge(
+                    attachment,
+                    &source,
+                    target.as_ref(),
+                    (times, is_newer),
+                    depth,
+                )
+                .boxed()
+                .await?;
+        let is_losing = same.is_none() && is_newer;
+        if !is_merged {
+            lock(&self.findings).has_conflict |= is_losing;
+            if !is_losing || self.puller().is_none() {
+                let document = self.store(digest, depth, Some(times)).await?;
+                match same {
+                    Some(it) if !it.is_outdated_by(&ours) => {
+                        self.record_rule(&name, digest, times).await?
+                    }
+                    None if is_losing => {}
+                    _ => {
+                        self.put(&name, &self.required(digest, document).await?, times)
+                            .await?
+                    }
+                }
+            }
+        }
+        lock(&self.arrived.lists).insert(tag.clone());
+        Ok(lock(&self.arrived.manifests)
+            .contains_key(digest)
+            .then(|| digest.clone()))
     }
 
     /// Records that a pull rule's source has a tag or referrer that arrived in another way, as in a
@@ -298,7 +335,7 @@ impl<'a> ImageCopy<'a> {
     ) -> Result<(), Error> {
         let (target, name) = (self.copier.target, &self.pair.target);
         if let Some(rule) = self.copier.rule_that(Direction::Pull)
-            && !self.is_dry_run
+            && !self.copier.is_dry_run
             && rule.has_seen(name, reference)? == Some(false)
             && let Some(document) = target.manifest(name, digest).await?
         {
@@ -312,111 +349,35 @@ impl<'a> ImageCopy<'a> {
         Ok(())
     }
 
-    /// Copies a manifest that a tag of the source points to.
-    async fn required(&mut self, digest: &Digest, depth: usize) -> Result<Document, Error> {
-        let document = self.manifest(digest, depth).await?;
-        Ok(document.ok_or_else(|| RegistryError::ManifestUnknown(digest.to_string()))?)
-    }
-
-    /// Whether the target's retention removed this tag, or lacks the image that it is attached to.
-    /// An attachment is copied with its image.
-    async fn is_unwanted(&self, tag: &Tag, source: &Head, times: TagTimes) -> Result<bool, Error> {
-        let (copier, pair) = (self.copier, self.pair);
-        if self.is_withdrawn(&source.digest).await? {
-            return Ok(true);
-        }
-        if let Some(subject) = cosign_subject(tag.as_str()) {
-            // Signatures can be stored in another repository than their image.
-            return Ok(!self.target_has(&subject).await?
-                && self.at_source(&Reference::Digest(subject)).await?.is_some());
-        }
-        // `cosign copy` names each manifest after its digest, and tags the image as well.
-        // Reconciliation has already handled that other tag.
-        if pair.tags.is_some()
-            && referrers_subject(tag.as_str()).as_ref() == Some(&source.digest)
-            && source.state.as_ref().is_some_and(|it| it.is_needed)
-        {
-            return Ok(!self.target_has(&source.digest).await?);
-        }
-
-        copier
-            .target
-            .has_expired(&pair.target, tag, &source.digest, times.push)
-            .await
-    }
-
-    /// Updates the image of a tag that has not moved. Returns whether the tag must be written again,
-    /// because the source has a later push time.
-    async fn refresh(
-        &mut self,
-        tag: &Tag,
-        source: &Head,
-        target: &Head,
-        depth: usize,
-    ) -> Result<bool, Error> {
-        let (Some(ours), Some(theirs)) = (&source.state, &target.state) else {
-            if self.is_thorough || target.is_damaged() {
-                self.required(&source.digest, depth).await?;
-            }
-            return Ok(false);
+    /// The digest of `work` is that of the source's tag that lists the referrers, if there is one.
+    async fn only_attachments(&self, work: &Work) -> Result<(), Error> {
+        let (Some(Need::Subject(subject)), known) =
+            (&work.need, &self.copier.memory.fallback_indexes)
+        else {
+            return Ok(());
         };
-        let is_same = !ours.members.is_empty() && ours.members == theirs.members;
-        if is_same && !target.is_damaged() && !self.copier.checks_blobs {
-            self.visited.insert(source.digest.clone());
-        } else {
-            self.required(&source.digest, depth).await?;
-        }
-        // Otherwise the source's retention would remove what is pulled only here. Pulls travel only
-        // from a copy to its origin, so that two sites do not keep each other's images forever.
-        if let Some(rule) = self.copier.rule_that(Direction::Pull)
-            && rule.config.deletes
-            && !self.is_dry_run
-            && theirs.is_replica == Some(true)
-            && theirs.pulled > ours.pulled_until
-        {
-            rule.remote.report_pull(&self.pair.source, tag).await?;
-        }
-        Ok(theirs.stores_push_time && ours.push_time > theirs.push_time)
-    }
-
-    /// Returns whether `tag` lists referrers. Each site maintains its own such tags, so only the
-    /// referrers are copied.
-    async fn fallback_index(&mut self, tag: &Tag) -> Result<bool, Error> {
-        let Some(subject) = referrers_subject(tag.as_str()) else {
-            return Ok(false);
-        };
-        let source = self.at_source(&Reference::Tag(tag.clone())).await?;
-        let Some(source) = source.filter(|it| it.is_fallback_index(tag)) else {
-            return Ok(false);
-        };
-        let key = (self.pair.target.to_string(), source.digest);
-        let is_known = lock(&self.copier.memory.fallback_indexes)
-            .get(&key)
-            .is_some();
-        if !is_known && self.target_has(&subject).await? {
-            let mut walk = Walk::empty();
-            self.attach(&mut walk, &subject, 0).await?;
-            self.follow(walk).boxed().await?;
-            if !self.is_dry_run {
-                lock(&self.copier.memory.fallback_indexes).put(key, ());
+        let key = (self.pair.target.to_string(), work.digest.clone());
+        if lock(known).get(&key).is_none() {
+            self.attach(vec![subject.clone()], 0).await?;
+            if !self.copier.is_dry_run && *subject != work.digest {
+                lock(known).put(key, ());
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     async fn put(
-        &mut self,
+        &self,
         reference: &Reference,
         document: &Document,
         times: TagTimes,
     ) -> Result<(), Error> {
-        self.has_changes = true;
-        if self.is_dry_run {
+        lock(&self.findings).has_changes = true;
+        if self.copier.is_dry_run {
             return Ok(());
         }
-
-        self.copier
-            .target
+        let target = self.copier.target;
+        target
             .put_manifest(&self.pair.target, reference, document, Some(times))
             .await
     }

@@ -54,7 +54,8 @@ impl Mismatch {
 impl Route {
     /// Raises a condition for each pattern of a pull rule that has copies here, and no longer matches
     /// anything in the source's catalog. A catalog silently omits what the account may not read.
-    pub(super) async fn check_patterns(&self, catalog: &BTreeSet<String>) -> Result<(), Error> {
+    /// Returns whether there is no such pattern.
+    pub(super) async fn check_patterns(&self, catalog: &BTreeSet<String>) -> Result<bool, Error> {
         let (name, mut found) = (&self.config.name, Found::default());
         let wildcards = self.config.repositories.iter();
         for glob in wildcards.filter(|glob| glob.as_str().contains(['*', '?'])) {
@@ -70,8 +71,9 @@ impl Route {
                     "give the rule's account access again, or remove the pattern".to_owned();
             }
         }
+        let is_covered = found.0.is_empty();
         self.raise("patterns", found);
-        Ok(())
+        Ok(is_covered)
     }
 
     /// The conditions end by themselves if this node stops running the rule.

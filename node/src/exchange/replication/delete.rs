@@ -1,311 +1,269 @@
-//! Propagates deletions. An image goes as a unit, and nothing goes that the target has of its own
+//! Carries out deletions. An image goes as a unit, and nothing goes that the target has of its own
 //! or that a remaining image needs.
 
 mod attachments;
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
+use std::sync::Mutex;
 
 use futures::FutureExt;
 use roadstead_cluster::metadata::untagged_age_ms;
 use roadstead_cluster::{read, unix_ms};
-use roadstead_proto::digest_tag::cosign_tags;
-use roadstead_proto::{Digest, Reference, Tag};
+use roadstead_proto::{Digest, Reference};
+use tokio::sync::OnceCell;
 
 use super::Error;
+use super::compare::{Cause, Item, NO_RECORD};
 use super::copier::{Outcome, Pair};
+use super::execute::Repository;
+use super::limits::QUESTIONS_AT_ONCE;
+use super::listed::Listed;
 use super::pass::Pass;
 use super::route::Route;
 use crate::base::error::RegistryError;
+use crate::base::mutex::lock;
 use crate::base::remote_registry::history::Attachment;
 use crate::base::remote_registry::sites::Question;
 use crate::base::remote_registry::{Document, Head};
 
 const BLOCKED: &str = "it is blocked at the target; run `roadstead image delete` there";
-const NO_RECORD: &str = "the source lacks it, but has no record of deleting it";
+pub(super) const IMMUTABLE: &str = "the source has deleted it, but it is immutable at the target; lift \
+    that rule there until the deletion has arrived, or restore it from the source's trash";
 
-/// Why something may have to be deleted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cause {
-    /// It was deleted at the source.
-    Deleted,
-    /// `gc.untagged` removed it without knowing the target's pulls, or retention under a policy from an
-    /// export, which may be outdated. What was pushed to the target stays.
-    Expired,
-    /// A rule has deleted it at the source, or it is in the trash. Only an attachment follows.
-    Relayed,
-    /// A deleted tag or index pointed to it.
-    Part,
-    /// Its subject was deleted.
-    Referrer,
-}
-
-/// A tag or manifest to delete at the target, if the source no longer has it.
-#[derive(Debug, Clone)]
-pub(super) struct Item {
-    pub(super) reference: Reference,
-    pub(super) cause: Cause,
-}
-
-impl Item {
-    pub(super) fn tag(tag: Tag) -> Self {
-        Self {
-            reference: Reference::Tag(tag),
-            cause: Cause::Deleted,
-        }
-    }
-
-    pub(super) fn manifest(digest: Digest) -> Self {
-        Self::because(Cause::Deleted, digest)
-    }
-
-    pub(super) fn relayed(reference: Reference) -> Self {
-        let cause = Cause::Relayed;
-        Self { reference, cause }
-    }
-
-    fn because(cause: Cause, digest: Digest) -> Self {
-        Self {
-            reference: Reference::Digest(digest),
-            cause,
-        }
-    }
-}
-
-/// What the tags of a registry need, for one that cannot report it.
-#[derive(Default)]
-struct Tagged {
-    tags: HashMap<Tag, Digest>,
-    children: HashSet<Digest>,
-}
-
-/// The deletions in one repository.
-struct Deletions<'a> {
+/// Deletions in one repository that run concurrently.
+struct Wave<'a> {
+    pass: &'a Pass<'a>,
     rule: &'a Route,
     pair: &'a Pair,
-    is_dry_run: bool,
-    pending: VecDeque<Item>,
-    tagged: Option<Tagged>,
-    /// The attachments that were deleted, and the images that the target protects as their own.
-    suspects: Vec<Attachment>,
+    listed: &'a Listed,
+    /// What the tags of a target need, if it cannot report that.
+    tagged: OnceCell<HashSet<Digest>>,
+    /// What only the deleted items may have needed.
+    next: Mutex<Vec<Item>>,
+    results: Mutex<Vec<(usize, Item, Outcome)>>,
 }
 
 impl Pass<'_> {
-    /// Deletes the items, and then whatever only they needed.
-    pub(super) async fn delete(&mut self, pair: &Pair, mut items: Vec<Item>) -> Result<(), Error> {
-        items.sort_by_key(|item| matches!(item.reference, Reference::Digest(_)));
-        let mut deletions = Deletions {
-            rule: self.rule,
-            pair,
-            is_dry_run: self.is_dry_run,
-            pending: items.into(),
-            tagged: None,
-            suspects: Vec::new(),
-        };
-        let (mut kept, mut has_progressed) = (Vec::new(), false);
-        while let Some(item) = deletions.pending.pop_front() {
-            let result = loop {
-                self.rule.local.check_current()?;
-                let result = deletions.step(&item).boxed().await;
-                if !self.repeats(&result).await {
-                    break result;
-                }
+    /// Deletes the tags, the manifests, and then whatever only they needed.
+    pub(super) async fn delete(
+        &self,
+        repository: &Repository,
+        items: Vec<Item>,
+    ) -> Result<(), Error> {
+        let (tags, manifests) = items
+            .into_iter()
+            .partition(|it| matches!(it.name, Reference::Tag(_)));
+        let mut waves = VecDeque::<Vec<Item>>::from([tags, manifests]);
+        let (pair, mut kept, mut has_progressed) = (&repository.pair, Vec::new(), false);
+        while let Some(mut items) = waves.pop_front() {
+            let mut names = HashSet::new();
+            items.retain(|it| names.insert(it.name.clone()));
+            let wave = &Wave {
+                pass: self,
+                rule: self.rule,
+                pair,
+                listed: &repository.listed,
+                tagged: OnceCell::new(),
+                next: Mutex::default(),
+                results: Mutex::default(),
             };
-            has_progressed |= matches!(result, Ok(Outcome::Deleted));
-            match result {
-                Ok(Outcome::Kept(reason)) => kept.push((item, reason)),
-                // The parts of an image are not reported on their own.
-                Ok(_) if matches!(item.cause, Cause::Part | Cause::Referrer) => {}
-                result => self.note(pair.describe(&item.reference), result).await?,
+            let items = Vec::from_iter(items.into_iter().enumerate());
+            self.each(items, QUESTIONS_AT_ONCE, |pass, (index, item)| {
+                Box::pin(async move {
+                    match pass.repeating(|| wave.step(&item).boxed()).await {
+                        Ok(outcome) => lock(&wave.results).push((index, item, outcome)),
+                        failure => pass.conclude(pair, &item.name, failure).await?,
+                    }
+                    Ok(())
+                })
+            })
+            .await?;
+            let mut results = std::mem::take(&mut *lock(&wave.results));
+            results.sort_by_key(|it| it.0);
+            for (_, item, outcome) in results {
+                has_progressed |= matches!(outcome, Outcome::Deleted) && !self.is_dry_run();
+                match outcome {
+                    Outcome::Kept(reason) => kept.push((item, reason)),
+                    // The parts of an image are not reported on their own.
+                    _ if matches!(item.cause, Cause::Part | Cause::Referrer) => {}
+                    outcome => self.note(pair.describe(&item.name), Ok(outcome)).await?,
+                }
             }
+            let next = std::mem::take(&mut *lock(&wave.next));
+            waves.extend(Some(next).filter(|it| !it.is_empty()));
             // What was needed may no longer be.
-            if deletions.pending.is_empty() && std::mem::take(&mut has_progressed) {
-                deletions
-                    .pending
-                    .extend(kept.drain(..).map(|(item, _)| item));
+            if waves.is_empty() && std::mem::take(&mut has_progressed) {
+                waves.push_back(kept.drain(..).map(|(item, _)| item).collect());
             }
         }
         for (item, reason) in kept {
-            // A pull rule would report the same images in every reconciliation.
-            if !reason.is_empty() || item.cause == Cause::Deleted && self.rule.is_push() {
-                let name = pair.describe(&item.reference);
-                self.note(name, Ok(Outcome::Kept(reason))).await?;
+            let is_reported =
+                !reason.is_empty() || item.cause == Cause::Requested && self.rule.is_push();
+            match item.cause {
+                _ if is_reported => {
+                    self.conclude(pair, &item.name, Ok(Outcome::Kept(reason)))
+                        .await?
+                }
+                Cause::Part | Cause::Referrer => {}
+                _ => self.revisit(pair, &item.name),
             }
-        }
-        for attachment in deletions.suspects {
-            self.suspect(pair, attachment);
         }
         Ok(())
     }
 }
 
-impl Deletions<'_> {
-    async fn step(&mut self, item: &Item) -> Result<Outcome, Error> {
-        let _turn = self.rule.turn.lock().await;
-        if let Some(attachment) = self.as_attachment(item).await? {
+impl Wave<'_> {
+    async fn step(&self, item: &Item) -> Result<Outcome, Error> {
+        let _turn = self
+            .rule
+            .memory
+            .names
+            .take(self.pair.describe(&item.name))
+            .await;
+        if let (Cause::Attachment, Some(subject)) = (item.cause, item.digest.clone()) {
+            let attachment = Attachment {
+                reference: item.name.clone(),
+                subject,
+            };
             // If the target refuses, the rule fails until an administrator removes the signature.
             let outcome = self.attachment(&attachment).boxed().await?;
-            let is_deleted = matches!(outcome, Outcome::Deleted) || item.cause == Cause::Relayed;
-            self.suspects.extend(is_deleted.then_some(attachment));
+            self.pass.suspect(self.pair, attachment);
+            self.pass.revisit(self.pair, &item.name);
             return Ok(outcome);
         }
         match self.image(item).await {
-            // An immutable tag is kept on purpose, and would fail in every reconciliation.
+            // The image has come into use, or has been pushed again.
             Err(Error::Local(RegistryError::Denied(_))) => Ok(Outcome::Kept("")),
             result => result,
         }
     }
 
-    async fn image(&mut self, Item { reference, cause }: &Item) -> Result<Outcome, Error> {
-        let (rule, pair) = (self.rule, self.pair);
-        let is_selected = !matches!(reference, Reference::Tag(tag) if !rule.config.selects(tag));
+    async fn image(&self, item: &Item) -> Result<Outcome, Error> {
+        let (rule, pair, name) = (self.rule, self.pair, &item.name);
         // Ask this site first, because requests to the other one may be rate limited.
-        if !is_selected
-            || *cause == Cause::Relayed
-            || rule.is_push() && !self.source_lacks(reference, None).await?
-        {
+        if rule.is_push() && rule.source().resolve(&pair.source, name).await?.is_some() {
             return Ok(Outcome::Unchanged);
         }
-        let head = match rule.target().resolve(&pair.target, reference).await {
-            Err(Error::Remote(error))
-                if error.is_forbidden() && self.is_blocked(reference).await? =>
-            {
+        let head = match rule.target().resolve(&pair.target, name).await {
+            Err(Error::Remote(error)) if error.is_forbidden() && self.is_blocked(item).await? => {
                 return Ok(Outcome::Kept(BLOCKED));
             }
             head => head?,
         };
-        self.queue_former_images(reference, head.as_ref())?;
-        let Some(head) = head else {
+        let Some(head) = head.filter(|head| item.digest.iter().all(|it| *it == head.digest)) else {
             return Ok(Outcome::Unchanged);
         };
-        let is_own = if rule.is_push() {
-            let is_replica = head.state.as_ref().and_then(|it| it.is_replica);
-            matches!(cause, Cause::Referrer | Cause::Expired) && is_replica == Some(false)
-        } else if !head.is_replica() || rule.is_imported(&pair.target, &head.digest)? {
-            true
-        } else if *cause == Cause::Referrer {
+        let state = head.state.as_deref().cloned().unwrap_or_default();
+        let time = self
+            .listed
+            .target
+            .entries
+            .get(name)
+            .map_or(state.stored.filter(|_| !head.is_replica()), |it| it.time);
+        let is_own = match item.cause {
+            _ if item.forwarded.dated_unix_ms > 0 && time > Some(item.forwarded.dated_unix_ms) => {
+                true
+            }
+            Cause::Referrer | Cause::Expired if rule.is_push() => state.is_replica == Some(false),
+            _ if rule.is_push() => false,
+            _ if !head.is_replica() || rule.is_imported(&pair.target, &head.digest)? => true,
             // The referrers of a deleted image go with it, wherever they came from.
-            rule.source()
-                .resolve(&pair.source, reference)
-                .await?
-                .is_some()
-        } else if !rule.is_from_source(&pair.target, reference, &head)? {
-            true
-        } else if !self.source_lacks(reference, head.tag_time).await? {
-            let is_listed_as_absent = matches!(reference, Reference::Tag(_));
-            return Ok(match is_listed_as_absent {
-                true => Outcome::Kept(NO_RECORD),
-                false => Outcome::Unchanged,
-            });
-        } else {
-            false
+            Cause::Referrer => rule.source().resolve(&pair.source, name).await?.is_some(),
+            _ if !rule.is_from_source(&pair.target, name, &head)? => true,
+            Cause::Absent
+                if !rule
+                    .source()
+                    .lacks(&pair.source, name, head.tag_time)
+                    .await? =>
+            {
+                return Ok(Outcome::Kept(NO_RECORD));
+            }
+            Cause::Absent => false,
+            _ => !self.source_has_deleted(name).await?,
         };
-        match reference {
-            _ if is_own => Ok(Outcome::Unchanged),
-            _ if head.state.as_ref().is_some_and(|it| it.is_protected) => {
-                self.suspects
-                    .push(Attachment::referrer(&head.digest, &head.digest));
-                Ok(Outcome::Kept(""))
-            }
-            Reference::Tag(tag) => self.tag(tag, head).await,
-            Reference::Digest(_) => self.manifest(*cause, head).await,
+        if is_own {
+            Ok(Outcome::Unchanged)
+        } else if state.is_protected {
+            self.pass
+                .suspect(pair, Attachment::referrer(&head.digest, &head.digest));
+            Ok(Outcome::Kept(""))
+        } else if state.is_immutable && item.cause == Cause::Requested {
+            let (reference, subject) = (name.clone(), head.digest);
+            self.pass.suspect(pair, Attachment { reference, subject });
+            Ok(Outcome::Kept(IMMUTABLE))
+        } else if state.is_immutable {
+            Ok(Outcome::Kept(""))
+        } else {
+            self.remove(item, head).await
         }
     }
 
-    /// Whether the target has blocked a manifest, or one that the source has had under a tag.
-    async fn is_blocked(&self, reference: &Reference) -> Result<bool, Error> {
-        let (rule, pair) = (self.rule, self.pair);
-        for digest in match reference {
-            Reference::Tag(tag) => rule.history(&pair.source, tag)?.digests,
-            Reference::Digest(digest) => vec![digest.clone()],
-        } {
-            if rule
-                .target()
-                .confirms(Question::Blocked, &pair.target, &digest)
-                .await?
-            {
-                return Ok(true);
+    /// Whether the source of a pull rule has deleted a name, and still lacks it.
+    async fn source_has_deleted(&self, name: &Reference) -> Result<bool, Error> {
+        let (source, repository) = (self.rule.source(), &self.pair.source);
+        Ok(match &self.listed.source {
+            listing if listing.is_complete() => {
+                listing.deletions.contains_key(name)
+                    && source.resolve(repository, name).await?.is_none()
             }
-        }
-        Ok(false)
+            _ => source.lacks(repository, name, None).await?,
+        })
     }
 
-    /// Queues the images that a tag of a deleted repository has had, because they may have no events
-    /// of their own. The one that has the tag at the target goes only with that tag.
-    fn queue_former_images(&mut self, tag: &Reference, target: Option<&Head>) -> Result<(), Error> {
-        let (rule, source) = (self.rule, &self.pair.source);
-        if let (Reference::Tag(tag), true, false) = (tag, rule.is_push(), self.is_dry_run)
-            && rule
-                .local
-                .read(|view| read::repository(view, source.as_str()))?
-                .is_none()
-        {
-            for digest in self.rule.history(source, tag)?.digests {
-                if target.is_none_or(|head| head.digest != digest) {
-                    self.pending.push_back(Item::because(Cause::Part, digest));
-                }
+    async fn is_blocked(&self, item: &Item) -> Result<bool, Error> {
+        match (&item.digest, &item.name) {
+            (Some(digest), _) | (_, Reference::Digest(digest)) => {
+                self.rule
+                    .target()
+                    .confirms(Question::Blocked, &self.pair.target, digest)
+                    .await
             }
+            _ => Ok(false),
         }
-        Ok(())
     }
 
-    async fn source_lacks(
-        &self,
-        reference: &Reference,
-        copy_unix_ms: Option<u64>,
-    ) -> Result<bool, Error> {
-        let source = self.rule.source();
-        source
-            .lacks(&self.pair.source, reference, copy_unix_ms)
-            .await
+    /// Queues a manifest that may have to follow a deleted item.
+    fn follow(&self, item: &Item, cause: Cause, digest: &Digest) {
+        let (name, mut forwarded) = (Reference::Digest(digest.clone()), item.forwarded.clone());
+        let own = self
+            .listed
+            .source
+            .deletions
+            .get(&name)
+            .map_or(0, |it| it.time);
+        forwarded.dated_unix_ms = match forwarded.dated_unix_ms {
+            time if time > 0 && cause == Cause::Part => time.max(own),
+            _ => 0,
+        };
+        lock(&self.next).push(Item {
+            name,
+            cause,
+            digest: None,
+            forwarded,
+        });
     }
 
-    async fn tag(&mut self, tag: &Tag, head: Head) -> Result<Outcome, Error> {
-        let (rule, pair) = (self.rule, self.pair);
-        if head.is_fallback_index(tag) {
-            return Ok(Outcome::Unchanged);
-        }
-        if rule.is_push() {
-            let history = rule.history(&pair.source, tag)?;
-            let Some(deleted_at) = history.changed_at_unix_ms else {
-                return Ok(Outcome::Unchanged);
-            };
-            // If the tag has returned meanwhile, the history includes its present value.
-            if !self
-                .source_lacks(&Reference::Tag(tag.clone()), None)
-                .await?
-            {
-                return Ok(Outcome::Unchanged);
-            }
-            let is_ours = history.digests.contains(&head.digest);
-            if !rule.config.forces && (head.tag_time > Some(deleted_at) || !is_ours) {
-                return Ok(Outcome::Kept(""));
-            }
-        }
-        self.remove_tag(tag, head).await
-    }
-
-    async fn remove_tag(&mut self, tag: &Tag, head: Head) -> Result<Outcome, Error> {
-        if !self.is_dry_run {
-            self.rule
-                .target()
-                .delete_tag(&self.pair.target, tag)
-                .await?;
-            match &mut self.tagged {
-                Some(tagged) if head.is_image => drop(tagged.tags.remove(tag)),
-                tagged => *tagged = None,
-            }
-            self.pending
-                .push_back(Item::because(Cause::Part, head.digest));
-        }
-        Ok(Outcome::Deleted)
-    }
-
-    async fn manifest(&mut self, cause: Cause, head: Head) -> Result<Outcome, Error> {
+    async fn remove(&self, item: &Item, head: Head) -> Result<Outcome, Error> {
         let (target, name, digest) = (self.rule.target(), &self.pair.target, &head.digest);
+        if let Reference::Tag(_) = item.name {
+            if !self.pass.is_dry_run() {
+                target.delete(name, &item.name, &item.forwarded).await?;
+                self.follow(item, Cause::Part, digest);
+            }
+            return Ok(Outcome::Deleted);
+        }
         let is_needed = match &head.state {
-            Some(state) if cause == Cause::Expired && self.is_recent(state.pulled_until)? => true,
+            Some(state)
+                if item.cause == Cause::Expired && self.is_recent(state.pulled_until)? =>
+            {
+                true
+            }
             Some(state) => state.is_needed,
-            None => self.is_tagged(digest).await?,
+            None => self
+                .tagged
+                .get_or_try_init(|| self.read_tags())
+                .await?
+                .contains(digest),
         };
         if is_needed {
             return Ok(Outcome::Kept(""));
@@ -316,26 +274,14 @@ impl Deletions<'_> {
             Err(Error::Remote(error)) if error.is_forbidden() && head.state.is_some() => None,
             document => document?,
         };
-        if self.is_dry_run {
-            return Ok(Outcome::Deleted);
-        }
-        let referrers = target.referrers(name, digest).await?;
-        target.delete_manifest(name, digest).await?;
-        let part = |child: &Digest| Item::because(Cause::Part, child.clone());
-        self.pending
-            .extend(document.iter().flat_map(Document::children).map(part));
-        self.pending.extend(
-            referrers
-                .into_iter()
-                .map(|it| Item::because(Cause::Referrer, it)),
-        );
-        // A pull rule has already compared all tags.
-        if self.rule.is_push() {
-            for tag in cosign_tags(digest.as_str()) {
-                let history = self.rule.history(&self.pair.source, &tag)?;
-                if history.changed_at_unix_ms.is_some() {
-                    self.pending.push_back(Item::tag(tag));
-                }
+        if !self.pass.is_dry_run() {
+            let referrers = target.referrers(name, digest).await?;
+            target.delete(name, &item.name, &item.forwarded).await?;
+            for child in document.iter().flat_map(Document::children) {
+                self.follow(item, Cause::Part, child);
+            }
+            for referrer in &referrers {
+                self.follow(item, Cause::Referrer, referrer);
             }
         }
         Ok(Outcome::Deleted)
@@ -348,32 +294,21 @@ impl Deletions<'_> {
         Ok(age_ms.is_some_and(|age_ms| unix_ms().saturating_sub(pulled_unix_ms) < age_ms))
     }
 
-    /// Whether a manifest has a tag at the target, or is part of an index that has one.
-    async fn is_tagged(&mut self, digest: &Digest) -> Result<bool, Error> {
-        let tagged = match self.tagged.take() {
-            Some(tagged) => tagged,
-            None => self.read_tags().await?,
-        };
-        let tagged = self.tagged.insert(tagged);
-        Ok(tagged.children.contains(digest) || tagged.tags.values().any(|it| it == digest))
-    }
-
-    async fn read_tags(&self) -> Result<Tagged, Error> {
+    /// Returns the manifests that have a tag at the target, or are part of an index that has one.
+    async fn read_tags(&self) -> Result<HashSet<Digest>, Error> {
         let (target, name) = (self.rule.target(), &self.pair.target);
-        let (mut tagged, mut unread) = (Tagged::default(), Vec::new());
+        let (mut tagged, mut unread) = (HashSet::new(), Vec::new());
         for tag in target.tags(name).await? {
             let head = target.resolve(name, &Reference::Tag(tag.clone())).await?;
             if let Some(head) = head.filter(|head| !head.is_fallback_index(&tag)) {
                 unread.extend((!head.is_image).then(|| head.digest.clone()));
-                tagged.tags.insert(tag, head.digest);
+                tagged.insert(head.digest);
             }
         }
         while let Some(digest) = unread.pop() {
-            let Some(document) = target.manifest(name, &digest).await? else {
-                continue;
-            };
-            let is_new = |&child: &&Digest| tagged.children.insert(child.clone());
-            unread.extend(document.children().filter(is_new).cloned());
+            let document = target.manifest(name, &digest).await?;
+            let children = document.iter().flat_map(Document::children);
+            unread.extend(children.filter(|&it| tagged.insert(it.clone())).cloned());
         }
         Ok(tagged)
     }

@@ -6,7 +6,7 @@ use roadstead_proto::Reference;
 use roadstead_proto::rpc::replication::Change;
 
 use super::Error;
-use super::copier::{Copier, Outcome, Pair};
+use super::copier::{Outcome, Pair};
 use super::copy::ImageCopy;
 use super::limits::DIFFERENCES_MAX;
 use super::pass::Pass;
@@ -14,6 +14,7 @@ use crate::base::conditions::catalog::REPLICATION_FAILING;
 use crate::base::conditions::{CLUSTER, Found};
 use crate::base::image::attachments::Action;
 use crate::base::mutex::lock;
+use crate::base::remote_registry::Head;
 use crate::base::remote_registry::history::{Attachment, Standing};
 use crate::base::remote_registry::sites::Question;
 
@@ -21,7 +22,8 @@ pub(super) const LEFT_OUT: &str = "a signature or other attachment was deleted a
                         copied; to undo that, run `roadstead trash restore` there, attach it there, \
                         or set `force: true` in the rule";
 
-/// An attachment that was left out or deleted, or an image that the target has kept, as its own referrer.
+/// An attachment that was left out or deleted. An image that the target has kept is its own referrer, and
+/// an immutable tag is attached to its image.
 #[derive(Clone)]
 pub(super) struct Difference {
     pair: Pair,
@@ -35,31 +37,37 @@ pub(super) type Differences = BTreeMap<String, Difference>;
 
 impl Pass<'_> {
     /// Notes a possible difference. Returns `false` if this pass has already found it.
-    pub(super) fn suspect(&mut self, pair: &Pair, attachment: Attachment) -> bool {
+    pub(super) fn suspect(&self, pair: &Pair, attachment: Attachment) -> bool {
         let name = pair.describe(&attachment.reference);
         let difference = Difference {
             pair: Pair::new(pair.source.clone(), pair.target.clone()),
             attachment,
             condition: None,
         };
-        self.differences.insert(name, difference).is_none()
+        lock(&self.tally)
+            .differences
+            .insert(name, difference)
+            .is_none()
     }
 
     pub(super) async fn note_left_out(
-        &mut self,
+        &self,
         pair: &Pair,
         attachment: Attachment,
     ) -> Result<(), Error> {
-        let name = pair.describe(&attachment.reference);
+        let name = attachment.reference.clone();
         match self.suspect(pair, attachment) {
-            true => self.note(name, Ok(Outcome::Kept(LEFT_OUT))).await,
+            true => {
+                self.conclude(pair, &name, Ok(Outcome::Kept(LEFT_OUT)))
+                    .await
+            }
             false => Ok(()),
         }
     }
 
     /// Checks what this pass has found, and after a reconciliation what earlier ones have found.
-    pub(super) async fn settle_differences(&mut self, rechecks_all: bool) -> Result<(), Error> {
-        let mut suspects = std::mem::take(&mut self.differences);
+    pub(super) async fn settle_differences(&self, rechecks_all: bool) -> Result<(), Error> {
+        let mut suspects = std::mem::take(&mut lock(&self.tally).differences);
         if rechecks_all {
             suspects.extend(lock(&self.rule.differences).clone());
         } else if suspects.is_empty() {
@@ -79,11 +87,11 @@ impl Pass<'_> {
                     error: format!("{cause}; {remedy}"),
                     ..Change::default()
                 };
-                self.report("warn", change).await;
+                self.report("warn", change);
             }
             let mut known = lock(&self.rule.differences);
             match difference.condition {
-                _ if self.is_dry_run => {}
+                _ if self.is_dry_run() => {}
                 None => drop(known.remove(&name)),
                 Some(_) if known.len() < DIFFERENCES_MAX => drop(known.insert(name, difference)),
                 Some(_) => {}
@@ -108,11 +116,40 @@ impl Pass<'_> {
         Ok(())
     }
 
+    async fn explain_refusal(
+        &self,
+        pair: &Pair,
+        tag: &Attachment,
+    ) -> Result<Option<(String, String)>, Error> {
+        let (rule, name) = (self.rule, &tag.reference);
+        let is_kept =
+            |it: Head| it.digest == tag.subject && it.state.is_some_and(|it| it.is_immutable);
+        let remains = rule
+            .target()
+            .resolve(&pair.target, name)
+            .await?
+            .is_some_and(is_kept)
+            && rule.source().resolve(&pair.source, name).await?.is_none();
+        Ok(remains.then(|| {
+            (
+                format!(
+                    "the target of replication rule `{}` keeps {}, which was deleted at the source, because it is immutable",
+                    rule.config.name,
+                    pair.describe(name)
+                ),
+                "lift the immutability rule at the target until the deletion has arrived, or restore the tag from the source's trash".to_owned(),
+            )
+        }))
+    }
+
     async fn explain(&self, difference: &Difference) -> Result<Option<(String, String)>, Error> {
         let Difference {
             pair, attachment, ..
         } = difference;
         let (rule, subject) = (self.rule, &attachment.subject);
+        if matches!(&attachment.reference, Reference::Tag(tag) if Attachment::tag(tag).is_none()) {
+            return self.explain_refusal(pair, attachment).await;
+        }
         let is_image = attachment.reference == Reference::Digest(subject.clone());
         let target = |question| rule.target().confirms(question, &pair.target, subject);
         let question = if is_image {
@@ -126,10 +163,7 @@ impl Pass<'_> {
         let (name, image) = (&rule.config.name, format!("{}@{subject}", pair.target));
         let block = format!("run `roadstead image block {image} --reason TEXT` at the target");
         if is_image {
-            let source = rule
-                .source()
-                .history(&pair.source, attachment, None)
-                .await?;
+            let source = rule.source().history(&pair.source, attachment).await?;
             let is_deleted = source.is_dropped_by_client && source.image != Standing::Kept;
             return Ok((is_deleted && rule.target_has(pair, subject).await?).then(|| {
                 (
@@ -138,8 +172,7 @@ impl Pass<'_> {
                 )
             }));
         }
-        let copier = Copier::of_rule(rule, true);
-        let comparison = ImageCopy::new(&copier, pair, true)
+        let comparison = ImageCopy::new(&self.copier, pair)
             .compare_now(attachment)
             .await?;
         let (state, site) = if comparison.plan.has(Action::LeaveOut) {

@@ -1,21 +1,26 @@
-//! Pushes the changes in a batch of events.
+//! Compares the names that have just changed at the source, without waiting for a reconciliation.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use roadstead_cluster::resources::export;
-use roadstead_cluster::retention;
-use roadstead_proto::rpc::state::Event;
+use futures::FutureExt;
+use roadstead_cluster::changes::{self, Names};
+use roadstead_cluster::events;
 use roadstead_proto::rpc::state::event::Kind;
-use roadstead_proto::{Digest, Reference};
+use roadstead_proto::rpc::state::{Cursor, Event};
+use tokio::time::Instant;
 
-use super::copier::Pair;
-use super::copy::Request;
-use super::delete::{Cause, Item};
-use super::pass::Pass;
+use super::cursor_name;
+use super::limits::{BATCH_EVENTS, CHANGES_INTERVAL, EVENT_ATTEMPTS, POLL_INTERVAL, SKIP_INTERVAL};
+use super::pass::{Pass, Tally};
 use super::rule::Rule;
-use super::{Error, cursor_name, inventory, is_rule};
+use crate::base::error::Source;
 use crate::base::live_settings::Version;
-use crate::exchange::event_feed::Consumer;
+use crate::base::mutex::lock;
+use crate::base::runtime::leader::LeaderWorker;
+use crate::exchange::event_feed::{Consumer, Feed, Subscription};
 
 impl Consumer for Rule {
     fn cursor_name(&self) -> String {
@@ -37,107 +42,147 @@ impl Consumer for Rule {
     }
 }
 
-/// The repository, and the tag or else the digest.
-fn subject(event: &Event) -> (&str, &str) {
-    let name = if event.tag.is_empty() {
-        &event.digest
-    } else {
-        &event.tag
-    };
-    (&event.repository, name)
+/// Follows the event log, or the changes at a pull rule's source. It retries a batch during an outage,
+/// and leaves to reconciliation what the target rejects or what keeps failing on its own.
+pub(super) struct Follower {
+    rule: Arc<Rule>,
+    subscription: Subscription,
+    /// The failed attempts at each image, and the rule's transferred bytes after the first.
+    failures: HashMap<String, (u32, u64)>,
+    /// The position at a pull rule's source.
+    position: Option<String>,
+    /// When a rule that does not follow events last moved its cursor.
+    skipped: Option<Instant>,
 }
 
-impl Pass<'_> {
-    pub(super) async fn follow(&mut self, events: &[Event]) -> Result<(), Error> {
-        let mut pushed = BTreeMap::<_, Vec<Digest>>::new();
-        for event in events.iter().filter(|it| it.kind() == Kind::ManifestPush) {
-            let digests = pushed.entry(subject(event)).or_default();
-            digests.extend(event.digest.parse::<Digest>());
+impl Follower {
+    pub(super) fn new(rule: Arc<Rule>, feed: &Feed) -> Self {
+        Self {
+            subscription: feed.subscribe(Arc::<Rule>::clone(&rule)),
+            rule,
+            failures: HashMap::new(),
+            position: None,
+            skipped: None,
         }
-        let export = self.rule.local.read(|view| export::last_applied(view))?;
-        let has_copied_policy = !export.origin.is_empty();
-        let mut deleted = BTreeMap::<&str, (Vec<Item>, Vec<Digest>)>::new();
-        for event in events {
-            let (repository, name) = subject(event);
-            let (Ok(Some(pair)), Ok(reference)) =
-                (self.rule.pair(repository), name.parse::<Reference>())
-            else {
-                // Reconciliation reports names that cannot be mapped.
-                continue;
-            };
-            // Sent back to its origin, a deletion could remove a tag that was pushed again.
-            let is_replicated = event
-                .caller
-                .as_ref()
-                .is_some_and(|it| is_rule(&it.user_agent));
-            match event.kind() {
-                Kind::ManifestPush => {
-                    if let Some(earlier) = &pushed.remove(&(repository, name)) {
-                        let request = Request {
-                            earlier,
-                            ..Request::new(&reference)
-                        };
-                        self.copy(&pair, request).await?;
+    }
+
+    /// Counts an attempt, and returns whether the batch must be repeated. While no transfer
+    /// succeeds, the target's storage may be down, and skipped events would be lost.
+    fn must_retry(&mut self, failed: Vec<String>) -> bool {
+        let bytes = self.rule.route.counters.bytes.get();
+        let earlier = std::mem::take(&mut self.failures);
+        for image in failed {
+            let (attempts, before) = earlier.get(&image).copied().unwrap_or((0, bytes));
+            self.failures
+                .insert(image, (attempts.saturating_add(1), before));
+        }
+        self.failures.iter().any(|(image, (attempts, before))| {
+            image.is_empty() || *attempts < EVENT_ATTEMPTS || *before == bytes
+        })
+    }
+
+    async fn compare(&self, names: Names) -> Result<Tally, Source> {
+        let pass = Pass::run(&self.rule.route, (false, None), |pass| {
+            async move { pass.follow(names).await }.boxed()
+        });
+        self.rule.patiently_leading(pass.boxed(), false).await
+    }
+
+    /// Fails if the batch must be repeated. The cursor then stays at `start`.
+    async fn conclude(&mut self, tally: Tally, cursor: &Cursor, start: u64) -> Result<(), Source> {
+        let (must_retry, rule) = (self.must_retry(tally.retryable), &self.rule);
+        match tally.error {
+            Some(error) if must_retry => {
+                if error != cursor.error {
+                    rule.report_failure(&tally.failed, &error).await?;
+                    rule.advance(start, error.clone()).await?;
+                }
+                return Err(error.into());
+            }
+            Some(error) => rule.record_failure(&tally.failed, error).await?,
+            None => {}
+        }
+        self.failures.clear();
+        Ok(())
+    }
+
+    /// Asks the source of a pull rule for its changes, once a reconciliation has found that it has them.
+    async fn poll(&mut self, cursor: &Cursor) -> Result<(), Source> {
+        let rule = &Arc::clone(&self.rule);
+        let since = self
+            .position
+            .clone()
+            .or_else(|| lock(&rule.route.progress).began_at.clone());
+        if since.is_none() || rule.config.is_manual || rule.obstacle().await?.is_some() {
+            return Ok(());
+        }
+        let (mut tally, mut position) = (Tally::default(), None);
+        match rule.route.remote.changes(since.as_deref()).await {
+            Ok(changes) => {
+                match changes.names {
+                    Some(names) if names.is_empty() => {}
+                    Some(names) => tally = self.compare(names).await?,
+                    None if changes.position.is_none() => {
+                        lock(&rule.route.progress).began_at = None
                     }
+                    None => rule.needs_repair.store(true, Ordering::Relaxed),
                 }
-                Kind::TagDelete | Kind::ManifestDelete if self.rule.config.deletes => {
-                    let cause = match event.caller {
-                        Some(_) if is_replicated => Cause::Relayed,
-                        Some(_) if has_copied_policy && retention::caused(event) => Cause::Expired,
-                        Some(_) => Cause::Deleted,
-                        None => Cause::Expired,
-                    };
-                    let (items, images) = deleted.entry(repository).or_default();
-                    items.push(Item { reference, cause });
-                    images.extend(
-                        [&event.digest, &event.previous_digest]
-                            .into_iter()
-                            .flat_map(|it| it.parse()),
-                    );
-                }
-                _ => {}
+                position = changes.position;
+            }
+            Err(error) => {
+                (tally.error, tally.retryable) = (Some(error.to_string()), vec![String::new()]);
             }
         }
-        // Last, because the events for a manifest's tags follow its own.
-        for (repository, (items, images)) in deleted {
-            if let Some(pair) = self.rule.pair(repository)? {
-                self.delete(&pair, items).await?;
-                self.revisit_attachments(&pair, images).await?;
-            }
-        }
-        self.settle_differences(false).await
-    }
-
-    /// Compares the attachments that were deleted before these images, or before their platforms.
-    async fn revisit_attachments(
-        &mut self,
-        pair: &Pair,
-        mut images: Vec<Digest>,
-    ) -> Result<(), Error> {
-        let mut subjects = HashSet::new();
-        while let Some(digest) = images.pop() {
-            let document = self.rule.stored(pair, &digest)?;
-            if subjects.insert(digest) {
-                images.extend(document.iter().flat_map(|it| it.children()).cloned());
-            }
-        }
-        let found = inventory::deleted_attachments(self.rule, pair, |it| subjects.contains(it));
-        let items = found
-            .await?
-            .into_iter()
-            .map(|it| Item::relayed(it.reference));
-        self.delete(pair, items.collect()).await
+        self.conclude(tally, cursor, cursor.position).await?;
+        self.position = position;
+        Ok(())
     }
 }
 
-/// Shortens a full batch, so that it does not end between a deleted manifest and its tags.
-pub(super) fn keep_deletions_whole(events: &mut Vec<Event>) {
-    let last = events
-        .iter()
-        .rposition(|event| event.kind() != Kind::TagDelete);
-    if let Some(index) =
-        last.filter(|index| *index > 0 && events[*index].kind() == Kind::ManifestDelete)
-    {
-        events.truncate(index);
+impl LeaderWorker for Follower {
+    const NAME: &'static str = "replication events";
+    const HAS_OWN_CONDITION: bool = true;
+    const RETRY_MAX: Duration = Duration::from_secs(30);
+
+    async fn step(&mut self) -> Result<Duration, Source> {
+        let rule = &Arc::clone(&self.rule);
+        let (metadata, name) = (rule.local.metadata(), cursor_name(&rule.config.name));
+        let (cursor, last) = metadata
+            .read_local(|view| Ok((events::cursor(view, &name)?, events::bounds(view)?.last)))?;
+        if rule.check_current().is_err() {
+            return Ok(POLL_INTERVAL);
+        } else if !rule.follows_events() {
+            let cursor = cursor.unwrap_or_default();
+            self.poll(&cursor).await?;
+            let is_due = cursor.position < last
+                && self.skipped.is_none_or(|at| at.elapsed() >= SKIP_INTERVAL);
+            if is_due || !cursor.error.is_empty() {
+                rule.advance(last, String::new()).await?;
+                self.skipped = Some(Instant::now());
+            }
+            return Ok(if rule.config.is_manual {
+                SKIP_INTERVAL
+            } else {
+                CHANGES_INTERVAL
+            });
+        }
+        rule.record_forwarding(None).await?;
+        if !self.subscription.has_work().await? {
+            return Ok(Duration::ZERO);
+        } else if rule.obstacle().await?.is_some() {
+            return Ok(POLL_INTERVAL);
+        }
+        let cursor = rule.cursor().await?;
+        let start = self.subscription.position(&cursor);
+        let batch = metadata.read_local(|view| events::after(view, start, BATCH_EVENTS))?;
+        let mut names = changes::names(&batch);
+        names.retain(|name, _| rule.config.target_of(name).is_some());
+        if !names.is_empty() {
+            let tally = self.compare(names).await?;
+            self.conclude(tally, &cursor, start).await?;
+        }
+        let position = batch.last().map_or(start, |event| event.sequence);
+        rule.advance(position, String::new()).await?;
+        Ok(Duration::ZERO)
     }
 }

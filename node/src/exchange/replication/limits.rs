@@ -3,8 +3,34 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-/// Concurrent blob transfers.
-pub(super) const TRANSFERS_MAX: usize = 4;
+/// Repositories whose listings a pass holds.
+pub(super) const REPOSITORIES_AT_ONCE: usize = 16;
+
+/// Images and blobs that a pass transfers concurrently.
+pub(super) const IMAGES_AT_ONCE: usize = 128;
+pub(super) const SMALL_BLOBS_AT_ONCE: usize = 128;
+pub(super) const LARGE_BLOBS_AT_ONCE: usize = 16;
+
+/// The divisor of those three limits if the remote has no listings.
+pub(super) const SLOWER_FOR_OTHERS: usize = 4;
+
+/// The largest blob that is held in memory, and sent to Roadstead in one request.
+pub(super) const SMALL_BLOB_BYTES: u64 = 256 << 10;
+
+/// Children, attachments or blobs of one manifest that are copied concurrently.
+pub(super) const PARTS_AT_ONCE: usize = 32;
+
+/// Tags of one repository that are resolved, examined or deleted concurrently.
+pub(super) const QUESTIONS_AT_ONCE: usize = 16;
+
+/// Names in one repository beyond which it is compared as a whole.
+pub(super) const FOCUS_MAX: usize = 1_024;
+
+/// One in this many reconciliations compares everything, whatever the sites say has changed.
+pub(super) const WHOLE_ROUNDS: usize = 10;
+
+/// How often a pull rule asks a Roadstead source what has changed.
+pub(super) const CHANGES_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Blobs whose repository at the target is remembered for mounts.
 pub(super) const LOCATIONS_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("not zero");
@@ -16,7 +42,7 @@ pub(super) const PACED_BYTES: usize = 64 << 10;
 pub(super) const PAGE_ROWS: usize = 1_000;
 
 /// Events between updates of the cursor.
-pub(super) const BATCH_EVENTS: usize = 256;
+pub(super) const BATCH_EVENTS: usize = 1_024;
 
 /// Attempts at one event before reconciliation takes over, if other transfers succeed.
 pub(super) const EVENT_ATTEMPTS: u32 = 5;
@@ -33,7 +59,7 @@ pub(super) const SKIP_INTERVAL: Duration = Duration::from_secs(600);
 /// Delay before a failed reconciliation is repeated. It doubles up to the rule's interval.
 pub(super) const RETRY_MIN: Duration = Duration::from_secs(2);
 
-/// Changes of a tag that are searched for the digests that it has had.
+/// Former values of cosign's tag that are searched for a deleted signature.
 pub(super) const HISTORY_MAX: usize = 256;
 
 /// Each reconciliation asks another product for the referrers of one in this many unchanged tags.

@@ -2,23 +2,26 @@
 
 use std::collections::BTreeSet;
 use std::slice;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use roadstead_cluster::{Metadata, RequestContext, image};
+use roadstead_proto::rpc::state::Forwarded;
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 use tokio::task::yield_now;
 
-use super::Error;
 use super::limits::PAGE_ROWS;
 use super::site::{Chunks, Home, LazyBlob, Query, RuleSite, Site};
+use super::{Error, Rule, forwarding};
 use crate::base::conditions::{Found, raise_for};
 use crate::base::error::RegistryError;
-use crate::base::live_settings::Version;
+use crate::base::live_settings::{Live, Version};
 use crate::base::remote_registry::history::{Attachment, History};
+use crate::base::remote_registry::listing::{Changes, Listing};
 use crate::base::remote_registry::sites::{Question, TagTimes};
 use crate::base::remote_registry::{Document, Head};
 use crate::base::review;
@@ -35,6 +38,8 @@ pub(crate) type AskGate = for<'a> fn(
 
 #[derive(Clone)]
 pub(super) struct Local {
+    /// All rules of this node, whose forwarded deletions its listings show.
+    pub(super) rules: Arc<OnceLock<Weak<Live<Rule>>>>,
     pub(super) transfers: Transfers,
     pub(super) cache: Cache,
     pub(super) ask_gate: AskGate,
@@ -59,11 +64,6 @@ impl Local {
 
     fn metadata(&self) -> &Metadata {
         self.transfers.metadata()
-    }
-
-    async fn delete(&self, name: &RepositoryName, reference: Reference) -> Result<(), Error> {
-        let deleted = (self.registry()).delete_copy(name, &reference, Cause::Replication);
-        optional(deleted.await).map(drop)
     }
 }
 
@@ -110,39 +110,55 @@ impl RuleSite for Local {
         }
     }
 
-    async fn tags(&self, name: &RepositoryName) -> Result<BTreeSet<Tag>, Error> {
-        let mut tags = BTreeSet::<Tag>::new();
-        loop {
-            let page = self
-                .registry()
-                .tags(name, tags.last().map(Tag::as_str), PAGE_ROWS)
-                .await;
-            let Some(page) = optional(page)? else {
-                return Ok(tags);
-            };
-            tags.extend(page.items.iter().filter_map(|tag| tag.parse::<Tag>().ok()));
-            if !page.has_more {
-                return Ok(tags);
-            }
-            yield_now().await;
-        }
+    async fn changes(&self, since: Option<&str>) -> Result<Changes, Error> {
+        Ok(self.registry().changes(since.unwrap_or_default()).await?)
     }
 
-    async fn lacks(
+    async fn listing(
         &self,
         name: &RepositoryName,
-        reference: &Reference,
-        _copy_unix_ms: Option<u64>,
-    ) -> Result<bool, Error> {
-        // A push rule asks only about what its own log shows as deleted.
-        Ok(self.resolve(name, reference).await?.is_none())
+        names: &[Reference],
+        last: Option<&str>,
+    ) -> Result<Option<Listing>, Error> {
+        let rules = self
+            .rules
+            .get()
+            .and_then(Weak::upgrade)
+            .ok_or(Error::Retired)?
+            .get();
+        let rules = Vec::from_iter(rules.iter().map(|rule| rule.config.clone()));
+        let listing = forwarding::list(
+            self.registry(),
+            rules,
+            name,
+            names.to_vec(),
+            last.map(str::to_owned),
+        );
+        Ok(Some(listing.await?))
+    }
+
+    async fn suspects(
+        &self,
+        name: &RepositoryName,
+        digests: &[Digest],
+    ) -> Result<Vec<Digest>, Error> {
+        let mut suspects = self.registry().incomplete(name, digests).await?;
+        for digest in digests {
+            if !suspects.contains(digest) && self.why_stopped(name, digest).await?.is_some() {
+                suspects.push(digest.clone());
+            }
+        }
+        Ok(suspects)
+    }
+
+    async fn expiring(&self, name: &RepositoryName) -> Result<BTreeSet<Reference>, Error> {
+        Ok(self.registry().expiring(name).await?)
     }
 
     async fn history(
         &self,
         name: &RepositoryName,
         attachment: &Attachment,
-        _value: Option<&Digest>,
     ) -> Result<History, Error> {
         let metadata = self.metadata();
         let history = metadata.read(|view| attachments::history(view, name.as_str(), attachment));
@@ -182,18 +198,22 @@ impl RuleSite for Local {
         digest: &Digest,
         _size: u64,
     ) -> Result<bool, Error> {
-        match self.registry().read_blob(name, digest, 1).await {
-            Err(RegistryError::BlobDamaged { .. }) => Ok(false),
-            read => Ok(optional(read)?.is_some()),
-        }
+        Ok(self.registry().serves_blob(name, digest).await?)
     }
 
-    async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
-        self.delete(name, Reference::Tag(tag.clone())).await
-    }
-
-    async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error> {
-        self.delete(name, Reference::Digest(digest.clone())).await
+    async fn delete(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        forwarded: &Forwarded,
+    ) -> Result<(), Error> {
+        let deleted = self.registry().delete_copy(
+            name,
+            reference,
+            Cause::Replication,
+            Some(forwarded.clone()),
+        );
+        optional(deleted.await).map(drop)
     }
 }
 
@@ -249,6 +269,14 @@ impl Site for Local {
 
     async fn has_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, Error> {
         Ok(optional(self.registry().stat_blob(name, digest).await)?.is_some())
+    }
+
+    async fn missing_blobs(
+        &self,
+        name: &RepositoryName,
+        digests: &[Digest],
+    ) -> Result<Option<Vec<Digest>>, Error> {
+        Ok(Some(self.registry().missing_blobs(name, digests).await?))
     }
 
     async fn read_blob(

@@ -1,107 +1,158 @@
 //! The bookkeeping of one pass over a rule.
 
+use std::sync::{Arc, Mutex};
+
+use futures::channel::mpsc::{UnboundedSender, unbounded};
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use roadstead_cluster::changes::Names;
 use roadstead_proto::rpc::replication::Change;
 use tokio::sync::mpsc;
 
 use super::Error;
-use super::copier::Outcome;
+use super::copier::{Copier, Outcome, Traffic};
 use super::differences::Differences;
 use super::limits::MERGE_REPEATS_MAX;
 use super::route::Route;
+use crate::base::mutex::lock;
 
-/// One reconciliation, or one batch of events.
-pub(super) struct Pass<'a> {
-    pub(super) rule: &'a Route,
-    pub(super) is_dry_run: bool,
-    /// Whether to wait for the end of a rate limit instead of failing.
-    pub(super) is_patient: bool,
-    pub(super) listener: Option<mpsc::Sender<Change>>,
+/// What a pass leaves to later ones.
+#[derive(Default)]
+pub(super) struct Tally {
     /// The first failure.
     pub(super) error: Option<String>,
     /// The image of the first failure, by its name at the target. Empty for the whole pass.
     pub(super) failed: String,
     /// The images whose failure may be temporary. An empty name stands for the whole pass.
     pub(super) retryable: Vec<String>,
-    /// How often the current merge has been repeated.
-    pub(super) merge_repeats: u32,
     /// What the target was found to keep or to leave out.
     pub(super) differences: Differences,
+    /// The names at the source that must be compared again, even if neither site changes them.
+    pub(super) unsettled: Names,
+    /// Whether the source has a selected repository, a tag in one, and a selected tag.
+    pub(super) found: [bool; 3],
+}
+
+/// One reconciliation, or one batch of changes. Its concurrent steps each have a clone.
+#[derive(Clone)]
+pub(super) struct Pass<'a> {
+    pub(super) rule: &'a Route,
+    pub(super) copier: Copier<'a>,
+    /// Whether an operator waits for it. It then fails instead of waiting out a rate limit.
+    pub(super) is_requested: bool,
+    pub(super) tally: Arc<Mutex<Tally>>,
+    reports: Option<UnboundedSender<Change>>,
 }
 
 impl<'a> Pass<'a> {
-    pub(super) fn new(rule: &'a Route) -> Self {
-        Self {
+    /// Runs `work`, and sends its reports to the operator's `listener`.
+    pub(super) async fn run(
+        rule: &'a Route,
+        (is_dry_run, listener): (bool, Option<mpsc::Sender<Change>>),
+        work: impl FnOnce(Self) -> BoxFuture<'a, Result<(), Error>>,
+    ) -> Tally {
+        let (sender, mut reports) = unbounded();
+        let mut pass = Self {
             rule,
-            is_dry_run: false,
-            is_patient: false,
-            listener: None,
-            error: None,
-            failed: String::new(),
-            retryable: Vec::new(),
-            merge_repeats: 0,
-            differences: Differences::new(),
-        }
+            copier: Copier::of_rule(rule, is_dry_run),
+            is_requested: listener.is_some(),
+            tally: Arc::default(),
+            reports: listener.as_ref().map(|_| sender),
+        };
+        let tally = Arc::clone(&pass.tally);
+        let run = async move {
+            let result = match rule.remote.recognize().await {
+                Ok(has_listings) => {
+                    pass.copier.traffic = Traffic::new(has_listings);
+                    work(pass.clone()).await
+                }
+                Err(error) => Err(error),
+            };
+            if let Err(error) = result {
+                pass.fail(String::new(), error);
+            }
+        };
+        let forward = async {
+            while let (Some(listener), Some(change)) = (&listener, reports.next().await) {
+                // The pass continues without a client that has disconnected.
+                let _ = listener.send(change).await;
+            }
+        };
+        tokio::join!(run, forward);
+        std::mem::take(&mut lock(&tally))
     }
 
-    /// Returns whether to repeat a step. If a rate limit stopped it, this waits for the limit to end.
-    pub(super) async fn repeats(&mut self, result: &Result<Outcome, Error>) -> bool {
-        if matches!(result, Err(Error::ListChanged)) && self.merge_repeats < MERGE_REPEATS_MAX {
-            self.merge_repeats += 1;
-            return true;
-        }
-        self.merge_repeats = 0;
-        let delay = result.as_ref().err().and_then(Error::retry_after);
-        let Some(delay) = delay.filter(|_| self.is_patient) else {
-            return false;
-        };
-        tracing::warn!(
-            rule = self.rule.config.name,
-            ?delay,
-            "replication is rate limited"
-        );
-        tokio::time::sleep(delay).await;
-        true
+    pub(super) fn is_dry_run(&self) -> bool {
+        self.copier.is_dry_run
     }
 
-    /// Reports that the rule has nothing to copy, which is probably a mistake.
-    pub(super) async fn warn(&mut self, reason: &str) {
-        tracing::warn!(
-            rule = self.rule.config.name,
-            reason,
-            "replication rule matches nothing"
-        );
-        let change = Change {
-            error: reason.to_owned(),
-            ..Change::default()
+    /// Runs `limit` steps at a time, and keeps their reports in the order of `items`.
+    pub(super) async fn each<'s, T: Send + 's>(
+        &'s self,
+        items: Vec<T>,
+        limit: usize,
+        step: impl Fn(Self, T) -> BoxFuture<'s, Result<(), Error>> + Send + Sync + 's,
+    ) -> Result<(), Error> {
+        let (lanes, queue) = unbounded();
+        let begin = move |item| {
+            let mut pass = self.clone();
+            if let Some(reports) = &mut pass.reports {
+                let (sender, lane) = unbounded();
+                *reports = sender;
+                let _ = lanes.unbounded_send(lane);
+            }
+            step(pass, item)
         };
-        self.report("warn", change).await;
+        let run = async move {
+            let steps = stream::iter(items).map(begin).buffer_unordered(limit);
+            steps.boxed().try_collect::<()>().await
+        };
+        let forward = queue.flatten().for_each(|change| {
+            let _ = self.reports.as_ref().map(|it| it.unbounded_send(change));
+            std::future::ready(())
+        });
+        tokio::join!(run.boxed(), forward.boxed()).0
+    }
+
+    /// Runs a step again if a list has changed under it, or after a rate limit has ended an upload.
+    pub(super) async fn repeating<'s>(
+        &self,
+        step: impl Fn() -> BoxFuture<'s, Result<Outcome, Error>>,
+    ) -> Result<Outcome, Error> {
+        let mut merges = 0;
+        loop {
+            self.rule.local.check_current()?;
+            match step().await {
+                Err(Error::ListChanged) if merges < MERGE_REPEATS_MAX => merges += 1,
+                Err(error)
+                    if let Some(delay) = error.retry_after().filter(|_| !self.is_requested) =>
+                {
+                    tokio::time::sleep(delay).await;
+                }
+                result => return result,
+            }
+        }
     }
 
     /// Records a result. Fails only for an outage, so that one bad image does not block the rest.
     pub(super) async fn note(
-        &mut self,
+        &self,
         target: String,
         result: Result<Outcome, Error>,
     ) -> Result<(), Error> {
-        let reason = match result {
-            Ok(Outcome::Kept(reason)) => reason,
-            _ => "",
-        };
-        let (action, bytes) = match result {
+        let (action, bytes, reason) = match result {
             Ok(Outcome::Unchanged) => return Ok(()),
-            Ok(Outcome::Copied { bytes }) => ("copy", bytes),
-            Ok(Outcome::Repaired { bytes }) => ("repair", bytes),
-            Ok(Outcome::Deleted) => ("delete", 0),
-            Ok(Outcome::Kept(_)) => ("keep", 0),
+            Ok(Outcome::Copied { bytes }) => ("copy", bytes, ""),
+            Ok(Outcome::Repaired { bytes }) => ("repair", bytes, ""),
+            Ok(Outcome::Deleted) => ("delete", 0, ""),
+            Ok(Outcome::Kept(reason)) => ("keep", 0, reason),
+            Err(error) if self.rule.is_outage(&error).await => return Err(error),
             Err(error) => {
-                if self.rule.is_outage(&error).await {
-                    return Err(error);
-                }
-                self.fail(target, error).await;
+                self.fail(target, error);
                 return Ok(());
             }
         };
-        if !self.is_dry_run {
+        if !self.is_dry_run() {
             tracing::info!(
                 rule = self.rule.config.name,
                 action,
@@ -110,22 +161,20 @@ impl<'a> Pass<'a> {
                 "replicated"
             );
         }
-        self.report(
-            action,
-            Change {
-                target,
-                bytes,
-                error: reason.to_owned(),
-                ..Change::default()
-            },
-        )
-        .await;
+        let change = Change {
+            target,
+            bytes,
+            error: reason.to_owned(),
+            ..Change::default()
+        };
+        self.report(action, change);
         Ok(())
     }
 
-    pub(super) async fn fail(&mut self, target: String, error: Error) {
+    fn fail(&self, target: String, error: Error) {
+        let mut tally = lock(&self.tally);
         if error.is_outage() || matches!(&error, Error::Remote(it) if it.is_transient()) {
-            self.retryable.push(target.clone());
+            tally.retryable.push(target.clone());
         }
         let error = error.to_string();
         tracing::warn!(
@@ -135,9 +184,9 @@ impl<'a> Pass<'a> {
             "replication failed"
         );
         let separator = if target.is_empty() { "" } else { ": " };
-        if self.error.is_none() {
-            self.error = Some(format!("{target}{separator}{error}"));
-            self.failed.clone_from(&target);
+        if tally.error.is_none() {
+            tally.error = Some(format!("{target}{separator}{error}"));
+            tally.failed.clone_from(&target);
         }
         self.report(
             "fail",
@@ -146,12 +195,11 @@ impl<'a> Pass<'a> {
                 error,
                 ..Change::default()
             },
-        )
-        .await;
+        );
     }
 
-    pub(super) async fn report(&mut self, action: &'static str, change: Change) {
-        if !self.is_dry_run {
+    pub(super) fn report(&self, action: &'static str, change: Change) {
+        if !self.is_dry_run() {
             self.rule.counters.count(action);
         }
         let change = Change {
@@ -159,9 +207,6 @@ impl<'a> Pass<'a> {
             action: action.to_owned(),
             ..change
         };
-        if let Some(listener) = &self.listener {
-            // The pass continues without a client that has disconnected.
-            let _ = listener.send(change).await;
-        }
+        let _ = self.reports.as_ref().map(|it| it.unbounded_send(change));
     }
 }

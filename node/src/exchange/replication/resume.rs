@@ -12,18 +12,13 @@ use roadstead_cluster::{Metadata, events, unix_ms};
 use roadstead_proto::Reference;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{AdvanceCursor, OpenCursor};
-use roadstead_proto::rpc::replication::Change;
 use roadstead_proto::rpc::resources::Kind as ResourceKind;
 use roadstead_proto::rpc::resources::resource::Spec;
-use roadstead_proto::rpc::state::event::Kind;
-use roadstead_proto::rpc::state::{Cursor, Event, Reconciliation};
-use tokio::sync::mpsc;
+use roadstead_proto::rpc::state::{Cursor, Reconciliation};
 
-use super::limits::BATCH_EVENTS;
+use super::cursor_name;
 use super::route::Route;
 use super::rule::Rule;
-use super::{Error, cursor_name, is_rule};
-use crate::base::error::Source;
 use crate::base::integrity::ownership;
 use crate::config::{Direction, NodeConfig, Replication};
 
@@ -152,65 +147,5 @@ impl Rule {
         let name = name.parse().ok()?;
         let head = self.route.target().resolve(&name, &reference).await;
         Some(head.ok()??.digest.to_string())
-    }
-
-    /// Reports the deletions in the backlog that would reach the target. A reconciliation does not
-    /// find them. The target may still refuse some, or keep them because they are newer.
-    pub(crate) async fn preview_deletions(
-        &self,
-        listener: &mpsc::Sender<Change>,
-    ) -> Result<(), Source> {
-        let (metadata, name) = (self.local.metadata(), cursor_name(&self.config.name));
-        let cursor = metadata.read(|view| events::cursor(view, &name)).await?;
-        let Some(cursor) = cursor.filter(|_| self.config.deletes && self.follows_events()) else {
-            return Ok(());
-        };
-        let mut position = cursor.position;
-        loop {
-            let batch = metadata.read_local(|view| events::after(view, position, BATCH_EVENTS))?;
-            let Some(last) = batch.last() else {
-                return Ok(());
-            };
-            position = last.sequence;
-            for event in &batch {
-                if let Some(target) = self.deleted_by(event).await? {
-                    let change = Change {
-                        rule: self.config.name.clone(),
-                        action: "delete".to_owned(),
-                        target,
-                        ..Change::default()
-                    };
-                    listener.send(change).await?;
-                }
-            }
-            tokio::task::yield_now().await;
-        }
-    }
-
-    async fn deleted_by(&self, event: &Event) -> Result<Option<String>, Error> {
-        let name = match event.kind() {
-            Kind::TagDelete => &event.tag,
-            Kind::ManifestDelete => &event.digest,
-            _ => return Ok(None),
-        };
-        let caller = event.caller.as_ref();
-        let (Ok(Some(pair)), Ok(reference), false) = (
-            self.route.pair(&event.repository),
-            name.parse::<Reference>(),
-            caller.is_some_and(|it| is_rule(&it.user_agent)),
-        ) else {
-            return Ok(None);
-        };
-        let at_source = self
-            .route
-            .source()
-            .resolve(&pair.source, &reference)
-            .await?;
-        let at_target = self
-            .route
-            .target()
-            .resolve(&pair.target, &reference)
-            .await?;
-        Ok((at_source.is_none() && at_target.is_some()).then(|| pair.describe(&reference)))
     }
 }

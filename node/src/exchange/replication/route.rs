@@ -1,26 +1,29 @@
 //! The two sites of a rule, and what its passes remember. It does all I/O through those sites.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use roadstead_cluster::{activity, events, read};
+use roadstead_cluster::resources::export;
+use roadstead_cluster::{activity, read};
 use roadstead_proto::digest_tag::is_attachment_tag;
-use roadstead_proto::rpc::state::Event;
-use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
+use roadstead_proto::{Digest, Reference, RepositoryName};
 
-use super::Error;
 use super::bandwidth::Bandwidth;
+use super::compare::Terms;
 use super::copier::{Memory, Pair, site_has};
 use super::differences::Differences;
-use super::limits::{HISTORY_MAX, PREFIX_REPEATS_MAX};
+use super::limits::PREFIX_REPEATS_MAX;
+use super::listed::Listed;
+use super::listings::Focus;
 use super::metrics::Counters;
 use super::reconcile::Progress;
 use super::site::{Home, RuleSite};
-use crate::base::agent::Agent;
+use super::{Error, forwarding};
 use crate::base::error::RegistryError;
+use crate::base::mutex::lock;
 use crate::base::remote_registry::{Document, Head};
 use crate::config::{Direction, ReplicationRule};
-use crate::content::registry::attachments;
+use crate::content::registry::{attachments, listing};
 
 pub(super) struct Route {
     pub(super) config: ReplicationRule,
@@ -29,18 +32,8 @@ pub(super) struct Route {
     pub(super) bandwidth: Option<Bandwidth>,
     pub(super) counters: Counters,
     pub(super) memory: Arc<Memory>,
-    /// The image that a rate limit interrupted, and its manifests that are complete.
-    pub(super) partial: Mutex<Option<(String, HashSet<Digest>)>>,
     pub(super) progress: Mutex<Progress>,
     pub(super) differences: Mutex<Differences>,
-    /// Held from reading a tag to writing it, so that an older value cannot overtake a newer one.
-    pub(super) turn: tokio::sync::Mutex<()>,
-}
-
-/// The recent past of a local tag.
-pub(super) struct TagHistory {
-    pub(super) changed_at_unix_ms: Option<u64>,
-    pub(super) digests: Vec<Digest>,
 }
 
 impl Route {
@@ -56,10 +49,8 @@ impl Route {
             bandwidth: config.bandwidth.map(Bandwidth::new),
             counters: Counters::default(),
             memory: Arc::default(),
-            partial: Mutex::default(),
             progress: Mutex::default(),
             differences: Mutex::default(),
-            turn: tokio::sync::Mutex::new(()),
         }
     }
 
@@ -144,57 +135,51 @@ impl Route {
         Ok(rules.map(|rules| rules.contains(&self.config.name)))
     }
 
-    pub(super) fn history(&self, name: &RepositoryName, tag: &Tag) -> Result<TagHistory, Error> {
-        let changes = self.local.read(|view| {
-            events::tag_history(view, name.as_str(), tag.as_str(), u64::MAX, HISTORY_MAX)
-        })?;
-        let digests = changes
-            .iter()
-            .flat_map(|it| [&it.digest, &it.previous_digest])
-            .filter_map(|it| it.parse().ok());
-        Ok(TagHistory {
-            changed_at_unix_ms: changes.first().map(|it| it.at_unix_ms),
-            digests: Vec::from_iter(digests.collect::<BTreeSet<Digest>>()),
-        })
-    }
-
-    /// The digests that a push rule copies only because a selected tag has had them. A rule without a
-    /// tag filter copies all untagged images instead.
-    pub(super) fn earlier_digests(&self, pair: &Pair, tag: &Tag) -> Result<Vec<Digest>, Error> {
-        let config = &self.config;
-        if self.is_push()
-            && config.filters_tags()
-            && config.selects(tag)
-            && !is_attachment_tag(tag.as_str())
+    /// Reads what a comparison needs of this site's metadata.
+    pub(super) fn terms<'a>(
+        &'a self,
+        pair: &Pair,
+        listed: &Listed,
+        focus: &'a Focus,
+        is_requested: bool,
+    ) -> Result<Terms<'a>, Error> {
+        let (rule, mut earlier) = (&self.config, BTreeSet::new());
+        for name in listed
+            .source
+            .entries
+            .keys()
+            .filter(|_| self.is_push() && rule.filters_tags())
         {
-            return Ok(self.history(&pair.source, tag)?.digests);
+            if let Reference::Tag(tag) = name
+                && rule.selects(tag)
+                && !is_attachment_tag(tag.as_str())
+            {
+                earlier.extend(
+                    self.local.read(|view| {
+                        listing::values(view, pair.source.as_str(), tag, usize::MAX)
+                    })?,
+                );
+            }
         }
-        Ok(Vec::new())
-    }
-
-    /// When a client deleted a local tag, if a client had also pushed it here with this digest.
-    pub(super) fn own_deletion_unix_ms(
-        &self,
-        name: &RepositoryName,
-        tag: &Tag,
-        digest: &Digest,
-    ) -> Result<Option<u64>, Error> {
-        let changes = self.local.read(|view| {
-            events::tag_history(view, name.as_str(), tag.as_str(), u64::MAX, HISTORY_MAX)
-        })?;
-        let is_own = |event: &Event| {
-            let caller = event.caller.as_ref();
-            caller.is_some_and(|caller| !Agent::parse(&caller.user_agent).is_copier())
-        };
-        let was_pushed = changes
-            .iter()
-            .any(|event| event.digest == digest.as_str() && is_own(event));
-        let deletion = changes
-            .first()
-            .filter(|event| event.digest.is_empty() && is_own(event));
-        Ok(deletion
-            .filter(|_| was_pushed)
-            .map(|event| event.at_unix_ms))
+        let progress = lock(&self.progress);
+        Ok(Terms {
+            rule,
+            forwarding: self.local.read(|view| forwarding::of(view, rule))?,
+            earlier,
+            has_copied_policy: !self
+                .local
+                .read(|view| export::last_applied(view))?
+                .origin
+                .is_empty(),
+            is_requested,
+            focus,
+            round: progress.round,
+            untagged_since: if is_requested {
+                0
+            } else {
+                progress.untagged_since
+            },
+        })
     }
 
     /// Whether a pull rule's source has had this, unlike what came from a bundle or another rule.

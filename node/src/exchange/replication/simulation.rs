@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use futures::FutureExt;
-use roadstead_cluster::events;
+use futures::future::BoxFuture;
+use roadstead_cluster::{changes, events};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{AdvanceCursor, OpenCursor};
 use roadstead_proto::rpc::replication::Change;
@@ -22,10 +23,9 @@ use tokio::sync::mpsc;
 use self::clients::Clients;
 use self::site::Handle;
 use self::world::{Edge, Flaw, SITES, Who, World};
-use super::follow::keep_deletions_whole;
 use super::pass::Pass;
 use super::route::Route;
-use super::{Error, cursor_name};
+use super::{Error, cursor_name, forwarding};
 use crate::base::mutex::lock;
 use crate::config::resources::settings;
 
@@ -52,6 +52,7 @@ const TOPOLOGIES: &[&[(usize, usize, &str)]] = &[
 ];
 
 /// SplitMix64, so that a seed means the same with every version of the dependencies.
+#[derive(Default)]
 struct Random(u64);
 
 impl Random {
@@ -68,6 +69,16 @@ impl Random {
     }
 }
 
+/// What happens to a batch of events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    Sent,
+    /// The next leader sends them again.
+    Repeated,
+    /// They have left a full log.
+    Dropped,
+}
+
 struct Simulation {
     world: Arc<Mutex<World>>,
     routes: Vec<Route>,
@@ -82,6 +93,22 @@ fn complete<T>(future: impl Future<Output = T>) -> T {
             return result;
         }
     }
+}
+
+/// Stores what a rule's workers store before its cursor moves, and after a pass has found its `peer`.
+fn record_forwarding(world: &mut World, rule: usize, peer: Option<String>) {
+    let edge = world.edges[rule].clone();
+    let (site, name) = (edge.owner(), cursor_name(&edge.config.name));
+    let mut forwarding = forwarding::of(&world.sites[site].rows, &edge.config).unwrap();
+    forwarding.peer = peer.unwrap_or(forwarding.peer);
+    let advance = AdvanceCursor {
+        name,
+        forwarding: Some(forwarding),
+        ..AdvanceCursor::default()
+    };
+    world
+        .apply(site, Who::Operator, Action::AdvanceCursor(advance))
+        .unwrap();
 }
 
 impl Simulation {
@@ -114,7 +141,9 @@ impl Simulation {
                 )
                 .unwrap();
             world.edges.push(edge);
+            record_forwarding(&mut world, number, None);
         }
+        world.network = Random(seed);
         let (rules, world) = (world.edges.len(), Arc::new(Mutex::new(world)));
         let routes = Vec::from_iter((0..rules).map(|rule| Self::route(&world, rule)));
         Self {
@@ -139,27 +168,25 @@ impl Simulation {
         )
     }
 
-    /// Runs a pass, and returns what it has reported. An outage ends it early.
-    fn pass(
-        &self,
+    /// Runs a pass, and returns what it has reported unless an outage has ended it.
+    fn pass<'a>(
+        &'a self,
         rule: usize,
-        work: impl AsyncFnOnce(&mut Pass<'_>) -> Result<(), Error>,
+        work: impl FnOnce(Pass<'a>) -> BoxFuture<'a, Result<(), Error>>,
     ) -> Option<Vec<Change>> {
         let (sender, mut receiver) = mpsc::channel(10_000);
-        let mut pass = Pass {
-            listener: Some(sender),
-            ..Pass::new(&self.routes[rule])
-        };
-        let result = complete(work(&mut pass));
+        let tally = complete(Pass::run(&self.routes[rule], (false, Some(sender)), work));
         let changes = Vec::from_iter(std::iter::from_fn(|| receiver.try_recv().ok()));
         for change in changes.iter().filter(|it| it.action == "fail") {
             lock(&self.world).log(format!("  failed: {} {}", change.target, change.error));
         }
-        result.ok().map(|()| changes)
+        let peer = lock(&self.routes[rule].progress).peer.clone();
+        record_forwarding(&mut lock(&self.world), rule, peer);
+        tally.retryable.is_empty().then_some(changes)
     }
 
-    /// Sends up to `limit` events. After a failover, the next leader sends them again.
-    fn follow(&self, rule: usize, limit: usize, is_repeated: bool) {
+    /// Processes up to `limit` events.
+    fn follow(&self, rule: usize, limit: usize, fate: Fate) {
         let mut world = lock(&self.world);
         let (edge, name) = (
             world.edges[rule].clone(),
@@ -172,26 +199,36 @@ impl Simulation {
         else {
             return;
         };
-        let mut batch = events::after(rows, cursor.position, limit).unwrap();
-        if batch.len() == limit {
-            keep_deletions_whole(&mut batch);
-        }
+        let batch = events::after(rows, cursor.position, limit).unwrap();
         let Some(position) = batch.last().map(|it| it.sequence) else {
             return;
         };
-        world.log(format!("rule{rule} follows {} events", batch.len()));
+        world.log(format!("rule{rule} has {} events {fate:?}", batch.len()));
         drop(world);
-        if self
-            .pass(rule, async |pass| pass.follow(&batch).await)
-            .is_some()
-            && !is_repeated
+        let names = changes::names(&batch);
+        if fate != Fate::Dropped
+            && (self
+                .pass(rule, |pass| async move { pass.follow(names).await }.boxed())
+                .is_none()
+                || fate == Fate::Repeated)
         {
+            return;
+        }
+        let mut world = lock(&self.world);
+        let mut forwarding = forwarding::of(&world.sites[edge.source].rows, &edge.config).unwrap();
+        if let (Some(Flaw::RefusalsAreForgotten), Fate::Sent)
+        | (Some(Flaw::EventsDecide), Fate::Dropped) = (world.flaw, fate)
+        {
+            forwarding.after = position;
+        }
+        for forwarding in [Some(forwarding), None] {
             let advance = AdvanceCursor {
-                name,
+                name: name.clone(),
                 position,
+                forwarding,
                 ..AdvanceCursor::default()
             };
-            lock(&self.world)
+            world
                 .apply(edge.source, Who::Operator, Action::AdvanceCursor(advance))
                 .unwrap();
         }
@@ -199,7 +236,7 @@ impl Simulation {
 
     fn reconcile(&self, rule: usize) -> Option<Vec<Change>> {
         lock(&self.world).log(format!("rule{rule} reconciles"));
-        self.pass(rule, async |pass| pass.reconcile().await)
+        self.pass(rule, |pass| async move { pass.reconcile().await }.boxed())
     }
 
     fn replicate(&mut self) {
@@ -208,8 +245,13 @@ impl Simulation {
             lock(&self.world).requests_left = Some(self.random.below(12));
         }
         let (is_failover, limit) = (self.random.below(8) == 0, 6 + self.random.below(30));
+        let fate = match self.random.below(8) {
+            _ if is_failover => Fate::Repeated,
+            0 => Fate::Dropped,
+            _ => Fate::Sent,
+        };
         match self.routes[rule].is_push() && self.random.below(4) > 0 {
-            true => self.follow(rule, limit, is_failover),
+            true => self.follow(rule, limit, fate),
             false => drop(self.reconcile(rule)),
         }
         if is_failover {
@@ -224,7 +266,7 @@ impl Simulation {
             let before = lock(&self.world).events();
             let rules = 0..self.routes.len();
             for rule in rules.clone() {
-                self.follow(rule, usize::MAX, false);
+                self.follow(rule, usize::MAX, Fate::Sent);
             }
             let reports = Vec::from_iter(rules.map(|rule| self.reconcile(rule).unwrap()));
             if lock(&self.world).events() == before {
@@ -243,6 +285,7 @@ impl Simulation {
             }
         }
         for site in 0..SITES {
+            clients::freeze(&mut lock(&self.world), site, false);
             lock(&self.world).end_protection(site);
         }
         match self.settle() {
@@ -291,12 +334,12 @@ fn a_seed_reproduces_its_run() {
 }
 
 #[test]
-fn the_faults_of_release_0_5_are_found() {
+fn known_faults_are_found() {
     for (flaw, expected) in [
-        (
-            Flaw::OrderDecides,
-            &["rule 1", "rule 1 in a bundle", "rule 5"][..],
-        ),
+        (Flaw::DigestsReturn, &["no return"][..]),
+        (Flaw::OnlyTagsCount, &["every digest"]),
+        (Flaw::RefusalsAreForgotten, &["no return"]),
+        (Flaw::EventsDecide, &["every deletion"]),
         (Flaw::AbsenceCounts, &["rule 4"]),
     ] {
         let mut missing = BTreeSet::from_iter(expected);

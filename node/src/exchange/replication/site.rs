@@ -5,17 +5,21 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join_all};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use roadstead_cluster::RequestContext;
 use roadstead_cluster::metadata::{Fault, View};
-use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
+use roadstead_proto::rpc::state::Forwarded;
+use roadstead_proto::{Descriptor, Digest, Reference, RepositoryName, Tag};
 
 use super::Error;
+use super::limits::SMALL_BLOB_BYTES;
 use crate::base::conditions::Found;
 use crate::base::remote_registry::history::{Attachment, History};
+use crate::base::remote_registry::listing::{Changes, Listing};
 use crate::base::remote_registry::sites::{Question, TagTimes};
+use crate::base::remote_registry::sync::{NAMES_MAX, Topic};
 use crate::base::remote_registry::{Client, Document, Head, optional};
 
 pub(crate) type Chunks = BoxStream<'static, Result<Bytes, Error>>;
@@ -45,6 +49,15 @@ pub(crate) trait Site: Send + Sync {
     /// Like [`Self::has_blob`], but a blob that is known to be damaged is absent, not an error.
     async fn has_intact_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, Error> {
         self.has_blob(name, digest).await
+    }
+
+    /// Returns the blobs that must be uploaded, unless the site must be asked about each.
+    async fn missing_blobs(
+        &self,
+        _name: &RepositoryName,
+        _digests: &[Digest],
+    ) -> Result<Option<Vec<Digest>>, Error> {
+        Ok(None)
     }
 
     /// `declared` is the size that applies if the site states none.
@@ -85,11 +98,12 @@ pub(crate) trait Site: Send + Sync {
         Ok(false)
     }
 
-    /// Ensures that a stored manifest is among the referrers of its subject, if it has one.
-    async fn list_referrer(
+    /// Ensures that stored manifests are among the referrers of their subject.
+    async fn list_referrers(
         &self,
         _name: &RepositoryName,
-        _document: &Document,
+        _subject: &Digest,
+        _referrers: Vec<Descriptor>,
     ) -> Result<(), Error> {
         Ok(())
     }
@@ -99,22 +113,55 @@ pub(crate) trait Site: Send + Sync {
 #[async_trait]
 pub(super) trait RuleSite: Site {
     async fn repositories(&self) -> Result<Vec<String>, Error>;
-    async fn tags(&self, name: &RepositoryName) -> Result<BTreeSet<Tag>, Error>;
 
-    /// Whether the site certainly does not have a tag or manifest. See [`Client::confirms_absence`].
-    async fn lacks(
+    /// Only a site without listings is asked.
+    async fn tags(&self, _name: &RepositoryName) -> Result<BTreeSet<Tag>, Error> {
+        Ok(BTreeSet::new())
+    }
+
+    /// Returns whether the site has listings. A pass begins with this.
+    async fn recognize(&self) -> Result<bool, Error> {
+        Ok(true)
+    }
+
+    async fn changes(&self, since: Option<&str>) -> Result<Changes, Error>;
+
+    /// See [`Client::listing`].
+    async fn listing(
         &self,
         name: &RepositoryName,
-        reference: &Reference,
-        copy_unix_ms: Option<u64>,
-    ) -> Result<bool, Error>;
+        names: &[Reference],
+        last: Option<&str>,
+    ) -> Result<Option<Listing>, Error>;
 
-    /// See [`Client::history`].
+    /// Whether a site without listings confirms a deletion. See [`Client::confirms_absence`].
+    async fn lacks(
+        &self,
+        _name: &RepositoryName,
+        _reference: &Reference,
+        _copy_unix_ms: Option<u64>,
+    ) -> Result<bool, Error> {
+        Ok(false)
+    }
+
+    /// Returns the manifests that clients may be unable to pull. In doubt, that is all of them.
+    async fn suspects(
+        &self,
+        _name: &RepositoryName,
+        digests: &[Digest],
+    ) -> Result<Vec<Digest>, Error> {
+        Ok(digests.to_vec())
+    }
+
+    /// Returns what the site's retention would remove now.
+    async fn expiring(&self, _name: &RepositoryName) -> Result<BTreeSet<Reference>, Error> {
+        Ok(BTreeSet::new())
+    }
+
     async fn history(
         &self,
         name: &RepositoryName,
         attachment: &Attachment,
-        value: Option<&Digest>,
     ) -> Result<History, Error>;
 
     /// Whether the site answers yes to [`Question::Blocked`], [`Question::InUse`] or
@@ -125,8 +172,14 @@ pub(super) trait RuleSite: Site {
         name: &RepositoryName,
         digest: &Digest,
     ) -> Result<bool, Error>;
-    async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error>;
-    async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error>;
+
+    /// Deletes a manifest, or a tag without its manifest.
+    async fn delete(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        forwarded: &Forwarded,
+    ) -> Result<(), Error>;
 
     /// Returns why the site's pull gate stops an image, if it does and says so.
     async fn why_stopped(
@@ -216,9 +269,38 @@ impl RuleSite for Client {
         &self,
         name: &RepositoryName,
         attachment: &Attachment,
-        value: Option<&Digest>,
     ) -> Result<History, Error> {
-        Ok(Client::history(self, name, attachment, value).await?)
+        Ok(Client::history(self, name, attachment).await?)
+    }
+
+    async fn recognize(&self) -> Result<bool, Error> {
+        Ok(Client::recognize(self).await?)
+    }
+
+    async fn changes(&self, since: Option<&str>) -> Result<Changes, Error> {
+        Ok(Client::changes(self, since).await?.unwrap_or_default())
+    }
+
+    async fn listing(
+        &self,
+        name: &RepositoryName,
+        names: &[Reference],
+        last: Option<&str>,
+    ) -> Result<Option<Listing>, Error> {
+        Ok(Client::listing(self, name, names, last).await?)
+    }
+
+    async fn suspects(
+        &self,
+        name: &RepositoryName,
+        digests: &[Digest],
+    ) -> Result<Vec<Digest>, Error> {
+        let found = self.select(name, Topic::Suspects, digests).await?;
+        Ok(found.unwrap_or_else(|| digests.to_vec()))
+    }
+
+    async fn expiring(&self, name: &RepositoryName) -> Result<BTreeSet<Reference>, Error> {
+        Ok(Client::expiring(self, name).await?)
     }
 
     async fn confirms(
@@ -255,12 +337,13 @@ impl RuleSite for Client {
         Client::is_reachable(self).await
     }
 
-    async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
-        Ok(Client::delete_tag(self, name, tag).await?)
-    }
-
-    async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error> {
-        Ok(Client::delete_manifest(self, name, digest).await?)
+    async fn delete(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        forwarded: &Forwarded,
+    ) -> Result<(), Error> {
+        Ok(self.delete_copy(name, reference, Some(forwarded)).await?)
     }
 }
 
@@ -300,6 +383,20 @@ impl Site for Client {
         Ok(Client::has_intact_blob(self, name, digest).await?)
     }
 
+    async fn missing_blobs(
+        &self,
+        name: &RepositoryName,
+        digests: &[Digest],
+    ) -> Result<Option<Vec<Digest>>, Error> {
+        let asked = Vec::from_iter(
+            digests
+                .chunks(NAMES_MAX)
+                .map(|it| self.select(name, Topic::Missing, it)),
+        );
+        let answers: Option<Vec<_>> = try_join_all(asked).await?.into_iter().collect();
+        Ok(answers.map(|it| it.concat()))
+    }
+
     async fn read_blob(
         &self,
         name: &RepositoryName,
@@ -316,8 +413,17 @@ impl Site for Client {
         name: &RepositoryName,
         digest: &Digest,
         from: Option<&RepositoryName>,
-        content: LazyBlob<'_>,
+        mut content: LazyBlob<'_>,
     ) -> Result<u64, Error> {
+        if from.is_none() && self.has_sync() {
+            let (size, chunks) = content.await?;
+            if size <= SMALL_BLOB_BYTES {
+                let parts: Vec<Bytes> = chunks.try_collect().await?;
+                self.post_blob(name, digest, parts.concat().into()).await?;
+                return Ok(size);
+            }
+            content = Box::pin(async move { Ok((size, chunks)) });
+        }
         let url = match self.begin_upload(name, digest, from).await {
             // Some registries refuse a mount instead of starting an upload.
             Err(error) if from.is_some() && !error.is_outage() => {
@@ -351,8 +457,16 @@ impl Site for Client {
         Ok(Client::has_expired(self, name, tag, digest, push_time).await?)
     }
 
-    async fn list_referrer(&self, name: &RepositoryName, document: &Document) -> Result<(), Error> {
-        Ok(Client::list_referrer(self, name, document).await?)
+    async fn list_referrers(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+        referrers: Vec<Descriptor>,
+    ) -> Result<(), Error> {
+        if self.has_sync() {
+            return Ok(());
+        }
+        Ok(Client::list_referrers(self, name, subject, referrers).await?)
     }
 }
 

@@ -1,6 +1,5 @@
 //! The leader's two workers for each rule, and the progress that they record.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,28 +7,31 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use roadstead_cluster::metadata::PULL_RULE_CREDENTIAL;
+use roadstead_cluster::metadata::level::DELETED_ROWS;
 use roadstead_cluster::metadata::notices;
-use roadstead_cluster::{events, unix_ms};
+use roadstead_cluster::{events, read, unix_ms};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{AdvanceCursor, OpenCursor};
 use roadstead_proto::rpc::replication::Change;
 use roadstead_proto::rpc::state::{Cursor, Notice, Reconciliation};
 use roadstead_storage::Backoff;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 
-use super::follow::keep_deletions_whole;
-use super::limits::{BATCH_EVENTS, EVENT_ATTEMPTS, POLL_INTERVAL, RETRY_MIN, SKIP_INTERVAL};
-use super::pass::Pass;
+use super::follow::Follower;
+use super::forwarding::{self, OTHER_PRODUCT};
+use super::limits::{POLL_INTERVAL, RETRY_MIN};
+use super::pass::{Pass, Tally};
 use super::rule::Rule;
 use super::{Error, REPLICATION_AGENT, cursor_name};
 use crate::base::error::{Source, outcome};
 use crate::base::mutex::lock;
+use crate::base::remote_registry::patiently;
 use crate::base::runtime::leader::{self, LeaderWorker};
 use crate::config::Direction;
 use crate::content::audit::field;
-use crate::exchange::event_feed::{Feed, Subscription};
+use crate::exchange::event_feed::Feed;
 
 /// Runs the workers of a rule until the task is aborted or Raft stops.
 pub(super) async fn run(rule: Arc<Rule>, feed: Feed) {
@@ -50,27 +52,32 @@ impl Rule {
         is_dry_run: bool,
         listener: Option<mpsc::Sender<Change>>,
     ) -> Result<(), Source> {
-        let mut pass = Pass {
-            is_dry_run,
-            listener,
-            ..Pass::new(&self.route)
-        };
-        let result = if is_dry_run {
-            pass.reconcile().boxed().await
-        } else {
-            let state = self.cursor().await?.reconciliation;
-            if state.is_none() {
-                // The initial copy counts as lag.
-                self.record_behind(String::new()).await?;
-            }
-            self.while_leading(pass.reconcile().boxed()).await?
-        };
-        if let Err(error) = result {
-            pass.fail(String::new(), error).await;
+        let is_requested = listener.is_some();
+        let pass = Pass::run(&self.route, (is_dry_run, listener), |pass| {
+            async move { pass.reconcile().await }.boxed()
+        });
+        if is_dry_run {
+            pass.await;
+            return Ok(());
         }
-        match pass.error {
-            _ if is_dry_run => Ok(()),
-            Some(error) => self.record_failure(&pass.failed, error).await,
+        let cursor = self.cursor().await?;
+        if cursor.reconciliation.is_none() {
+            // The initial copy counts as lag.
+            self.record_behind(String::new()).await?;
+        }
+        let last = self
+            .local
+            .metadata()
+            .read_local(|view| events::bounds(view))?
+            .last;
+        let tally = match is_requested {
+            true => self.leading(pass.boxed()).await?,
+            false => self.patiently_leading(pass.boxed(), true).await?,
+        };
+        self.record_forwarding(tally.error.is_none().then_some(last))
+            .await?;
+        match tally.error {
+            Some(error) => self.record_failure(&tally.failed, error).await,
             None => {
                 self.record(Reconciliation {
                     succeeded_unix_ms: unix_ms(),
@@ -81,11 +88,60 @@ impl Rule {
         }
     }
 
-    /// Abandons `work` when leadership moves or the rule changes, because other workers repeat it.
-    async fn while_leading(
+    /// Stores where a push rule's deletions begin and whom they go to, before its cursor moves on.
+    ///
+    /// Another product cannot show that a tag was pushed again, so the deletions up to `done` are not
+    /// repeated there.
+    pub(super) async fn record_forwarding(&self, done: Option<u64>) -> Result<(), Source> {
+        let (level, cursor, mut wanted) = self.local.metadata().read_local(|view| {
+            let cursor = events::cursor(view, &cursor_name(self.name()))?;
+            Ok((
+                read::feature_level(view)?,
+                cursor,
+                forwarding::of(view, &self.config)?,
+            ))
+        })?;
+        wanted.peer = lock(&self.route.progress)
+            .peer
+            .clone()
+            .unwrap_or(wanted.peer);
+        if wanted.peer == OTHER_PRODUCT && self.config.deletes {
+            wanted.after = wanted.after.max(done.unwrap_or(0));
+        }
+        let is_changed = cursor.is_some_and(|it| it.forwarding.as_ref() != Some(&wanted));
+        if is_changed && level >= DELETED_ROWS && self.follows_events() {
+            self.update(AdvanceCursor {
+                forwarding: Some(wanted),
+                ..AdvanceCursor::default()
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::leading`], but requests wait for the end of a rate limit, which the status may show.
+    pub(super) async fn patiently_leading(
         &self,
-        work: BoxFuture<'_, Result<(), Error>>,
-    ) -> Result<Result<(), Error>, Source> {
+        work: BoxFuture<'_, Tally>,
+        shows_limits: bool,
+    ) -> Result<Tally, Source> {
+        let (sender, mut limits) = watch::channel(String::new());
+        let show = async {
+            while limits.changed().await.is_ok() {
+                let error = limits.borrow_and_update().clone();
+                tracing::warn!(rule = self.name(), error, "replication is rate limited");
+                if shows_limits {
+                    self.report_failure("", &error).await?;
+                    self.record_behind(error).await?;
+                }
+            }
+            Ok::<_, Source>(())
+        };
+        Ok(tokio::try_join!(self.leading(patiently(sender, work).boxed()), show.boxed())?.0)
+    }
+
+    /// Abandons `work` when leadership moves or the rule changes, because other workers repeat it.
+    async fn leading(&self, work: BoxFuture<'_, Tally>) -> Result<Tally, Source> {
         let deposed = async {
             while self.local.metadata().status().is_leader
                 && matches!(self.obstacle().await, Ok(None))
@@ -109,7 +165,7 @@ impl Rule {
         }
     }
 
-    async fn cursor(&self) -> Result<Cursor, Source> {
+    pub(super) async fn cursor(&self) -> Result<Cursor, Source> {
         let (metadata, name) = (self.local.metadata(), cursor_name(&self.config.name));
         loop {
             if let Some(cursor) = metadata.read(|view| events::cursor(view, &name)).await? {
@@ -137,7 +193,7 @@ impl Rule {
         Ok(())
     }
 
-    async fn advance(&self, position: u64, error: String) -> Result<(), Source> {
+    pub(super) async fn advance(&self, position: u64, error: String) -> Result<(), Source> {
         self.update(AdvanceCursor {
             position,
             error,
@@ -160,14 +216,14 @@ impl Rule {
         self.record(Reconciliation { error, ..state }).await
     }
 
-    async fn record_failure(&self, image: &str, error: String) -> Result<(), Source> {
+    pub(super) async fn record_failure(&self, image: &str, error: String) -> Result<(), Source> {
         self.needs_repair.store(true, Ordering::Relaxed);
         self.report_failure(image, &error).await?;
         self.record_behind(error).await
     }
 
     /// Tells webhooks of a failure, unless the rule has already failed in the same way.
-    async fn report_failure(&self, image: &str, error: &str) -> Result<(), Source> {
+    pub(super) async fn report_failure(&self, image: &str, error: &str) -> Result<(), Source> {
         let (metadata, cursor) = (self.local.metadata(), self.cursor().await?);
         // Repeats of one failure can differ in a number, such as the seconds of a rate limit.
         let cause = |text: &str| {
@@ -211,101 +267,6 @@ impl Rule {
         };
         metadata.propose(Action::RecordNotice(notice)).await?;
         Ok(())
-    }
-}
-
-/// Follows the event log. It retries a batch during an outage, and leaves what the target
-/// rejects, or what keeps failing on its own, to the [`Reconciler`].
-struct Follower {
-    rule: Arc<Rule>,
-    subscription: Subscription,
-    /// The failed attempts at each image, and the rule's transferred bytes after the first.
-    failures: HashMap<String, (u32, u64)>,
-}
-
-impl Follower {
-    fn new(rule: Arc<Rule>, feed: &Feed) -> Self {
-        Self {
-            subscription: feed.subscribe(Arc::<Rule>::clone(&rule)),
-            rule,
-            failures: HashMap::new(),
-        }
-    }
-
-    /// Counts an attempt, and returns whether the batch must be repeated. While no transfer
-    /// succeeds, the target's storage may be down, and skipped events would be lost.
-    fn must_retry(&mut self, failed: Vec<String>) -> bool {
-        let bytes = self.rule.route.counters.bytes.get();
-        let earlier = std::mem::take(&mut self.failures);
-        for image in failed {
-            let (attempts, before) = earlier.get(&image).copied().unwrap_or((0, bytes));
-            self.failures
-                .insert(image, (attempts.saturating_add(1), before));
-        }
-        self.failures.iter().any(|(image, (attempts, before))| {
-            image.is_empty() || *attempts < EVENT_ATTEMPTS || *before == bytes
-        })
-    }
-}
-
-impl LeaderWorker for Follower {
-    const NAME: &'static str = "replication events";
-    const HAS_OWN_CONDITION: bool = true;
-    const RETRY_MAX: Duration = Duration::from_secs(30);
-
-    async fn step(&mut self) -> Result<Duration, Source> {
-        let rule = &Arc::clone(&self.rule);
-        let (metadata, name) = (rule.local.metadata(), cursor_name(&rule.config.name));
-        let (cursor, last) = metadata
-            .read_local(|view| Ok((events::cursor(view, &name)?, events::bounds(view)?.last)))?;
-        if rule.check_current().is_err() {
-            return Ok(POLL_INTERVAL);
-        } else if !rule.follows_events() {
-            if cursor.is_some_and(|cursor| cursor.position < last) {
-                rule.advance(last, String::new()).await?;
-            }
-            return Ok(SKIP_INTERVAL);
-        } else if !self.subscription.has_work().await? {
-            return Ok(Duration::ZERO);
-        } else if rule.obstacle().await?.is_some() {
-            return Ok(POLL_INTERVAL);
-        }
-        let cursor = rule.cursor().await?;
-        let start = self.subscription.position(&cursor);
-        let mut batch = metadata.read_local(|view| events::after(view, start, BATCH_EVENTS))?;
-        metadata.confirm_registry().await?;
-        if batch.len() == BATCH_EVENTS {
-            keep_deletions_whole(&mut batch);
-        }
-        // Repeating the batch would spend each allowance on the same events.
-        let mut pass = Pass {
-            is_patient: true,
-            ..Pass::new(&rule.route)
-        };
-        let result = rule.while_leading(pass.follow(&batch).boxed()).await?;
-        if let Err(error) = result {
-            pass.fail(String::new(), error).await;
-        }
-        let must_retry = self.must_retry(pass.retryable);
-        match pass.error {
-            Some(error) if must_retry => {
-                if error != cursor.error {
-                    rule.report_failure(&pass.failed, &error).await?;
-                    rule.advance(start, error.clone()).await?;
-                }
-                return Err(error.into());
-            }
-            Some(error) => rule.record_failure(&pass.failed, error).await?,
-            None => {}
-        }
-        self.failures.clear();
-        let position = batch.last().map_or(start, |event| event.sequence);
-        rule.advance(position, String::new()).await?;
-        Ok(if position < last {
-            Duration::ZERO
-        } else {
-            POLL_INTERVAL
-        })
     }
 }
 
@@ -354,18 +315,16 @@ impl LeaderWorker for Reconciler {
         let dropped = cursor.unwrap_or_default().dropped;
         if self.rule.follows_events() && std::mem::replace(&mut self.dropped, dropped) < dropped {
             needs_repair.store(true, Ordering::Relaxed);
+            lock(&self.rule.route.progress).untagged_since = 0;
         }
-        let retry_after = lock(&self.rule.route.progress).retry_after;
-        let delay = if let Some(delay) = retry_after {
-            delay
-        } else if needs_repair.load(Ordering::Relaxed) {
+        let delay = if needs_repair.load(Ordering::Relaxed) {
             self.retry.min(interval)
         } else {
             interval
         };
         if self.finished.is_none_or(|at| at.elapsed() >= delay) {
             let is_retry = needs_repair.swap(false, Ordering::Relaxed);
-            self.retries = if is_retry && retry_after.is_none() {
+            self.retries = if is_retry {
                 self.retries.saturating_add(1)
             } else {
                 0

@@ -123,6 +123,7 @@ pub(in crate::http) async fn target(
         | E::Manifest(name, _)
         | E::Tags(name)
         | E::Referrers(name, _)
+        | E::Sync(name, _)
         | E::Uploads(name)
         | E::Upload(name, _) = endpoint
         && cache.covers(name.as_str())
@@ -208,6 +209,8 @@ async fn dispatch(
             response.headers_mut().append(WARNING, STALE_LIST);
             Ok(response)
         }
+        // Only the upstream knows what the repository has.
+        (Endpoint::Sync(..), _) => Ok(super::sync::respond(())),
         _ => Err(RegistryError::CacheReadOnly),
     }
 }

@@ -7,7 +7,7 @@ use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{MediaType, Reference, RepositoryName, Tag};
 
-use super::sites;
+use super::{previous, sites};
 use crate::base::agent::Product;
 use crate::base::error::RegistryError;
 use crate::base::error::limits::TAGS_PER_PUT_MAX;
@@ -160,7 +160,7 @@ pub(crate) async fn get(
         if matches!(
             pulled,
             Err(PullError::Registry(RegistryError::ManifestUnknown(_)))
-        ) && sites::doubts_absence(shared, request, name, reference)?
+        ) && Box::pin(previous::doubts_absence(shared, request, name, reference)).await?
         {
             return Ok(sites::unconfirmed_absence());
         }
@@ -222,6 +222,9 @@ pub(crate) async fn put(
     let (body, receiving) = read_manifest(payload, content_length(request), budget).await?;
     let _permit = budget.processing(&body).await?;
     drop(receiving);
+    if tags.is_empty() && previous::undoes_deletion(shared, request, name, reference).await? {
+        return Ok(HttpResponse::Created().finish());
+    }
     let pushed = push
         .put_manifest(provenance, name, expected, &tags, declared.as_ref(), body)
         .await?;
@@ -254,7 +257,8 @@ pub(crate) async fn delete(
     } else {
         Cause::Request
     };
-    shared.registry.delete_copy(name, reference, cause).await?;
+    let deleted = (shared.registry).delete_copy(name, reference, cause, sites::forwarded(request));
+    deleted.await?;
     Ok(HttpResponse::Accepted().finish())
 }
 

@@ -7,20 +7,20 @@ use std::collections::BTreeMap;
 use actix_web::dev::Payload;
 use actix_web::http::header::CACHE_CONTROL;
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
-use roadstead_cluster::{image, in_use, read, usage};
+use roadstead_cluster::{image, in_use, usage};
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
+use super::previous;
 use super::sites::time;
 use crate::auth::Principal;
 use crate::base::error::RegistryError;
-use crate::base::remote_registry::history::{Attachment, SignatureChange};
+use crate::base::remote_registry::history::Attachment;
 use crate::base::remote_registry::sites::{
-    EXPIRED, FORMER, GATE, HISTORY, OFFER, Offer, PUSH_TIME, Question, REPLACED, RETENTION, REVOKED,
+    EXPIRED, GATE, HISTORY, OFFER, Offer, PUSH_TIME, Question, REPLACED, RETENTION,
 };
-use crate::base::task::spawn_blocking;
 use crate::content::registry::{arrivals, attachments};
 use crate::http::body::read_manifest;
-use crate::http::limits::{FORMER_LISTS_MAX, REASON_PHRASE_BYTES_MAX};
+use crate::http::limits::REASON_PHRASE_BYTES_MAX;
 use crate::http::request::content_length;
 use crate::http::response::NO_CACHE;
 use crate::http::routes::Endpoint;
@@ -42,12 +42,6 @@ pub(in crate::http) enum Asked<'a> {
     Offer(&'a Reference),
     /// [`RETENTION`]
     Retention,
-    /// [`HISTORY`], from release 0.5.
-    SignatureChanges(Attachment),
-    /// [`REVOKED`], with the digest of the attachment.
-    Revocation(Attachment, Digest),
-    /// [`FORMER`]
-    FormerLists(Attachment),
 }
 
 /// Returns the question that a request asks. One that its client may not ask is an ordinary request.
@@ -68,32 +62,20 @@ pub(in crate::http) fn parse<'a>(
     let asked = match (request.method().as_str(), reference) {
         ("GET" | "HEAD", None) => as_pusher(RETENTION).map(|_| Asked::Retention)?,
         ("PUT", Some(reference)) => text(OFFER).map(|_| Asked::Offer(reference))?,
-        ("GET", Some(reference)) => match (text(HISTORY)?.parse(), reference) {
-            (Ok(subject), Reference::Digest(digest)) => {
+        ("GET", Some(reference)) => match (text(HISTORY)?.parse().ok()?, reference) {
+            (subject, Reference::Digest(digest)) => {
                 Asked::History(Attachment::referrer(digest, &subject))
             }
-            (Ok(_), Reference::Tag(tag)) => Asked::History(Attachment::tag(tag)?),
-            (Err(_), Reference::Tag(tag)) => Asked::SignatureChanges(Attachment::tag(tag)?),
-            (Err(_), Reference::Digest(_)) => return None,
+            (_, Reference::Tag(tag)) => Asked::History(Attachment::tag(tag)?),
         },
-        ("HEAD", Some(Reference::Tag(tag))) => match () {
-            () if let Some(digest) = text(EXPIRED) => Asked::Expiry(tag, digest.parse().ok()?),
-            () if let Some(digest) = text(REVOKED) => {
-                Asked::Revocation(Attachment::tag(tag)?, digest.parse().ok()?)
-            }
-            () if text(FORMER).is_some() => Asked::FormerLists(Attachment::tag(tag)?),
-            () => Asked::Replacement(tag, as_pusher(REPLACED)?),
+        ("HEAD", Some(Reference::Tag(tag))) => match text(EXPIRED) {
+            Some(digest) => Asked::Expiry(tag, digest.parse().ok()?),
+            None => Asked::Replacement(tag, as_pusher(REPLACED)?),
         },
-        ("HEAD", Some(Reference::Digest(digest))) => match text(REVOKED) {
-            Some(subject) => {
-                let referrer = Attachment::referrer(digest, &subject.parse().ok()?);
-                Asked::Revocation(referrer, digest.clone())
-            }
-            None => {
-                let (text, mut known) = (as_pusher(GATE)?, Question::ALL.into_iter());
-                Asked::Gate(known.find(|it| it.as_str() == text)?, digest)
-            }
-        },
+        ("HEAD", Some(Reference::Digest(digest))) => {
+            let (text, mut known) = (as_pusher(GATE)?, Question::ALL.into_iter());
+            Asked::Gate(known.find(|it| it.as_str() == text)?, digest)
+        }
         _ => return None,
     };
     Some((name, asked))
@@ -141,10 +123,10 @@ pub(in crate::http) async fn answer(
     Ok(match &asked {
         Asked::Expiry(tag, digest) => {
             let push_time = time(request, PUSH_TIME)?.filter(|time| *time > 0);
-            let is_deleting = (shared.replicator.as_ref())
-                .map(|it| it.is_deleting(repository, tag.as_str(), digest.as_str()));
-            let is_gone = is_deleting.transpose().map_err(RegistryError::metadata)? == Some(true)
-                || registry.has_expired(name, tag, digest, push_time).await?;
+            let is_gone =
+                previous::is_passed_on(shared, name, &Reference::Tag((*tag).clone()), digest)
+                    .await?
+                    || registry.has_expired(name, tag, digest, push_time).await?;
             in_header(EXPIRED, is_gone.then(|| digest.to_string()))
         }
         Asked::History(attachment) => {
@@ -174,48 +156,10 @@ pub(in crate::http) async fn answer(
             from_gate(decision.await?.why_stopped())
         }
         Asked::Retention => {
-            let (registry, name) = (registry.clone(), name.clone());
+            let name = name.clone();
             let read =
-                move || registry.read_local(|view| arrivals::retention_of(view, name.as_str()));
-            let read = spawn_blocking(read).await;
-            in_body(RETENTION, "true")
-                .json(read.map_err(|error| RegistryError::Internal(error.into()))??)
-        }
-        Asked::SignatureChanges(attachment) => {
-            let traces = history(attachment)?.traces.into_iter();
-            let changes = traces.map(|(key, trace)| (key, SignatureChange::from(trace)));
-            in_body(HISTORY, "true").json(BTreeMap::from_iter(changes))
-        }
-        Asked::Revocation(attachment, digest) => {
-            // The signatures in a list that exists have their own history.
-            let tag = attachment.reference.to_string();
-            let is_whole_list = attachment.is_list()
-                && registry
-                    .read_local(|view| read::tag(view, repository, &tag))?
-                    .is_none();
-            let mut traces = history(attachment)?.traces.into_iter();
-            let revocation = traces.find_map(|(key, trace)| match trace.into() {
-                SignatureChange::Revoked(it) if is_whole_list || key == digest.as_str() => Some(it),
-                _ => None,
-            });
-            in_header(
-                REVOKED,
-                revocation.and_then(|it| serde_json::to_string(&it).ok()),
-            )
-        }
-        Asked::FormerLists(attachment) => {
-            let limit = if attachment.is_list() {
-                FORMER_LISTS_MAX
-            } else {
-                0
-            };
-            let tag = attachment.reference.to_string();
-            let lists = registry
-                .read_local(|view| attachments::former_values(view, repository, &tag, limit))?;
-            in_header(
-                FORMER,
-                Some(Vec::from_iter(lists.iter().map(Digest::as_str)).join(",")),
-            )
+                registry.read_at_length(move |view| arrivals::retention_of(view, name.as_str()));
+            in_body(RETENTION, "true").json(read.await?)
         }
     })
 }

@@ -3,11 +3,15 @@
 
 use actix_web::http::header::CACHE_CONTROL;
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
+use roadstead_cluster::deleted::IMPORT_ORIGIN;
+use roadstead_proto::rpc::state::Forwarded;
 use roadstead_proto::{Reference, RepositoryName};
 
+use crate::base::agent::Product;
 use crate::base::error::RegistryError;
-use crate::base::remote_registry::sites::{PULLED, PUSH_TIME, STATE, TAG_TIME, TagTimes};
+use crate::base::remote_registry::sites::{DELETED, PULLED, PUSH_TIME, STATE, TAG_TIME, TagTimes};
 use crate::content::registry::{Provenance, replicas};
+use crate::http::limits::QUOTED_MAX;
 use crate::http::response::NO_CACHE;
 use crate::http::{Shared, agent};
 
@@ -19,22 +23,6 @@ pub(super) fn is_pull(request: &HttpRequest) -> bool {
 /// Returns whether a pull rule is checking that content is gone before it deletes its copy.
 pub(super) fn checks_absence(request: &HttpRequest) -> bool {
     agent::of(request).is_replication() && !request.headers().contains_key(TAG_TIME)
-}
-
-/// Returns whether a pull rule is about to delete its copy of something absent that may be lost.
-pub(super) fn doubts_absence(
-    shared: &Shared,
-    request: &HttpRequest,
-    name: &RepositoryName,
-    reference: &Reference,
-) -> Result<bool, RegistryError> {
-    if !checks_absence(request) {
-        return Ok(false);
-    }
-    let (name, copy_unix_ms) = (name.as_str(), time(request, PUSH_TIME)?.unwrap_or(0));
-    let registry = &shared.registry;
-    Ok(!registry
-        .read_local(|view| replicas::confirms_absence(view, name, reference, copy_unix_ms))?)
 }
 
 /// Returns a 404 without an error document. No release of replication deletes a copy in response to
@@ -55,11 +43,28 @@ pub(super) fn time(request: &HttpRequest, name: &str) -> Result<Option<u64>, Reg
     }
 }
 
+/// Returns the deletion that a rule or an import repeats.
+pub(super) fn forwarded(request: &HttpRequest) -> Option<Forwarded> {
+    let (time, origin) = match agent::of(request).product {
+        Product::HarborImport => ("0", IMPORT_ORIGIN),
+        Product::Rule => request
+            .headers()
+            .get(DELETED)?
+            .to_str()
+            .ok()?
+            .split_once(' ')?,
+        _ => return None,
+    };
+    Some(Forwarded {
+        dated_unix_ms: time.parse().ok()?,
+        origin: origin.chars().take(QUOTED_MAX).collect(),
+    })
+}
+
 pub(super) fn provenance(request: &HttpRequest) -> Result<Provenance, RegistryError> {
     let Some(tag) = time(request, TAG_TIME)? else {
         return Ok(Provenance::Client);
     };
-    // Release 0.2.0 sends no push time, and its tag time may be that of an earlier copy.
     let claimed =
         (!agent::of(request).is_replication() && tag != TagTimes::FORCED.tag).then_some(tag);
     let push = time(request, PUSH_TIME)?.or(claimed);

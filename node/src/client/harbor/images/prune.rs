@@ -176,9 +176,6 @@ async fn remove(
             return Ok(Fate::Needed);
         }
     }
-    match reference {
-        Reference::Tag(tag) => client.delete_tag(name, tag).await?,
-        Reference::Digest(digest) => client.delete_manifest(name, digest).await?,
-    }
+    client.delete_copy(name, reference, None).await?;
     Ok(Fate::Trashed)
 }

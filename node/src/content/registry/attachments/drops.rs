@@ -48,8 +48,9 @@ impl Search<'_> {
     fn manifest(&mut self, digest: &str) -> Result<Option<Removal>, Fault> {
         let (view, repository, start) = (self.view, self.repository, self.start);
         let Some(row) = read::manifest(view, repository, digest)? else {
-            let record = trash::removal_of(view, repository, digest)?;
-            return Ok(Some(record.map(Removal::from).unwrap_or_default()));
+            return Ok(Some(
+                last_removal(view, repository, digest)?.unwrap_or_default(),
+            ));
         };
         let names = |prefix| {
             let found = view.keys(&prefix, &[], TAG_CHANGES_SEARCHED_MAX)?;
@@ -86,7 +87,7 @@ impl Search<'_> {
         let is_restored = activity::of(view, repository, digest)?.restored_at_ms > start.at_ms;
         let unknown = match tagged {
             Tagged::Dropped(removal) => return Ok(Some(removal)),
-            _ if is_new => Some(last_removal(view, repository, digest, 0)?.unwrap_or_default()),
+            _ if is_new => Some(last_removal(view, repository, digest)?.unwrap_or_default()),
             _ => (is_restored && !has_changed).then(Removal::default),
         };
         Ok(match tagged {

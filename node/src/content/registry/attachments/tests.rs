@@ -6,28 +6,24 @@ use roadstead_proto::rpc::state::Caller;
 use super::*;
 use crate::testing::state::State;
 
-const NOW: &str = "node/0.6.0";
-const BEFORE: &str = "node";
-
 fn digest(number: usize) -> Digest {
     format!("sha256:{number:064x}").parse().unwrap()
 }
 
-fn client(instance: &str) -> Option<Caller> {
+fn client() -> Option<Caller> {
     Some(Caller {
-        node_instance: instance.to_owned(),
         method: "PUT".to_owned(),
         ..Caller::default()
     })
 }
 
-fn delete(state: &mut State, instance: &str, number: usize) {
+fn delete(state: &mut State, number: usize) {
     let action = Action::DeleteManifest(DeleteManifest {
         repository: "app".into(),
         digest: digest(number).to_string(),
         ..DeleteManifest::default()
     });
-    state.apply_after(5, client(instance), action);
+    state.apply_after(5, client(), action);
 }
 
 fn untag(state: &mut State, tag: &str) {
@@ -36,7 +32,7 @@ fn untag(state: &mut State, tag: &str) {
         tag: tag.into(),
         ..DeleteTag::default()
     });
-    state.apply_after(5, client(NOW), action);
+    state.apply_after(5, client(), action);
 }
 
 fn put(state: &mut State, number: usize, tag: Option<String>, subject: Option<Digest>) {
@@ -49,18 +45,18 @@ fn put(state: &mut State, number: usize, tag: Option<String>, subject: Option<Di
         subject: subject.map(|it| it.to_string()).unwrap_or_default(),
         ..PutManifest::default()
     });
-    state.apply_after(5, client(NOW), action);
+    state.apply_after(5, client(), action);
 }
 
-/// Returns the image `v1`, whose signatures in both forms a node of this instance has deleted.
-fn revoked(instance: &str) -> (State, [Attachment; 2]) {
+/// Returns the image `v1`, whose signatures in both forms a client has deleted.
+fn revoked() -> (State, [Attachment; 2]) {
     let mut state = State::with_projects();
     state.push("app", 1);
     let tag = format!("sha256-{}.sig", digest(1).hex());
     put(&mut state, 2, Some(tag.clone()), None);
     put(&mut state, 3, None, Some(digest(1)));
-    delete(&mut state, instance, 2);
-    delete(&mut state, instance, 3);
+    delete(&mut state, 2);
+    delete(&mut state, 3);
     let list = Attachment::tag(&tag.parse().unwrap()).unwrap();
     (state, [list, Attachment::referrer(&digest(3), &digest(1))])
 }
@@ -87,11 +83,11 @@ fn empty_trash(state: &mut State) {
 #[test]
 fn a_deletion_holds_until_its_image_is_dropped() {
     for is_by_tag in [false, true] {
-        let (mut state, signatures) = revoked(NOW);
+        let (mut state, signatures) = revoked();
         assert_eq!(holds(&state, &signatures), [true; 2]);
         match is_by_tag {
             true => untag(&mut state, "v1"),
-            false => delete(&mut state, NOW, 1),
+            false => delete(&mut state, 1),
         }
         assert_eq!(holds(&state, &signatures), [false; 2]);
         state.push("app", 1);
@@ -101,7 +97,7 @@ fn a_deletion_holds_until_its_image_is_dropped() {
 
 #[test]
 fn an_image_is_not_dropped_by_a_moved_tag_or_by_one_of_two() {
-    let (mut state, signatures) = revoked(NOW);
+    let (mut state, signatures) = revoked();
     put(&mut state, 1, Some("latest".into()), None);
     untag(&mut state, "v1");
     assert_eq!(holds(&state, &signatures), [true; 2]);
@@ -111,7 +107,7 @@ fn an_image_is_not_dropped_by_a_moved_tag_or_by_one_of_two() {
 
 #[test]
 fn a_deletion_and_its_end_outlast_the_trash() {
-    let (mut state, signatures) = revoked(NOW);
+    let (mut state, signatures) = revoked();
     empty_trash(&mut state);
     assert_eq!(holds(&state, &signatures), [true; 2]);
     assert!(
@@ -123,15 +119,4 @@ fn a_deletion_and_its_end_outlast_the_trash() {
     untag(&mut state, "v1");
     empty_trash(&mut state);
     assert_eq!(holds(&state, &signatures), [false; 2]);
-}
-
-#[test]
-fn what_release_0_5_has_revoked_outlasts_its_image() {
-    for instance in [BEFORE, NOW] {
-        let (mut state, signatures) = revoked(BEFORE);
-        delete(&mut state, instance, 1);
-        assert_eq!(holds(&state, &signatures), [true; 2]);
-        state.push("app", 1);
-        assert_eq!(holds(&state, &signatures), [true; 2]);
-    }
 }

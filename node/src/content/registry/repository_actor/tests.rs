@@ -93,6 +93,7 @@ fn rejects_writes_beyond_the_mailbox_capacity() {
                 repository: name.to_string(),
                 tag: number.to_string(),
                 cause: 0,
+                forwarded: None,
             };
             repositories.delete_tag(name, delete)
         });

@@ -1,22 +1,25 @@
 //! Finds the first reason why a target cannot serve an image as its source does.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
+use std::sync::Mutex;
 
 use futures::FutureExt;
 use futures::future::try_join_all;
 use roadstead_proto::digest_tag::cosign_subject;
-use roadstead_proto::{Digest, Reference, Tag};
+use roadstead_proto::{Digest, Reference};
 
 use crate::base::image::attachments::{Action, keys_of};
 use crate::base::image::{Link, Role, Step, Walk};
+use crate::base::mutex::lock;
 use crate::base::remote_registry::history::Attachment;
 use crate::base::remote_registry::sites::Question;
 use crate::base::remote_registry::{Document, Head};
 use crate::exchange::replication::Error;
+use crate::exchange::replication::compare::Need;
 use crate::exchange::replication::copier::{Copier, Pair, site_has};
 use crate::exchange::replication::copy::ImageCopy;
 use crate::exchange::replication::differences::LEFT_OUT;
-use crate::exchange::replication::limits::TRANSFERS_MAX;
+use crate::exchange::replication::limits::QUESTIONS_AT_ONCE;
 use crate::exchange::replication::route::Route;
 
 const RUN: &str = "run the rule";
@@ -32,10 +35,7 @@ pub(super) enum Verdict {
 pub(super) struct Examiner<'a> {
     rule: &'a Route,
     pair: &'a Pair,
-    examined: HashSet<Digest>,
-    /// What each image that the target has lacks there.
-    images: HashMap<Digest, Option<String>>,
-    served_blobs: HashSet<Digest>,
+    served_blobs: Mutex<HashSet<Digest>>,
 }
 
 /// Returns why a tag or an untagged image is not the source's.
@@ -52,7 +52,7 @@ fn mismatch(source: &Head, target: Option<&Head>, has_expired: bool) -> Option<S
         ),
         Some(target) => format!("the target has {} instead; {RUN}", target.digest),
         None if has_expired => {
-            "the target's retention has removed it, or a rule there has yet to pass on its deletion; to keep it, restore it from the target's trash"
+            "the target's retention has removed it; to keep it, restore it from the target's trash"
                 .to_owned()
         }
         None => format!("the target lacks it; {RUN}"),
@@ -64,22 +64,28 @@ impl<'a> Examiner<'a> {
         Self {
             rule,
             pair,
-            examined: HashSet::new(),
-            images: HashMap::new(),
-            served_blobs: HashSet::new(),
+            served_blobs: Mutex::default(),
         }
     }
 
-    pub(super) async fn examine(&mut self, reference: &Reference) -> Result<Verdict, Error> {
+    pub(super) async fn examine(
+        &self,
+        reference: &Reference,
+        need: Option<Need>,
+    ) -> Result<Verdict, Error> {
         let (source, target, pair) = (self.rule.source(), self.rule.target(), self.pair);
         let Some(head) = source.resolve(&pair.source, reference).await? else {
             return Ok(Verdict::NotAnImage);
         };
         let digest = &head.digest;
-        let is_new = self.examined.insert(digest.clone());
-        let is_covered = match reference {
-            Reference::Tag(tag) => head.is_fallback_index(tag) || self.follows_image(tag).await?,
-            Reference::Digest(_) => !is_new,
+        let is_covered = match (need, reference) {
+            (Some(Need::Subject(subject)), _) => !self.rule.target_has(pair, &subject).await?,
+            // Cosign's tags are examined with their image, unless that is in another repository.
+            (_, Reference::Tag(tag)) if let Some(subject) = cosign_subject(tag.as_str()) => {
+                !self.rule.target_has(pair, &subject).await?
+                    && site_has(source, &pair.source, &subject).await?
+            }
+            _ => false,
         };
         if is_covered {
             return Ok(Verdict::NotAnImage);
@@ -106,17 +112,8 @@ impl<'a> Examiner<'a> {
         Ok(found?.map_or(Verdict::Same, Verdict::Differs))
     }
 
-    /// Cosign's tags are examined with their image, unless that is in another repository.
-    async fn follows_image(&self, tag: &Tag) -> Result<bool, Error> {
-        let Some(subject) = cosign_subject(tag.as_str()) else {
-            return Ok(false);
-        };
-        Ok(self.rule.config.filters_tags()
-            || site_has(self.rule.source(), &self.pair.source, &subject).await?)
-    }
-
     async fn difference(
-        &mut self,
+        &self,
         reference: &Reference,
         head: &Head,
     ) -> Result<Option<String>, Error> {
@@ -137,17 +134,11 @@ impl<'a> Examiner<'a> {
         if let Some(reason) = mismatch(head, present.as_ref(), has_expired) {
             return Ok(Some(reason));
         }
-        if let Some(known) = self.images.get(&head.digest) {
-            return Ok(known.clone());
-        }
-        let found = self
-            .missing_part(Reference::Digest(head.digest.clone()))
-            .await?;
-        self.images.insert(head.digest.clone(), found.clone());
-        Ok(found)
+        self.missing_part(Reference::Digest(head.digest.clone()))
+            .await
     }
 
-    async fn missing_part(&mut self, root: Reference) -> Result<Option<String>, Error> {
+    async fn missing_part(&self, root: Reference) -> Result<Option<String>, Error> {
         let (source, target, pair) = (self.rule.source(), self.rule.target(), self.pair);
         let mut walk = Walk::new(root, 0);
         while let Some(step) = walk.next() {
@@ -170,7 +161,9 @@ impl<'a> Examiner<'a> {
                     let subject = &document.digest;
                     let referrers = source.referrers(&pair.source, subject).await?;
                     if !referrers.is_empty() {
-                        let listed = target.referrers(&pair.target, subject).await?;
+                        let listed = HashSet::<Digest>::from_iter(
+                            target.referrers(&pair.target, subject).await?,
+                        );
                         if let Some(unlisted) = referrers.iter().find(|it| !listed.contains(it)) {
                             let role = Role::AttachedTo(subject.clone());
                             return self
@@ -204,9 +197,7 @@ impl<'a> Examiner<'a> {
             return Ok(None);
         };
         let copier = Copier::of_rule(self.rule, true);
-        ImageCopy::new(&copier, self.pair, true)
-            .document(&digest)
-            .await
+        ImageCopy::new(&copier, self.pair).document(&digest).await
     }
 
     /// Returns the target's manifest if it is the offered one, or a list with all its signatures.
@@ -239,7 +230,7 @@ impl<'a> Examiner<'a> {
             return Ok(format!("the target lacks its manifest {part}; {RUN}"));
         };
         let copier = Copier::of_rule(self.rule, true);
-        let copy = ImageCopy::new(&copier, self.pair, true);
+        let copy = ImageCopy::new(&copier, self.pair);
         let plan = copy.compare_now(&attachment).boxed().await?.plan;
         let remedy = if plan.has(Action::LeaveOut) {
             LEFT_OUT
@@ -251,21 +242,21 @@ impl<'a> Examiner<'a> {
         ))
     }
 
-    async fn missing_blob(&mut self, document: &Document) -> Result<Option<Digest>, Error> {
+    async fn missing_blob(&self, document: &Document) -> Result<Option<Digest>, Error> {
         let (source, target, pair) = (self.rule.source(), self.rule.target(), self.pair);
         let blobs = Vec::from_iter(
             document
                 .blobs()
-                .filter(|it| !self.served_blobs.contains(it.0)),
+                .filter(|it| !lock(&self.served_blobs).contains(it.0)),
         );
-        for batch in blobs.chunks(TRANSFERS_MAX) {
+        for batch in blobs.chunks(QUESTIONS_AT_ONCE) {
             let mut reads = Vec::new();
             for (digest, blob) in batch {
                 reads.push(target.serves_blob(&pair.target, digest, blob.size));
             }
             for (&(digest, blob), is_served) in batch.iter().zip(try_join_all(reads).await?) {
                 if is_served {
-                    self.served_blobs.insert(digest.clone());
+                    lock(&self.served_blobs).insert(digest.clone());
                 } else if !blob.is_optional || source.has_blob(&pair.source, digest).await? {
                     return Ok(Some(digest.clone()));
                 }

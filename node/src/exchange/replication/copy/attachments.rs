@@ -6,6 +6,7 @@ use roadstead_proto::{Digest, Reference, RepositoryName};
 use super::ImageCopy;
 use crate::base::image::attachments::{Action, Plan, Powers, Side, keys_of};
 use crate::base::image::{Rewritten, Update};
+use crate::base::mutex::lock;
 use crate::base::remote_registry::history::{Attachment, History, Standing};
 use crate::base::remote_registry::sites::TagTimes;
 use crate::base::remote_registry::{Document, Head};
@@ -26,14 +27,13 @@ async fn history(
     site: &dyn RuleSite,
     name: &RepositoryName,
     attachment: &Attachment,
-    [own, other]: [Option<&Head>; 2],
+    own: Option<&Head>,
 ) -> Result<History, Error> {
     // Other products report no state, and would count the question as a pull.
     if own.is_some_and(|head| head.state.is_none()) {
         return Ok(History::default());
     }
-    site.history(name, attachment, other.map(|it| &it.digest))
-        .await
+    site.history(name, attachment).await
 }
 
 /// Finds out what has become of an image at a site that does not report that.
@@ -86,11 +86,11 @@ impl ImageCopy<'_> {
         let mut theirs = side(target, &present, History::default());
         let mut may = Powers::default();
         if let Some(rule) = self.copier.rule {
-            let found = history(rule.target(), &pair.target, attachment, [target, source]);
+            let found = history(rule.target(), &pair.target, attachment, target);
             theirs = side(target, &present, found.await?);
             // A first copy needs nothing more.
             if !theirs.history.traces.is_empty() {
-                let found = history(rule.source(), &pair.source, attachment, [source, target]);
+                let found = history(rule.source(), &pair.source, attachment, source);
                 ours = side(source, &offered, found.await?);
                 let (deletes, replaces) =
                     (rule.config.deletes, offered.is_some() && present.is_some());
@@ -125,13 +125,10 @@ impl ImageCopy<'_> {
             Some(head) if !rule.is_push() && rule.is_imported(name, &head.digest)? => {
                 return Ok(false);
             }
-            // The event that has led here is the record, even if the trash has expired since.
-            Some(_) if rule.is_push() => {
-                matches!(reference, Reference::Digest(_)) && ours.history.traces.is_empty()
-            }
+            Some(_) if rule.is_push() => false,
             // A source without records has deleted what it once had and now lacks.
             Some(head) => {
-                // Below feature level 5, only the lack of a push time shows that a list came from another product.
+                // For a copy that names no rule, the lack of a push time shows that it came from another product.
                 let is_undated = head.state.as_ref().is_none_or(|it| it.push_time.is_none());
                 let is_copy = head.is_replica() && (ours.digest.is_none() || is_undated);
                 !ours.history.is_complete
@@ -153,20 +150,22 @@ impl ImageCopy<'_> {
     }
 
     /// Returns whether the target has deleted a referrer that it lacks.
-    pub(super) async fn leaves_out(&mut self, referrer: Attachment) -> Result<bool, Error> {
+    pub(super) async fn leaves_out(&self, referrer: Attachment) -> Result<bool, Error> {
         if self.copier.rule.is_none_or(|rule| rule.config.forces) {
             return Ok(false);
         }
         let source = self.at_source(&referrer.reference).await?;
         let comparison = self.compare(&referrer, source.as_ref(), None).await?;
         let is_left_out = comparison.plan.has(Action::LeaveOut);
-        self.left_out.extend(is_left_out.then_some(referrer));
+        lock(&self.findings)
+            .left_out
+            .extend(is_left_out.then_some(referrer));
         Ok(is_left_out)
     }
 
     /// Copies one of cosign's tags. Returns `false` if the later push wins, as for any other tag.
     pub(super) async fn merge(
-        &mut self,
+        &self,
         attachment: Attachment,
         source: &Head,
         target: Option<&Head>,
@@ -180,7 +179,8 @@ impl ImageCopy<'_> {
             present,
         } = comparison;
         let is_left_out = plan.has(Action::LeaveOut);
-        self.left_out
+        lock(&self.findings)
+            .left_out
             .extend(is_left_out.then(|| attachment.clone()));
         let reference = &attachment.reference;
         let update = match &offered {
@@ -194,7 +194,8 @@ impl ImageCopy<'_> {
             Update::Either => return Ok(is_target_newer),
             Update::Keep => {}
             Update::Replace => {
-                let document = self.required(&source.digest, depth).await?;
+                let stored = self.store(&source.digest, depth, Some(times)).await?;
+                let document = self.required(&source.digest, stored).await?;
                 if is_target_newer {
                     times.tag = TagTimes::FORCED.tag;
                 }
@@ -202,10 +203,9 @@ impl ImageCopy<'_> {
                 self.put(reference, &document, times).await?;
             }
             Update::Merge(merged) => {
-                let bytes = self
-                    .blobs(&offered.iter().flat_map(Document::blobs).collect())
-                    .await?;
-                self.bytes = self.bytes.saturating_add(bytes);
+                if let Some(list) = &offered {
+                    self.blobs(list).await?;
+                }
                 self.put_list(reference, target, merged).await?;
             }
         }
@@ -214,7 +214,7 @@ impl ImageCopy<'_> {
 
     /// Removes some of the signatures in the target's list.
     pub(in crate::exchange::replication) async fn shorten(
-        &mut self,
+        &self,
         attachment: &Attachment,
         target: &Head,
         comparison: &Comparison,
@@ -231,7 +231,7 @@ impl ImageCopy<'_> {
     /// Puts back what a rule has deleted at the target, from this site's trash. Returns `false` if
     /// that no longer has it.
     pub(in crate::exchange::replication) async fn restore(
-        &mut self,
+        &self,
         rule: &Route,
         attachment: &Attachment,
         target: Option<&Head>,
@@ -260,7 +260,7 @@ impl ImageCopy<'_> {
                 || target.is_some() && !attachment.is_list()
             {
                 continue;
-            } else if self.is_dry_run {
+            } else if self.copier.is_dry_run {
                 return Ok(true);
             }
             for (blob, declared) in document.blobs().filter(|(_, it)| !it.is_optional) {
@@ -295,13 +295,13 @@ impl ImageCopy<'_> {
 
     /// Stores a list that neither site has, as a client's push.
     async fn put_list(
-        &mut self,
+        &self,
         tag: &Reference,
         replaced: Option<&Head>,
         list: Rewritten,
     ) -> Result<(), Error> {
-        self.has_changes = true;
-        if self.is_dry_run {
+        lock(&self.findings).has_changes = true;
+        if self.copier.is_dry_run {
             return Ok(());
         }
         let (site, name, size) = (

@@ -1,37 +1,18 @@
 //! Passes on the deletion of an attachment, or undoes one that has turned out to begin a clean-up.
 
-use roadstead_proto::Reference;
-
-use super::{Cause, Deletions, Item, NO_RECORD};
+use super::Wave;
 use crate::base::image::attachments::{Action, Reason};
-use crate::base::remote_registry::Head;
 use crate::base::remote_registry::history::Attachment;
+use crate::base::remote_registry::listing::Deleter;
 use crate::exchange::replication::Error;
-use crate::exchange::replication::copier::{Copier, Outcome};
+use crate::exchange::replication::compare::{Item, NO_RECORD};
+use crate::exchange::replication::copier::Outcome;
 use crate::exchange::replication::copy::ImageCopy;
-use crate::exchange::replication::site::absent_if_denied;
 
 const NEWER: &str = "it was attached or restored at the target after the source deleted it";
 
-impl Deletions<'_> {
-    /// Returns `None` for an image.
-    pub(super) async fn as_attachment(&self, item: &Item) -> Result<Option<Attachment>, Error> {
-        let (rule, pair) = (self.rule, self.pair);
-        let digest = match &item.reference {
-            Reference::Tag(tag) => return Ok(Attachment::tag(tag)),
-            Reference::Digest(_) if item.cause == Cause::Referrer => return Ok(None),
-            Reference::Digest(digest) => digest,
-        };
-        // The other site's gate may refuse a read.
-        let document = match rule.stored(pair, digest)? {
-            None => absent_if_denied(rule.target().manifest(&pair.target, digest).await)?,
-            document => document,
-        };
-        let subject = document.and_then(|it| it.manifest.subject);
-        Ok(subject.map(|it| Attachment::referrer(digest, &it.digest)))
-    }
-
-    pub(super) async fn attachment(&mut self, attachment: &Attachment) -> Result<Outcome, Error> {
+impl Wave<'_> {
+    pub(super) async fn attachment(&self, attachment: &Attachment) -> Result<Outcome, Error> {
         let (rule, pair, reference) = (self.rule, self.pair, &attachment.reference);
         if rule
             .source()
@@ -42,9 +23,7 @@ impl Deletions<'_> {
             return Ok(Outcome::Unchanged);
         }
         let head = rule.target().resolve(&pair.target, reference).await?;
-        self.queue_former_images(reference, head.as_ref())?;
-        let copier = Copier::of_rule(rule, self.is_dry_run);
-        let mut copy = ImageCopy::new(&copier, pair, true);
+        let copy = ImageCopy::new(&self.pass.copier, pair);
         let comparison = copy.compare(attachment, None, head.as_ref()).await?;
         let plan = &comparison.plan;
         if plan.has(Action::Restore)
@@ -69,24 +48,18 @@ impl Deletions<'_> {
         } else if !plan.leaves_nothing() && !rule.config.forces {
             copy.shorten(attachment, &head, &comparison).await?;
             return Ok(Outcome::Deleted);
-        }
-        self.remove_attachment(attachment, head).await
-    }
-
-    async fn remove_attachment(
-        &mut self,
-        attachment: &Attachment,
-        head: Head,
-    ) -> Result<Outcome, Error> {
-        if head.state.as_ref().is_some_and(|it| it.is_protected) {
-            return match self.rule.target_has(self.pair, &attachment.subject).await? {
+        } else if head.state.as_ref().is_some_and(|it| it.is_protected) {
+            return match rule.target_has(pair, &attachment.subject).await? {
                 true => Err(Error::Restored),
                 false => Ok(Outcome::Kept("")),
             };
         }
-        match &attachment.reference {
-            Reference::Tag(tag) => self.remove_tag(tag, head).await,
-            Reference::Digest(_) => self.manifest(Cause::Deleted, head).await,
-        }
+        let mut item = Item::attachment(reference.clone(), attachment.subject.clone());
+        let source = &self.listed.source;
+        item.forwarded.origin = match source.deletions.get(reference) {
+            Some(deletion) if deletion.by == Deleter::Rule => deletion.origin.clone(),
+            _ => source.registry.id.clone(),
+        };
+        self.remove(&item, head).await
     }
 }

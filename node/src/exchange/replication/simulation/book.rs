@@ -58,6 +58,8 @@ pub(super) struct Book {
     /// When each tag or image was last removed, and by whom.
     removals: BTreeMap<String, (u64, Who)>,
     ever_tagged: BTreeSet<String>,
+    /// The digest that each tag had last.
+    last_values: BTreeMap<String, String>,
 }
 
 fn is_person(who: Who) -> bool {
@@ -177,6 +179,48 @@ pub(super) fn observe(world: &mut World, site: usize, who: Who) {
             );
         }
     }
+    // What a person has deleted here, and what a rule would carry straight back to where it comes from.
+    let is_passed_back = |world: &World, name: &String| {
+        let Who::Rule(rule) = who else {
+            return false;
+        };
+        let source = world.edges[rule].source;
+        let passes = |it: &Edge| {
+            it.is_push() && it.config.deletes && (it.source, it.target) == (site, source)
+        };
+        let removal = book.removals.get(name).filter(|it| is_person(it.1));
+        world.edges.iter().any(passes)
+            && world.rewound.is_empty()
+            && removal.is_some_and(|it| world.pushed.get(name) < Some(&it.0))
+    };
+    let is_moved = |(tag, value): &(&String, &(String, u64))| before.tags.get(*tag) != Some(value);
+    let tags = Vec::from_iter(after.tags.iter().filter(is_moved));
+    let images = Vec::from_iter(after.images.difference(&before.images));
+    for (tag, (digest, _)) in &tags {
+        if !before.tags.contains_key(*tag)
+            && book.last_values.get(*tag) == Some(digest)
+            && is_passed_back(world, tag)
+        {
+            world.fail("no return", format!("the deleted {tag} is back"));
+        }
+    }
+    for image in &images {
+        // Any tag or index of the source brings its image.
+        let is_needed = rule.iter().any(|(_, source)| {
+            let index = index_of(image).filter(|it| source.content.images.contains(*it));
+            index.is_some() || source.content.tags.values().any(|it| it.0 == **image)
+        });
+        if !is_needed && is_passed_back(world, image) {
+            world.fail("no return", format!("the deleted {} is back", short(image)));
+        }
+    }
+    if !matches!(who, Who::Rule(_)) {
+        let names = tags
+            .iter()
+            .flat_map(|(tag, value)| [*tag, &value.0])
+            .chain(images);
+        world.pushed.extend(names.map(|it| (it.clone(), now_ms)));
+    }
     for image in after.images.difference(&before.images) {
         log(world, format!("stores {}", short(image)));
         book.dropped.remove(image);
@@ -186,6 +230,7 @@ pub(super) fn observe(world: &mut World, site: usize, who: Who) {
             log(world, format!("tags {} as {tag}", short(digest)));
         }
         book.dropped.remove(digest);
+        book.last_values.insert(tag.clone(), digest.clone());
         book.ever_tagged.insert(digest.clone());
     }
     for image in IMAGES.iter().map(|it| it.digest.as_str()) {
@@ -353,11 +398,21 @@ fn check_copies(world: &World, edge: &Edge, report: &[Change], found: &mut Found
     }
     let was_removed =
         |it: &String| source.removals.contains_key(it) || target.removals.contains_key(it);
-    for image in source.ever_tagged.iter().filter(|it| !was_removed(it)) {
-        if edge.is_push()
-            && !world.rewound.contains(&edge.target)
-            && !target.content.images.contains(image)
-        {
+    let selected = match edge.config.filters_tags() {
+        true => &source.ever_tagged,
+        false => &source.content.images,
+    };
+    // A tag filter finds an earlier digest only through a tag that still exists.
+    let has_tags = !edge.config.filters_tags()
+        || source
+            .last_values
+            .keys()
+            .all(|it| source.content.tags.contains_key(it));
+    for image in selected
+        .iter()
+        .filter(|it| !was_removed(it) && !index_of(it).is_some_and(was_removed))
+    {
+        if edge.is_push() && has_tags && !target.content.images.contains(image) {
             found.push(("every digest", format!("the target lacks {}", short(image))));
         }
     }
@@ -398,6 +453,25 @@ fn check_deletions(world: &World, (rule, edge): (usize, &Edge), found: &mut Foun
                 "rule 5",
                 format!("the target keeps an image without {}", describe(item)),
             ));
+        }
+    }
+    for (tag, (digest, _)) in target.content.tags.iter().filter(|_| edge.is_push()) {
+        let removal = source.removals.get(tag).filter(|it| is_person(it.1));
+        let is_kept = !image::users(&world.sites[edge.target].rows, APP, digest)
+            .unwrap()
+            .is_empty();
+        if removal.is_some_and(|it| world.pushed.get(tag) < Some(&it.0))
+            && source.last_values.get(tag) == Some(digest)
+            && !source.content.tags.contains_key(tag)
+            && !is_kept
+            && world
+                .edges
+                .iter()
+                .filter(|it| it.target == edge.target)
+                .count()
+                == 1
+        {
+            found.push(("every deletion", format!("the target still has {tag}")));
         }
     }
     for (image, _) in source.dropped.iter().filter(|it| is_person(*it.1)) {

@@ -12,7 +12,7 @@ use roadstead_proto::rpc::metadata::change_in_use::{Begin, Bind, Change, Step};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{ApplyRetention, ChangeInUse, RestoreTrash, TrashItem};
-use roadstead_proto::rpc::policy::{Policy, RetentionRule};
+use roadstead_proto::rpc::policy::{ImmutabilityRule, Policy, RetentionRule};
 use roadstead_proto::rpc::state::InUseImage;
 use roadstead_proto::{Algorithm, Reference};
 use serde_json::{Value, json};
@@ -120,7 +120,7 @@ impl Clients {
                 .iter()
                 .filter(|it| content.images.contains(it.digest.as_str())),
         );
-        let (Some(subject), choice @ 4..) = (subject, random.below(32)) else {
+        let (Some(subject), choice @ 4..) = (subject, random.below(36)) else {
             let (image, tag) = (random.below(3), format!("v{}", random.below(3)));
             if image == 2 {
                 let platform = Reference::Digest(IMAGES[3].digest.clone());
@@ -128,9 +128,12 @@ impl Clients {
                     .put((site, Who::Client), &platform, &IMAGES[3], None)
                     .unwrap();
             }
-            return world
-                .put((site, Who::Client), &named(&tag), &IMAGES[image], None)
-                .unwrap();
+            let name = match random.below(6) {
+                0 => Reference::Digest(IMAGES[image].digest.clone()),
+                _ => named(&tag),
+            };
+            // An immutable tag refuses it.
+            return drop(world.put((site, Who::Client), &name, &IMAGES[image], None));
         };
         match (choice, tag) {
             (4..=12, _) => self.attach(world, random, site, subject),
@@ -166,6 +169,7 @@ impl Clients {
                         .push_back((site, names.swap_remove(random.below(names.len()))));
                 }
             }
+            (20 | 21, _) if world.frozen.contains(&site) => {}
             (20, Some((_, image))) => delete_image(world, site, image),
             (21, _) => expire(world, site),
             (22..=23, _) => restore_from_trash(world, random, site),
@@ -176,7 +180,9 @@ impl Clients {
             }),
             (28..=29, _) => {
                 if let Some(bundle) = random.pick(&self.bundles) {
-                    import(world, random.below(SITES), bundle);
+                    let site = random.below(SITES);
+                    freeze(world, site, false);
+                    import(world, site, bundle);
                 }
             }
             (30, _) => self.backups[site] = world.sites[site].clone(),
@@ -184,7 +190,16 @@ impl Clients {
                 world.log(format!("site {site} is restored"));
                 world.sites[site] = self.backups[site].clone();
                 world.rewound.insert(site);
+                freeze(world, site, false);
             }
+            (32..=34, _) => {
+                world.log(format!("site {site} deletes a digest"));
+                drop(world.delete(
+                    (site, Who::Client),
+                    &Reference::Digest(subject.digest.clone()),
+                ));
+            }
+            (35, _) => freeze(world, site, !world.frozen.contains(&site)),
             _ => {}
         }
     }
@@ -230,6 +245,28 @@ impl Clients {
             .put((site, Who::Client), &reference, &document, None)
             .unwrap();
         self.attached.push((reference, document));
+    }
+}
+
+/// Makes the ordinary tags of a site immutable, or ends that.
+pub(super) fn freeze(world: &mut World, site: usize, is_frozen: bool) {
+    let mut document = policy::current(&world.sites[site].rows)
+        .unwrap()
+        .policy
+        .unwrap_or_default();
+    let rule = ImmutabilityRule {
+        repositories: vec![APP.to_owned()],
+        tags: vec!["v*".to_owned()],
+        ..ImmutabilityRule::default()
+    };
+    world.frozen.retain(|it| *it != site);
+    world.frozen.extend(is_frozen.then_some(site));
+    if document.immutability.is_empty() == is_frozen {
+        world.log(format!("site {site} is immutable: {is_frozen}"));
+        document.immutability = Vec::from_iter(is_frozen.then_some(rule));
+        world
+            .apply(site, Who::Operator, Action::SetPolicy(document))
+            .unwrap();
     }
 }
 

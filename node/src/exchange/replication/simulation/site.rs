@@ -1,13 +1,14 @@
 //! A simulated site, as a rule sees it. It answers from the same queries as a node.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use roadstead_cluster::metadata::Fault;
 use roadstead_cluster::metadata::view::Memory;
-use roadstead_cluster::{image, read, retention};
+use roadstead_cluster::{changes, image, read, retention};
+use roadstead_proto::rpc::state::Forwarded;
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
 use super::world::{APP, Flaw, Who, World};
@@ -15,11 +16,13 @@ use crate::base::conditions::Found;
 use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
 use crate::base::remote_registry::history::{Attachment, History};
+use crate::base::remote_registry::listing::{Changes, Deleter, Deletion, Listing};
 use crate::base::remote_registry::sites::{Question, TagTimes};
 use crate::base::remote_registry::{Document, Head};
 use crate::content::registry::{attachments, replicas};
+use crate::exchange::replication::listed::held;
 use crate::exchange::replication::site::{Chunks, Home, LazyBlob, Query, RuleSite, Site};
-use crate::exchange::replication::{Error, is_deleting};
+use crate::exchange::replication::{Error, forwarding};
 
 pub(super) struct Handle {
     pub(super) world: Arc<Mutex<World>>,
@@ -28,7 +31,12 @@ pub(super) struct Handle {
 }
 
 impl Handle {
-    fn request(&self) -> Result<MutexGuard<'_, World>, Error> {
+    /// Lets a random number of concurrent steps go first.
+    async fn request(&self) -> Result<MutexGuard<'_, World>, Error> {
+        let delay = lock(&self.world).network.below(4);
+        for _ in 0..delay {
+            tokio::task::yield_now().await;
+        }
         let mut world = lock(&self.world);
         if world.edges[self.rule].owner() != self.site
             && let Some(left) = &mut world.requests_left
@@ -38,15 +46,43 @@ impl Handle {
         Ok(world)
     }
 
-    fn query<T>(&self, query: impl FnOnce(&Memory) -> Result<T, Fault>) -> Result<T, Error> {
-        Ok(query(&self.request()?.sites[self.site].rows).unwrap())
+    async fn query<T>(&self, query: impl FnOnce(&Memory) -> Result<T, Fault>) -> Result<T, Error> {
+        Ok(query(&self.request().await?.sites[self.site].rows).unwrap())
     }
+}
 
-    fn delete(&self, reference: &Reference) -> Result<(), Error> {
-        let deleted = self
-            .request()?
-            .delete((self.site, Who::Rule(self.rule)), reference);
-        Ok(deleted.map_err(RegistryError::from)?)
+/// Changes a listing as if the site had a flaw.
+fn distort(listing: &mut Listing, flaw: Flaw, asked: Vec<Reference>) {
+    let is_manifest = |name: &Reference| matches!(name, Reference::Digest(_));
+    match flaw {
+        Flaw::AbsenceCounts => {
+            for name in asked
+                .into_iter()
+                .filter(|it| !listing.entries.contains_key(it))
+            {
+                let deletion = Deletion {
+                    digests: Vec::new(),
+                    time: u64::MAX,
+                    by: Deleter::Client,
+                    origin: String::new(),
+                    subject: None,
+                    was_copy: false,
+                    passed_to: Default::default(),
+                    sequence: 0,
+                };
+                listing.deletions.insert(name, deletion);
+            }
+        }
+        Flaw::DigestsReturn => {
+            let manifests = listing.deletions.iter_mut().filter(|it| is_manifest(it.0));
+            manifests.for_each(|(_, it)| it.passed_to.clear());
+        }
+        Flaw::OnlyTagsCount => {
+            let held = HashSet::<Digest>::from_iter(held(listing).into_iter().cloned());
+            (listing.entries)
+                .retain(|_, it| held.contains(&it.digest) || it.details.subject.is_some());
+        }
+        Flaw::RefusalsAreForgotten | Flaw::EventsDecide => {}
     }
 }
 
@@ -66,39 +102,39 @@ impl Home for Handle {
 impl RuleSite for Handle {
     async fn repositories(&self) -> Result<Vec<String>, Error> {
         self.query(|rows| Ok(read::repositories(rows, None, 10)?.items))
+            .await
     }
 
-    async fn tags(&self, _: &RepositoryName) -> Result<BTreeSet<Tag>, Error> {
-        let page = self.query(|rows| read::tags(rows, APP, None, 1_000))?;
-        Ok(page
-            .iter()
-            .flat_map(|it| &it.items)
-            .flat_map(|it| it.parse())
-            .collect())
+    async fn changes(&self, since: Option<&str>) -> Result<Changes, Error> {
+        self.query(|rows| {
+            Ok(Changes {
+                position: changes::position(rows)?,
+                names: changes::since(rows, since.unwrap_or_default())?,
+            })
+        })
+        .await
     }
 
-    async fn lacks(
+    async fn listing(
         &self,
         _: &RepositoryName,
-        reference: &Reference,
-        copy_unix_ms: Option<u64>,
-    ) -> Result<bool, Error> {
-        let world = self.request()?;
-        let rows = &world.sites[self.site].rows;
-        Ok(replicas::head(rows, APP, reference).unwrap().is_none()
-            && (world.edges[self.rule].is_push()
-                || world.flaw == Some(Flaw::AbsenceCounts)
-                || replicas::confirms_absence(rows, APP, reference, copy_unix_ms.unwrap_or(0))
-                    .unwrap()))
+        names: &[Reference],
+        last: Option<&str>,
+    ) -> Result<Option<Listing>, Error> {
+        let world = self.request().await?;
+        let own = world.edges.iter().filter(|it| it.owner() == self.site);
+        let rules = Vec::from_iter(own.map(|it| it.config.clone()));
+        let mut listing =
+            forwarding::read(&world.sites[self.site].rows, &rules, APP, names, last).unwrap();
+        if let Some(flaw) = world.flaw {
+            distort(&mut listing, flaw, names.to_vec());
+        }
+        Ok(Some(listing))
     }
 
-    async fn history(
-        &self,
-        _: &RepositoryName,
-        attachment: &Attachment,
-        _: Option<&Digest>,
-    ) -> Result<History, Error> {
+    async fn history(&self, _: &RepositoryName, attachment: &Attachment) -> Result<History, Error> {
         self.query(|rows| attachments::history(rows, APP, attachment))
+            .await
     }
 
     /// The gate trusts every signature.
@@ -108,7 +144,7 @@ impl RuleSite for Handle {
         _: &RepositoryName,
         digest: &Digest,
     ) -> Result<bool, Error> {
-        let world = self.request()?;
+        let world = self.request().await?;
         let site = &world.sites[self.site];
         Ok(match question {
             Question::InUse => !image::users(&site.rows, APP, digest.as_str())
@@ -119,12 +155,18 @@ impl RuleSite for Handle {
         })
     }
 
-    async fn delete_tag(&self, _: &RepositoryName, tag: &Tag) -> Result<(), Error> {
-        self.delete(&Reference::Tag(tag.clone()))
-    }
-
-    async fn delete_manifest(&self, _: &RepositoryName, digest: &Digest) -> Result<(), Error> {
-        self.delete(&Reference::Digest(digest.clone()))
+    async fn delete(
+        &self,
+        _: &RepositoryName,
+        reference: &Reference,
+        forwarded: &Forwarded,
+    ) -> Result<(), Error> {
+        let deleted = self.request().await?.forward(
+            (self.site, Who::Rule(self.rule)),
+            reference,
+            Some(forwarded.clone()),
+        );
+        Ok(deleted.map_err(RegistryError::from)?)
     }
 }
 
@@ -136,6 +178,7 @@ impl Site for Handle {
         reference: &Reference,
     ) -> Result<Option<Head>, Error> {
         self.query(|rows| replicas::head(rows, APP, reference))
+            .await
     }
 
     async fn manifest(
@@ -144,17 +187,20 @@ impl Site for Handle {
         digest: &Digest,
     ) -> Result<Option<Document>, Error> {
         Ok(self
-            .request()?
+            .request()
+            .await?
             .document(self.site, &Reference::Digest(digest.clone())))
     }
 
     async fn referrers(&self, _: &RepositoryName, subject: &Digest) -> Result<Vec<Digest>, Error> {
-        let page = self.query(|rows| read::referrers(rows, APP, subject.as_str(), None, 1_000))?;
+        let page = self
+            .query(|rows| read::referrers(rows, APP, subject.as_str(), None, 1_000))
+            .await?;
         Ok(page.items.iter().flat_map(|it| it.digest.parse()).collect())
     }
 
     async fn has_blob(&self, _: &RepositoryName, _: &Digest) -> Result<bool, Error> {
-        self.request().map(|_| true)
+        self.request().await.map(|_| true)
     }
 
     async fn read_blob(
@@ -173,7 +219,7 @@ impl Site for Handle {
         _: Option<&RepositoryName>,
         _: LazyBlob<'_>,
     ) -> Result<u64, Error> {
-        self.request().map(|_| 0)
+        self.request().await.map(|_| 0)
     }
 
     async fn put_manifest(
@@ -183,7 +229,7 @@ impl Site for Handle {
         document: &Document,
         times: Option<TagTimes>,
     ) -> Result<(), Error> {
-        let stored = self.request()?.put(
+        let stored = self.request().await?.put(
             (self.site, Who::Rule(self.rule)),
             reference,
             document,
@@ -199,16 +245,9 @@ impl Site for Handle {
         digest: &Digest,
         push_time: Option<u64>,
     ) -> Result<bool, Error> {
-        let (world, tag, digest) = (self.request()?, tag.as_str(), digest.as_str());
-        let own = world.edges.iter().filter(|it| it.owner() == self.site);
-        let (rules, rows) = (
-            Vec::from_iter(own.map(|it| &it.config)),
-            &world.sites[self.site].rows,
-        );
-        Ok(
-            world.edges[self.rule].is_push()
-                && is_deleting(rows, &rules, APP, tag, digest).unwrap()
-                || retention::has_expired(rows, APP, tag, digest, push_time).unwrap(),
-        )
+        self.query(|rows| {
+            retention::has_expired(rows, APP, tag.as_str(), digest.as_str(), push_time)
+        })
+        .await
     }
 }

@@ -12,9 +12,10 @@ use roadstead_proto::rpc::metadata::{
     Command, Content, DeleteManifest, DeleteTag, FoundCluster, PutManifest, Refusal,
 };
 use roadstead_proto::rpc::state::trash_record::Cause;
-use roadstead_proto::rpc::state::{AdminCall, Caller};
+use roadstead_proto::rpc::state::{AdminCall, Caller, Forwarded};
 use roadstead_proto::{Algorithm, Reference};
 
+use super::Random;
 use super::book::{self, Book, Item};
 use crate::base::agent::{BUNDLE_AGENT, REPLICATION_AGENT};
 use crate::base::remote_registry::Document;
@@ -25,11 +26,17 @@ pub(super) const SITES: usize = 3;
 pub(super) const APP: &str = "app";
 const GRACE_MS: u64 = 3_600_000;
 
-/// A fault of release 0.5 that the sites have again.
+/// A fault that the simulation must find.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Flaw {
-    /// Deleting a signature before its image revokes it for good.
-    OrderDecides,
+    /// A rule copies an untagged image back before its deletion has arrived.
+    DigestsReturn,
+    /// Listings omit untagged images.
+    OnlyTagsCount,
+    /// A deletion is passed on only while its event waits for the rule.
+    RefusalsAreForgotten,
+    /// The deletions among dropped events are not passed on.
+    EventsDecide,
     /// A source confirms the deletion of all that it lacks.
     AbsenceCounts,
 }
@@ -79,6 +86,8 @@ pub(super) struct World {
     pub(super) edges: Vec<Edge>,
     pub(super) flaw: Option<Flaw>,
     pub(super) now_ms: u64,
+    /// Decides the order of concurrent requests.
+    pub(super) network: Random,
     /// The requests that a rule's remote serves before it fails.
     pub(super) requests_left: Option<usize>,
     /// The conditions that each source has raised, by their keys.
@@ -89,6 +98,10 @@ pub(super) struct World {
     pub(super) undone: BTreeSet<Item>,
     /// The images that any site has ever dropped.
     pub(super) ever_dropped: BTreeSet<String>,
+    /// When anything but a rule last wrote each tag or image, at any site.
+    pub(super) pushed: BTreeMap<String, u64>,
+    /// The sites whose tags are immutable at present.
+    pub(super) frozen: BTreeSet<usize>,
     pub(super) rewound: BTreeSet<usize>,
     pub(super) lines: Vec<String>,
     pub(super) violations: Vec<(&'static str, String)>,
@@ -129,9 +142,7 @@ impl World {
     }
 
     fn caller(&self, who: Who) -> Caller {
-        let is_old = self.flaw == Some(Flaw::OrderDecides);
         let mut caller = Caller {
-            node_instance: if is_old { "node" } else { "node/0.6.0" }.to_owned(),
             method: "PUT".to_owned(),
             ..Caller::default()
         };
@@ -207,6 +218,10 @@ impl World {
             is_manifest: true,
             is_required: true,
         };
+        if !matches!(who, Who::Rule(_)) {
+            self.pushed
+                .insert(document.digest.to_string(), self.now_ms + 10);
+        }
         let subject = document.manifest.subject.as_ref();
         let put = PutManifest {
             repository: APP.to_owned(),
@@ -227,8 +242,17 @@ impl World {
 
     pub(super) fn delete(
         &mut self,
+        caller: (usize, Who),
+        reference: &Reference,
+    ) -> Result<(), Refusal> {
+        self.forward(caller, reference, None)
+    }
+
+    pub(super) fn forward(
+        &mut self,
         (site, who): (usize, Who),
         reference: &Reference,
+        forwarded: Option<Forwarded>,
     ) -> Result<(), Refusal> {
         let cause = if who == Who::Client {
             Cause::Request
@@ -242,11 +266,13 @@ impl World {
                 repository,
                 tag: name,
                 cause,
+                forwarded,
             }),
             Reference::Digest(_) => Action::DeleteManifest(DeleteManifest {
                 repository,
                 digest: name,
                 cause,
+                forwarded,
             }),
         };
         match self.apply(site, who, action) {
