@@ -223,10 +223,10 @@ fn a_pull_rule_keeps_what_its_source_lost_in_a_restore() {
         .expect(202);
     let kept = format!("keep app@{}", signature.manifest.digest());
     let expected = [
-        &*kept,
-        "delete app:deleted",
         "keep app:new",
         "keep app:reused",
+        "delete app:deleted",
+        &*kept,
     ];
     assert_eq!(changes(&target), expected);
     pull(&target.repository("app"), &new);

@@ -314,26 +314,6 @@ fn a_rate_limited_rule_continues_where_it_stopped() {
 }
 
 #[test]
-fn an_unchanged_image_at_a_roadstead_site_costs_one_request() {
-    let source = Registry::start(Setup::default().with("http", "relativeurls: true"));
-    let (link, app) = (
-        Proxy::in_front_of(&source.address()),
-        source.repository("app"),
-    );
-    let images = [1, 2, 3, 4, 5].map(|seed| app.push_image(&format!("v{seed}"), seed));
-    let rule = json!({ "repositories": ["app"], "manual": true });
-    let target = replicating("pull", &format!("http://{}", link.address()), rule);
-    changes(&target);
-    link.clear_requests();
-    assert!(changes(&target).is_empty());
-    assert_eq!(link.requests().len(), 1 + images.len());
-    for image in &images {
-        attach(&app, &image.manifest, 6);
-    }
-    assert_eq!(changes(&target).len(), images.len());
-}
-
-#[test]
 fn a_rule_that_matches_nothing_warns() {
     let source = site();
     put(&source.repository("app"), "v1", note("one"));

@@ -336,7 +336,11 @@ fn an_image_from_the_trash_of_the_target_follows_the_signatures_of_its_source() 
         revoke(&app, &names);
         drain();
 
-        for name in ["app:v1", "app:v2"] {
+        // A push rule has already brought the images back with these changes.
+        for name in ["app:v1", "app:v2"]
+            .into_iter()
+            .filter(|_| direction == "pull")
+        {
             run_cli(&sites[1], &["trash", "restore", name]).expect_exit(0);
         }
         changes(&sites[owner]);
@@ -381,6 +385,8 @@ fn the_end_of_a_chain_keeps_a_cleaned_up_image_signed() {
     caught_up(&first);
     caught_up(&middle);
     expect(&last.repository("app"), &revoked, 404);
+    let running = ["v1", "v2"].map(|tag| format!("app@{}", note(tag).digest()));
+    super::trash::report(&last, &running.join("\n"));
     run_cli(&first, &["image", "delete", "app:v1", "app:v2", "--yes"]).expect_exit(0);
     caught_up(&first);
     caught_up(&middle);

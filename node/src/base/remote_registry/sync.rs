@@ -23,6 +23,9 @@ pub(crate) const HEADER: &str = "roadstead-sync";
 /// Names in the query of one request, which proxies commonly limit to 8 KiB.
 pub(crate) const NAMES_MAX: usize = 48;
 
+/// The largest blob that is held in memory, and sent in one request.
+pub(crate) const SMALL_BLOB_BYTES: u64 = 256 << 10;
+
 /// What can be asked about a repository.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Topic {

@@ -25,6 +25,7 @@ use super::selection::{NO_MATCH, select};
 use super::sent::Selected;
 use super::{Destination, Error, Inventory, Row, Selector, Signer, Status, source, unthrottled};
 use crate::base::remote_registry::Blob;
+use crate::base::remote_registry::sync::SMALL_BLOB_BYTES;
 use crate::base::remote_registry::{Client, declared_sizes};
 use crate::base::task::spawn_blocking;
 
@@ -145,6 +146,7 @@ pub(crate) async fn create(
     };
     let output = (!creation.is_dry_run).then(|| Output::create(&creation.destination));
     let output = output.transpose()?.map(Arc::new);
+    client.recognize().await?;
     let images = creator.find().await?;
     let copied = creator.copy_blobs(&images, output.as_ref()).await?;
     let (contents, manifests) = creator.settle(&images, &copied);
@@ -312,17 +314,26 @@ impl Creator<'_> {
         }
         self.progress.set_message("writing");
         self.progress.set_length(bytes);
-        let copies = stream::iter(wanted).map(|(digest, (repository, size))| async move {
+        let copy = async |(digest, (repository, size)): (&Digest, (&RepositoryName, u64))| {
             let result = match self.copy_blob(repository, (digest, size), output).await {
                 Ok(size) => Ok(size),
                 Err(Error::Registry(error)) if error.is_not_found() => Err(NOT_STORED.to_owned()),
                 Err(error) => Err(error.into_reason(self.client).await?),
             };
             Ok::<_, Error>((digest.clone(), result))
-        });
+        };
+        // An archive takes one blob at a time, and a small one can wait for that in memory.
         let is_serial = destination.is_archive() && output.is_some();
-        let concurrency = if is_serial { 1 } else { TRANSFERS_MAX };
-        copies.buffer_unordered(concurrency).try_collect().await
+        let (small, large): (Vec<_>, _) = wanted
+            .into_iter()
+            .partition(|(_, it)| (1..=SMALL_BLOB_BYTES).contains(&it.1));
+        let small = stream::iter(small)
+            .map(|it| copy(it))
+            .buffer_unordered(LOOKUPS_MAX);
+        let large = stream::iter(large)
+            .map(|it| copy(it))
+            .buffer_unordered(if is_serial { 1 } else { TRANSFERS_MAX });
+        small.chain(large).try_collect().await
     }
 
     /// Downloads on this thread, while another hashes and writes.

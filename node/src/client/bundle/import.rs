@@ -4,19 +4,20 @@
 //! import continues it.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Serialize;
+use tokio::sync::OnceCell;
 
 use super::contents::Entry;
 use super::digest_tags::{is_attachment, is_digest_tag};
 use super::gate::{Gate, is_refusal, may_be_database};
 use super::images::Image;
-use super::limits::TRANSFERS_MAX;
+use super::limits::{LOOKUPS_MAX, REPOSITORIES_MAX};
 use super::quotas::{self, Demand, Ledger};
 use super::retention::{Arrivals, doubt, priority};
 use super::uploads::{Totals, Transfer, Uploads};
@@ -73,6 +74,7 @@ pub(crate) async fn import(
 ) -> Result<Imported, Error> {
     // A cache can mount only the blobs that it has.
     let client = &client.stored();
+    client.recognize().await?;
     let mut repositories = BTreeMap::<_, Vec<_>>::new();
     for image in &bundle.images {
         let target = options.target(image.root.repository.as_str())?;
@@ -104,10 +106,11 @@ pub(crate) async fn import(
                 arrivals: Arrivals::new(retention, images.iter().map(|it| &it.root)),
                 name,
                 images,
+                may_push: OnceCell::new(),
             })
         }
     });
-    let importers: Vec<_> = importers.buffered(TRANSFERS_MAX).try_collect().await?;
+    let importers: Vec<_> = importers.buffered(REPOSITORIES_MAX).try_collect().await?;
     let excess = Box::pin(over_quota(&importers)).await?;
     let mut images = Box::pin(run_all(&importers, &excess)).await?;
     drop((excess, importers));
@@ -139,9 +142,11 @@ async fn run_all(
         .partition(|importer| importer.may_hold_databases());
     let mut rows = Vec::new();
     for group in [databases, others] {
-        // The images of one repository share manifests, so they are imported one at a time.
         let imports = stream::iter(group).map(|importer| importer.run(excess));
-        let imported: Vec<Row> = imports.buffer_unordered(TRANSFERS_MAX).try_concat().await?;
+        let imported: Vec<Row> = imports
+            .buffer_unordered(REPOSITORIES_MAX)
+            .try_concat()
+            .await?;
         rows.extend(imported);
     }
     Ok(rows)
@@ -150,7 +155,7 @@ async fn run_all(
 /// Returns the images for which a quota has no space, and why.
 async fn over_quota<'a>(importers: &[Importer<'a>]) -> Result<HashMap<&'a Entry, String>, Error> {
     let demands = stream::iter(importers).map(Importer::demands);
-    let mut demands: Vec<_> = demands.buffered(TRANSFERS_MAX).try_concat().await?;
+    let mut demands: Vec<_> = demands.buffered(REPOSITORIES_MAX).try_concat().await?;
     demands.sort_by_key(|(root, is_refused, _)| (*is_refused, priority(root)));
     let mut ledger = Ledger::default();
     let refusal = |(root, _, demand)| Some((root, ledger.admit(demand).err()?));
@@ -201,6 +206,7 @@ pub(super) struct Importer<'a> {
     gate: Gate<'a>,
     pub(super) arrivals: Arrivals<'a>,
     images: Vec<&'a Image>,
+    pub(super) may_push: OnceCell<()>,
 }
 
 impl<'a> Importer<'a> {
@@ -270,34 +276,59 @@ impl<'a> Importer<'a> {
         Ok(demands)
     }
 
+    /// Returns how many of the first images can be imported concurrently. Under retention, each image
+    /// decides the fate of the next.
+    fn independent(&self, images: &[&'a Image]) -> usize {
+        let mut manifests = HashSet::new();
+        let is_independent = |image: &&&'a Image| {
+            let own = HashSet::<&Digest>::from_iter(image.steps.iter().map(|step| &step.digest));
+            self.arrivals.retention.rules.is_empty()
+                && !is_digest_tag(&image.root)
+                && own.into_iter().all(|digest| manifests.insert(digest))
+        };
+        images.iter().take_while(is_independent).count().max(1)
+    }
+
     async fn run(&self, excess: &HashMap<&Entry, String>) -> Result<Vec<Row>, Error> {
         let (mut arrivals, mut rows) = (self.arrivals.clone(), Vec::new());
-        for image in &self.images {
-            let fate = arrivals.fate(&image.root);
-            let imported = self.import(image, fate, excess.get(&image.root));
-            let root = Entry::new(&self.name, image.root.tag.clone(), &image.root.digest);
-            let row = |result| Row::new(&root.name(), Some(&root.digest), result);
-            let mut row = match Box::pin(imported).await {
-                Ok(outcome) => {
-                    Box::pin(self.describe(image, row(Ok(outcome.status)), outcome)).await
+        while let rest @ [_, ..] = &self.images[rows.len()..] {
+            let images = &rest[..self.independent(rest)];
+            let imports = stream::iter(images)
+                .map(|image| self.row(image, arrivals.fate(&image.root), excess));
+            let imported: Vec<_> = imports.buffered(LOOKUPS_MAX).try_collect().await?;
+            for (image, row) in images.iter().zip(imported) {
+                arrivals.record(image, row.status);
+                // Its slot is reserved, or every older image of the bundle would be stored and scanned.
+                if row.reason.as_deref() == Some(UNSCANNED) {
+                    arrivals.add(&image.root);
                 }
-                Err(error) => row(Err(error.into_reason(self.client).await?)),
-            };
-            if self.options.is_forced
-                && fate == Fate::Removed
-                && row.status == Status::Imported
-                && !self.is_protected(&image.root).await.unwrap_or(false)
-            {
-                row.reason = Some(SHORT_LIVED.to_owned());
+                rows.push(row);
             }
-            arrivals.record(image, row.status);
-            // Its slot is reserved, or every older image of the bundle would be stored and scanned.
-            if row.reason.as_deref() == Some(UNSCANNED) {
-                arrivals.add(&image.root);
-            }
-            rows.push(row);
         }
         Ok(rows)
+    }
+
+    async fn row(
+        &self,
+        image: &'a Image,
+        fate: Fate,
+        excess: &HashMap<&Entry, String>,
+    ) -> Result<Row, Error> {
+        let imported = self.import(image, fate, excess.get(&image.root));
+        let root = Entry::new(&self.name, image.root.tag.clone(), &image.root.digest);
+        let row = |result| Row::new(&root.name(), Some(&root.digest), result);
+        let mut row = match Box::pin(imported).await {
+            Ok(outcome) => Box::pin(self.describe(image, row(Ok(outcome.status)), outcome)).await,
+            Err(error) => row(Err(error.into_reason(self.client).await?)),
+        };
+        if self.options.is_forced
+            && fate == Fate::Removed
+            && row.status == Status::Imported
+            && !self.is_protected(&image.root).await.unwrap_or(false)
+        {
+            row.reason = Some(SHORT_LIVED.to_owned());
+        }
+        Ok(row)
     }
 
     /// Adds what the pull gate says.
@@ -371,7 +402,13 @@ impl<'a> Importer<'a> {
         }
         let (mut steps, mut blobs, mut reason) = (Vec::new(), BTreeMap::new(), None);
         for step in &image.steps {
-            let plan = self.plan(step).await?;
+            let own;
+            let plan = if *step == image.root {
+                &plan
+            } else {
+                own = self.plan(step).await?;
+                &own
+            };
             if plan.is_left_out && withheld.is_none() {
                 reason = Some(LEFT_OUT.to_owned());
             }

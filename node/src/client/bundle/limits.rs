@@ -68,11 +68,14 @@ pub(super) const HOLDERS_MAX: usize = 3;
 /// Requests with which one import searches other repositories for omitted blobs.
 pub(super) const SEARCHES_MAX: usize = 20_000;
 
-/// Concurrent blob transfers.
+/// Concurrent transfers of large blobs.
 pub(super) const TRANSFERS_MAX: usize = 4;
 
-/// Images or blobs that are looked up concurrently.
-pub(super) const LOOKUPS_MAX: usize = 8;
+/// Images or small blobs that are handled concurrently. The client sends fewer requests to another product.
+pub(super) const LOOKUPS_MAX: usize = 64;
+
+/// Repositories that are imported concurrently.
+pub(super) const REPOSITORIES_MAX: usize = 16;
 
 /// Attempts to upload one blob.
 pub(super) const UPLOAD_ATTEMPTS_MAX: u32 = 4;

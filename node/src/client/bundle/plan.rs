@@ -54,7 +54,8 @@ impl<'a> Importer<'a> {
     }
 
     pub(super) async fn check_push(&self) -> Result<(), Error> {
-        Ok(unthrottled(|| self.client.check_push(&self.name)).await?)
+        let check = || unthrottled(|| self.client.check_push(&self.name));
+        Ok(*self.may_push.get_or_try_init(check).await?)
     }
 
     pub(super) fn document(&self, step: &Entry) -> Result<&'a Rc<Document>, Error> {
@@ -89,8 +90,10 @@ impl<'a> Importer<'a> {
             self.client
                 .has_expired(&self.name, tag, &step.digest, step.push_time)
         };
-        if !unthrottled(ask).await? {
-            return self.was_replaced(tag, &step.digest).await;
+        let (has_expired, was_replaced) =
+            tokio::join!(unthrottled(ask), self.was_replaced(tag, &step.digest));
+        if !has_expired? {
+            return was_replaced;
         }
         Ok(!is_kept_again(&self.arrivals.retention, step) && !self.is_protected(step).await?)
     }

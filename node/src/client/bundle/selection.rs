@@ -168,6 +168,37 @@ impl Search<'_> {
             .collect())
     }
 
+    /// Lists the tags of many repositories at once. A failure is repeated and reported later.
+    async fn read_ahead(&mut self, names: &[RepositoryName]) {
+        let client = &self.client;
+        let unread = names.iter().filter(|name| !self.tags.contains_key(name));
+        let read = async |name: &RepositoryName| {
+            Some((name.clone(), Rc::new(client.tags(name).await.ok()?)))
+        };
+        let found: Vec<_> = stream::iter(unread)
+            .map(|it| read(it))
+            .buffered(LOOKUPS_MAX)
+            .collect()
+            .await;
+        let found = Vec::from_iter(found.into_iter().flatten());
+        // Only a cache has tags beyond those that it has stored, and it has no listing.
+        let is_own = async |(name, tags): &(RepositoryName, Rc<BTreeSet<Tag>>)| {
+            let tag = Reference::Tag(tags.first()?.clone());
+            client
+                .listing(name, &[tag], None)
+                .await
+                .ok()?
+                .map(|_| (name.clone(), Rc::clone(tags)))
+        };
+        let own: Vec<_> = stream::iter(&found)
+            .map(|it| is_own(it))
+            .buffered(LOOKUPS_MAX)
+            .collect()
+            .await;
+        self.all_tags.extend(own.into_iter().flatten());
+        self.tags.extend(found);
+    }
+
     async fn tags(&mut self, name: &RepositoryName) -> Result<Rc<BTreeSet<Tag>>, Error> {
         if let Some(tags) = self.tags.get(name) {
             return Ok(Rc::clone(tags));
@@ -277,7 +308,9 @@ pub(super) async fn select(
     let mut failures = Vec::new();
     for selector in selectors {
         let mut is_reported = false;
-        for name in search.repositories(&selector.repositories).await? {
+        let names = search.repositories(&selector.repositories).await?;
+        search.read_ahead(&names).await;
+        for name in names {
             is_reported |= match search.add(selector, &name).await {
                 Ok(is_match) => is_match,
                 Err(error) => {

@@ -21,6 +21,7 @@ use super::limits::{
 };
 use super::{Bundle, Error, Import, selection, unthrottled};
 use crate::base::format::count;
+use crate::base::remote_registry::sync::SMALL_BLOB_BYTES;
 use crate::base::remote_registry::{self, Blob, Client, optional};
 use crate::base::task::spawn_blocking;
 
@@ -42,7 +43,8 @@ pub(super) struct Uploads<'a> {
     bundle: &'a Bundle,
     options: &'a Import,
     progress: &'a ProgressBar,
-    slots: Semaphore,
+    /// For large and for small blobs.
+    slots: [Semaphore; 2],
     places: RefCell<HashMap<Digest, Places>>,
     catalog: OnceCell<Vec<RepositoryName>>,
     searches: Cell<usize>,
@@ -69,7 +71,7 @@ impl<'a> Uploads<'a> {
             bundle,
             options,
             progress,
-            slots: Semaphore::new(TRANSFERS_MAX),
+            slots: [TRANSFERS_MAX, LOOKUPS_MAX].map(Semaphore::new),
             places: RefCell::default(),
             catalog: OnceCell::new(),
             searches: Cell::new(0),
@@ -208,11 +210,16 @@ impl<'a> Uploads<'a> {
         let transfers = stream::iter(transfers).map(|(digest, from)| async move {
             let places = self.places(digest);
             let mut places = places.lock().await;
-            if self.options.is_dry_run && places.contains(name) {
+            if places.contains(name) {
                 return Ok(());
             }
             let from = from.or_else(|| places.iter().find(|it| *it != name).cloned());
-            let _slot = self.slots.acquire().await;
+            let is_small = self
+                .bundle
+                .blobs
+                .get(digest)
+                .is_none_or(|it| *it <= SMALL_BLOB_BYTES);
+            let _slot = self.slots[usize::from(is_small)].acquire().await;
             let uploaded = Box::pin(self.put(name, digest, from.as_ref())).await?;
             places.push(name.clone());
             let mut totals = self.totals.borrow_mut();
@@ -225,10 +232,7 @@ impl<'a> Uploads<'a> {
             }
             Ok::<_, Error>(())
         });
-        transfers
-            .buffer_unordered(TRANSFERS_MAX)
-            .try_collect()
-            .await
+        transfers.buffer_unordered(LOOKUPS_MAX).try_collect().await
     }
 
     /// Returns the size of an upload, or `None` for a mount.
@@ -247,6 +251,13 @@ impl<'a> Uploads<'a> {
                 .check(digest, size, self.progress.clone())
                 .await
                 .map(|()| Some(size));
+        }
+        if let (Some(size @ ..=SMALL_BLOB_BYTES), None, true) = (size, from, self.client.has_sync())
+            && let Ok(parts) = self.chunks(digest, size).try_collect::<Vec<_>>().await
+            // After a failure, the ordinary upload finds out whether the bundle is at fault.
+            && self.client.post_blob(name, digest, parts.concat().into()).await.is_ok()
+        {
+            return Ok(Some(size));
         }
         let mut attempts = 0;
         loop {

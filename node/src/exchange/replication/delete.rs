@@ -44,12 +44,16 @@ struct Wave<'a> {
 }
 
 impl Pass<'_> {
-    /// Deletes the tags, the manifests, and then whatever only they needed.
+    /// Deletes the tags, the manifests, and whatever only they needed. Attachments come last, because
+    /// their fate depends on whether their image stays.
     pub(super) async fn delete(
         &self,
         repository: &Repository,
         items: Vec<Item>,
     ) -> Result<(), Error> {
+        let (mut attachments, items): (Vec<_>, Vec<_>) = items
+            .into_iter()
+            .partition(|it| it.cause == Cause::Attachment);
         let (tags, manifests) = items
             .into_iter()
             .partition(|it| matches!(it.name, Reference::Tag(_)));
@@ -91,6 +95,9 @@ impl Pass<'_> {
             }
             let next = std::mem::take(&mut *lock(&wave.next));
             waves.extend(Some(next).filter(|it| !it.is_empty()));
+            if waves.is_empty() && !attachments.is_empty() {
+                waves.push_back(std::mem::take(&mut attachments));
+            }
             // What was needed may no longer be.
             if waves.is_empty() && std::mem::take(&mut has_progressed) {
                 waves.push_back(kept.drain(..).map(|(item, _)| item).collect());

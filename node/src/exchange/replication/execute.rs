@@ -8,7 +8,7 @@ use roadstead_cluster::changes::Names;
 use roadstead_proto::Reference;
 
 use super::Error;
-use super::compare::{Action, Item, Step, Work, compare};
+use super::compare::{Action, Item, Work, compare};
 use super::copier::{Outcome, Pair};
 use super::copy::{Arrived, ImageCopy};
 use super::limits::{FOCUS_MAX, IMAGES_AT_ONCE, REPOSITORIES_AT_ONCE};
@@ -134,13 +134,14 @@ impl Pass<'_> {
     async fn copy_all(&self, repository: &Repository, actions: Vec<Action>) -> Result<(), Error> {
         let (Repository { pair, listed, .. }, mut queue) = (repository, Place::queue());
         // Another product orders tags by their arrival.
-        let mut place = |action: &Action| match action {
-            Action::Copy(Work {
-                step: Step::Tag, ..
-            }) if !listed.target.is_complete() => queue(),
-            _ => Place::default(),
+        let mut place = || {
+            if listed.target.is_complete() {
+                Place::default()
+            } else {
+                queue()
+            }
         };
-        let actions = Vec::from_iter(actions.into_iter().map(|it| (place(&it), it)));
+        let actions = Vec::from_iter(actions.into_iter().map(|it| (place(), it)));
         self.each(actions, IMAGES_AT_ONCE, |pass, (place, action)| {
             Box::pin(async move {
                 match action {

@@ -14,9 +14,6 @@ pub(super) const LARGE_BLOBS_AT_ONCE: usize = 16;
 /// The divisor of those three limits if the remote has no listings.
 pub(super) const SLOWER_FOR_OTHERS: usize = 4;
 
-/// The largest blob that is held in memory, and sent to Roadstead in one request.
-pub(super) const SMALL_BLOB_BYTES: u64 = 256 << 10;
-
 /// Children, attachments or blobs of one manifest that are copied concurrently.
 pub(super) const PARTS_AT_ONCE: usize = 32;
 

@@ -14,12 +14,11 @@ use roadstead_proto::rpc::state::Forwarded;
 use roadstead_proto::{Descriptor, Digest, Reference, RepositoryName, Tag};
 
 use super::Error;
-use super::limits::SMALL_BLOB_BYTES;
 use crate::base::conditions::Found;
 use crate::base::remote_registry::history::{Attachment, History};
 use crate::base::remote_registry::listing::{Changes, Listing};
 use crate::base::remote_registry::sites::{Question, TagTimes};
-use crate::base::remote_registry::sync::{NAMES_MAX, Topic};
+use crate::base::remote_registry::sync::{NAMES_MAX, SMALL_BLOB_BYTES, Topic};
 use crate::base::remote_registry::{Client, Document, Head, optional};
 
 pub(crate) type Chunks = BoxStream<'static, Result<Bytes, Error>>;

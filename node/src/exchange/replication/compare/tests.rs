@@ -1,1 +1,246 @@
+use roadstead_proto::Algorithm;
+use serde_json::{Value, json};
 
+use super::*;
+use crate::base::remote_registry::listing::{Deletion, Details, Listing};
+use crate::config::resources::settings;
+
+fn digest(name: &str) -> Digest {
+    Algorithm::Sha256.digest(name.as_bytes())
+}
+
+/// `tag=image` is a tag, and anything else a manifest.
+fn parse(name: &str) -> (Reference, Digest) {
+    match name.split_once('=') {
+        Some((tag, image)) => (tag.parse().unwrap(), digest(image)),
+        None => (Reference::Digest(digest(name)), digest(name)),
+    }
+}
+
+struct Site(Listing);
+
+fn site(id: &str) -> Site {
+    let mut listing = Listing {
+        exists: true,
+        ..Listing::default()
+    };
+    listing.registry.id = id.to_owned();
+    Site(listing)
+}
+
+impl Site {
+    fn with(mut self, name: &str, time: u64, change: impl Fn(&mut Entry)) -> Self {
+        let (name, digest) = parse(name);
+        let mut entry = Entry {
+            digest: digest.clone(),
+            time: Some(time),
+            is_copy: Some(true),
+            details: Details::default(),
+        };
+        self.0
+            .entries
+            .insert(Reference::Digest(digest), entry.clone());
+        change(&mut entry);
+        self.0.entries.insert(name, entry);
+        self
+    }
+
+    fn has(self, name: &str, time: u64) -> Self {
+        self.with(name, time, |_| ())
+    }
+
+    fn deleted(mut self, name: &str, time: u64, change: impl Fn(&mut Deletion)) -> Self {
+        let (name, digest) = parse(name);
+        let mut deletion = Deletion {
+            digests: vec![digest],
+            time,
+            by: Deleter::Client,
+            origin: String::new(),
+            subject: None,
+            was_copy: true,
+            passed_to: BTreeSet::new(),
+            sequence: 2,
+        };
+        change(&mut deletion);
+        self.0.deletions.insert(name, deletion);
+        self
+    }
+}
+
+fn passed_to(peer: &'static str) -> impl Fn(&mut Deletion) {
+    move |it| drop(it.passed_to.insert(peer.to_owned()))
+}
+
+/// Returns the actions of a rule from east to west that has begun after the first event.
+fn actions(direction: &str, mut keys: Value, east: Site, west: Site) -> Vec<String> {
+    (keys["direction"], keys["url"]) = (json!(direction), json!("https://example.com"));
+    keys["repositories"] = json!(["app"]);
+    let terms = Terms {
+        rule: &settings::rule("rule", &keys.to_string()).unwrap(),
+        forwarding: Forwarding {
+            after: 1,
+            peer: "west".to_owned(),
+            ..Forwarding::default()
+        },
+        earlier: [digest("earlier")].into(),
+        has_copied_policy: false,
+        is_requested: false,
+        focus: &Focus::new(),
+        round: 0,
+        untagged_since: 0,
+    };
+    let short = |name: &Reference| {
+        let mut names = ["a", "b", "sbom", "earlier"].into_iter();
+        names
+            .find(|it| parse(it).0 == *name)
+            .map_or(name.to_string(), str::to_owned)
+    };
+    let describe = |action: &Action| match action {
+        Action::Leave(..) => None,
+        Action::Copy(work) => Some(format!("{:?} {}", work.step, short(&work.name))),
+        Action::Withhold(name) => Some(format!("Withhold {}", short(name))),
+        Action::Keep(name, _) => Some(format!("Keep {}", short(name))),
+        Action::Delete(item) => Some(format!("Delete {}", short(&item.name))),
+        Action::ReportPull(tag) => Some(format!("ReportPull {tag}")),
+    };
+    let actions = compare(&Listed::new(east.0, west.0), &terms);
+    actions.iter().filter_map(describe).collect()
+}
+
+fn push(east: Site, west: Site) -> Vec<String> {
+    actions("push", json!({ "delete": true }), east, west)
+}
+
+const NOTHING: [&str; 0] = [];
+
+#[test]
+fn the_later_push_gets_the_tag_and_the_other_digest_still_arrives() {
+    let east = || site("east").has("v1=a", 5);
+    assert_eq!(push(east(), site("west")), ["Tag v1"]);
+    assert_eq!(push(east(), site("west").has("v1=a", 5)), NOTHING);
+    assert_eq!(push(east(), site("west").has("v1=b", 4)), ["Tag v1"]);
+    assert_eq!(
+        push(east(), site("west").has("v1=b", 6)),
+        ["LosingImage v1"]
+    );
+    assert_eq!(
+        actions("pull", json!({}), east(), site("west").has("v1=b", 6)),
+        ["Keep v1"]
+    );
+    assert_eq!(
+        actions(
+            "push",
+            json!({ "force": true }),
+            east(),
+            site("west").has("v1=b", 6)
+        ),
+        ["Tag v1"]
+    );
+}
+
+#[test]
+fn every_kind_of_manifest_is_selected() {
+    let attached = |it: &mut Entry| it.details.subject = Some(digest("a"));
+    let west = || site("west").has("v1=a", 1);
+    assert_eq!(
+        push(
+            site("east").has("v1=a", 1).with("sbom", 2, attached),
+            west()
+        ),
+        ["Image v1"]
+    );
+    assert_eq!(
+        push(site("east").with("sbom", 2, attached), site("west")),
+        ["Image sbom"]
+    );
+    let east = || site("east").has("v1=a", 1).has("b", 1).has("earlier", 1);
+    assert_eq!(push(east(), west()).len(), 2);
+    assert_eq!(
+        actions("push", json!({ "tags": ["v*"] }), east(), west()),
+        ["Image earlier"]
+    );
+    assert_eq!(actions("pull", json!({}), east(), west()), NOTHING);
+}
+
+#[test]
+fn a_deletion_that_travels_back_is_not_undone() {
+    for (name, short, copy) in [("v1=a", "v1", "Tag v1"), ("a", "a", "Image a")] {
+        let east = |time| site("east").has(name, time);
+        let west = |peer| site("west").deleted(name, 5, passed_to(peer));
+        for peer in ["east", ""] {
+            assert_eq!(push(east(5), west(peer)), [format!("Withhold {short}")]);
+            assert_eq!(push(east(6), west(peer)), [copy]);
+        }
+        // A backup is refilled.
+        assert_eq!(push(east(5), west("north")), [copy]);
+    }
+    let west = site("west")
+        .has("v1=b", 4)
+        .deleted("a", 5, passed_to("east"));
+    assert_eq!(push(site("east").has("v1=a", 1), west), ["Keep v1"]);
+}
+
+#[test]
+fn only_a_recorded_deletion_of_the_same_push_removes_anything() {
+    let east = |change: fn(&mut Deletion)| site("east").deleted("v1=a", 5, change);
+    let west = || site("west").has("v1=a", 5);
+    assert_eq!(push(east(|_| ()), west()), ["Delete v1"]);
+    assert_eq!(push(site("east"), west()), NOTHING);
+    assert_eq!(actions("push", json!({}), east(|_| ()), west()), NOTHING);
+    assert_eq!(push(east(|it| it.sequence = 1), west()), NOTHING);
+    assert_eq!(push(east(|it| it.time = 4), west()), ["Keep v1"]);
+    assert_eq!(push(east(|_| ()), site("west").has("v1=b", 1)), ["Keep v1"]);
+    let refilled = site("west").with("v1=a", 1, |it| it.details.undone = Some(5));
+    assert_eq!(push(east(|_| ()), refilled), ["Keep v1"]);
+}
+
+#[test]
+fn a_deletion_travels_on_but_never_back() {
+    for (origin, expected) in [("north", &["Delete v1"][..]), ("west", &[]), ("", &[])] {
+        let east = site("east").deleted("v1=a", 5, |it| {
+            (it.by, it.origin) = (Deleter::Rule, origin.to_owned())
+        });
+        assert_eq!(push(east, site("west").has("v1=a", 1)), expected);
+    }
+}
+
+#[test]
+fn expiry_removes_only_copies_and_is_not_undone() {
+    let expired = |id| site(id).deleted("a", 5, |it| it.by = Deleter::Expiry);
+    assert_eq!(
+        push(expired("east"), site("west").has("a", 1)),
+        ["Delete a"]
+    );
+    assert_eq!(
+        push(
+            expired("east"),
+            site("west").with("a", 1, |it| it.is_copy = Some(false))
+        ),
+        NOTHING
+    );
+    assert_eq!(
+        push(site("east").has("a", 1), expired("west")),
+        ["Withhold a"]
+    );
+}
+
+#[test]
+fn a_pull_rule_deletes_only_its_own_copies() {
+    let pull = |east, change: fn(&mut Entry)| {
+        actions(
+            "pull",
+            json!({ "delete": true }),
+            east,
+            site("west").with("v1=a", 1, change),
+        )
+    };
+    let east = || site("east").deleted("v1=a", 5, |_| ());
+    assert_eq!(pull(east(), |_| ()), ["Delete v1"]);
+    assert_eq!(pull(site("east"), |_| ()), ["Keep v1"]);
+    assert_eq!(pull(east(), |it| it.is_copy = Some(false)), NOTHING);
+    assert_eq!(
+        pull(east(), |it| it.details.pull_rules =
+            Some(vec!["other".to_owned()])),
+        NOTHING
+    );
+}

@@ -9,12 +9,13 @@ use super::ImageCopy;
 use super::content::all;
 use crate::base::error::RegistryError;
 use crate::base::mutex::lock;
+use crate::base::remote_registry::sync::SMALL_BLOB_BYTES;
 use crate::base::remote_registry::{Blob, Document};
 use crate::config::Direction;
 use crate::content::registry::damage::damaged_blobs;
 use crate::exchange::replication::Error;
 use crate::exchange::replication::copier::Pair;
-use crate::exchange::replication::limits::{SMALL_BLOB_BYTES, UPLOAD_ATTEMPTS_MAX};
+use crate::exchange::replication::limits::UPLOAD_ATTEMPTS_MAX;
 use crate::exchange::replication::site::absent_if_denied;
 
 impl ImageCopy<'_> {

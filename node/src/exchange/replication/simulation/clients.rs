@@ -136,6 +136,7 @@ impl Clients {
             return drop(world.put((site, Who::Client), &name, &IMAGES[image], None));
         };
         match (choice, tag) {
+            (4..=21, _) if world.frozen.contains(&site) => {}
             (4..=12, _) => self.attach(world, random, site, subject),
             (13..=15, _) => {
                 if let Some(item) = random.pick(&content.items) {
@@ -169,7 +170,6 @@ impl Clients {
                         .push_back((site, names.swap_remove(random.below(names.len()))));
                 }
             }
-            (20 | 21, _) if world.frozen.contains(&site) => {}
             (20, Some((_, image))) => delete_image(world, site, image),
             (21, _) => expire(world, site),
             (22..=23, _) => restore_from_trash(world, random, site),

@@ -107,7 +107,8 @@ impl Rule {
             _ if is_manual => ("plain", "Manual"),
             0 => ("info", "First copy in progress"),
             _ if progress.backlog > 0 || progress.lag_ms > 0 => ("info", "Copying"),
-            _ => ("good", "Up to date"),
+            _ if self.is_push() => ("good", "Up to date"),
+            _ => ("good", "Up to date at its last run"),
         }
     }
 }
