@@ -39,6 +39,18 @@ def all_features():
     return sorted({it.feature for it in OPERATIONS} - {CONTENT})
 
 
+def restrict(names):
+    """Disables all operations but these and those of clients, and returns the features of these."""
+    features = all_features()
+    chosen = [it for it in OPERATIONS if it.run.__name__ in names and it.feature in features]
+    unknown = set(names) - {it.run.__name__ for it in chosen}
+    require(not unknown, f"no feature has the operation {', '.join(sorted(unknown))}")
+    for other in OPERATIONS:
+        if other not in chosen and other.feature != CONTENT:
+            other.weight = 0
+    return sorted({it.feature for it in chosen})
+
+
 def choose_features(rng, wanted):
     """A few features with uneven weights, so that each seed concentrates on one combination."""
     chosen = set(rng.sample(all_features(), rng.randint(2, 5)))

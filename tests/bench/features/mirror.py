@@ -1,4 +1,4 @@
-"""Pulls through the cache, and replication."""
+"""Pulls through the cache."""
 
 import contextlib
 import hashlib
@@ -135,22 +135,4 @@ def cold(report, directory):
         report.at_most(f"{what}, time relative to Distribution", seconds["roadstead"] / seconds[PEER], 1)
 
 
-def replication(report, directory):
-    """One client pushes 1,000 small images. A push rule then copies them, and a second run finds no change."""
-    count = scaled(1000)
-    with node(directory / "target") as target:
-        rule = {"name": "bench", "direction": "push", "url": target.url, "repositories": ["**"], "manual": True}
-        with node(directory / "source", replication={"rules": [rule]}) as source, Connection(source.port) as connection:
-            times = [time.perf_counter()]
-            for number in range(count):
-                connection.push_image(REPOSITORY, f"v{number}", Image(str(number)))
-            times.append(time.perf_counter())
-            for changes in (count, 0):
-                if f"made {changes} changes" not in source.admin.run("replication", "run"):
-                    raise Problem(f"replication did not make {changes} changes")
-                times.append(time.perf_counter())
-    for what, start, end in zip(("pushed by one client", "replicated", "reconciled without changes"), times, times[1:]):
-        report.row(f"images per second {what}", {"roadstead": count / (end - start)}, "{:.0f}")
-
-
-PARTS = {"cache-hit": cached, "cache-miss": cold, "replication": replication}
+PARTS = {"cache-hit": cached, "cache-miss": cold}
