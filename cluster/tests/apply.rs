@@ -16,6 +16,7 @@ mod cluster;
 mod collection;
 mod commits;
 mod credentials;
+mod deleted;
 mod deletions;
 mod events;
 mod expiry;

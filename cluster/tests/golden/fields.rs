@@ -349,3 +349,37 @@ fn refusals_and_grace_periods_keep_their_field_numbers() {
     };
     expect!["e04e01"].assert_eq(&encoded(&verdict));
 }
+
+#[test]
+fn the_record_of_deletions_keeps_its_field_numbers() {
+    use roadstead_proto::rpc::{metadata, state};
+    let row = state::Deleted {
+        digest: text("d"),
+        subject: text("s"),
+        cause: 1,
+        at_ms: 2,
+        at_unix_ms: 3,
+        sequence: 4,
+        dated_unix_ms: 5,
+        origin: text("o"),
+        was_copy: true,
+        is_from_restore: true,
+        slot: 6,
+    };
+    expect![""].assert_eq(&encoded(&row));
+    expect![""].assert_eq(&encoded(&state::DeletedQueue { first: 1, next: 2 }));
+    let slot = state::DeletedSlot { repository: text("r"), name: text("n"), at_ms: 1 };
+    expect![""].assert_eq(&encoded(&slot));
+    let forwarded = Some(state::Forwarded { dated_unix_ms: 1, origin: text("o") });
+    let forwarding = Some(state::Forwarding { selection: text("s"), after: 1, peer: text("p") });
+    let fields = [
+        encoded(&metadata::DeleteTag { forwarded: forwarded.clone(), ..Default::default() }),
+        encoded(&metadata::DeleteManifest { forwarded, ..Default::default() }),
+        encoded(&metadata::AdvanceCursor { forwarding: forwarding.clone(), ..Default::default() }),
+        encoded(&state::Cursor { forwarding, ..Default::default() }),
+        encoded(&state::Tag { dated_unix_ms: 1, ..Default::default() }),
+        encoded(&state::Manifest { dated_unix_ms: Some(1), ..Default::default() }),
+        encoded(&state::Deletion { cause: Some(1), ..Default::default() }),
+    ];
+    expect![""].assert_eq(&fields.join(" "));
+}

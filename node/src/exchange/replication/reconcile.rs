@@ -91,7 +91,7 @@ impl Pass<'_> {
                 for (name, focus) in ours.into_iter().chain(theirs) {
                     widen(&mut names, &name, focus);
                 }
-                self.synchronize(names, &BTreeSet::new()).await?;
+                self.synchronize(names, &rule.named()).await?;
             }
             None => is_covered = self.everything().await?,
         }
@@ -130,7 +130,7 @@ impl Pass<'_> {
             .await?;
         let tally = lock(&self.tally);
         let Mismatch { cause, remedy } = match tally.found {
-            _ if tally.error.is_some() => return Ok(false),
+            _ if tally.error.is_some() => return Ok(is_covered),
             [false, ..] => Mismatch::of_repositories(rule.config.direction),
             [_, true, false] => Mismatch::OF_TAGS,
             _ => return Ok(is_covered),

@@ -333,6 +333,9 @@ impl LeaderWorker for Reconciler {
             self.finished = None;
             self.rule.reconcile(false, None).await?;
             self.finished = Some(Instant::now());
+            if !needs_repair.load(Ordering::Relaxed) {
+                (self.retries, self.retry) = (0, RETRY_MIN);
+            }
         }
         Ok(POLL_INTERVAL)
     }

@@ -341,6 +341,10 @@ pub(super) fn check_quiet(world: &mut World, reports: &[Vec<Change>]) {
 
 type Found = Vec<(&'static str, String)>;
 
+fn is_running(world: &World, site: usize, image: &str) -> bool {
+    !image::users(&world.sites[site].rows, APP, image).unwrap().is_empty()
+}
+
 fn has_condition(world: &World, edge: &Edge, image: &str) -> bool {
     let key = format!("{} {APP}@{image}", edge.config.name);
     world.conditions.values().flatten().any(|it| *it == key)
@@ -352,8 +356,10 @@ fn check_copies(world: &World, edge: &Edge, report: &[Change], found: &mut Found
         let Some((copy, _)) = target.content.tags.get(tag) else {
             // In two-way replication, the deletion of the target's own tag wins against its copy.
             let remover = target.removals.get(tag).map(|it| it.1);
-            let is_deleted =
-                !edge.is_push() && edge.config.deletes && remover.is_some_and(is_person);
+            let is_back = |it: &Edge| it.is_push() && it.config.deletes && (it.source, it.target) == (edge.target, edge.source);
+            // So does a deletion that the source has refused.
+            let is_deleted = !edge.is_push() && edge.config.deletes && remover.is_some_and(is_person)
+                || world.edges.iter().any(is_back) && remover.is_some() && is_running(world, edge.source, digest);
             if !is_deleted && remover != Some(Who::Retention) {
                 found.push(("rule 6", format!("the target lacks {tag}")));
             }
@@ -457,9 +463,7 @@ fn check_deletions(world: &World, (rule, edge): (usize, &Edge), found: &mut Foun
     }
     for (tag, (digest, _)) in target.content.tags.iter().filter(|_| edge.is_push()) {
         let removal = source.removals.get(tag).filter(|it| is_person(it.1));
-        let is_kept = !image::users(&world.sites[edge.target].rows, APP, digest)
-            .unwrap()
-            .is_empty();
+        let is_kept = is_running(world, edge.target, digest);
         if removal.is_some_and(|it| world.pushed.get(tag) < Some(&it.0))
             && source.last_values.get(tag) == Some(digest)
             && !source.content.tags.contains_key(tag)
@@ -475,11 +479,7 @@ fn check_deletions(world: &World, (rule, edge): (usize, &Edge), found: &mut Foun
         }
     }
     for (image, _) in source.dropped.iter().filter(|it| is_person(*it.1)) {
-        let runs = |site: usize| {
-            !image::users(&world.sites[site].rows, APP, image)
-                .unwrap()
-                .is_empty()
-        };
+        let runs = |site: usize| is_running(world, site, image);
         // A push rule finds the image in its trash, and a pull rule by the tag that it has copied.
         let is_found = |(tag, (digest, time)): (&String, &(String, u64))| {
             let row = roadstead_cluster::read::tag(&world.sites[edge.target].rows, APP, tag)

@@ -192,7 +192,7 @@ impl Clients {
                 world.rewound.insert(site);
                 freeze(world, site, false);
             }
-            (32..=34, _) => {
+            (32..=34, _) if index_of(subject.digest.as_str()).is_none() => {
                 world.log(format!("site {site} deletes a digest"));
                 drop(world.delete(
                     (site, Who::Client),
